@@ -2,6 +2,7 @@
 
     CortexError
     ├── Invalid          the request is wrong; says what was found and what is accepted
+    │   ├── ParseError        a source file that cannot be parsed within the limits
     │   └── Sensitive         a secret, or personal data where that is refused
     ├── Unauthenticated  no valid credentials
     │   └── BadSignature      a signature that does not fit what it signs
@@ -53,6 +54,10 @@ class CortexError(Exception):
 
 class Invalid(CortexError):
     kind = "invalid"
+
+
+class ParseError(Invalid):
+    kind = "parse_error"
 
 
 class Sensitive(Invalid):
@@ -139,6 +144,7 @@ BY_KIND: dict[str, type[CortexError]] = {
     error.kind: error
     for error in (
         Invalid,
+        ParseError,
         Sensitive,
         Unauthenticated,
         BadSignature,

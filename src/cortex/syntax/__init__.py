@@ -1,0 +1,1 @@
+"""Source files as syntax trees: their language, their encoding, and parsing within a time limit."""

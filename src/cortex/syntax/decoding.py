@@ -1,0 +1,76 @@
+"""Source files as editors save them, converted to the UTF-8 with LF line ends that the parsers read."""
+
+import codecs
+import re
+
+# Git looks for a NUL byte in as many bytes.
+_SNIFF_BYTES = 8_000
+# UTF-32 comes first: its little-endian mark starts with that of UTF-16.
+_BYTE_ORDER_MARKS = (
+    (codecs.BOM_UTF32_LE, "utf-32-le"),
+    (codecs.BOM_UTF32_BE, "utf-32-be"),
+    (codecs.BOM_UTF16_LE, "utf-16-le"),
+    (codecs.BOM_UTF16_BE, "utf-16-be"),
+    (codecs.BOM_UTF8, "utf-8"),
+)
+# A comment in one of the first two lines, as Python, Ruby, Emacs and Vim read it.
+_CODING_COOKIE = re.compile(rb"(?:[^\n]*\n)??[ \t\f]*(?:#|//|/\*|--)[^\n]*?coding[:=][ \t]*([-\w.]+)")
+_COOKIE_BYTES = 512
+# Python's codecs of these names are not character sets; some take quadratic time or move line ends.
+_NOT_CHARACTER_SETS = ("idna", "punycode", "unicode-escape", "raw-unicode-escape", "utf-7", "utf-16", "utf-32")
+
+
+def detect_encoding(data: bytes) -> str:
+    """The codec of a file. Decoding with it keeps a byte order mark as U+FEFF, so that encoding restores it."""
+    if marked := _detect_unicode_form(data):
+        return marked
+    for encoding in (_read_cookie(data), "utf-8", "cp1252"):
+        if encoding and _can_decode(data, encoding):
+            return encoding
+    return "latin-1"
+
+
+def is_binary(data: bytes) -> bool:
+    """Whether the file has NUL bytes that UTF-16 or UTF-32 does not explain."""
+    return b"\0" in data[:_SNIFF_BYTES] and _detect_unicode_form(data) is None
+
+
+def decode_source(data: bytes) -> str:
+    """The text of a file, without byte order mark and with LF line ends. Never fails."""
+    text = data.decode(detect_encoding(data), "replace").removeprefix("\ufeff")
+    # A lone CR ends a line only in a file without LF, so that line numbers agree with git's.
+    return text.replace("\r\n", "\n") if "\n" in text else text.replace("\r", "\n")
+
+
+def normalize_source(data: bytes) -> bytes:
+    """`decode_source` as UTF-8. Line numbers are those of the file; byte offsets are not."""
+    return decode_source(data).encode()
+
+
+def _detect_unicode_form(data: bytes) -> str | None:
+    for mark, encoding in _BYTE_ORDER_MARKS:
+        if data.startswith(mark):
+            return encoding
+    # Source in UTF-16 without a mark starts with ASCII characters, each beside a NUL byte.
+    if re.match(rb"(?:[\t-~]\0){8}", data):
+        return "utf-16-le"
+    return "utf-16-be" if re.match(rb"(?:\0[\t-~]){8}", data) else None
+
+
+def _read_cookie(data: bytes) -> str | None:
+    cookie = _CODING_COOKIE.match(data[:_COOKIE_BYTES])
+    if cookie is None:
+        return None
+    try:
+        name = codecs.lookup(cookie[1].decode()).name
+    except LookupError:
+        return None
+    return None if name.startswith(_NOT_CHARACTER_SETS) else name
+
+
+def _can_decode(data: bytes, encoding: str) -> bool:
+    try:
+        data.decode(encoding)
+    except (UnicodeError, LookupError):  # LookupError: a codec that does not produce text, such as zlib
+        return False
+    return True

@@ -1,0 +1,80 @@
+"""Which language a file is written in, from its name or its `#!` line. Loads no grammar."""
+
+import re
+
+# How much of a file `detect_language` looks at.
+HEAD_BYTES = 256
+
+_SUFFIXES = {
+    "python": "py pyi pyw",
+    "typescript": "ts mts cts",
+    "tsx": "tsx",
+    "javascript": "js jsx mjs cjs",
+    "go": "go",
+    "java": "java",
+    "rust": "rs",
+    "c": "c",
+    # A .h file may be C or C++, and the C++ grammar reads the declarations of both.
+    "cpp": "cc cpp cxx c++ h hh hpp hxx h++ ipp tpp inl",
+    "csharp": "cs",
+    "kotlin": "kt kts",
+    "ruby": "rb rake gemspec ru",
+    "php": "php phtml",
+    "shell": "sh bash zsh ksh",
+    "sql": "sql",
+    "html": "html htm",
+    "css": "css",
+    "markdown": "md markdown mdx",
+    "json": "json jsonc",
+    "yaml": "yaml yml",
+    "toml": "toml",
+}
+_FILE_NAMES = {
+    "ruby": "Rakefile Gemfile Guardfile Vagrantfile Podfile",
+    "shell": ".bashrc .bash_profile .profile .zshrc",
+    "python": "SConstruct SConscript",
+    "toml": "Pipfile",
+}
+_INTERPRETERS = {
+    "python": "python pypy uv",
+    "javascript": "node nodejs",
+    "typescript": "deno bun tsx ts-node",
+    "ruby": "ruby",
+    "php": "php",
+    "shell": "sh bash dash ksh zsh",
+}
+
+LANGUAGES = tuple(_SUFFIXES)
+
+
+def _invert(table: dict[str, str]) -> dict[str, str]:
+    return {word: language for language, words in table.items() for word in words.split()}
+
+
+_BY_SUFFIX = _invert(_SUFFIXES)
+_BY_FILE_NAME = _invert(_FILE_NAMES)
+_BY_INTERPRETER = _invert(_INTERPRETERS)
+
+
+def detect_language(path: str, head: bytes = b"") -> str | None:
+    """One of `LANGUAGES`, or None. `head`, the start of the file, counts only if `needs_head(path)`."""
+    if needs_head(path):
+        return _detect_interpreter(head[:HEAD_BYTES])
+    name = path.rpartition("/")[2]
+    return _BY_FILE_NAME.get(name) or _BY_SUFFIX.get(name.rpartition(".")[2].lower())
+
+
+def needs_head(path: str) -> bool:
+    """Whether only a `#!` line can tell this file's language."""
+    name = path.rpartition("/")[2]
+    return "." not in name and name not in _BY_FILE_NAME
+
+
+def _detect_interpreter(head: bytes) -> str | None:
+    if not head.startswith(b"#!"):
+        return None
+    for word in head[2:].partition(b"\n")[0].decode("latin-1").split():
+        program = re.sub(r"[\d.]+$", "", word.rpartition("/")[2])
+        if program not in {"env", "npx"} and not word.startswith("-") and "=" not in word:
+            return _BY_INTERPRETER.get(program)
+    return None

@@ -1,0 +1,51 @@
+"""Parsing with tree-sitter, bounded in size and processor time. A grammar is loaded when it is first needed."""
+
+import importlib
+import time
+from functools import cache
+
+from tree_sitter import Language, Parser, Tree
+
+from cortex.errors import ParseError
+
+PARSE_BYTES_MAX = 8 * 1024 * 1024
+PARSE_SECONDS_MAX = 5.0
+_CHUNK_BYTES = 4_096
+
+# Module and function, where they are not `tree_sitter_<language>.language`.
+_GRAMMARS = {
+    "typescript": ("tree_sitter_typescript", "language_typescript"),
+    "tsx": ("tree_sitter_typescript", "language_tsx"),
+    "csharp": ("tree_sitter_c_sharp", "language"),
+    "php": ("tree_sitter_php", "language_php"),
+    "shell": ("tree_sitter_bash", "language"),
+}
+
+
+@cache
+def load_grammar(language: str) -> Language:
+    """The grammar of one of `detection.LANGUAGES`."""
+    module, function = _GRAMMARS.get(language, (f"tree_sitter_{language}", "language"))
+    return Language(getattr(importlib.import_module(module), function)())
+
+
+def parse_source(source: bytes, language: str, seconds_max: float = PARSE_SECONDS_MAX) -> Tree:
+    """Parse UTF-8. Syntax errors become nodes of the tree; only exceeding a limit raises `ParseError`.
+
+    The limit is on processor time, so that a busy machine parses the same files as an idle one. It cannot interrupt
+    a grammar's own scanner: parse files of unknown origin in a process that can be killed.
+
+    Slicing `source` by a node's offsets is faster than `node.text`.
+    """
+    if len(source) > PARSE_BYTES_MAX:
+        raise ParseError(f"the file has {len(source):,} bytes; at most {PARSE_BYTES_MAX:,} are parsed")
+    parser = Parser(load_grammar(language))
+    deadline = time.thread_time() + seconds_max
+    try:
+        # tree-sitter reports progress only when it reads through a callback.
+        return parser.parse(
+            lambda offset, _point: source[offset : offset + _CHUNK_BYTES],
+            progress_callback=lambda _offset, _has_error: time.thread_time() > deadline,
+        )
+    except ValueError as error:
+        raise ParseError(f"parsing the file as {language} took more than {seconds_max:g} s") from error
