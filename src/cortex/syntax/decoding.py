@@ -51,10 +51,10 @@ def _detect_unicode_form(data: bytes) -> str | None:
     for mark, encoding in _BYTE_ORDER_MARKS:
         if data.startswith(mark):
             return encoding
-    # Source in UTF-16 without a mark starts with ASCII characters, each beside a NUL byte.
-    if re.match(rb"(?:[\t-~]\0){8}", data):
+    # Source in UTF-16 without a mark starts with Latin characters, each beside a NUL byte.
+    if re.match(rb"(?:[\t-\xff]\0){8}", data):
         return "utf-16-le"
-    return "utf-16-be" if re.match(rb"(?:\0[\t-~]){8}", data) else None
+    return "utf-16-be" if re.match(rb"(?:\0[\t-\xff]){8}", data) else None
 
 
 def _read_cookie(data: bytes) -> str | None:
