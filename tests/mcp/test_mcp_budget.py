@@ -12,9 +12,9 @@ from client import Client, connected
 from hypothesis import given
 from hypothesis import strategies as st
 
+from cortex import token_count
 from cortex.mcp.output import json_schema, text, token_budget
 from cortex.memory.model import Fact, StoredFact
-from cortex.memory.recall import token_count
 from cortex.ops.facts.read import FactPage
 
 BUDGET = 1_000

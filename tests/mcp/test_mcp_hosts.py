@@ -12,9 +12,8 @@ from client import INITIALIZE, Client, Refused, connected, message, spawned
 from networked import TRANSPORTS, session
 from sdk_answers import sdk_answers
 
-from cortex import limits, settings
+from cortex import limits, settings, token_count
 from cortex.mcp import lists
-from cortex.memory.recall import token_count
 from mcp import types
 from nodes import Node
 

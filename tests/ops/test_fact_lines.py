@@ -2,10 +2,10 @@
 
 import pytest
 
-from cortex import times
+from cortex import times, token_count
 from cortex.ids import short
 from cortex.mcp.output import text
-from cortex.memory.recall import briefings, token_count
+from cortex.memory.recall import briefings
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import StoreFact
 from cortex.ops.search.recall import Recall

@@ -7,10 +7,10 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from cortex import limits
+from cortex import limits, token_count
 from cortex.errors import CortexError, Invalid, TooLarge
 from cortex.memory.model import Fact
-from cortex.memory.recall import folding, token_count
+from cortex.memory.recall import folding
 from cortex.memory.recall.briefings import Briefing
 from cortex.ops.facts.write import NewFact, RetractFact, StoreFacts
 from cortex.ops.search.recall import Recall

@@ -10,7 +10,7 @@ from mcp.shared.exceptions import MCPError
 from mcp.types import INVALID_PARAMS, CallToolRequestParams
 from msgspec import Struct, structs
 
-from cortex import limits, times
+from cortex import limits, times, token_count
 from cortex.errors import CortexError, Internal
 from cortex.mcp import arguments, lists, roots, tools
 from cortex.mcp.jsonrpc import error_text
@@ -19,7 +19,6 @@ from cortex.mcp.output.result_cache import ResultCache
 from cortex.mcp.project import Calling
 from cortex.mcp.session import ClientSession
 from cortex.memory.model import Fact
-from cortex.memory.recall import token_count
 from cortex.memory.recall.briefings import Briefing
 from cortex.ops.catalog import BY_REQUEST
 from cortex.ops.facts.write import StoredFacts

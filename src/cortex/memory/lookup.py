@@ -16,10 +16,10 @@ from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory import change_order, fact_numbers, kept_sessions
 from cortex.memory.model import Fact, NearbyFact, Objection
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
-from cortex.memory.recall.quoting import abridge
 from cortex.memory.tally_sql import select_tally
 from cortex.memory.time_view import TimeView
 from cortex.memory.unvouched import APART, unvouched_sql
+from cortex.quoting import abridge
 from cortex.trust import tally
 
 OBJECTION_CHARS_MAX = 200

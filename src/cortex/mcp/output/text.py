@@ -22,7 +22,6 @@ from cortex.memory.model import (
 )
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.recall.fact_lines import INTRODUCTION, format_facts, format_line, format_objection
-from cortex.memory.recall.quoting import label, quote
 from cortex.ops.agents.agents import AgentList
 from cortex.ops.facts.read import FactHistory, FactPage, FactView
 from cortex.ops.search.search import SearchResult
@@ -30,6 +29,7 @@ from cortex.ops.verification.run import VotesReport
 from cortex.ops.votes.ballots import CountedVote, CountedVotes
 from cortex.ops.votes.fact_votes import FactVotes
 from cortex.ops.votes.history_and_proofs import VoteHistory
+from cortex.quoting import label, quote
 
 # Ids, times, hashes and words: what needs no quotes because it cannot be read as a sentence.
 _PLAIN = re.compile(r"[A-Za-z0-9_.:+/=@-]{1,96}")

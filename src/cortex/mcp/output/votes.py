@@ -8,7 +8,6 @@ from datetime import datetime
 
 from cortex.ids import short
 from cortex.memory.recall.fact_lines import age
-from cortex.memory.recall.quoting import label, quote
 from cortex.ops.agents.agents import AgentList, AgentSummary
 from cortex.ops.verification import skipped_passes
 from cortex.ops.verification.run import VotesReport
@@ -19,6 +18,7 @@ from cortex.ops.votes.history_and_proofs import VoteHistory, VoteLogEntry
 from cortex.ops.votes.last_resolution import WORDS, AdminResolution
 from cortex.ops.votes.tally import Tally
 from cortex.plurals import counted
+from cortex.quoting import label, quote
 
 
 def vote(done: CountedVote) -> list[str]:

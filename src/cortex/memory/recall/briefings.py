@@ -7,16 +7,16 @@ from itertools import accumulate
 
 from msgspec import Struct, structs
 
-from cortex import limits, times
+from cortex import limits, times, token_count
 from cortex.db.connect import Tx
 from cortex.ids import short
 from cortex.memory import unvouched
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Contradicts, Fact, Objection
-from cortex.memory.recall import fact_lines, folding, token_count
+from cortex.memory.recall import fact_lines, folding
 from cortex.memory.recall.fact_lines import LineDefaults
-from cortex.memory.recall.quoting import flatten, quote
 from cortex.plurals import counted
+from cortex.quoting import flatten, quote
 from cortex.trust.tally import Verdict
 
 # The shortest line that a briefing can have.

@@ -6,12 +6,12 @@ from datetime import datetime
 
 from msgspec import structs
 
-from cortex import limits, times
+from cortex import limits, times, token_count
 from cortex.db.connect import Tx
 from cortex.memory import kept_sessions, lookup
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
-from cortex.memory.recall import briefings, fact_lines, token_count
+from cortex.memory.recall import briefings, fact_lines
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.time_view import TimeView
 
