@@ -1,0 +1,49 @@
+"""Reads the names in an expression without evaluating it."""
+
+from collections.abc import Callable
+
+from cortex.code.form import expressions as ex
+
+_STEPS_MAX = 6
+
+ReadExpression = Callable[[int], ex.Expression]
+
+
+def last_name(read: ReadExpression, index: int) -> str:
+    """The name by which an expression refers to something: `b` for `a.b`, `a.b[0]` and `a.b()`. May be empty."""
+    for _ in range(_STEPS_MAX):
+        match read(index):
+            case ex.NameExpr(name=name) | ex.AttributeExpr(name=name) | ex.ImportExpr(name=name):
+                return name
+            case (
+                ex.SubscriptExpr(owner=inner)
+                | ex.InstanceExpr(type=inner)
+                | ex.TypeExpr(instance=inner)
+                | ex.CallExpr(callee=inner)
+            ):
+                index = inner
+            case _:
+                break
+    return ""
+
+
+def access_path(read: ReadExpression, index: int) -> tuple[ex.NameExpr, list[str]] | None:
+    """Split `a.b["c"]` into its variable and the steps `a`, `.b`, `['c']`. None unless every key is a constant."""
+    steps: list[str] = []
+    for _ in range(_STEPS_MAX):
+        expression = read(index)
+        if isinstance(expression, ex.NameExpr):
+            return expression, [expression.name, *reversed(steps)]
+        if isinstance(expression, ex.AttributeExpr):
+            steps.append("." + expression.name)
+        elif isinstance(expression, ex.SubscriptExpr) and (step := key_step(read(expression.key))):
+            steps.append(step)
+        else:
+            break
+        index = expression.owner
+    return None
+
+
+def key_step(key: ex.Expression) -> str:
+    """The step of an access path for a constant key; empty for any other."""
+    return f"[{key.value!r}]" if isinstance(key, ex.ConstantExpr) and key.value is not None else ""

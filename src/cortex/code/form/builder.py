@@ -1,0 +1,336 @@
+"""Builds the units and the form of one file, while a language's lowering walks its syntax tree.
+
+with builder.function("method", "total", node, name_node, body) as function:
+    builder.parameter("cart", declared=builder.instance(builder.name("Cart", type_node)), type_text="Cart")
+    builder.unit.docstring = "..."
+    builder.add_return(lower(body))
+builder.bind("total", function)
+"""
+
+import re
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager
+
+from tree_sitter import Node
+
+from cortex.code.form import expressions as ex
+from cortex.code.form import keys
+from cortex.code.form.access_paths import access_path, key_step, last_name
+from cortex.code.form.encoding import encode_form
+from cortex.code.form.expression_builder import ExpressionBuilder
+from cortex.code.form.expressions import OPAQUE
+from cortex.code.form.scopes import (
+    FormBlock,
+    FormParameter,
+    FormScope,
+    FormUnit,
+    NameBinding,
+    ParameterKind,
+    ScopeFlag,
+    Visibility,
+)
+from cortex.code.units import ParsedFile, Unit, UnitParameter, hash_body
+
+SIGNATURE_LENGTH_MAX = 400
+DOCSTRING_LENGTH_MAX = 2000
+QUALIFIED_NAME_LENGTH_MAX = 1000
+_INDENTATION = re.compile(rb"[ \t]*")
+
+
+class FormBuilder(ExpressionBuilder):
+    """Collects units, scopes and statements.
+
+    Where a method makes a unit, `node` is all of it, `name_node` is left out of its body hash, and its signature ends
+    where `body` begins. The caller sets the docstring, decorators and `exported` on `unit`.
+    """
+
+    def __init__(self, source: bytes) -> None:
+        super().__init__()
+        self.source = source
+        lines = source.count(b"\n") + (not source.endswith(b"\n"))
+        self.units = [Unit("module", "", "", 1, lines, 0, len(source), body_hash=hash_body(source))]
+        self._declarations = [OPAQUE]
+        self._blocks = [FormBlock(0, loop=False, start=0)]
+        self._prefixes = [""]
+        self._lambdas: Counter[str] = Counter()
+
+    @property
+    def unit(self) -> Unit:
+        """The innermost open unit."""
+        return self.units[self.scope.unit]
+
+    def function(
+        self,
+        kind: str,
+        name: str,
+        node: Node,
+        name_node: Node | None = None,
+        body: Node | None = None,
+        flags: Sequence[ScopeFlag] = (),
+    ) -> AbstractContextManager[int]:
+        """Open a function and give its value, which the caller binds. Without a name it is `<lambda1>`, and so on."""
+        if not name:
+            prefix = self._prefixes[self.scope_index]
+            self._lambdas[prefix] += 1
+            name = f"<lambda{self._lambdas[prefix]}>"
+        unit = self._add_unit(kind, name, node, name_node, body)
+        return self._open(FormScope("function", name, unit, flags=tuple(flags)))
+
+    def type_definition(
+        self,
+        kind: str,
+        name: str,
+        node: Node,
+        name_node: Node | None = None,
+        body: Node | None = None,
+        flags: Sequence[ScopeFlag] = (),
+    ) -> AbstractContextManager[int]:
+        """Open a class, interface, struct, enum or trait and give its value, which the caller binds."""
+        unit = self._add_unit(kind, name, node, name_node, body)
+        return self._open(FormScope("class", name, unit, flags=tuple(flags)))
+
+    def extension(self, type_name: str, type_expression: int) -> AbstractContextManager[int]:
+        """Open a scope whose bindings and bases are added to a type that is declared elsewhere.
+
+        It serves Rust's `impl`, Go's methods, `void Cart::total()`, prototypes and extension functions. It is not a
+        unit; the units inside are named `type_name.name`.
+        """
+        self._lists[keys.EXTENSION + type_name.rpartition(".")[2]].append(len(self.expressions))
+        return self._open(FormScope("extension", type_name, self.scope.unit, extends=type_expression))
+
+    @contextmanager
+    def namespace(self, name: str, node: Node, body: Node | None = None, *, shared: bool) -> Iterator[int]:
+        """Open a namespace. A shared one (its name may be dotted) spans files; the caller binds any other."""
+        outer = self.scope.namespace or ""
+        with self._open(FormScope("namespace", name, self._add_unit("namespace", name, node, None, body))) as value:
+            if shared:
+                self.share_scope(keys.join_names(outer, name))
+            yield value
+
+    def share_scope(self, dotted_name: str = "") -> None:
+        """Make the open scope part of a namespace that files share: a Java package, or the global names of C."""
+        self.scope.namespace = dotted_name
+        while dotted_name:
+            self._lists[keys.NAMESPACE + dotted_name].append(self.scope.start)
+            dotted_name = dotted_name.rpartition(".")[0]
+
+    def variable(
+        self,
+        kind: str,
+        name: str,
+        value: int,
+        node: Node,
+        name_node: Node | None = None,
+        visibility: Visibility = "scope",
+    ) -> Unit:
+        """Bind a name and make it a unit: a `variable`, `constant`, `field` or `type` alias outside of functions."""
+        ordinal = self._add_unit(kind, name, node, name_node, None)
+        self._bind(ex.AssignExpr(name, self.scope_index, value, ordinal), self.block_index, visibility)
+        return self.units[ordinal]
+
+    def add_base(self, base: int) -> None:
+        """Add a base class, interface or embedded type to the open class or extension: a type or an `instance`."""
+        self.scope.bases.append(base)
+        self._lists[keys.BASE + last_name(self.expressions.__getitem__, base)].append(self.scope.start)
+
+    def type_parameter(self, name: str, bound: int = OPAQUE) -> None:
+        """Declare the next type parameter of the open scope. `bound` is an `instance`."""
+        self.bind(name, self._add(ex.TypeParameterExpr(self.scope_index, self.scope.type_parameters, bound)), "file")
+        self.scope.type_parameters += 1
+
+    def parameter(
+        self,
+        name: str,
+        kind: ParameterKind = "positional",
+        *,
+        declared: int = OPAQUE,
+        default: int | None = None,
+        type_text: str = "",
+        default_text: str = "",
+    ) -> int:
+        """Declare and bind the next parameter, and return its value.
+
+        `declared` is a value, such as `instance(type)`; for a `rest` parameter, that of one element. The kind
+        `receiver` is for a spelled-out `self`, which `Type.method(object)` passes as the first argument.
+        """
+        index = self._add(ex.ParameterExpr(self.scope_index, len(self.scope.parameters)), default or OPAQUE)
+        self.scope.parameters.append(FormParameter(name, kind, declared, default))
+        self.scope.bindings[name] = [NameBinding(index)]
+        self.unit.parameters += (UnitParameter(name, type_text, default_text[:SIGNATURE_LENGTH_MAX]),)
+        return index
+
+    def declare_result(self, declared: int, type_text: str) -> None:
+        """Set the declared result of the open function: a value, such as `instance(type)`."""
+        self.scope.declared_result = declared
+        self.unit.return_type = type_text
+
+    def add_return(self, value: int) -> None:
+        """`return value`."""
+        self.scope.returns.append(value)
+        self._add(ex.ReturnExpr(self.scope_index, value), value)
+
+    def add_yield(self, value: int) -> None:
+        """`yield value`, which makes the open function a generator."""
+        self.scope.yields.append(value)
+        self._add(ex.ReturnExpr(self.scope_index, value), value)
+
+    def bind(self, name: str, value: int, visibility: Visibility = "scope") -> None:
+        """Declare or assign a name in the open scope."""
+        self._bind(ex.AssignExpr(name, self.scope_index, value), self.block_index, visibility)
+
+    def bind_in(self, scope: int, name: str, value: int) -> None:
+        """Assign a name of an outer scope. That may happen at any time, so it adds to the name's other values."""
+        self._blocks.append(FormBlock(0, loop=False, start=0))
+        self._bind(ex.AssignExpr(name, scope, value), len(self._blocks) - 1, "scope")
+
+    def assign(self, name: str, value: int) -> None:
+        """Assign to the nearest scope that has declared the name so far, or else to the open one."""
+        index: int | None = self.scope_index
+        while index is not None and name not in self.scopes[index].bindings:
+            index = self.scopes[index].parent
+        if index is None or index == self.scope_index:
+            self.bind(name, value)
+        else:
+            self.bind_in(index, name, value)
+
+    def import_all(self, owner: int) -> None:
+        """Make all members of a module, namespace, class or instance visible in the open scope."""
+        self.scope.wildcards.append(owner)
+
+    def store(self, owner: int, name: str, value: int, node: Node) -> None:
+        """`owner.name = value`."""
+        index = self._add(ex.StoreExpr(name, self.scope_index, node.start_point[0] + 1, owner, value), value)
+        self._lists[name].append(index)
+        receiver_type = self._find_receiver_type(self.expressions[owner])
+        if receiver_type is None:
+            self._lists[keys.STORE + name].append(index)
+        else:
+            self.scopes[receiver_type].stores.setdefault(name, []).append(index)
+        self._bind_access_path(owner, "." + name, index)
+
+    def store_item(self, owner: int, key: int, value: int) -> None:
+        """`owner[key] = value`; with the key OPAQUE, also `owner.append(value)`."""
+        index = self._add(ex.StoreItemExpr(owner, key, value), value)
+        self._lists[keys.ITEM_STORE + last_name(self.expressions.__getitem__, owner)].append(index)
+        if step := key_step(self.expressions[key]):
+            self._bind_access_path(owner, step, index)
+
+    @contextmanager
+    def block(self, *, loop: bool = False) -> Iterator[None]:
+        """Open statements that may be skipped: one arm of a branch, or the body of a loop."""
+        block = FormBlock(self.block_index, loop, len(self.expressions))
+        self.block_index = len(self._blocks)
+        self._blocks.append(block)
+        try:
+            yield
+        finally:
+            block.end, self.block_index = len(self.expressions), block.parent
+
+    def count_branch(self) -> None:
+        """Add a decision to the cyclomatic complexity of the open unit."""
+        self.units[self.scope.unit].complexity += 1
+
+    def move_to(self, scope: int, block: int) -> None:
+        """Continue in a scope and block that were opened earlier."""
+        self.scope, self.scope_index, self.block_index = self.scopes[scope], scope, block
+
+    def finish(self, error_lines: Sequence[int] = ()) -> ParsedFile:
+        """Encode the form."""
+        for scope in self.scopes:
+            if scope.namespace is not None:
+                self._list_members(scope, scope.namespace)
+        units = []
+        for unit, declaration in zip(self.units, self._declarations, strict=True):
+            unit.docstring = unit.docstring[:DOCSTRING_LENGTH_MAX]
+            units.append(FormUnit(unit.name, unit.qualified_name, unit.name_line, declaration))
+        form = encode_form(self.expressions, self.scopes, self._blocks, units, self._lists, self._links)
+        mentions = sorted([key for key in self._lists if not key.startswith(keys.PRIVATE)])
+        return ParsedFile(self.units, mentions, form, list(error_lines))
+
+    def _list_members(self, scope: FormScope, namespace: str) -> None:
+        for name, bindings in scope.bindings.items():
+            for binding in bindings:
+                if binding.visibility == "scope":
+                    self._lists[keys.MEMBER + keys.join_names(namespace, name)].append(binding.expression)
+
+    def _add_unit(self, kind: str, name: str, node: Node, name_node: Node | None, body: Node | None) -> int:
+        """Add a unit, which the next expression declares."""
+        source, start, end = self.source, node.start_byte, node.end_byte
+        (row, column), (end_row, end_column) = node.start_point, node.end_point
+        qualified_name = keys.join_names(self._prefixes[self.scope_index], name)[-QUALIFIED_NAME_LENGTH_MAX:]
+        unit = Unit(
+            kind,
+            name,
+            qualified_name,
+            row + 1,
+            max(row + 1, end_row + (end_column > 0)),
+            start,
+            end,
+            self.scope.unit,
+            row + 1,
+        )
+        text, header_start = source[start:end], start
+        if name_node is not None and start <= name_node.start_byte < end:
+            text = source[start : name_node.start_byte] + source[name_node.end_byte : end]
+            name_row, name_column = name_node.start_point
+            unit.name_line, header_start = name_row + 1, max(start, name_node.start_byte - name_column)
+        indentation = _INDENTATION.match(source, start - column)
+        unit.body_hash = hash_body(text, indentation[0] if indentation else b"")
+        header = source[header_start : min(body.start_byte if body else end, header_start + 4 * SIGNATURE_LENGTH_MAX)]
+        if body is None and b"=" in (first_line := header.partition(b"\n")[0]):
+            header = first_line
+        unit.signature = b" ".join(header.split()).decode(errors="replace")[:SIGNATURE_LENGTH_MAX].rstrip(":; ")
+        self.units.append(unit)
+        self._declarations.append(len(self.expressions))
+        return len(self.units) - 1
+
+    @contextmanager
+    def _open(self, scope: FormScope) -> Iterator[int]:
+        parent = scope.parent = self.scope_index
+        scope.block = self.block_index
+        scope.start = self._add(ex.DefinitionExpr(len(self.scopes)))
+        if scope.kind in ("function", "class") and not scope.name.startswith("<"):
+            self._lists[keys.DEFINITION + scope.name].append(scope.start)
+        self.scopes.append(scope)
+        self._prefixes.append(keys.join_names(self._prefixes[parent], scope.name)[-QUALIFIED_NAME_LENGTH_MAX:])
+        self.move_to(len(self.scopes) - 1, 0)
+        try:
+            yield scope.start
+        finally:
+            scope.end = len(self.expressions)
+            self.move_to(parent, scope.block)
+
+    def _bind(self, assignment: ex.AssignExpr, block: int, visibility: Visibility) -> None:
+        index = self._add(assignment, assignment.value)
+        scope, value = self.scopes[assignment.scope], self.expressions[assignment.value]
+        is_import = isinstance(value, ex.ImportExpr)
+        if is_import and scope.namespace is not None:
+            visibility = "file"
+        scope.bindings.setdefault(assignment.name, []).append(NameBinding(index, block, visibility))
+        if is_import or (scope.kind in ("module", "namespace") and not isinstance(value, ex.CallExpr)):
+            if isinstance(value, ex.DefinitionExpr):
+                original = self.scopes[value.scope].name
+            else:
+                original = last_name(self.expressions.__getitem__, assignment.value)
+            if original and original != assignment.name:
+                self._lists[keys.ALIAS + original].append(index)
+
+    def _bind_access_path(self, owner: int, step: str, store: int) -> None:
+        """Bind `a.b` like a variable, so that a later read in the same scope sees this value alone."""
+        if path := access_path(self.expressions.__getitem__, owner):
+            self.scope.bindings.setdefault("".join(path[1]) + step, []).append(
+                NameBinding(store, self.block_index, "file")
+            )
+
+    def _find_receiver_type(self, owner: ex.Expression) -> int | None:
+        """The scope of the class whose `this` or `self` an expression is, if it is one."""
+        if isinstance(owner, ex.ReceiverExpr):
+            return owner.scope
+        if not isinstance(owner, ex.NameExpr):
+            return None
+        scope = self.scope
+        while owner.name not in scope.bindings and scope.parent is not None:
+            scope = self.scopes[scope.parent]
+        is_receiver = any(first.kind == "receiver" and first.name == owner.name for first in scope.parameters[:1])
+        return scope.parent if is_receiver else None

@@ -1,0 +1,132 @@
+"""The stored form of a file, which is read record by record.
+
+As Python objects, forms take about twenty times the size of their source. So a loaded form stays a few byte strings,
+and an expression is decoded each time that it is needed.
+"""
+
+from array import array
+from bisect import bisect_left
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import accumulate
+from typing import Generic, TypeVar
+from zlib import crc32
+
+from msgspec import Struct, msgpack
+
+from cortex.code.form.expressions import AnyExpression, Expression
+from cortex.code.form.scopes import FormBlock, FormScope, FormUnit
+
+# Part of the index's version: raise it when the same source would give another form, other units or other mentions.
+FORM_VERSION = 1
+# A link packs an operand and the distance to an expression that uses it into one number, so that links sort by operand.
+LINK_SHIFT = 32
+_DECODED_SCOPE_FACTOR = 9
+_FORM_OVERHEAD_BYTES = 3000
+
+_Record = TypeVar("_Record")
+_encode = msgpack.Encoder().encode
+
+
+class _Table(Struct, array_like=True):
+    offsets: bytes
+    records: bytes
+
+
+class _StoredForm(Struct, array_like=True):
+    expressions: _Table
+    scopes: _Table
+    blocks: _Table
+    units: _Table
+    lists: _Table
+    list_hashes: bytes
+    links: bytes
+
+
+_FORM = msgpack.Decoder(_StoredForm)
+_EXPRESSION: "msgpack.Decoder[Expression]" = msgpack.Decoder(AnyExpression)
+_SCOPE = msgpack.Decoder(FormScope)
+_BLOCK = msgpack.Decoder(FormBlock)
+_UNIT = msgpack.Decoder(FormUnit)
+_LIST = msgpack.Decoder(tuple[str, list[int]])
+
+
+def encode_form(
+    expressions: Sequence[Expression],
+    scopes: Sequence[FormScope],
+    blocks: Sequence[FormBlock],
+    units: Sequence[FormUnit],
+    lists: Mapping[str, list[int]],
+    links: Iterable[int],
+) -> bytes:
+    """Encode what a builder has collected."""
+    hashed = sorted([(crc32(key.encode()), key) for key in lists])
+    return _encode(
+        _StoredForm(
+            _encode_table(expressions),
+            _encode_table(scopes),
+            _encode_table(blocks),
+            _encode_table(units),
+            _encode_table([(key, lists[key]) for _, key in hashed]),
+            array("I", [code for code, _ in hashed]).tobytes(),
+            array("Q", sorted(links)).tobytes(),
+        )
+    )
+
+
+def _encode_table(records: Iterable[object]) -> _Table:
+    encoded = list(map(_encode, records))
+    return _Table(array("I", accumulate(map(len, encoded), initial=0)).tobytes(), b"".join(encoded))
+
+
+class _TableReader(Generic[_Record]):
+    def __init__(self, table: _Table, decoder: "msgpack.Decoder[_Record]") -> None:
+        self._offsets = array("I", table.offsets)
+        self._records = table.records
+        self._decode = decoder.decode
+        self.count = len(self._offsets) - 1
+
+    def read(self, index: int) -> _Record:
+        return self._decode(self._records[self._offsets[index] : self._offsets[index + 1]])
+
+
+class Form:
+    """A loaded form. `expression`, `scope`, `block` and `unit` read a record by its index."""
+
+    def __init__(self, encoded: bytes) -> None:
+        stored = _FORM.decode(encoded)
+        expressions, units = _TableReader(stored.expressions, _EXPRESSION), _TableReader(stored.units, _UNIT)
+        self.expression, self.expression_count = expressions.read, expressions.count
+        self.unit, self.unit_count = units.read, units.count
+        self.block = _TableReader(stored.blocks, _BLOCK).read
+        # What the form takes once all its scopes are decoded.
+        self.size_bytes = _FORM_OVERHEAD_BYTES + len(encoded) + _DECODED_SCOPE_FACTOR * len(stored.scopes.records)
+        self._scopes = _TableReader(stored.scopes, _SCOPE)
+        self._decoded_scopes: dict[int, FormScope] = {}
+        self._lists = _TableReader(stored.lists, _LIST)
+        self._list_hashes = array("I", stored.list_hashes)
+        self._links = array("Q", stored.links)
+
+    def scope(self, index: int) -> FormScope:
+        """Read a scope; the file's own is 0."""
+        scope = self._decoded_scopes.get(index)
+        if scope is None:
+            scope = self._decoded_scopes[index] = self._scopes.read(index)
+        return scope
+
+    def listed(self, key: str) -> list[int]:
+        """The expressions under one of the keys of `keys.py`."""
+        code = crc32(key.encode(errors="replace"))
+        position = bisect_left(self._list_hashes, code)
+        while position < self._lists.count and self._list_hashes[position] == code:
+            stored_key, expressions = self._lists.read(position)
+            if stored_key == key:
+                return expressions
+            position += 1
+        return []
+
+    def consumers(self, operand: int) -> list[int]:
+        """The expressions into which the value of `operand` goes."""
+        first = operand << LINK_SHIFT
+        start = bisect_left(self._links, first)
+        stop = bisect_left(self._links, (operand + 1) << LINK_SHIFT, start)
+        return [operand + link - first for link in self._links[start:stop]]

@@ -1,0 +1,174 @@
+"""The expressions of the intermediate form.
+
+An expression refers to its operands by their index in the file. Indexes grow in the order of execution, so they also
+serve as positions. The methods of `ExpressionBuilder` and `FormBuilder` say what each kind means.
+"""
+
+from typing import Literal
+
+from msgspec import Struct
+
+# The index of every expression whose value is not known.
+OPAQUE = 0
+
+CallKind = Literal["call", "decorate", "iterate", "enter", "raise", "operator"]
+
+
+class Expression(Struct, tag_field="op", array_like=True, omit_defaults=True, gc=False):
+    """The base of all expressions."""
+
+
+class OpaqueExpr(Expression, tag=0):
+    pass
+
+
+class ConstantExpr(Expression, tag=1):
+    type: str
+    value: str | int | None
+
+
+class NameExpr(Expression, tag=2):
+    name: str
+    scope: int
+    line: int
+    block: int
+
+
+class AttributeExpr(Expression, tag=3):
+    name: str
+    scope: int
+    line: int
+    owner: int
+
+
+class ImportExpr(Expression, tag=4):
+    name: str
+    scope: int
+    line: int
+    specifier: str
+
+
+class CallExpr(Expression, tag=5):
+    callee: int
+    scope: int
+    line: int
+    arguments: tuple[int, ...] = ()
+    keywords: tuple[tuple[str, int], ...] = ()
+    kind: CallKind = "call"
+
+
+class SubscriptExpr(Expression, tag=6):
+    owner: int
+    key: int
+
+
+class SliceExpr(Expression, tag=7):
+    owner: int
+    start: int | None
+    stop: int | None
+
+
+class SequenceExpr(Expression, tag=8):
+    type: str
+    items: tuple[int, ...]
+    ordered: bool
+
+
+class MappingExpr(Expression, tag=9):
+    type: str
+    pairs: tuple[tuple[int | None, int], ...]
+
+
+class CollectionExpr(Expression, tag=10):
+    type: str
+    element: int
+    key: int | None
+
+
+class UnionExpr(Expression, tag=11):
+    options: tuple[int, ...]
+
+
+class ElementExpr(Expression, tag=12):
+    owner: int
+    position: int | None = None
+
+
+class SpreadExpr(Expression, tag=13):
+    owner: int
+
+
+class DefinitionExpr(Expression, tag=14):
+    """The function, class or namespace whose body is `scope`."""
+
+    scope: int
+
+
+class ParameterExpr(Expression, tag=15):
+    scope: int
+    position: int
+
+
+class InstanceExpr(Expression, tag=16):
+    type: int
+    arguments: tuple[int, ...] = ()
+
+
+class TypeExpr(Expression, tag=17):
+    instance: int
+
+
+class TypeParameterExpr(Expression, tag=18):
+    scope: int
+    position: int
+    bound: int
+
+
+class ReceiverExpr(Expression, tag=19):
+    scope: int
+    kind: Literal["instance", "class", "super"]
+
+
+class NamespaceExpr(Expression, tag=20):
+    name: str
+
+
+class DeclaredExpr(Expression, tag=21):
+    declared: int
+    value: int
+
+
+class AssignExpr(Expression, tag=22):
+    """Binds a name. `unit` is the ordinal of the unit that it declares, or 0."""
+
+    name: str
+    scope: int
+    value: int
+    unit: int = 0
+
+
+class StoreExpr(Expression, tag=23):
+    name: str
+    scope: int
+    line: int
+    owner: int
+    value: int
+
+
+class StoreItemExpr(Expression, tag=24):
+    owner: int
+    key: int
+    value: int
+
+
+class ReturnExpr(Expression, tag=25):
+    scope: int
+    value: int
+
+
+AnyExpression = (
+    OpaqueExpr | ConstantExpr | NameExpr | AttributeExpr | ImportExpr | CallExpr | SubscriptExpr | SliceExpr
+    | SequenceExpr | MappingExpr | CollectionExpr | UnionExpr | ElementExpr | SpreadExpr | DefinitionExpr
+    | ParameterExpr | InstanceExpr | TypeExpr | TypeParameterExpr | ReceiverExpr | NamespaceExpr | DeclaredExpr
+    | AssignExpr | StoreExpr | StoreItemExpr | ReturnExpr
+)  # fmt: skip

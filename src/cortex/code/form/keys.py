@@ -1,0 +1,33 @@
+"""The keys under which a form lists expressions, and under which the index finds files.
+
+A bare name lists the places that read or import it. Each prefix below, followed by a name, lists something else.
+"""
+
+import re
+
+ALIAS = "="  # top-level assignments and imports that give the name another name
+BASE = "^"  # classes and extensions with a base of the name
+DEFINITION = "!"  # functions and classes of the name
+EXTENSION = "+"  # extensions of a type of the name
+IMPORT = "<"  # imports whose specifier ends in the word
+MEMBER = ":"  # definitions of a shared namespace, by their full dotted name
+NAMESPACE = "{"  # declarations of the shared namespace, or of one inside it
+
+# Keys that begin with a space are only looked up within a file, and are not mentions.
+PRIVATE = " "
+LOCAL = " ."  # reads of a function's own variable
+STORE = " ="  # assignments to an attribute of the name, other than the receiver's
+ITEM_STORE = " ["  # assignments to an item of a container of the name
+IMPORTS = " imports"
+
+_WORD = re.compile(r"[\w$-]+")
+
+
+def import_words(specifier: str) -> list[str]:
+    """The last two words of a specifier, since the last may be a file's extension. `..` has one empty word."""
+    return _WORD.findall(specifier)[-2:] or [""]
+
+
+def join_names(outer: str, name: str) -> str:
+    """Join two dotted names, either of which may be empty."""
+    return f"{outer}.{name}" if outer and name else outer or name

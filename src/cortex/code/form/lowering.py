@@ -1,0 +1,128 @@
+"""The walk over a syntax tree that all languages share."""
+
+from collections import deque
+from collections.abc import Callable
+from typing import Any, ClassVar
+
+from tree_sitter import Node
+
+from cortex.code.form.builder import FormBuilder
+from cortex.code.form.expressions import OPAQUE
+from cortex.code.form.scopes import END_OF_FILE
+from cortex.code.units import ParsedFile
+
+NESTING_MAX = 100
+ERROR_LINES_MAX = 20
+
+
+class Lowering:
+    """Lowers one file. A language subclasses it with a method `on_<node type>` for each type that it understands.
+
+    Such a method returns the node's value, or None for a statement. Of any other node the children are lowered.
+    """
+
+    # Node types that add one to a unit's complexity.
+    branches: ClassVar[frozenset[str]] = frozenset()
+    _handlers: ClassVar[dict[str, Callable[[Any, Node], int | None]]] = {}
+
+    def __init_subclass__(cls) -> None:
+        cls._handlers = {name.removeprefix("on_"): getattr(cls, name) for name in dir(cls) if name.startswith("on_")}
+
+    def __init__(self, source: bytes) -> None:
+        self.source = source
+        self.builder = FormBuilder(source)
+        self._depth = 0
+        self._postponed: deque[tuple[Node, int, int]] = deque()
+        self._skipped_lines: list[int] = []
+
+    def run(self, root: Node) -> ParsedFile:
+        """Lower the file whose syntax tree is `root`."""
+        self.lower(root)
+        while self._postponed:
+            node, scope, block = self._postponed.popleft()
+            self.builder.move_to(scope, block)
+            self.builder.scope.end = END_OF_FILE
+            self.lower(node)
+        return self.builder.finish(sorted({*find_error_lines(root), *self._skipped_lines})[:ERROR_LINES_MAX])
+
+    def lower(self, node: Node | None) -> int:
+        """Lower a node and return its value. One that is nested too deeply is lowered last, and its value is lost."""
+        if node is None:
+            return OPAQUE
+        if self._depth >= NESTING_MAX:
+            self._postponed.append((node, self.builder.scope_index, self.builder.block_index))
+            return OPAQUE
+        node_type = node.type
+        if node_type in self.branches:
+            self.builder.count_branch()
+        self._depth += 1
+        try:
+            return self._handlers.get(node_type, Lowering.lower_children)(self, node) or OPAQUE
+        except RecursionError:
+            # Handlers recurse by themselves through patterns and types. The line is reported as a syntax error.
+            self._skipped_lines.append(node.start_point[0] + 1)
+            return OPAQUE
+        finally:
+            self._depth -= 1
+
+    def lower_field(self, node: Node, field: str) -> int:
+        """Lower the child in a field, which may be missing."""
+        return self.lower(node.child_by_field_name(field))
+
+    def lower_children(self, node: Node | None) -> None:
+        """Lower the children of a node for their effects."""
+        if node is not None:
+            for child in node.named_children:
+                self.lower(child)
+
+    def lower_each(self, node: Node | None) -> list[int]:
+        """The values of a node's children, without comments."""
+        return [self.lower(child) for child in code_children(node)]
+
+    def lower_last(self, node: Node) -> int:
+        """The value of the last child: a handler for parentheses, `await` and the like."""
+        values = self.lower_each(node)
+        return values[-1] if values else OPAQUE
+
+    def lower_name(self, node: Node) -> int:
+        """A handler for identifiers."""
+        return self.builder.name(self.source[node.start_byte : node.end_byte].decode("utf-8", "replace"), node)
+
+    def lower_block(self, node: Node | None) -> None:
+        """A handler for statements that may be skipped."""
+        with self.builder.block():
+            self.lower_children(node)
+
+    def lower_loop(self, node: Node | None) -> None:
+        """A handler for statements that may be repeated."""
+        with self.builder.block(loop=True):
+            self.lower_children(node)
+
+    def skip(self, node: Node) -> None:
+        """A handler for nodes that mean nothing to the form."""
+
+    def text(self, node: Node | None) -> str:
+        """The source of a node; empty for a missing one."""
+        return "" if node is None else self.source[node.start_byte : node.end_byte].decode("utf-8", "replace")
+
+    def field_text(self, node: Node, field: str) -> str:
+        """The source of the child in a field."""
+        return self.text(node.child_by_field_name(field))
+
+
+def code_children(node: Node | None) -> list[Node]:
+    """The named children of a node, without comments."""
+    return [] if node is None else [child for child in node.named_children if not child.is_extra or child.is_error]
+
+
+def find_error_lines(root: Node) -> list[int]:
+    """The first lines on which the parser skipped or missed something."""
+    lines: set[int] = set()
+    pending = [root] if root.has_error else []
+    while pending and len(lines) < ERROR_LINES_MAX:
+        node = pending.pop()
+        broken = [child for child in node.children if child.has_error]
+        if not broken:
+            lines.add(node.start_point[0] + 1)
+        pending += reversed(broken)
+    return sorted(lines)

@@ -1,0 +1,88 @@
+"""The scopes of the intermediate form, with their parameters, bindings and blocks."""
+
+from typing import Literal
+
+from msgspec import Struct
+
+from cortex.code.form.expressions import OPAQUE
+
+ScopeKind = Literal["module", "namespace", "class", "extension", "function"]
+ParameterKind = Literal["positional", "keyword", "rest", "keyword_rest", "receiver"]
+
+# static:       takes no receiver.
+# class_method: its receiver is the class.
+# property:     reading it calls it.
+# setter:       assigning to it calls it.
+# declaration:  a prototype or overload signature, which gives way to a definition of the same name.
+# structural:   an interface that every type with its methods implements.
+# partial:      a class that shares its members with the other partial classes of its name and namespace.
+# transparent:  a wrapper that stands for the function that it wraps.
+ScopeFlag = Literal[
+    "static", "class_method", "property", "setter", "declaration", "structural", "partial", "transparent"
+]
+
+# scope: the whole scope, and other files.  file: not other files.  block: the current block only.
+Visibility = Literal["scope", "file", "block"]
+
+END_OF_FILE = 2**31 - 1
+
+
+class NameBinding(Struct, array_like=True, omit_defaults=True, gc=False):
+    """One assignment to a name: the index of its expression, and the block in which it runs."""
+
+    expression: int
+    block: int = 0
+    visibility: Visibility = "scope"
+
+
+class FormBlock(Struct, array_like=True, gc=False):
+    """Statements that may be skipped or repeated. Block 0 is the body of every scope."""
+
+    parent: int
+    loop: bool
+    start: int
+    end: int = END_OF_FILE
+
+
+class FormParameter(Struct, array_like=True, gc=False):
+    name: str
+    kind: ParameterKind
+    declared: int
+    default: int | None
+
+
+class FormScope(Struct, omit_defaults=True, gc=False):
+    """The body of a file, namespace, class, extension or function.
+
+    Its expressions are those from `start`, which is its `DefinitionExpr`, to `end`. `block` is the block of the parent
+    that contains it. `namespace` is set where its names are shared with other files.
+    """
+
+    kind: ScopeKind
+    name: str = ""
+    unit: int = 0
+    parent: int | None = None
+    block: int = 0
+    start: int = 0
+    end: int = END_OF_FILE
+    flags: tuple[ScopeFlag, ...] = ()
+    namespace: str | None = None
+    bindings: dict[str, list[NameBinding]] = {}
+    wildcards: list[int] = []
+    parameters: list[FormParameter] = []
+    type_parameters: int = 0
+    returns: list[int] = []
+    yields: list[int] = []
+    declared_result: int = OPAQUE
+    bases: list[int] = []
+    extends: int = OPAQUE
+    stores: dict[str, list[int]] = {}
+
+
+class FormUnit(Struct, array_like=True, gc=False):
+    """What the resolver needs of a unit. `expression` is the `DefinitionExpr` or `AssignExpr` that declares it."""
+
+    name: str
+    qualified_name: str
+    line: int
+    expression: int

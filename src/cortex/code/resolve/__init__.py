@@ -1,0 +1,1 @@
+"""Finds the edges of a tree on demand, from the intermediate forms of its files."""

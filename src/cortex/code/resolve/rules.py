@@ -1,0 +1,108 @@
+"""What a language tells the resolver: how its modules are found, and how its names and calls behave."""
+
+import posixpath
+from collections.abc import Mapping, Sequence
+from typing import ClassVar, Literal
+
+from cortex.code.form import keys
+from cortex.code.resolve.tree_view import TreeView
+
+# What a library function returns. Its subject is the receiver of a method, or the first argument of a function.
+LibraryResult = Literal[
+    "subject",  # the subject itself: `clone`, `unwrap`, `filter`, `bind`
+    "last_argument",
+    "element",  # what a loop over the subject gives: `next`
+    "item",  # the subject's item under the next argument, or the default after that: `get`, `pop`
+    "elements",  # a list of what a loop over the subject gives: `sorted`, `keys`
+    "values",  # a list of a mapping's values
+    "pairs",  # a list of a mapping's keys and values
+    "numbered",  # a list of numbers and elements: `enumerate`
+    "zipped",  # a list of tuples with an element of each argument
+    "arguments",  # a list of the arguments: `List.of`
+    "mapped",  # a list of the results of the function among the arguments: `map`
+    "attribute",  # the subject's member that the next argument names: `getattr`
+    "type",  # the class of the subject
+    "string",
+]
+
+
+class LanguageRules:
+    """The defaults, which a language overrides. An instance serves one state of one tree, so it may cache.
+
+    A module is a string that the language chooses: by default a file's path, or a folder's with a trailing slash.
+    """
+
+    # Languages of one family can call each other.
+    family: ClassVar[str] = ""
+    # The names under which a class binds its constructors.
+    constructors: ClassVar[tuple[str, ...]] = ("constructor",)
+    # A bare name in a method may be a member of the enclosing classes or of their bases.
+    implicit_receiver: ClassVar[bool] = False
+    # Functions of one name coexist, and a call picks among them by the number and types of its arguments.
+    overloads: ClassVar[bool] = False
+    # A name can be used above its definition.
+    hoisting: ClassVar[bool] = True
+    # A declared type is final: bodies are not read for a result, nor subclasses for a missing member.
+    static_types: ClassVar[bool] = False
+    # The lowering uses `share_scope` or shared namespaces.
+    shared_namespaces: ClassVar[bool] = False
+    # Code in the namespace `a.b` sees the members of `a`. It always sees those of the root.
+    nested_namespaces: ClassVar[bool] = False
+    # What a module gets by `import_all` can be imported from it in turn.
+    exports_wildcards: ClassVar[bool] = True
+    # `mapping.name` reads the item "name".
+    items_are_attributes: ClassVar[bool] = False
+    # The name of a module's default export. Its uses are only looked for in the files that import the module.
+    default_export: ClassVar[str] = ""
+    # The methods behind syntax, for the keys `call`, `subscript`, `iterate`, `next`, `enter` and `exit`.
+    protocols: ClassVar[Mapping[str, tuple[str, ...]]] = {}
+    # Outside types that say nothing about a value, such as `any`, by the names that `global_name` or imports give.
+    vague_types: ClassVar[frozenset[str]] = frozenset()
+    # Outside functions by their full name, and methods that the tree does not define as `.name`.
+    library_results: ClassVar[Mapping[str, LibraryResult]] = {}
+    # Those, named likewise, that certainly call the functions that are passed to them. Any other possibly does.
+    library_callers: ClassVar[frozenset[str]] = frozenset()
+
+    def __init__(self, tree: TreeView) -> None:
+        self.tree = tree
+
+    def find_module(self, path: str, specifier: str) -> str | None:
+        """The module that the file `path` imports by `specifier`; None if it is outside the tree."""
+        return None
+
+    def module_files(self, module: str) -> Sequence[str]:
+        """The files whose top-level names are the members of a module."""
+        return sorted(self.tree.files_in(module.rstrip("/"))) if module.endswith("/") else [module]
+
+    def find_submodule(self, module: str, name: str) -> str | None:
+        """The module `name` inside a module whose files do not bind that name."""
+        return None
+
+    def implicit_modules(self, path: str) -> Sequence[str]:
+        """The modules whose members a file sees without an import, such as its Go package."""
+        return ()
+
+    def find_global_module(self, path: str, name: str) -> str | None:
+        """The module that a name stands for where nothing binds it, such as a Rust crate."""
+        return None
+
+    def global_name(self, name: str) -> str | None:
+        """The outside name for a name that nothing binds. None makes it unknown, which gives possible edges."""
+        return name
+
+    def literal_type_name(self, type_name: str) -> str:
+        """The outside name for the type of a constant or container."""
+        return type_name
+
+    def accepts_type(self, declared: str, passed: str) -> bool:
+        """For overloads: whether a parameter of one outside type may take an argument of a different one."""
+        return True
+
+    def import_words(self, path: str) -> Sequence[str]:
+        """Words of which one is among the last two of any specifier that leads to this file."""
+        folder, name = posixpath.split(path)
+        return [*keys.import_words(posixpath.splitext(name)[0]), *keys.import_words(folder), ""]
+
+    def module_name(self, path: str) -> str:
+        """What precedes the qualified names of a file's units in the call graph."""
+        return posixpath.splitext(path)[0].replace("/", ".")
