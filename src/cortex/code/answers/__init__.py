@@ -1,0 +1,1 @@
+"""Answers about the code of one tree: definitions, callers, impact, structure, and what hooks report."""
