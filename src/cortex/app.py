@@ -162,7 +162,7 @@ def app_on(
 
 
 def _open_device_loop(context: Context) -> Syncing:
-    from cortex.cluster.sync.device import DeviceLoop
+    from cortex.cluster.sync.device import DeviceLoop  # a single node never imports it
 
     loop = DeviceLoop(context)
     if not context.caller.alone and context.database.writable:
@@ -171,13 +171,13 @@ def _open_device_loop(context: Context) -> Syncing:
 
 
 def _open_side_loop(context: Context) -> Syncing:
-    from cortex.cluster.membership.side_sync import open_side_loop
+    from cortex.cluster.membership.side_sync import open_side_loop  # a single node never imports it
 
     return open_side_loop(context)
 
 
 def _open_relay(database: Database) -> ClusterOrder:
-    from cortex.cluster.consensus.relay import RelayClient
+    from cortex.cluster.consensus.relay import RelayClient  # a single node never imports it
 
     return RelayClient(database)
 

@@ -9,6 +9,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -241,3 +242,24 @@ def test_members_use_an_external_etcd_and_join_over_rest(tmp_path: Path, stack: 
     vote(two, "through the second member")
     assert_in_step([one, two], 2)
     assert [] == one.find_etcd_pids() + two.find_etcd_pids()
+
+
+@pytest.mark.soak
+def test_a_request_repeated_at_other_members_with_its_idempotency_key_counts_once(tmp_path: Path) -> None:
+    def post(path: str, body: object, node: LocalNode) -> Any:
+        headers = {"authorization": f"Bearer {node.key}", "idempotency-key": path}
+        answer = httpx2.post(node.url + path, json=body, headers=headers, trust_env=False, timeout=60)
+        return None if answer.status_code == 503 else answer.raise_for_status().json()
+
+    with start_cluster(tmp_path) as cluster:
+
+        def post_to_all(path: str, body: object) -> list[Any]:
+            return [wait_for(path, partial(post, path, body, node)) for node in cluster.nodes]
+
+        [fact_id] = {fact["id"] for fact in post_to_all("/v1/facts", {"content": "once"})}
+        wait_for("facts to sync", lambda: all(node.call("GET", "/v1/cluster/check")["ok"] for node in cluster.nodes))
+        [vote_id] = {vote["vote_id"] for vote in post_to_all(f"/v1/facts/{fact_id}/votes", {"vote": 1})}
+
+        assert_in_step(cluster.nodes, 1)
+        assert [(vote_id,)] == query(cluster.nodes[0].db, "SELECT event_id FROM vote_ledger WHERE kind = 'vote'")
+        assert 0 == cluster.nodes[0].call("GET", "/v1/cluster/conflicts")["open"]

@@ -13,6 +13,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from tests.cli import argv
 
 from cortex.cluster.etcd import process
+from cortex.cluster.etcd.client import EtcdClient
 from cortex.cluster.etcd.program import EtcdProgram
 from cortex.cluster.membership import certificates, tokens
 from cortex.cluster.membership.roster import Roster, RosterEntry
@@ -184,3 +185,8 @@ def test_a_single_node_imports_nothing_of_the_cluster() -> None:
     )
 
     assert "[]\n" == subprocess.check_output([sys.executable, "-c", script], text=True)
+
+
+def test_an_endpoint_with_an_impossible_host_name_is_refused() -> None:
+    with pytest.raises(Invalid, match="not an endpoint"):
+        EtcdClient(["http://etcd..invalid:2379"])

@@ -125,7 +125,10 @@ def test_each_kind_of_change_works_through_another_member_than_the_one_before(cl
 
     assert ["trusted"] * 3 == [node.vote("early").level for node in nodes]
     assert 6 == cluster.count_agreed_votes()
-    assert [[]] * 3 == [node.call(r.VerifyVotes()).findings for node in nodes]
+    nodes[0].call(r.CastVote(id=nodes[0].call(r.StoreFact(content="Only the first node has this")).id, vote=1))
+    assert 7 == cluster.count_agreed_votes()
+    verified = [node.call(r.VerifyVotes()) for node in nodes]
+    assert [([], 0), ([], 1), ([], 1)] == [(report.findings, report.texts_absent) for report in verified]
 
 
 def test_an_agent_added_over_the_network_votes_through_any_member_with_the_same_promise(cluster: Members) -> None:

@@ -18,6 +18,7 @@ from cortex.rest.routes import declared_routes
 
 ROUTES = declared_routes(OPERATIONS)
 DOCUMENT = openapi.document(ROUTES)
+ENDPOINTS = [*((route.method, route.path) for route in ROUTES), ("POST", "/v1/sync")]
 
 
 def parts(within: Any) -> list[dict[str, Any]]:
@@ -41,8 +42,8 @@ def test_the_document_has_every_route_once() -> None:
         (method.upper(), path, told) for path, methods in DOCUMENT["paths"].items() for method, told in methods.items()
     ]
 
-    assert {(route.method, route.path) for route in ROUTES} == {(method, path) for method, path, _ in described}
-    assert len(ROUTES) == len({told["operationId"] for _, _, told in described})
+    assert set(ENDPOINTS) == {(method, path) for method, path, _ in described}
+    assert len(ENDPOINTS) == len({told["operationId"] for _, _, told in described})
     for _, path, told in described:
         inside = {part["name"] for part in told["parameters"] if part.get("in") == "path"}
         assert set(re.findall(r"{(\w+)}", path)) == inside
@@ -57,7 +58,7 @@ def test_the_document_is_sound() -> None:
         if isinstance(reference := part.get("$ref"), str):
             _, kind, name = reference.removeprefix("#/").split("/")
             assert name in DOCUMENT["components"][kind], reference
-    assert len(ROUTES) == len(list(schemathesis.openapi.from_dict(DOCUMENT).get_all_operations()))
+    assert len(ENDPOINTS) == len(list(schemathesis.openapi.from_dict(DOCUMENT).get_all_operations()))
 
 
 @pytest.mark.parametrize(

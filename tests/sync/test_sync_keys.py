@@ -7,6 +7,7 @@ import zlib
 from contextlib import closing
 from typing import Any
 
+import jsonschema
 import pytest
 from msgspec import structs
 from sites import Site, Sites
@@ -14,7 +15,8 @@ from sites import Site, Sites
 from cortex.cluster.sync import device_log
 from cortex.errors import Forbidden
 from cortex.ops.sync import compression
-from cortex.requests import ForgetFact, ListProjects, RenameProject
+from cortex.requests import ForgetFact, ListProjects, RenameProject, RevokeKey
+from cortex.rest import openapi
 
 HELLO = b'{"v":1,"node":"n","at":"2026-01-01T00:00:00.000000Z","have":{}}'
 
@@ -117,3 +119,25 @@ def test_a_hub_that_refuses_personal_data_refuses_it_from_devices(sites: Sites) 
     laptop.call(ForgetFact(id=fact.id))
 
     assert ["harmless"] == hub.texts()
+
+
+def test_a_key_replaced_under_its_name_keeps_the_projects_of_its_device(hub: Site, laptop: Site) -> None:
+    laptop.store("mine", project="draft")
+    laptop.sync()
+    hub.call(RevokeKey(id="laptop"))
+    laptop.join(hub).call(RenameProject(old="draft", new="final"))
+
+    laptop.sync()
+
+    assert ["final"] == [project.name for project in hub.call(ListProjects()).projects]
+
+
+def test_an_answer_fits_the_openapi_document(hub: Site) -> None:
+    hub.store("a fact")
+    document = openapi.document(())
+    schema = document["paths"]["/v1/sync"]["post"]["responses"]["200"]["content"]["application/json"]["schema"]
+
+    _, answer = post(hub, hub.make_key(), HELLO)
+
+    assert answer["logs"]
+    jsonschema.validate(answer, schema | {"components": document["components"]})

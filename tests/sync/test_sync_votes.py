@@ -1,11 +1,14 @@
 """Votes cast on a device are counted by its hub, once, and the hub's verdicts show on the device."""
 
 import shutil
+from typing import Any
 
 import pytest
 from sites import Site, Sites
 
+from cortex.cluster.sync import ballot_queue
 from cortex.errors import Conflict, IdConflict, Retracted, Unavailable
+from cortex.ops.context import Context
 from cortex.ops.sync import verdicts
 from cortex.requests import (
     AddAgent,
@@ -19,6 +22,7 @@ from cortex.requests import (
     RevokeAgent,
     SearchFacts,
     ShowFact,
+    StoreFact,
     UnsetHub,
 )
 
@@ -55,7 +59,7 @@ def test_ballots_signed_offline_count_once_and_in_order(hub: Site, laptop: Site,
     with pytest.raises(Conflict, match="2 votes"):
         laptop.call(UnsetHub())
     hub.online, hub.loses = True, "/v1/votes/batch"
-    with pytest.raises(Unavailable):
+    with pytest.raises(Unavailable, match="proxy answers with status 502"):
         laptop.sync()
     hub.loses = ""
 
@@ -109,3 +113,41 @@ def test_two_nodes_with_each_other_as_hub_count_votes_in_one_place(sites: Sites,
     votes = [site.call(CastVote(id=fact.id, vote=1)).vote_id for site in (hub, other)]
 
     assert (votes, []) == (hub.column(VOTES), other.column(VOTES))
+
+
+def test_a_vote_cast_during_a_round_waits_for_its_fact(hub: Site, laptop: Site) -> None:
+    hub.online = False
+    laptop.call(CastVote(id=laptop.store("early").id, vote=1))
+    hub.online = True
+    next_batches = ballot_queue.next_batches
+
+    async def vote_once_the_queue_is_empty(ctx: Context, *arguments: Any) -> Any:
+        if not await ctx.database.read(ballot_queue.last_waiting):
+            patch.undo()
+            late = await laptop.app.call(StoreFact(content="late"))
+            await ballot_queue.queue_votes(ctx, [CastVote(id=late.id, vote=1)], None, None)
+        return await next_batches(ctx, *arguments)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(ballot_queue, "next_batches", vote_once_the_queue_is_empty)
+        assert laptop.sync().ok
+
+    assert laptop.sync().ok
+    assert 2 == len(hub.column(VOTES))
+
+
+def test_an_objection_that_arrives_before_its_fact_is_fetched_again(hub: Site, laptop: Site) -> None:
+    hub.call(CastVote(id=hub.store("early").id, vote=1))
+    late = []
+
+    async def object_after_the_exchange(*_: object) -> list[Any]:
+        late.append((await hub.app.call(StoreFact(content="late"))).id)
+        await hub.app.call(CastVote(id=late[0], vote=-1, reason="outdated"))
+        return []
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(ballot_queue, "next_batches", object_after_the_exchange)
+        laptop.sync()
+    laptop.sync()
+
+    assert "outdated" == laptop.call(ShowFact(id=late[0])).objection.reason

@@ -286,8 +286,8 @@ def check_log_is_ours(log: Log, last: CheckpointState, key: NodeKey, events: tup
         return
     if last.restored:
         raise Unavailable(
-            "this file has left a cluster or was put back from a backup, and the votes log does not say so yet",
-            "`cortex vote-ledger init` says so with the admin key",
+            "this file has left a cluster or was put back from a backup, which its votes log has to record first",
+            "`cortex vote-ledger init` records it, with the admin key",
         )
     if key.vkey(log.origin) != log.vkey:
         raise Unavailable(

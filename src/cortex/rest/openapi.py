@@ -8,6 +8,7 @@ import msgspec
 
 from cortex._version import __version__
 from cortex.errors import BY_KIND, by_kind
+from cortex.ledger.exchange.messages import SyncMessage
 from cortex.ops import file_fields
 from cortex.ops.operation import json_pattern, schema_custom
 from cortex.rest.routes import BY_QUERY, HttpRoute
@@ -72,7 +73,7 @@ def document(routes: Iterable[HttpRoute]) -> Schema:
     """The whole document, as plain data."""
     routes = tuple(routes)
     types = {kind for route in routes for kind in (route.operation.request, route.operation.response)}
-    ordered = sorted(types, key=lambda kind: kind.__name__)
+    ordered = sorted(types | {SyncMessage}, key=lambda kind: kind.__name__)
     _, made = msgspec.json.schema_components(
         ordered, schema_hook=schema_custom, ref_template="#/components/schemas/{name}"
     )
@@ -82,6 +83,7 @@ def document(routes: Iterable[HttpRoute]) -> Schema:
     for route in routes:
         described = _operation(route, schemas, taken)
         found.setdefault(route.path, {})[route.method.lower()] = described
+    found["/v1/sync"] = {"post": _describe_sync()}
     answers = {schema_name(kind) for kind in types} - {schema_name(route.operation.request) for route in routes}
     used = _used({name: schemas[name] for name in answers} | {"": found}, schemas)
     return {
@@ -127,6 +129,22 @@ def _operation(route: HttpRoute, schemas: dict[str, Schema], taken: set[str]) ->
     if route.method not in BY_QUERY:
         described["requestBody"] = _body(route, fields)
     return described
+
+
+def _describe_sync() -> Schema:
+    """`POST /v1/sync`, which is not in the catalog of operations."""
+    content = {"application/json": {"schema": {"$ref": f"#/components/schemas/{schema_name(SyncMessage)}"}}}
+    refusals = {str(status): {"$ref": f"#/components/responses/{status}"} for status in _REFUSALS if status != 412}
+    return {
+        "operationId": "exchange_logs",
+        "tags": ["node"],
+        "summary": "Exchange ledger entries with a device.",
+        "description": "The body may be compressed with deflate or gzip. Needs the scope `write` in all projects.",
+        "security": [{"key": ["write"]}],
+        "parameters": [],
+        "requestBody": {"required": True, "content": content},
+        "responses": {"200": {"description": "The entries that the sender lacks", "content": content}} | refusals,
+    }
 
 
 def subject(path: str) -> str:

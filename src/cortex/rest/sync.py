@@ -1,4 +1,4 @@
-"""`POST /v1/sync` for callers with an API key. It is no operation: its bodies are compressed and have no other face."""
+"""`POST /v1/sync` for callers with an API key. Not in the catalog: it is HTTP only, with compressed bodies."""
 
 import asyncio
 from collections.abc import Mapping

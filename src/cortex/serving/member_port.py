@@ -57,7 +57,8 @@ async def run_member(app: App, url: str) -> AsyncIterator[asyncio.Event]:
         try:
             listening = stack.enter_context(server.listen(member.listen_address, peers.own.port))
         except Unavailable as error:
-            raise Unavailable(error.message, f"the other members expect {peers.own.node} there: free it") from None
+            hint = f"members expect {peers.own.node} there: free it, or see 'A port is taken' in docs/runbook.md"
+            raise Unavailable(error.message, hint) from None
         await member.start()
         app.context = member.context
         port = _MemberServer(member)

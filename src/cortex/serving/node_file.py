@@ -105,7 +105,7 @@ def find_port_record(url: str) -> Path | None:
 
     It lets the user who runs a member read its status by `--url` alone, before any API key exists.
     """
-    import tempfile
+    import tempfile  # slow to import, and most commands load this module
 
     if os.name != "posix":
         return None

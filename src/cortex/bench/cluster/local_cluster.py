@@ -95,7 +95,7 @@ def start_cluster(
         try:
             cluster.form(*(cluster.create_node() for _ in range(size)))
             yield cluster
-        except Exception as error:
+        except Exception as error:  # any failure is raised again, with the logs attached
             for node in cluster.nodes:
                 error.add_note(f"--- log of {node.name}\n{node.read_log_tail()}")
             raise

@@ -26,7 +26,7 @@ def render_synced(result: HubSynced, screen: Screen) -> Iterator[str]:
         yield f"the hub refused {counted(result.votes_refused, 'vote')}: `cortex hub status` says why"
     yield from _warnings(result.forked, result.clock_ahead)
     if result.pending and result.received:
-        yield f"{counted(result.pending, 'fact')} to embed: `cortex embed` does it now, a running server by itself"
+        yield f"{counted(result.pending, 'text')} to embed: `cortex embed` does it now, a running server by itself"
 
 
 def _status_rows(status: HubStatus) -> Iterator[tuple[str, str]]:

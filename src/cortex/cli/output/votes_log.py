@@ -35,6 +35,9 @@ def verification(report: VotesReport, screen: Screen) -> Iterator[str]:
         if "text" in report.passes:
             held = f"{report.reasons:,} of {report.reasons_given:,} held"
             yield f"     texts: {report.texts:,} of facts; reasons: {held}"
+        if report.texts_absent:
+            absent = counted(report.texts_absent, "text")
+            yield f"     not compared: {absent} voted on at another node, not synced yet or lost with that node"
     yield f"     remembered outside the file: {report.memory}"
     if report.pass_ms:
         yield "     time: " + ", ".join(f"{name} {ms:,.0f} ms" for name, ms in report.pass_ms.items())

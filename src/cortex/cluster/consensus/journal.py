@@ -67,7 +67,7 @@ class ConsensusStatus(Struct, frozen=True, kw_only=True):
 class ClusterJournal:
     """Holds the file's member lock from construction until `stop`. Use it on one event loop.
 
-    `waiting_for` is what callers are told until this file has first met its cluster in etcd.
+    `waiting_for` is the error message for callers until this member first reaches its cluster in etcd.
     """
 
     def __init__(self, ctx: Context, cluster: str, node: str) -> None:
@@ -210,7 +210,7 @@ class ClusterJournal:
                 await follower.load_position()
                 while True:
                     await self._step(follower, housekeeper)
-            except Exception as error:  # noqa: BLE001 - callers, the status and the log are told; nothing is skipped
+            except Exception as error:  # noqa: BLE001 - reported to callers, status and log, then retried
                 await asyncio.sleep(self._record_failure(error))
 
     async def _step(self, follower: OrderFollower, housekeeper: Housekeeper) -> None:

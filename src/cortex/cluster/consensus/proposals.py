@@ -163,6 +163,6 @@ def _decide(tx: Tx, callers: list[WaitingCaller]) -> list[tuple[bytes, AnswerRea
                     break
                 batches.decode_command(decision[0])  # one that cannot be read back would halt every member
             decisions.append(decision)
-        except Exception as error:  # noqa: BLE001 - this caller gets it, and no other
+        except Exception as error:  # noqa: BLE001 - raised to its own caller; the rest of the batch goes on
             decisions.append(caller_error(error, tx.filename))
     return decisions

@@ -138,6 +138,7 @@ def _parse_endpoint(url: str, tls: ssl.SSLContext | None) -> _Endpoint:
     try:
         parts = urlsplit(url)
         port = parts.port or CLIENT_PORT
+        (parts.hostname or "").encode("idna")  # fails for an empty or overlong label, as connecting would
     except ValueError:
         raise wrong from None
     if parts.username is not None:

@@ -168,7 +168,7 @@ class ClusterMember:
                 await step()
             except CortexError as error:
                 logger.warning("%s", error)
-            except Exception:  # the log is told; a member that stopped watching would look healthy for ever
+            except Exception:  # logged; a member that stopped watching would look healthy for ever
                 logger.exception("a periodic step of the cluster member failed")
             await asyncio.sleep(HEARTBEAT_SECONDS)
 

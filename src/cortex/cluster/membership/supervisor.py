@@ -27,7 +27,7 @@ class EtcdSupervisor:
         self._process = process
         self._peers = peers
         self._listen_address = listen_address
-        # Tells a founder that lost etcd's data from one that never had any.
+        # Distinguishes a founder that lost etcd's data from one that never had any.
         self._started = peers.folder.path / "etcd.started"
 
     async def run(self) -> None:

@@ -16,6 +16,7 @@ from cortex.memory.vote_target import VoteTarget
 from cortex.ops import refuse_secrets
 from cortex.ops.client import vote_signing
 from cortex.ops.context import Context
+from cortex.ops.sync import hub_state
 from cortex.ops.sync.hub_state import HubInfo
 from cortex.ops.sync.hub_status import REFUSED_VOTES_MAX
 from cortex.ops.votes import ballots, vote_checker
@@ -100,7 +101,7 @@ def _sign(
 
 
 def _insert(tx: Tx, ctx: Context, votes: list[QueuedVote]) -> list[QueuedVote]:
-    """A vote_id that waits already stands for the same vote, as it was signed then."""
+    """Queue the votes. For a vote_id that is already queued, return the earlier vote with its signature."""
     if integer(tx, "SELECT count(*) FROM hub_ballot") + len(votes) > WAITING_MAX:
         raise Unavailable(f"at most {WAITING_MAX:,} votes can wait for the hub", "run `cortex hub sync`")
     stored = []
@@ -108,20 +109,29 @@ def _insert(tx: Tx, ctx: Context, votes: list[QueuedVote]) -> list[QueuedVote]:
         vote_target.find_target(tx, one.target.fact, ctx.reach)  # it may have been forgotten just now
         earlier = value(tx, "SELECT vote FROM hub_ballot WHERE vote_id = ? AND error IS NULL", (one.vote_id,))
         stored.append(one if earlier is None else _decode(str(earlier)))
-        if _meaning(stored[-1]) != _meaning(one):
+        if _describe_choice(stored[-1]) != _describe_choice(one):
             raise IdConflict(f"the vote_id {one.vote_id} stands for another vote that waits", "give a new id")
         if earlier is None:
             place = (one.target.fact, one.agent)
             tx.execute("DELETE FROM hub_ballot WHERE fact = ? AND agent = ? AND error IS NOT NULL", place)
+            encoded = msgspec.json.encode(one).decode()
             tx.execute(
-                "INSERT OR REPLACE INTO hub_ballot (fact, agent, vote_id, batch, digest, vote)"
-                " VALUES (?, ?, ?, ?, ?, ?)",
-                (*place, one.vote_id, votes[0].vote_id, one.target.digest, msgspec.json.encode(one).decode()),
+                "INSERT OR REPLACE INTO hub_ballot (id, fact, agent, vote_id, batch, digest, vote)"
+                " VALUES (?, ?, ?, ?, ?, ?, ?)",
+                (_allocate_row(tx), *place, one.vote_id, votes[0].vote_id, one.target.digest, encoded),
             )
     return stored
 
 
-def _meaning(one: QueuedVote) -> tuple[object, ...]:
+def _allocate_row(tx: Tx) -> int:
+    """A row number that was never used. With a reused one, a running round would send the vote before its fact."""
+    highest = integer(tx, "SELECT ifnull(max(id), 0) FROM hub_ballot")
+    row = max(highest, int(hub_state.read_value(tx, "last_ballot") or 0)) + 1
+    hub_state.write_value(tx, "last_ballot", str(row))
+    return row
+
+
+def _describe_choice(one: QueuedVote) -> tuple[object, ...]:
     return one.target.fact, one.agent, one.vote.vote, one.vote.reason
 
 

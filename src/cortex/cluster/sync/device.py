@@ -51,7 +51,7 @@ TAKE_OVER_SECONDS = 1
 
 # Reads of the votes log, which the hub answers.
 _ASKED_OF_HUB = {"vote.read", "agent.list", "agent.show", "agent.history", "vote_ledger.history", "hub.verdicts"}
-# Changes of the votes log that need the hub's admin. Made here, they would count for nobody else.
+# Changes of the votes log that need the hub's admin. Made on a device, they would reach no other node.
 _MADE_ON_HUB = ("agent.", "policy.", "vote.resolve", "event.submit")
 # Errors that are about a vote itself: sending it again would not help.
 _VOTE_REFUSALS = (Invalid, BadSignature, Forbidden, NotFound, Conflict)
@@ -156,6 +156,8 @@ class DeviceLoop(SyncLoop):
 
     async def _fetch_verdicts(self, round_: SyncRound, info: HubInfo) -> None:
         database, read_cursor = self._ctx.database, partial(hub_state.read_value, name="cursor")
+        if await database.read(verdicts.find_missed_objections):
+            await database.write(verdicts.rewind_cursor)
         cursor = await database.read(read_cursor)
         if self._identity in info.route:
             if cursor is not None:

@@ -109,6 +109,9 @@ class PeerConnection:
         metrics.SYNC_BYTES.labels("sent").inc(len(request.content))
         if response.status_code == httpx2.codes.CONTENT_TOO_LARGE:
             raise TooLarge(f"{self.peer.name} refuses a body of {len(request.content):,} bytes", "check its proxy")
+        if response.is_server_error and "json" not in response.headers.get("content-type", ""):
+            problem = f"{self.peer.name} cannot be reached (its proxy answers with status {response.status_code})"
+            raise Unavailable(problem, "changes wait here and are sent when it answers again")
         if not response.is_success:
             raise http.error_of(body, self.peer.name)
         return body

@@ -142,6 +142,8 @@ def verification(report: VotesReport) -> list[str]:
             f"- {counted(report.checkpoints, 'checkpoint')}, checked against {report.checkpoint_key}",
             f"- passes: {', '.join(report.passes)}",
         ]
+    if report.texts_absent:
+        told.append(f"- not compared: {counted(report.texts_absent, 'text')} voted on at another node and not held")
     told.append(f"- remembered outside the file: {report.memory}")
     told += [f"- {quote(each)}" for each in report.outside]
     told += [f"- not remembered: {quote(each)}" for each in (report.not_remembered,) if each is not None]

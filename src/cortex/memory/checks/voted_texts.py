@@ -46,6 +46,8 @@ class VotedTextsChecked:
     texts: int = 0
     held: int = 0
     given: int = 0
+    # Texts that were voted on and have not arrived from their node.
+    absent: int = 0
 
 
 def check(tx: Tx, origin: str, findings: Findings, *, since: int, progress: Progress) -> VotedTextsChecked:
@@ -57,6 +59,7 @@ def check(tx: Tx, origin: str, findings: Findings, *, since: int, progress: Prog
     # Hashes, since the texts of a million votes would take a lot of memory.
     seen: set[int] = set()
     texts: set[int] = set()
+    absent: set[int] = set()
     erased = Erasures(tx, whole=since == 0)
     held_count = given = done = 0
     total = integer(tx, "SELECT size FROM vote_log") - since
@@ -71,7 +74,7 @@ def check(tx: Tx, origin: str, findings: Findings, *, since: int, progress: Prog
             held_count += held is not None
             given += said.reason is not None
             wrong = (
-                None if mark in seen else _check_text(tx, said, erased, texts),
+                None if mark in seen else _check_text(tx, said, erased, texts, absent),
                 None if held is None else _check_reason(said, held, erased),
             )
             seen.add(mark)
@@ -82,7 +85,7 @@ def check(tx: Tx, origin: str, findings: Findings, *, since: int, progress: Prog
     if since == 0:
         for (event_id,) in tx.execute(_UNRECORDED):
             findings.add("REASON_CHANGED", f"no entry recorded the reason of {event_id}", origin=origin)
-    return VotedTextsChecked(len(texts), held_count, given)
+    return VotedTextsChecked(len(texts), held_count, given, len(absent))
 
 
 def _said(row: tuple[Any, ...]) -> _Said | None:
@@ -100,11 +103,15 @@ def _said(row: tuple[Any, ...]) -> _Said | None:
     return _Said(event_id, event.fact, bytes.fromhex(event.fact_digest), None, told)
 
 
-def _check_text(tx: Tx, said: _Said, erased: Erasures, texts: set[int]) -> tuple[str, str] | None:
-    """What is wrong with a text. One that is compared is added to `texts`, whoever voted on it."""
+def _check_text(tx: Tx, said: _Said, erased: Erasures, texts: set[int], absent: set[int]) -> tuple[str, str] | None:
+    """What is wrong with a text. One that is compared is added to `texts`, one that has not arrived to `absent`."""
     rows: list[Any] = tx.execute(_RECORDED, (said.fact, said.digest)).fetchall()
     if not rows:
-        return _explain_unrecorded(tx, said)
+        if value(tx, "SELECT cluster FROM member") is None and not change_order.is_merged(tx):
+            return _explain_unrecorded(tx, said)
+        # Votes and facts travel separately: the text may be under way, or lost with its node.
+        absent.add(hash((said.fact, said.digest)))
+        return None
     if said.author is not None and said.author not in {row[0] for row in rows}:
         return "FACT_CHANGED", f"fact {said.fact} is by {rows[0][0]}, the vote says {said.author}"
     for _, holder, salt, *fields in rows:
@@ -118,9 +125,7 @@ def _check_text(tx: Tx, said: _Said, erased: Erasures, texts: set[int]) -> tuple
     return None
 
 
-def _explain_unrecorded(tx: Tx, said: _Said) -> tuple[str, str] | None:
-    if value(tx, "SELECT cluster FROM member") is not None or change_order.is_merged(tx):
-        return None  # votes and facts travel apart: the text may be under way, or lost with its node
+def _explain_unrecorded(tx: Tx, said: _Said) -> tuple[str, str]:
     if value(tx, "SELECT 1 FROM transactions WHERE subject = ? AND kind = 'fact'", (said.fact,)) is None:
         return "FACT_MISSING", f"nothing here recorded fact {said.fact}, which was voted on"
     return "FACT_CHANGED", f"fact {said.fact} never had the text that was voted on"

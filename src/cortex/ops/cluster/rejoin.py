@@ -44,7 +44,7 @@ class RejoinCluster(Request[Rejoined], frozen=True, kw_only=True):
 async def rejoin_cluster(ctx: Context, request: RejoinCluster) -> Rejoined:
     """End a SPLIT_VIEW: take the peers' history, and store again what only this file has."""
     from cortex.memory.replication.rejoin import rejoin_log  # a single node never loads the exchange
-    from cortex.ops.cluster import peer_probes
+    from cortex.ops.cluster import peer_probes  # as above
 
     logs, notes = [], []
     for origin, common in (await peer_probes.find_forks_to_give_up(ctx)).items():

@@ -19,6 +19,7 @@ from cortex.errors import Corrupt, CortexError
 from cortex.index import full_text, hnsw, vector_store
 from cortex.ledger import chain
 from cortex.ledger.checkpoint import parse_vkey
+from cortex.ledger.exchange import heads
 from cortex.memory import erasure
 from cortex.ops.agents import signing
 from cortex.ops.cluster.status import read_status
@@ -245,8 +246,6 @@ async def _check_origins(ctx: Context, name: str) -> Check:
 
 
 async def _check_merged_origins(ctx: Context, name: str, count: int) -> Check:
-    from cortex.ledger.exchange import heads  # a single node never loads the exchange
-
     if forks := await ctx.database.read(heads.list_forks):
         found = f"SPLIT_VIEW: {forks[0].node} holds another history of {forks[0].origin}"
         return _bad(name, found, "run `cortex cluster rejoin` on the file that was copied")

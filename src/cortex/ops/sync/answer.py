@@ -35,7 +35,7 @@ async def answer_message(ctx: Context, message: SyncMessage, *, member: bool) ->
     reply = await side.compose(message, await side.receive(message))
     side.count_sent(reply.logs)
     if (loop := ctx.sync.current_loop()) is not None and not member and side.result.received:
-        loop.wake()  # nobody else passes a device's entries on
+        loop.wake()  # only this node can pass the device's entries on
     if side.result.received or side.result.sent or side.refused:
         side.result.ms = round((time.monotonic() - started) * 1_000)
         await round_log.record_round(ctx, peer, side.result, next(iter(side.refused.values()), None))

@@ -206,7 +206,7 @@ class HubSynced(Struct, frozen=True, kw_only=True):
     forked: list[str]
     clock_ahead: list[str]
     ms: int
-    pending: Annotated[int, Meta(description="Facts that are not embedded yet.")]
+    pending: Annotated[int, Meta(description="Texts, one per revision, that are not embedded yet.")]
 
 
 class SyncHub(Request[HubSynced], frozen=True, kw_only=True):

@@ -35,7 +35,10 @@ def find_refusals(tx: Tx, ctx: Context, key_name: str, ranges: list[LogRange]) -
 
 
 def claim_origins(tx: Tx, origins: Iterable[str], key_name: str) -> None:
-    """Record which key brings the origins that this file does not hold yet."""
+    """Record which key brings the origins that this file does not hold yet.
+
+    The key's name is recorded rather than its id, so that a device keeps its logs when an admin replaces its key.
+    """
     tx.executemany(
         "INSERT OR IGNORE INTO sync_origin SELECT ?1, ?2 WHERE NOT EXISTS (SELECT 1 FROM ledger_log WHERE origin = ?1)",
         [(origin, key_name) for origin in origins],
@@ -49,7 +52,7 @@ def _find_causes(tx: Tx, ctx: Context, key_name: str, part: LogRange) -> Iterato
     if size and part.leaves[first_new:] and not _may_extend(tx, key_name, part):
         yield f"these entries are not signed by their origin, which another key brought; {_WITH_ADMIN}"
     for position, leaf in enumerate(part.leaves[first_new:], first_new):
-        # The first entry of a log changes no fact, and bears the name of whoever made the file.
+        # The first entry of a log changes no fact, and its actor is the user who created the file.
         if leaf.kind != "origin":
             try:
                 grant.check_agent(leaf.actor)
@@ -62,9 +65,9 @@ def _find_causes(tx: Tx, ctx: Context, key_name: str, part: LogRange) -> Iterato
 
 
 def _may_extend(tx: Tx, key_name: str, part: LogRange) -> bool:
-    """Without this, any key could append to another node's log, and so cut that node off with a fork.
+    """Whether this key brought the log, or the log's origin signed the new entries.
 
-    That the entries give the root in the note is checked when they are taken in.
+    Otherwise any key could fork another node's log by appending to it. The intake checks the signed root.
     """
     if value(tx, "SELECT key_name FROM sync_origin WHERE origin = ?", (part.origin,)) == key_name:
         return True

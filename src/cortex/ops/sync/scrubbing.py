@@ -1,4 +1,4 @@
-"""Removing forgotten texts from the raw files of a node where nobody ran `forget`, and so nobody reads its advice."""
+"""Removing forgotten texts from the raw files after an erasure arrived from another node."""
 
 import asyncio
 import time

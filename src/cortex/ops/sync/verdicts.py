@@ -16,6 +16,11 @@ from cortex.trust.tally import Verdict
 
 PAGE_EVENTS = 2_000
 
+# A cursor is `<last reweighing event>-<position>-<hash at that position>`.
+_FIRST_CURSOR = "0-0-"
+# Prefix of the names in `hub_state` for objections that came before their fact. The value is their page's cursor.
+_SKIPPED = "objection "
+
 _TALLIES = (
     "SELECT v.fact, lower(hex(v.digest)), v.verdict, v.resolved, v.sigma_e6, v.tenths, v.vouched_sum,"
     f" iif(v.counted_con, {lookup.OBJECTION}, NULL) FROM vote_tally AS v WHERE v.fact IN"
@@ -74,7 +79,7 @@ class ListHubVerdicts(Request[HubVerdicts], frozen=True, kw_only=True):
 @operation("hub.verdicts", effect="read", order="local", method="hub_verdicts", http=("GET /v1/hub/verdicts",))
 async def list_verdicts(ctx: Context, request: ListHubVerdicts) -> HubVerdicts:
     """List the verdicts that changed since a cursor, for a device."""
-    return await ctx.database.read(lambda tx: _read_page(tx, request.after or "0-0-"))
+    return await ctx.database.read(lambda tx: _read_page(tx, request.after or _FIRST_CURSOR))
 
 
 def _read_page(tx: Tx, cursor: str) -> HubVerdicts:
@@ -114,15 +119,36 @@ def store_page(tx: Tx, page: HubVerdicts, after: str | None) -> None:
             " WHERE NOT EXISTS (SELECT 1 FROM fact WHERE id = ?1 AND erased_at IS NOT NULL)",
             (*msgspec.structs.astuple(one)[:-1], objection),
         )
+        if objection and not value(tx, "SELECT 1 FROM fact WHERE id = ?", (one.fact,)):
+            hub_state.write_value(tx, _SKIPPED + one.fact, _FIRST_CURSOR if page.reset or after is None else after)
     tx.execute("DELETE FROM hub_unvouched")
     tx.executemany("INSERT OR IGNORE INTO hub_unvouched VALUES (?)", [(name,) for name in page.unvouched])
     hub_state.write_value(tx, "cursor", page.cursor)
     _mark_all_changed(tx)
 
 
+def find_missed_objections(tx: Tx) -> dict[str, str]:
+    """The rows of `hub_state` for skipped objections whose fact has arrived since."""
+    rows: Any = tx.execute(
+        "SELECT s.name, s.value FROM hub_state AS s CROSS JOIN fact AS f ON f.id = substr(s.name, length(?1) + 1)"
+        " WHERE s.name GLOB ?1 || '*'",
+        (_SKIPPED,),
+    )
+    return dict(rows)
+
+
+def rewind_cursor(tx: Tx) -> None:
+    """Move the cursor back to the earliest page with a missed objection, so that it is fetched again."""
+    if missed := find_missed_objections(tx):
+        cursors = [*missed.values(), hub_state.read_value(tx, "cursor") or _FIRST_CURSOR]
+        hub_state.write_value(tx, "cursor", min(cursors, key=lambda cursor: tuple(map(int, cursor.split("-")[:2]))))
+        tx.executemany("DELETE FROM hub_state WHERE name = ?", [(name,) for name in missed])
+
+
 def clear_verdicts(tx: Tx) -> None:
     """Drop the copies."""
-    tx.execute("DELETE FROM hub_verdict; DELETE FROM hub_unvouched; DELETE FROM hub_state WHERE name = 'cursor'")
+    tx.execute("DELETE FROM hub_verdict; DELETE FROM hub_unvouched")
+    tx.execute("DELETE FROM hub_state WHERE name = 'cursor' OR name GLOB ? || '*'", (_SKIPPED,))
     _mark_all_changed(tx)
 
 

@@ -62,6 +62,7 @@ class VoteVerification(Struct, frozen=True, kw_only=True):
     memory: Annotated[str, Meta(description="What was remembered outside the file, and used.")]
     not_remembered: Annotated[str | None, Meta(description="Why this could not be remembered outside the file.")]
     reused: Annotated[int, Meta(description="Entries that are unchanged since their signatures were checked.")] = 0
+    texts_absent: Annotated[int, Meta(description="Texts voted on that have not arrived from their node.")] = 0
     pass_ms: Annotated[dict[str, float], Meta(description="Milliseconds by pass; integrity includes checkpoints.")] = {}
 
     @property
@@ -211,6 +212,7 @@ def examine(
         signatures=signed,
         checkpoint_key=key_used(_own(task, log), log.vkey),
         texts=texts.texts,
+        texts_absent=texts.absent,
         reasons=texts.held,
         reasons_given=texts.given,
         memory=_describe_memory(before),
