@@ -15,6 +15,7 @@ from cortex import verify
 from cortex.trust import events
 from nodes import Node, running
 from opened import Clock, Memory
+from repositories import CodeHome, Repository
 from sampling import PROFILE
 
 # A loaded machine is slow at times; that is no fault of the code under test. What fails is printed with what repeats it.
@@ -73,6 +74,13 @@ def opening(tmp_path: Path, clock: Clock) -> Iterator[Opening]:
 def memory(opening: Opening) -> Memory:
     """An open memory with a clock that the test moves: `memory.clock`."""
     return opening()
+
+
+@pytest.fixture
+def repository(tmp_path: Path) -> Iterator[Repository]:
+    """An empty git repository named `shop`, with a code memory of its own."""
+    with CodeHome(tmp_path / "home") as home:
+        yield Repository(tmp_path / "shop", home)
 
 
 @pytest.fixture

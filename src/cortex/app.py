@@ -99,7 +99,8 @@ def open_app(
         pages_kib=SMALL_PAGES_KIB if settings.edge_mode == "on" else limits.PAGES_KIB,
     )
     project = settings.project or locate_project(settings, cwd or Path.cwd()).name
-    caller = Caller(actor=actor_of(settings), face=face, project=project, alone=face == "cli")
+    folder = None if face == "node" else cwd or Path()
+    caller = Caller(actor=actor_of(settings), face=face, project=project, alone=face == "cli", folder=folder)
     app = app_on(database, settings, caller, progress=progress, embedder=embedder)
     if settings.project is None:
         app.renames = RenameWatcher(settings, cwd or Path.cwd())
@@ -199,7 +200,9 @@ def without_file(settings: Settings, cwd: Path | None = None) -> Context:
         semantic_index=absent,
         answers=absent,
         keyring=Keyring(settings.home),
-        caller=Caller(actor=settings.agent or actor_name(""), face="cli", project=default_project(settings, cwd)),
+        caller=Caller(
+            actor=actor_of(settings), face="cli", project=default_project(settings, cwd), folder=cwd or Path()
+        ),
     )
 
 

@@ -3,11 +3,13 @@
     CortexError
     ├── Invalid          the request is wrong; says what was found and what is accepted
     │   ├── ParseError        a source file that cannot be parsed within the limits
+    │   ├── ParseError        source code or a syntax pattern that cannot be parsed
     │   └── Sensitive         a secret, or personal data where that is refused
     ├── Unauthenticated  no valid credentials
     │   └── BadSignature      a signature that does not fit what it signs
     ├── Forbidden        valid credentials, not allowed
     │   ├── KeyNotValid       a key that is unknown, of another agent, revoked or rotated
+    │   ├── OutOfScope        a path outside the tree, or outside what a session may touch
     │   └── Locked            the admin key needs its passphrase
     ├── NotFound         nothing there, or nothing the caller may see
     │   └── Forgotten         the fact was erased
@@ -17,12 +19,18 @@
     │   ├── IdConflict        an id that stands for something else already
     │   ├── KeyReused         an Idempotency-Key that stands for another request
     │   ├── WrongLog          a ballot or event for another log
+    │   ├── VersionConflict   a file is not at the expected version
+    │   ├── LockConflict      another agent holds the lock
+    │   ├── MergeConflict     two changes cannot be merged
+    │   ├── SyncConflict      files on disk changed since they were read
+    │   ├── SessionExpired    the session's time is over
     │   └── ClockAhead        a time further ahead than a sound clock could be
     ├── TooLarge         over a limit; names the limit
     ├── RateLimited      too many requests
     ├── Corrupt          the file does not hold what it should
     ├── Internal         a fault of ours
     └── Unavailable      could not be done now: locked, full, read-only, newer schema
+        └── TimedOut          a deadline passed
 
 Each class has a stable `kind` (what programs test), a message that says what was found, and a `hint` that says what to
 do. Faces map kinds to exit codes, HTTP statuses and MCP results in one table each.
@@ -140,6 +148,34 @@ class Unavailable(CortexError):
     kind = "unavailable"
 
 
+class OutOfScope(Forbidden):
+    kind = "out_of_scope"
+
+
+class VersionConflict(Conflict):
+    kind = "version_conflict"
+
+
+class LockConflict(Conflict):
+    kind = "lock_conflict"
+
+
+class MergeConflict(Conflict):
+    kind = "merge_conflict"
+
+
+class SyncConflict(Conflict):
+    kind = "sync_conflict"
+
+
+class SessionExpired(Conflict):
+    kind = "session_expired"
+
+
+class TimedOut(Unavailable):
+    kind = "timeout"
+
+
 BY_KIND: dict[str, type[CortexError]] = {
     error.kind: error
     for error in (
@@ -165,6 +201,13 @@ BY_KIND: dict[str, type[CortexError]] = {
         Corrupt,
         Internal,
         Unavailable,
+        OutOfScope,
+        VersionConflict,
+        LockConflict,
+        MergeConflict,
+        SyncConflict,
+        SessionExpired,
+        TimedOut,
     )
 }
 

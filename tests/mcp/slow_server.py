@@ -105,7 +105,7 @@ if __name__ == "__main__":
     for module in (catalog, sys.modules.get("cortex.mcp.server")):
         if module is not None:  # it was imported beforehand, with the operations of then
             module.OPERATIONS += ADDED
-    catalog.BY_REQUEST |= {operation.request: operation for operation in ADDED}
+    catalog.BY_REQUEST.loaded |= {operation.request: operation for operation in ADDED}
     if sys.argv[1:] == ["node"]:
         from cortex import node
 

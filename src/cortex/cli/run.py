@@ -20,7 +20,7 @@ from cortex.cli.progress import show_progress
 from cortex.errors import CortexError, Locked, TooLarge, Unauthenticated, Unavailable
 from cortex.memory.model import StoredFact
 from cortex.memory.project_location import ProjectLocation, locate_project
-from cortex.ops.catalog import BY_REQUEST
+from cortex.ops.catalog import BY_REQUEST, find_output
 from cortex.ops.context import Context
 from cortex.ops.facts.projects import ListProjects, RenameProject
 from cortex.ops.facts.read import FactPage
@@ -182,8 +182,13 @@ def _unlocked(context: Context, error: Locked) -> Context:
 @contextmanager
 def _context(use: FileUse, settings: Settings) -> Iterator[Context]:
     """What the operation may use, for as long as it runs."""
-    if use == "unused":
-        yield without_file(settings)
+    if use in ("unused", "beside"):
+        context = without_file(settings)
+        try:
+            yield context
+        finally:
+            for end in context.ending:
+                end()
         return
     # A mistyped --db is told where something is to be read there: an empty file would only hide it.
     app = open_app(settings, face="cli", create=use == "made")
@@ -196,8 +201,10 @@ def _context(use: FileUse, settings: Settings) -> Iterator[Context]:
 def print_result(result: Struct, *, as_json: bool, beside: bool = False) -> int:
     """Print a result and return its exit code; `beside` what was streamed to standard output, on standard error."""
     screen = terminal.screen()
+    if (output := find_output(result)) is not None:
+        terminal.note(map(terminal.printable, output.notes(result)))
     if as_json:
-        text = _json(result, pretty=screen.width is not None)
+        text = _json(output.json(result) if output else result, pretty=screen.width is not None)
         if beside:
             terminal.note([text])
         else:
@@ -209,7 +216,7 @@ def print_result(result: Struct, *, as_json: bool, beside: bool = False) -> int:
     return exit_codes.exit_code_of(result)
 
 
-def _json(result: Struct, *, pretty: bool) -> str:
+def _json(result: object, *, pretty: bool) -> str:
     encoded = msgspec.json.encode(result)
     if not pretty:
         return encoded.decode()

@@ -17,6 +17,8 @@ TOOLS = "tools/list"
 # Clients ask for all that the server says it has, and some for the tools last.
 METHODS = (TOOLS, "prompts/list", "resources/list", "resources/templates/list")
 
+_INCLUDED = {"trust": ("memory", "trust"), "all": TOOL_PRESETS}
+
 
 def list_reply(line: bytes, settings: Settings, client_name: str = "") -> bytes | None:
     """The answer to a request for a whole list, with its newline. None: the SDK is to say what it makes of the line.
@@ -39,8 +41,9 @@ def list_reply(line: bytes, settings: Settings, client_name: str = "") -> bytes 
 
 
 def offered_presets(settings: Settings) -> tuple[str, ...]:
-    """The presets whose tools are offered: each that was chosen, and those before it."""
-    return TOOL_PRESETS[: 1 + max(TOOL_PRESETS.index(name) for name in settings.mcp_tools)]
+    """The presets whose tools are offered: each that was chosen, and those that it includes."""
+    chosen = {part for name in settings.mcp_tools for part in _INCLUDED.get(name, (name,))}
+    return tuple(name for name in TOOL_PRESETS if name in chosen)
 
 
 def listed_name(tool_name: str, settings: Settings) -> str:

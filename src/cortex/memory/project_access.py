@@ -4,6 +4,8 @@ import re
 import unicodedata
 from typing import Any
 
+from cortex.system.wildcards import match_wildcards
+
 
 class ProjectAccess:
     """Patterns of project names, in which `*` stands for any text and everything else for itself. None means all."""
@@ -28,7 +30,7 @@ class ProjectAccess:
 
     def includes(self, project: str) -> bool:
         """Whether a project may be seen, whether or not there is one of that name."""
-        return self.patterns is None or any(_fits(pattern, project) for pattern in self.patterns)
+        return self.patterns is None or any(match_wildcards(pattern, project) for pattern in self.patterns)
 
     def condition(self, column: str) -> tuple[str, dict[str, Any]]:
         """SQL that holds where `column` names a project that may be seen, and its bindings."""
@@ -37,22 +39,6 @@ class ProjectAccess:
         # GLOB knows more signs than ours; in brackets they stand for themselves.
         globs = {f"reach_{n}": re.sub(r"[\[?]", r"[\g<0>]", pattern) for n, pattern in enumerate(self.patterns)}
         return "(" + " OR ".join([f"{column} GLOB :{name}" for name in globs] or ["0"]) + ")", globs
-
-
-def _fits(pattern: str, name: str) -> bool:
-    """Whether a pattern covers a whole name. Each part is looked for once: an expression would try again and again."""
-    first, *rest = pattern.split("*")
-    if not rest:
-        return name == pattern
-    if not name.startswith(first):
-        return False
-    at = len(first)
-    for part in rest[:-1]:
-        found = name.find(part, at)
-        if found < 0:
-            return False
-        at = found + len(part)
-    return len(name) - at >= len(rest[-1]) and name.endswith(rest[-1])
 
 
 EVERYWHERE = ProjectAccess()

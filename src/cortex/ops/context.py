@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from cortex import ids, times
@@ -22,6 +23,7 @@ from cortex.system import random_bytes
 from cortex.trust.keys.keyring import Keyring
 
 if TYPE_CHECKING:
+    from cortex.code.worker.client import CodeClient
     from cortex.ops.cluster.membership import MembershipCommands
     from cortex.ops.cluster.running_member import RunningMember
     from cortex.ops.journal import Journal
@@ -42,6 +44,14 @@ class Caller:
     alone: bool = False
     # What it may do and which projects it may see.
     grant: Permissions = EVERYTHING
+    # Where it works on this machine; a relative path follows the working directory. None over a network.
+    folder: Path | None = None
+
+
+class CodeHandle:
+    """Holds the client of code memory once an operation has needed it, for all contexts of an application."""
+
+    client: "CodeClient | None" = None
 
 
 def _refuse_membership() -> "MembershipCommands":
@@ -74,6 +84,7 @@ class Context:
     ending: list[Callable[[], None]] = field(default_factory=list)
     store_pace: StorePace = field(default_factory=StorePace)
     sync: SyncHandle = field(default_factory=SyncHandle)
+    code: CodeHandle = field(default_factory=CodeHandle)
     # None unless this process serves a member of a cluster.
     cluster: "RunningMember | None" = None
     load_membership: "Callable[[], MembershipCommands]" = field(default=_refuse_membership)

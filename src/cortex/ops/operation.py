@@ -7,63 +7,35 @@ method, `http` the routes. Field descriptions are written once, with `Annotated[
 
 import inspect
 import typing
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field
-from datetime import datetime
-from typing import Any, Generic, Literal, TypeVar
+from typing import Any, Literal, TypeVar
 
 from msgspec import Struct
 
-from cortex import times
-from cortex.errors import Invalid
 from cortex.ops.context import Context
 from cortex.ops.permissions import Scope
+from cortex.request_base import FileUse, Instant, Request, decode_custom, encode_custom
+
+__all__ = [
+    "Cli",
+    "FileUse",
+    "Instant",
+    "Operation",
+    "Output",
+    "Request",
+    "Tool",
+    "decode_custom",
+    "encode_custom",
+    "operation",
+]
 
 R = TypeVar("R", bound=Struct)
 Q = TypeVar("Q", bound="Request[Any]")
 
 Effect = Literal["read", "write"]
-# What a command does with the database file: makes it where there is none, needs it to be there, or never opens it.
-FileUse = Literal["made", "needed", "unused"]
 # local: this machine only; gossip: facts, in any order; consensus: one order for all; home: the workspace's node.
 Order = Literal["local", "gossip", "consensus", "home"]
-
-
-class Request(Struct, Generic[R], frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The base of every request, generic in its response."""
-
-    def check(self) -> None:
-        """Raise Invalid or TooLarge for what the field types alone do not say."""
-
-    def opens(self, usual: "FileUse") -> "FileUse":
-        """What this request does with the database file, where its operation's `usual` use is not it."""
-        return usual
-
-
-class Instant(str):
-    """An instant in a request: RFC 3339 with an offset or Z, as text or as an aware datetime."""
-
-    __slots__ = ()
-
-
-def decode_custom(kind: type, given: object) -> object:
-    """How msgspec reads the types of requests that are ours. Naive times are refused (law 7)."""
-    if kind is Instant:
-        if isinstance(given, str | datetime):
-            try:
-                return Instant(times.canonical(given))
-            except Invalid as error:
-                # msgspec lets only these two through with the field's place; what we said is their cause.
-                raise ValueError(error.message) from error
-        raise TypeError("Expected `datetime`")
-    raise TypeError(f"{kind} has no reader")
-
-
-def encode_custom(given: object) -> object:
-    """The plain value of the types of requests that are ours."""
-    if isinstance(given, Instant):
-        return str(given)
-    raise TypeError(f"{type(given)} has no plain value")
 
 
 def schema_custom(kind: type) -> dict[str, Any]:
@@ -98,11 +70,23 @@ class Cli:
 class Tool:
     """An MCP tool. `preset` is the smallest preset that has it; `hidden` fields are not for models to give."""
 
-    preset: Literal["memory", "trust", "all"]
+    preset: Literal["memory", "trust", "code", "all"]
     title: str
     destructive: bool = False
     idempotent: bool = False
     hidden: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
+class Output:
+    """How a response is shown, for an operation that the faces do not import. Each function takes the response."""
+
+    # Lines for the terminal and for models.
+    text: Callable[[Any], Iterable[str]]
+    # Lines for standard error, also with --json. Models get them before the text.
+    notes: Callable[[Any], Iterable[str]] = lambda _response: ()
+    # The value that --json prints.
+    json: Callable[[Any], object] = lambda response: response
 
 
 @dataclass(frozen=True)
@@ -142,6 +126,7 @@ class Operation:
     secret: bool
     # A request that the documents of REST show, as plain data.
     example: Mapping[str, Any] | None
+    output: Output | None = None
 
     @property
     def about(self) -> str:
@@ -173,6 +158,7 @@ def operation(
     slow: bool = False,
     secret: bool = False,
     example: Mapping[str, Any] | None = None,
+    output: Output | None = None,
 ) -> Callable[[Callable[[Context, Q], Awaitable[R]]], Operation]:
     """Declare an operation. Request and response are read from the function's annotations.
 
@@ -204,6 +190,7 @@ def operation(
             slow=slow,
             secret=secret,
             example=example,
+            output=output,
         )
 
     return declare

@@ -46,6 +46,11 @@ class Permissions:
             raise Forbidden(f"this key acts as {self.agent!r}, and not as {name[:60]!r}", "leave the agent out")
 
     @property
+    def reaches_machine(self) -> bool:
+        """Whether it may name folders of this machine, which can hold the code of any project."""
+        return self.allows("admin") and not self.reach.limited
+
+    @property
     def reached(self) -> str:
         """The projects in reach, as a hint."""
         return f"it reaches {', '.join(self.reach.patterns or ('all',))}"

@@ -97,6 +97,12 @@ class Settings(Struct, frozen=True, kw_only=True):
     etcd_cert: Path | None = None
     etcd_key: Path | None = None
     sync_seconds: int = 30
+    code_enabled: Literal["on", "off"] = "on"
+    code_worker: Literal["on", "off"] = "on"
+    code_idle_seconds: int = 900
+    code_memory_mb: int = 130
+    code_file_kb: int = 1_024
+    code_deadline_ms: int = 5_000
 
     @property
     def node_key_path(self) -> Path:
@@ -107,6 +113,11 @@ class Settings(Struct, frozen=True, kw_only=True):
     def roster_path(self) -> Path:
         """The list of a cluster's members, in the member's private folder. It exists only on a member."""
         return self.db.with_name(self.db.name + ".cluster") / "roster.json"
+
+    @property
+    def code_folder(self) -> Path:
+        """The folder beside the database that holds the files of code memory."""
+        return self.db.with_name("code")
 
     @property
     def hub_folder(self) -> Path:
@@ -230,4 +241,12 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("etcd.cert", "config", value_types.PATH, None, "the client certificate for it, as PEM"),
     Setting("etcd.key", "config", value_types.PATH, None, "that certificate's private key, as PEM"),
     Setting("sync.seconds", "config", value_types.SECONDS, 30, "how often the hub or a member is asked for news"),
+    Setting("code.enabled", "config", value_types.SWITCH, "on", "off refuses all operations and hooks of code memory"),
+    Setting("code.worker", "config", value_types.SWITCH, "on", "off runs code jobs in the calling process"),
+    Setting("code.idle_seconds", "config", value_types.SECONDS, 900, "how long an unused code worker stays"),
+    Setting(
+        "code.memory_mb", "config", value_types.CODE_MEMORY, 130, "memory from which the code worker empties caches"
+    ),
+    Setting("code.file_kb", "config", value_types.CODE_FILE, 1_024, "the largest file that is indexed"),
+    Setting("code.deadline_ms", "config", value_types.CODE_DEADLINE, 5_000, "time after which an answer is partial"),
 )

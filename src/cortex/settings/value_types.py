@@ -30,7 +30,7 @@ MEMORY_MB_MAX = 1 << 20
 
 Value: TypeAlias = str | int | Path | tuple[str, ...] | None
 
-TOOL_PRESETS = ("memory", "trust", "all")
+TOOL_PRESETS = ("memory", "trust", "code", "all")
 TOOL_NAME_STYLES = ("underscore", "dotted")
 EMBEDDERS = ("local", "http", "none")
 FUSIONS = ("scores", "rrf")
@@ -290,3 +290,6 @@ REDIS = SettingType("a URL that begins with redis://, rediss:// or unix://", _re
 MEMORY = _whole(0, MEMORY_MB_MAX)
 LOG_FORMAT = _matching("|".join(LOG_FORMATS), f"one of {', '.join(LOG_FORMATS)}")
 LOG_LEVEL = _matching("|".join(LOG_LEVELS), f"one of {', '.join(LOG_LEVELS)}")
+CODE_MEMORY = _whole(50, 65_536)
+CODE_FILE = _whole(1, 65_536)
+CODE_DEADLINE = _whole(1, 3_600_000)

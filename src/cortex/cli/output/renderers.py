@@ -22,7 +22,7 @@ from cortex.cli.output import (
     votes,
     votes_log,
 )
-from cortex.cli.terminal import Screen
+from cortex.cli.terminal import Screen, block
 from cortex.ledger.findings import Verification
 from cortex.memory.model import ChangedFact, ForgetReceipt, StoredFact, WrittenFact
 from cortex.memory.prompts.selection import HookFacts
@@ -30,6 +30,7 @@ from cortex.memory.recall.briefings import Briefing
 from cortex.ops.agents.admin_key import AdminChange, AdminStatus
 from cortex.ops.agents.agents import AgentList, AgentView
 from cortex.ops.agents.trust_level import AgentChange
+from cortex.ops.catalog import find_output
 from cortex.ops.cluster.check import ClusterCheck
 from cortex.ops.cluster.conflicts import ConflictList, SettledConflict
 from cortex.ops.cluster.model import ClusterNodes, ClusterStatus, JoinToken, MembershipChange
@@ -133,5 +134,7 @@ RENDERERS: dict[type[Struct], Callable[[Any, Screen], Iterable[str]]] = {
 
 def lines(result: Struct, screen: Screen) -> list[str]:
     """A result as lines for people."""
+    if (output := find_output(result)) is not None:
+        return [line for text in output.text(result) for line in block(text, "")]
     renderer = RENDERERS.get(type(result), plain.plain)
     return list(renderer(result, screen))

@@ -23,6 +23,7 @@ from cortex.memory.model import (
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.recall.fact_lines import INTRODUCTION, format_facts, format_line, format_objection
 from cortex.ops.agents.agents import AgentList
+from cortex.ops.catalog import find_output
 from cortex.ops.facts.read import FactHistory, FactPage, FactView
 from cortex.ops.search.search import SearchResult
 from cortex.ops.verification.run import VotesReport
@@ -54,8 +55,13 @@ def render(response: Struct, now: datetime) -> str:
         case Fact():
             lines = _fact(response, now)
         case _:
-            lines = _of_votes(response, now) or _fields(response, now, "")
+            lines = _declared_lines(response) or _of_votes(response, now) or _fields(response, now, "")
     return "\n".join(lines)
+
+
+def _declared_lines(response: Struct) -> list[str]:
+    output = find_output(response)
+    return [] if output is None else [*output.notes(response), *output.text(response)]
 
 
 def _of_votes(response: Struct, now: datetime) -> list[str]:

@@ -1,0 +1,77 @@
+"""Jobs: the requests of code memory, which the faces decode and the worker runs.
+
+Modules that define jobs and results import nothing heavy, since every calling process loads them.
+"""
+
+import functools
+import typing
+from pathlib import Path
+from typing import Annotated, Any, ClassVar, TypeVar
+
+from msgspec import Meta, Struct
+
+from cortex.request_base import Request
+from cortex.system.wildcards import match_wildcards
+
+R = TypeVar("R", bound=Struct)
+
+_NAME = Meta(min_length=1, max_length=4096, pattern=r"\A[^\x00]*\Z", extra={"form": "text without NUL"})
+WorkspaceField = Annotated[str, _NAME, Meta(description="Workspace; that of the current folder unless given.")]
+TreeField = Annotated[
+    str,
+    _NAME,
+    Meta(description="A worktree's folder or name, or a revision. Give the folder after moving to another worktree."),
+]
+
+
+class Job(Request[R], frozen=True, kw_only=True):
+    """The base of every job, generic in its result. The docstring of a job is the help of its operation."""
+
+    # Whether it changes more than derived data. It then needs the scope `write`, and is never sent a second time.
+    writes: ClassVar[bool] = False
+
+
+class WorkspaceJob(Job[R], frozen=True, kw_only=True):
+    """A job about one workspace."""
+
+    workspace: WorkspaceField | None = None
+
+
+class TreeJob(WorkspaceJob[R], frozen=True, kw_only=True):
+    """A job about one tree of a workspace."""
+
+    tree: TreeField | None = None
+
+
+class JobCaller(Struct, frozen=True, kw_only=True):
+    """Who sent a job, from where, and what it may see."""
+
+    actor: str
+    project: str
+    # Absolute. None for a caller over the network, which can only use registered workspaces.
+    folder: str | None = None
+    # Whether it may make a folder of this machine a workspace.
+    may_register: bool = False
+    # Patterns of the projects that it may see; None for all.
+    projects: tuple[str, ...] | None = None
+
+    def reaches(self, project: str) -> bool:
+        """Whether it may see the workspaces of a project."""
+        return self.projects is None or any(match_wildcards(pattern, project) for pattern in self.projects)
+
+
+class CodeSettings(Struct, frozen=True, kw_only=True):
+    """The caller's settings `code.*`, sent with each job. A field added here is filled from the setting of its name."""
+
+    folder: Path
+    idle_seconds: int
+    memory_mb: int
+    file_kb: int
+    deadline_ms: int
+
+
+@functools.cache
+def find_result_type(job: type[Job[Any]]) -> type[Struct]:
+    """The `R` that a job's class was declared with."""
+    bases = (base for parent in job.__mro__ for base in getattr(parent, "__orig_bases__", ()))
+    return next(result for base in bases for result in typing.get_args(base) if isinstance(result, type))

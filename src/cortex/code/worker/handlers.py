@@ -1,0 +1,12 @@
+"""Every handler: a function of `ctx` and `job`, whose annotation says which job it runs."""
+
+from collections.abc import Callable
+from typing import Any
+
+from msgspec import Struct
+
+from cortex.code.worker.context import JobContext
+
+Handler = Callable[[JobContext, Any], Struct]
+
+HANDLERS: tuple[Handler, ...] = ()

@@ -1,0 +1,87 @@
+"""From a job to an operation: running it for the caller of a context, and declaring it for all faces."""
+
+import asyncio
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any, TypeVar
+
+from msgspec import Struct
+
+from cortex.code.jobs import Job, JobCaller, find_result_type
+from cortex.code.worker.client import CodeClient
+from cortex.errors import Unavailable
+from cortex.ops.context import Caller, Context
+from cortex.ops.operation import Cli, Operation, operation
+
+R = TypeVar("R", bound=Struct)
+
+HELP_GROUP = "Code"
+WAITING_JOBS_MAX = 32
+
+# Not the event loop's own threads: jobs that wait for a long index would leave none to the memory's operations.
+_threads = ThreadPoolExecutor(WAITING_JOBS_MAX, thread_name_prefix="cortex-code")
+_opening = threading.Lock()
+
+
+def declare(
+    name: str,
+    job: type[Job[Any]],
+    *,
+    cli: str | tuple[Cli, ...] = (),
+    http: str | tuple[str, ...] = (),
+    **options: Any,
+) -> Operation:
+    """The operation that runs `job`. `options` are those of `operation`, and replace the defaults below."""
+
+    async def run(ctx: Context, request: Job[Struct]) -> Struct:
+        return await run_job(ctx, request)
+
+    run.__doc__ = job.__doc__
+    run.__annotations__ = {"request": job, "return": find_result_type(job)}
+    defaults: dict[str, Any] = {
+        "effect": "write" if job.writes else "read",
+        "order": "home",
+        "method": name.replace(".", "_"),
+        "cli": (Cli(cli, HELP_GROUP),) if isinstance(cli, str) else cli,
+        "http": (http,) if isinstance(http, str) else http,
+        "file": "beside",
+        "confined": True,
+        "slow": True,  # any job may have to index first
+    }
+    return operation(name, **defaults | options)(run)
+
+
+async def run_job(ctx: Context, job: Job[R]) -> R:
+    """Run a job for the context's caller. Cancelling the task cancels the job."""
+    if ctx.settings.code_enabled == "off":
+        raise Unavailable("code memory is turned off", "set code.enabled (CORTEX_CODE_ENABLED) to on")
+    cancelled = threading.Event()
+    try:
+        return await asyncio.get_running_loop().run_in_executor(
+            _threads, open_client(ctx).run, job, _describe_caller(ctx.caller), ctx.progress, cancelled.is_set
+        )
+    finally:
+        cancelled.set()
+
+
+def open_client(ctx: Context) -> CodeClient:
+    """The application's client, which is made on first use and closed with the application."""
+    with _opening:
+        if ctx.code.client is None:
+            ctx.code.client = CodeClient(ctx.settings)
+            ctx.ending.append(ctx.code.client.close)
+        return ctx.code.client
+
+
+def _describe_caller(caller: Caller) -> JobCaller:
+    try:
+        folder = None if caller.folder is None else str(caller.folder.absolute())
+    except OSError:
+        raise Unavailable("the working directory is gone", "change to a folder that exists") from None
+    return JobCaller(
+        actor=caller.actor,
+        project=caller.project,
+        folder=folder,
+        may_register=caller.grant.reaches_machine,
+        projects=caller.grant.reach.patterns,
+    )

@@ -1,0 +1,5 @@
+"""Every operation of code memory. The catalog imports this module only when one of them is needed."""
+
+from cortex.ops.operation import Operation
+
+OPERATIONS: tuple[Operation, ...] = ()

@@ -1,0 +1,99 @@
+"""Git repositories for tests of code memory, each with a Cortex home of its own."""
+
+import asyncio
+import dataclasses
+import os
+import subprocess
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Self, TypeVar
+
+from msgspec import Struct
+
+from cortex import settings
+from cortex.app import App, without_file
+from cortex.ops.catalog import BY_REQUEST
+from cortex.ops.code.declare import run_job
+from cortex.ops.operation import Request
+
+R = TypeVar("R", bound=Struct)
+
+_GIT = ("git", "-c", "user.name=Tester", "-c", "user.email=tester@example.org", "-c", "maintenance.auto=false")
+
+
+class CodeHome:
+    """A home folder and the code memory in it. `options` are settings; jobs run inline unless `code_worker="on"`."""
+
+    def __init__(self, folder: Path, **options: object) -> None:
+        folder.mkdir(parents=True, exist_ok=True)
+        chosen = {"code_worker": "off", "code_idle_seconds": 120, "agent": "tester", **options}
+        variables = {f"CORTEX_{name.upper()}": str(value) for name, value in chosen.items()}
+        self.environ = {**os.environ, "HOME": str(folder), "USERPROFILE": str(folder), **variables}
+        self.settings = settings.load(environ=self.environ, cwd=folder)
+        self.context = without_file(self.settings, folder)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        self.close()
+
+    def ask(self, request: Request[R], **caller: Any) -> R:
+        """The answer to a request, or to a job that is no operation. `caller` changes who calls."""
+        context = dataclasses.replace(self.context, caller=dataclasses.replace(self.context.caller, **caller))
+        return asyncio.run(App(context).call(request) if type(request) in BY_REQUEST else run_job(context, request))
+
+    def close(self) -> None:
+        """Close all that is open and end the worker. The next question starts cold, on the same files."""
+        while self.context.ending:
+            self.context.ending.pop()()
+        self.context.code.client = None
+
+
+class Repository:
+    """A worktree, or with `git=False` a plain folder."""
+
+    def __init__(self, root: Path, home: CodeHome, *, git: bool = True) -> None:
+        root.mkdir(parents=True, exist_ok=True)
+        self.root, self.home = root.resolve(), home
+        if git and not (root / ".git").exists():
+            self.git("init", "-q", "-b", "main", "--template=")
+
+    def write(self, files: Mapping[str, str | bytes | None]) -> Self:
+        """Write files by their path; None deletes one."""
+        for name, content in files.items():
+            path = self.root / name
+            if content is None:
+                path.unlink()
+            else:
+                path.parent.mkdir(parents=True, exist_ok=True)
+                path.write_bytes(content.encode() if isinstance(content, str) else content)
+        return self
+
+    def git(self, *words: str) -> str:
+        """The output of a git command."""
+        return subprocess.check_output([*_GIT, *words], cwd=self.root, env=self.home.environ, text=True).strip()
+
+    def commit(self, message: str = "Change") -> Self:
+        """Commit every file."""
+        self.git("add", "-A")
+        self.git("commit", "-q", "--allow-empty", "-m", message)
+        return self
+
+    def add_worktree(self, name: str, folder: Path | None = None) -> "Repository":
+        """A worktree on a new branch `name`, beside this one unless `folder` is given."""
+        folder = folder or self.root.parent / name
+        self.git("worktree", "add", "-q", "-b", name, str(folder))
+        return Repository(folder, self.home)
+
+    def ask(self, request: Request[R], **caller: Any) -> R:
+        """The answer for a caller that works in this folder."""
+        return self.home.ask(request, **{"folder": self.root, "project": self.root.name, **caller})
+
+    def run_cli(self, *words: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
+        """Run `cortex` in this folder, as a process of its own."""
+        command = [sys.executable, "-P", "-m", "cortex", *words]
+        return subprocess.run(
+            command, cwd=self.root, env=self.home.environ, input=stdin, capture_output=True, text=True, check=False
+        )
