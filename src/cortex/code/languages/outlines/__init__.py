@@ -1,0 +1,1 @@
+"""Languages that have units but no edges: shell, SQL, markup and data."""

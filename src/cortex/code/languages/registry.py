@@ -1,0 +1,63 @@
+"""The languages that code memory reads, and the one entry point for parsing a file."""
+
+from collections.abc import Callable
+from functools import partial
+from typing import NamedTuple
+
+from tree_sitter import Tree
+
+from cortex.code.form.lowering import Lowering
+from cortex.code.languages.outlines.markdown import read_markdown
+from cortex.code.languages.outlines.outline import OutlineFormat, outline_file
+from cortex.code.languages.outlines.sql import read_sql
+from cortex.code.languages.outlines.syntax_trees import read_css, read_html, read_keys, read_shell
+from cortex.code.resolve.rules import LanguageRules
+from cortex.code.units import ParsedFile
+from cortex.errors import ParseError
+from cortex.syntax.decoding import normalize_source
+from cortex.syntax.detection import detect_language
+from cortex.syntax.parsing import parse_source
+
+DATA_BYTES_MAX = 128 * 1024
+DATA_UNITS_MAX = 100
+MARKUP_BYTES_MAX = 256 * 1024
+
+
+class LanguageSupport(NamedTuple):
+    """A language with edges. `parse` may mend the source first, provided that every offset stays the same."""
+
+    lowering: type[Lowering]
+    rules: type[LanguageRules]
+    parse: Callable[[bytes, str], Tree] = parse_source
+
+
+WITH_EDGES: dict[str, LanguageSupport] = {
+}
+
+UNITS_ONLY = {
+    "shell": OutlineFormat(read_shell, MARKUP_BYTES_MAX),
+    "sql": OutlineFormat(read_sql),
+    "markdown": OutlineFormat(read_markdown),
+    "html": OutlineFormat(read_html, MARKUP_BYTES_MAX, DATA_UNITS_MAX),
+    "css": OutlineFormat(read_css, MARKUP_BYTES_MAX),
+    "json": OutlineFormat(partial(read_keys, "json"), DATA_BYTES_MAX, DATA_UNITS_MAX),
+    "yaml": OutlineFormat(partial(read_keys, "yaml"), DATA_BYTES_MAX, DATA_UNITS_MAX),
+    "toml": OutlineFormat(partial(read_keys, "toml"), DATA_BYTES_MAX, DATA_UNITS_MAX),
+}
+
+
+def lower_file(data: bytes, language: str) -> ParsedFile:
+    """Parse a file as it is stored. The byte offsets of its units refer to `normalize_source(data)`."""
+    source = normalize_source(data)
+    if language in UNITS_ONLY:
+        return outline_file(source, UNITS_ONLY[language])
+    support = WITH_EDGES.get(language)
+    if support is None:
+        raise ParseError(f"code memory does not read {language}")
+    return support.lowering(source).run(support.parse(source, language).root_node)
+
+
+def rules_for(path: str, head: bytes = b"") -> type[LanguageRules] | None:
+    """The rules of a file's language; None if it has no edges. A script without a suffix needs its `head`."""
+    support = WITH_EDGES.get(detect_language(path, head) or "")
+    return support.rules if support else None

@@ -1,0 +1,80 @@
+"""Shell, SQL, markup and data files have units, and big or generated ones do not flood the index."""
+
+import json
+
+import pytest
+
+from cortex.code.languages.registry import DATA_BYTES_MAX, DATA_UNITS_MAX, lower_file
+
+SQL = """\
+-- Who buys.
+CREATE TABLE IF NOT EXISTS shop."customer" (
+  note TEXT DEFAULT 'create table no; x'
+) STRICT;
+create trigger audit after insert on customer begin
+  select case when 1 then 2 end;
+end;
+CREATE OR REPLACE FUNCTION total() RETURNS int AS $$
+  create table scratch(a int);
+$$ LANGUAGE sql;
+CREATE INDEX ON customer (note);
+CREATE MATERIALIZED VIEW best AS SELECT 1
+"""
+FILES = {
+    "sql": (SQL, ["table customer 2-4", "trigger audit 5-7", "function total 8-10", "view best 12-12"]),
+    "shell": (
+        "export A=1\nup() {\n b=2\n}\nfunction down { :; }\n",
+        ["variable A 1-1", "function up 2-4", "function down 5-5"],
+    ),
+    "markdown": (
+        "---\na: b\n---\n# C#\n```sh\n# no\n```\nUse\n---\ntext\n\n# End #\n",
+        ["section C# 4-10", "section C#.Use 8-10", "section End 12-12"],
+    ),
+    "html": ('<div id="app">\n<h1>A &amp; <b>B</b></h1><p>x</p>\n</div>', ["element app 1-3", "element app.A & B 2-2"]),
+    "css": ("@media print {\n a,\n b { c: d }\n}", ["rule @media print 1-4", "rule @media print.a, b 2-3"]),
+    "json": ('{"a": {"b": [{"c": 1}]}, // why\n"d": 1,}', ["key a 1-1", "key a.b 1-1", "key d 2-2"]),
+    "yaml": ("jobs:\n  test:\n    - run: x\n---\nb: 1\n", ["key jobs 1-3", "key jobs.test 2-3", "key b 5-5"]),
+    "toml": ("a = 1\n[tool.x]\nb = 2\n\n", ["key a 1-1", "section tool.x 2-3", "key tool.x.b 3-3"]),
+}
+
+
+@pytest.mark.parametrize("language", FILES)
+def test_a_file_has_nested_units_with_their_lines(language: str) -> None:
+    text, expected = FILES[language]
+
+    units = lower_file(text.replace("\n", "\r\n").encode("utf-16"), language).units
+
+    assert expected == [f"{unit.kind} {unit.qualified_name} {unit.line}-{unit.end_line}" for unit in units[1:]]
+
+
+@pytest.mark.parametrize("language", FILES)
+def test_a_file_that_is_cut_anywhere_has_units_within_it(language: str) -> None:
+    source = FILES[language][0].encode()
+
+    for end in range(len(source)):
+        assert all(unit.start_byte <= unit.end_byte <= end for unit in lower_file(source[:end], language).units)
+
+
+def test_comments_document_functions_and_tables() -> None:
+    function = lower_file(b"#!/bin/sh\n# Starts it.\nup() { if a; then b || c; fi; }", "shell").units[1]
+
+    assert ("Starts it.", 3) == (function.docstring, function.complexity)
+    assert "Who buys." == lower_file(SQL.encode(), "sql").units[1].docstring
+
+
+@pytest.mark.parametrize(
+    ("key", "length", "reason"),
+    [("lockfileVersion", 1, "a lock file"), ("a", DATA_BYTES_MAX, "larger than 128 KiB"), ("a", 9_000, "minified")],
+)
+def test_generated_data_is_one_unit_that_says_why(key: str, length: int, reason: str) -> None:
+    units = lower_file(json.dumps({key: "x" * length}, indent=1).encode(), "json").units
+
+    assert [f"Not outlined: {reason}."] == [unit.docstring for unit in units]
+
+
+def test_of_too_many_keys_the_outermost_stay() -> None:
+    data = {"first": dict.fromkeys(range(DATA_UNITS_MAX)), "last": 1}
+
+    units = lower_file(json.dumps(data, indent=1).encode(), "json").units
+
+    assert ("Outlined in part: 100 of 102 units.", "last") == (units[0].docstring, units[-1].qualified_name)
