@@ -44,12 +44,20 @@ class EngineRecord(dict[str, Any]):
         return self["valid_until"] is None
 
 
+class _CallStyle:
+    """Whether the last blocking call was run as a coroutine. `None` cannot pass for one, so it follows that call."""
+
+    awaited = False
+
+
 class _Result(Coroutine[Any, Any, Any]):
     """Lets the result of a blocking call pass for a finished coroutine, so `asyncio.run(engine.store(…))` works."""
 
     plain: Any = None
+    style: _CallStyle
 
     def send(self, value: object) -> NoReturn:
+        self.style.awaited = True
         raise StopIteration(self.plain)
 
     def throw(self, error: Any, *_: Any) -> NoReturn:
@@ -60,10 +68,16 @@ class _Result(Coroutine[Any, Any, Any]):
 
     def __await__(self) -> Generator[Any, None, Any]:
         yield from ()
+        self.style.awaited = True
         return self.plain
 
     def __reduce_ex__(self, protocol: object) -> tuple[Any, ...]:
         return type(self.plain), (self.plain,)
+
+
+class _NoResult(_Result):
+    def __bool__(self) -> bool:
+        return False
 
 
 _RESULT_TYPES = {kind: type(kind.__name__, (kind, _Result), {}) for kind in (int, float, list, EngineRecord)}
@@ -72,14 +86,16 @@ _RESULT_TYPES = {kind: type(kind.__name__, (kind, _Result), {}) for kind in (int
 def _sync_or_async(method: Callable[..., Any], *, returns: bool = True) -> Callable[..., Any]:
     """The method as a coroutine inside an event loop, and as a blocking call outside of one."""
 
-    def call(*arguments: Any, **named: Any) -> Any:
+    def call(engine: "CortexEngine", *arguments: Any, **named: Any) -> Any:
+        style = engine.call_style
         if _in_event_loop():
-            return asyncio.to_thread(method, *arguments, **named)
-        plain = method(*arguments, **named)
-        if plain is None:
-            return None if returns else _Result()
-        result = _RESULT_TYPES[type(plain)](plain)
-        result.plain = plain
+            return asyncio.to_thread(method, engine, *arguments, **named)
+        plain = method(engine, *arguments, **named)
+        was_awaited, style.awaited = style.awaited, False
+        if plain is None and returns and not was_awaited:
+            return None
+        result = _NoResult() if plain is None else _RESULT_TYPES[type(plain)](plain)
+        result.plain, result.style = plain, style
         return result
 
     call.__doc__, call.__name__ = method.__doc__, method.__name__.removesuffix("_sync")
@@ -105,6 +121,7 @@ class CortexEngine:
         self._settings = settings.load(flags={name: value for name, value in flags.items() if value is not None})
         if self._settings.url is not None:
             raise Invalid("the settings name a node, and CortexEngine opens a file", "give db_path, or use Cortex")
+        self.call_style = _CallStyle()
         self._lock = threading.Lock()
         self._run: Callable[..., Any] | None = None
         self._resources = ExitStack()

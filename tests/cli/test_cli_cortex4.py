@@ -179,3 +179,10 @@ def test_an_earlier_votes_log_is_verified_by_its_own_rule() -> None:
     assert 1 == check(log | {"export": {"merkle_root": sha("other")}})
     assert [3, 3] == [check(log | {"votes": [5]}), check(log, "--trust", "keys.txt")]
     assert "CORTEX 4" in verify.verify_path(Path("votes.json")).error
+
+
+def test_a_program_that_runs_each_call_as_a_coroutine_gets_none_for_a_missing_fact() -> None:
+    with CortexEngine() as engine:
+        asyncio.run(engine.init_db())
+
+        assert [None, None] == [asyncio.run(engine.get_fact(number)) for number in (998, 999)]

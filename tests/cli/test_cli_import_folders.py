@@ -101,3 +101,9 @@ def test_a_watched_folder_is_kept_in_step(vault: Path) -> None:
             watching.kill()
 
     assert ["B: one", "C: one", "D: new"] == believed()
+
+
+def test_progress_is_logged_without_a_terminal(vault: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("cortex.cli.progress.LOG_STEPS_MIN", 2)
+
+    assert b"files: 2 of 3\n" in drive(["import", vault.name])[2]

@@ -2,12 +2,15 @@
 
 import io
 import shutil
+import sys
 from pathlib import Path
 
 import pytest
 from tests.cli.argv import drive, run
 
-from cortex.maintenance import archive
+from cortex import settings
+from cortex.maintenance import archive, back_up_all
+from cortex.maintenance.work_folder import make_work_folder
 from cortex.progress import silent
 
 
@@ -116,3 +119,28 @@ def test_no_backup_is_written_that_restore_would_refuse(home: Path) -> None:
 
     assert 3 == drive(["backup", "--all", "move"])[0]
     assert not Path("move").exists()
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="an open file keeps its name there")
+@pytest.mark.usefixtures("passphrase")
+def test_a_running_backup_has_no_plain_copy_that_a_kill_could_leave(home: Path) -> None:
+    succeed("store Invoices")
+    seen: set[str] = set()
+
+    def look(*_: object) -> None:
+        seen.update(path.name for path in home.glob(".cortex/.cortex.db.*/*"))
+
+    back_up_all(settings.load(), home / "move", "olive", look)
+
+    assert {"work.lock"} == seen
+
+
+@pytest.mark.usefixtures("passphrase")
+def test_the_work_folder_of_a_killed_process_is_removed_and_one_in_use_stays(home: Path) -> None:
+    succeed("store Invoices")
+    with make_work_folder(home / ".cortex/cortex.db") as in_use:
+        shutil.copytree(in_use, in_use.with_name(".cortex.db.killed"))
+
+        succeed("backup --all move")
+
+        assert [in_use] == list(home.glob(".cortex/.cortex.db.*"))

@@ -1,6 +1,7 @@
 """What is exported, or read from another Cortex file, is the same memory again; importing it twice changes nothing."""
 
 import csv
+import json
 import random
 from collections.abc import Callable
 from contextlib import closing
@@ -108,19 +109,21 @@ def believed(memory: Memory) -> list[str]:
     [
         *[(name, history, 100) for name in ("all.jsonl", "all.csv") for history in (False, True)],
         ("memory.db", True, 100),
-        pytest.param("all.jsonl", True, 10_000, marks=pytest.mark.soak),
+        pytest.param("all.jsonl", False, 10_000, marks=pytest.mark.soak),
     ],
 )
 def test_a_restored_memory_is_the_same(memory: Memory, opening: Opening, name: str, history: bool, count: int) -> None:
-    fill(memory, count, seed=len(name) + history, changes=history)
+    fill(memory, count, seed=len(name) + history, changes=history or name == "all.jsonl")
     path = memory.path if name == "memory.db" else export(memory, name, history=history)
     other = opening("other.db")
 
     first, again = restore(other, path), restore(other, path)
 
     expected = describe(memory)
-    assert ([], [], count) == (first.files[0].skips, first.files[0].notices, first.stored)
-    assert (0, count) == (again.stored, again.duplicates)
+    nested = name == "all.jsonl" and not history
+    parts = path.read_bytes().count(b"\n") if nested else count
+    assert ([], nested, parts) == (first.files[0].skips, len(first.files[0].notices), first.stored)
+    assert (0, parts) == (again.stored, again.duplicates)
     assert all(expected[part] for part in ("relations", *WORDS))
     assert expected == describe(other)
     assert other.call(VerifyLedger()).ok
@@ -189,3 +192,30 @@ def test_text_stays_text_in_a_spreadsheet(memory: Memory) -> None:
 @given(st.text(alphabet="'=+;\n\" a1(", max_size=12))
 def test_a_guarded_cell_gives_its_text_back(text: str) -> None:
     assert text == exported_facts.unguard_cell(exported_facts.guard_cell(text))
+
+
+def test_each_line_of_a_whole_export_is_a_believed_fact_with_retired_texts_of_its_project_only(memory: Memory) -> None:
+    memory.store("elsewhere", project="other")
+    memory.call(ReviseFact(id=memory.store("Monday").id, content="Friday"))
+    memory.call(RetractFact(id=memory.store("wrong").id))
+
+    lines = map(json.loads, export(memory, "all.jsonl").read_text().splitlines())
+
+    retired = {line["content"]: [one["content"] for one in line.get("retired", ())] for line in lines}
+    assert {"elsewhere": [], "Friday": ["wrong", "Monday"]} == retired
+    assert '"retired"' not in export(memory, "shared.jsonl", believed_only=True).read_text()
+
+
+@pytest.mark.parametrize("name", ["all.jsonl", "all.csv"])
+def test_an_old_export_restores_forgotten_facts_only_on_request(memory: Memory, opening: Opening, name: str) -> None:
+    short_id = ids.short(memory.store("private").id)
+    other, path = opening("other.db"), export(memory, name)
+    restore(other, path)
+
+    for each in (memory, other):
+        each.call(ForgetFact(id=short_id))
+        report = restore(each, path)
+        assert ([], 1, 0) == (believed(each), report.skipped, report.exit_code)
+
+        each.call(ImportFiles(paths=[str(path)], restore_forgotten=True))
+        assert (["private"], 1) == (believed(each), restore(each, path).duplicates)

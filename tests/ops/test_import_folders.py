@@ -1,11 +1,13 @@
 """Folders, vaults and archives; documents that are imported again; a report that adds up."""
 
 import io
+import sys
 import zipfile
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
+import openpyxl
 import pytest
 
 from cortex import limits
@@ -191,3 +193,58 @@ def test_a_bad_archive_names_its_cause(
 
     assert (0, 1) == (report.stored, report.exit_code)
     assert cause in str(report)
+
+
+def test_a_removed_section_does_not_end_because_a_new_one_contains_its_text(memory: Memory, notes: Path) -> None:
+    take(memory, fill(notes, {"a.md": "# Port\n80\n# Later\n"}))
+
+    take(memory, fill(notes, {"a.md": "# Budget\n1800 euros\n# Later\n## Soon\nPaint"}))
+
+    assert ["Budget: 1800 euros", "Later > Soon: Paint", "Port: 80"] == believed(memory)
+
+
+@pytest.mark.parametrize(
+    ("successor", "ends"),
+    [
+        ("# 9. New\n## Status\nAccepted\n\nSupersedes [3. Use MySQL, always](0003-mysql.md)", True),
+        ("# New\n**Status:** Accepted (supersedes ADR-0003 and ADR-0004)", True),
+        ("---\nsupersedes: [2, 3]\n---\n# New", True),
+        ("# Neu\nErsetzt ADR 3", True),
+        ("# New\nStatus: proposed\n\nSupersedes ADR-3", False),
+        ("# New\nStatus: rejected\n\nSupersedes ADR-3", False),
+        ("# New\nSupersedes ADR-3 (partly)\n\nSupersedes ADR-3, section 2\n\nReplaces 3 servers", False),
+        ("# New\n<!--\nSupersedes ADR-3\n-->\nSupersedes [3](../other/0003.md)", False),
+    ],
+)
+def test_a_decision_ends_when_its_successor_says_so(memory: Memory, notes: Path, successor: str, ends: bool) -> None:
+    take(memory, fill(notes, {"adr/0003-mysql.md": "# Decision\nMySQL"}))
+
+    report = take(memory, fill(notes, {"adr/0009-new.md": successor}))
+
+    assert (0, ends, ends) == (report.exit_code, report.ended, "Decision: MySQL" not in believed(memory))
+    assert 0 == take(memory, notes).stored
+
+
+def test_yaml_comments_and_archived_records_are_reported(memory: Memory, notes: Path) -> None:
+    text = "# größer 🚀\n- 'a # ü'\n- See PR #12\n- | # why\n  # kept\n- {content: old, status: Archived}\n# end"
+
+    (file,) = take(memory, fill(notes, {"a.yaml": text}) / "a.yaml").files
+
+    assert ["# kept", "See PR", "a # ü"] == believed(memory)
+    assert [(f"line {n}", n == 3) for n in (6, 1, 3, 4, 7)] == [(skip.where, skip.loss) for skip in file.skips]
+
+
+def test_links_of_a_workbook_are_reported(memory: Memory, tmp_path: Path) -> None:
+    book = openpyxl.Workbook()
+    book.worksheets[0].cell(1, 1, "See the handbook").hyperlink = "https://example.org"
+    book.save(tmp_path / "a.xlsx")
+
+    assert "not their addresses" in take(memory, tmp_path / "a.xlsx").files[0].notices[0]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems have only Unicode file names")
+def test_a_file_name_that_is_not_utf8_is_keyed_by_its_bytes(memory: Memory, notes: Path) -> None:
+    take(memory, fill(notes, {"caf\udce9.md": "# A\nb"}), end_missing=True)
+
+    (fact,) = memory.call(ListFacts()).facts
+    assert str(fact.key).endswith("caf%E9.md#a")

@@ -1,4 +1,4 @@
-"""Progress of long work, drawn on a terminal and nowhere else."""
+"""Progress of long work, as bars on a terminal or as lines for a log."""
 
 import sys
 import threading
@@ -13,18 +13,35 @@ if TYPE_CHECKING:
     from rich.progress import Progress as Bars
     from rich.progress import TaskID
 
+# A line for each tenth of the work, but not for fewer steps than this; and how often where the total is unknown.
+LOG_STEPS_MIN = 50
+LOG_STEPS_WITHOUT_TOTAL = 5_000
+
 
 @contextmanager
-def show_progress() -> Iterator[Progress]:
-    """A progress callback for as long as the work lasts; silent where nobody watches."""
+def show_progress(*, log: bool = False) -> Iterator[Progress]:
+    """A progress callback for as long as the work lasts. Without a terminal it is silent unless `log` is set."""
     if not terminal.is_terminal(sys.stderr):
-        yield silent
+        yield _ProgressLog().show if log else silent
         return
     drawn = _Drawn()
     try:
         yield drawn.show
     finally:
         drawn.stop()
+
+
+class _ProgressLog:
+    """Plain lines on standard error. They depend on counts and not on time, so the same work gives the same output."""
+
+    def __init__(self) -> None:
+        self._logged: dict[str, int] = {}
+
+    def show(self, done: int, total: int, label: str) -> None:
+        step = max(total // 10, LOG_STEPS_MIN) if total else LOG_STEPS_WITHOUT_TOTAL
+        if done != total and done // step > self._logged.get(label, 0):
+            terminal.note([terminal.one_line(f"{label}: {done:,}" + (f" of {total:,}" if total else ""))])
+        self._logged[label] = done // step
 
 
 class _Drawn:

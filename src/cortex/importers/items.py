@@ -44,6 +44,8 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     id: str
     earlier: tuple[Item, ...] = ()
     retracted: bool = False
+    # A retracted fact inside the line of another one: it is history, and not counted as a part of the file.
+    nested: bool = False
 
 
 class Skip(msgspec.Struct, frozen=True):

@@ -1,8 +1,8 @@
 """Named files in one stream, encrypted with a passphrase (Argon2id and libsodium's secretstream).
 
 The header has the magic line, the costs and salt of Argon2id, a check value of the passphrase and the stream's header,
-followed by its SHA-256; so a wrong passphrase is told from damage. Frames follow, each after its length: a PUSH frame
-names a file, MESSAGE frames hold its content, and the FINAL frame shows that nothing was cut off.
+followed by its SHA-256; that distinguishes a wrong passphrase from damage. Frames follow, each after its length: a PUSH
+frame names a file, MESSAGE frames hold its content, and the FINAL frame shows that nothing was cut off.
 """
 
 import hashlib
@@ -11,6 +11,7 @@ import os
 import struct
 import unicodedata
 from collections.abc import Iterable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
@@ -46,7 +47,9 @@ def is_archive(path: Path) -> bool:
         return False
 
 
-def write_archive(out: BinaryIO, files: Iterable[tuple[str, Path]], passphrase: str, progress: Progress) -> None:
+def write_archive(
+    out: BinaryIO, files: Iterable[tuple[str, Path | BinaryIO]], passphrase: str, progress: Progress
+) -> None:
     """Write each file under its name, a chunk at a time."""
     salt = os.urandom(argon2id.SALTBYTES)
     key, check = _derive_key(passphrase, salt, KDF_PASSES, KDF_MEMORY_BYTES)
@@ -59,9 +62,9 @@ def write_archive(out: BinaryIO, files: Iterable[tuple[str, Path]], passphrase: 
         frame = sodium.crypto_secretstream_xchacha20poly1305_push(state, data, None, tag)
         out.write(len(frame).to_bytes(4, "big") + frame)
 
-    for name, path in files:
+    for name, file in files:
         push(os.fsencode(name), _NAME)
-        for chunk in read_chunks(path):
+        for chunk in read_chunks(file) if isinstance(file, Path) else iter(partial(file.read, CHUNK_BYTES), b""):
             push(chunk, _CONTENT)
             progress(out.tell() >> 20, 0, "MiB encrypted")
     push(b"", _END)

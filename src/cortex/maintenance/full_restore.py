@@ -13,7 +13,8 @@ from cortex.db.connect import connect
 from cortex.errors import Corrupt, Unavailable
 from cortex.maintenance import full_backup
 from cortex.maintenance.archive import read_archive, read_chunks
-from cortex.maintenance.restore_database import Restored, make_work_folder, restore
+from cortex.maintenance.restore_database import Restored, restore
+from cortex.maintenance.work_folder import make_work_folder
 from cortex.progress import Progress
 from cortex.settings import CONFIG_FILE, SETTINGS, Settings, toml_file
 from cortex.settings.settings import SETTINGS_FILE_BYTES_MAX
@@ -33,13 +34,13 @@ def restore_all(settings: Settings, source: Path, passphrase: str, progress: Pro
     """
     _refuse_foreign_file(settings)
     try:
-        with make_work_folder(settings) as folder, ExitStack() as undo:
-            staged = _unpack(source, passphrase, Path(folder), progress)
+        with make_work_folder(settings.db) as folder, ExitStack() as undo:
+            staged = _unpack(source, passphrase, folder, progress)
             database = staged.pop(full_backup.DATABASE)
             carried = [name for name in full_backup.CARRIED_SETTINGS if f"setting/{name}" in staged]
             unset = [name for name in carried if full_backup.setting_path(settings, name) is None]
             settings = structs.replace(settings, **{name: settings.home / "keys" / name for name in unset})
-            count, changes = len(staged), _adapt_config(settings, staged, unset, Path(folder))
+            count, changes = len(staged), _adapt_config(settings, staged, unset, folder)
             kept = [_install(path, _find_place(settings, name), undo) for name, path in staged.items()]
             restored = restore(settings, database, progress)
             undo.pop_all()

@@ -1,7 +1,6 @@
 """Putting a backup of the database in the place of the current file, also where that cannot be opened."""
 
 import os
-import tempfile
 from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Annotated
@@ -20,6 +19,7 @@ from cortex.index import hnsw
 from cortex.ledger import chain, checkpoint_signing, verified_state
 from cortex.ledger.findings import Verification
 from cortex.ledger.node_key import NodeKey
+from cortex.maintenance.work_folder import make_work_folder
 from cortex.memory import counts
 from cortex.ops import journal
 from cortex.ops.node import restore_diff
@@ -42,14 +42,14 @@ class Restored(Struct, frozen=True, kw_only=True):
     facts: Annotated[int, Meta(description="Facts that are believed, as `cortex status` counts them.")]
     forgotten: Annotated[
         int | None,
-        Meta(description="Facts there again that the replaced file had forgotten; null where it cannot be told."),
+        Meta(description="Facts there again that the replaced file had forgotten; null where that is unknown."),
     ]
     forgotten_ids: Annotated[list[str], Meta(description="The first of them: `cortex forget ID` erases each again.")]
     undone: Annotated[
         list[RevertedChange], Meta(description="What was said of agents, keys, facts, rules since the backup.")
     ]
     undone_more: Annotated[int, Meta(description="How much of that is not shown.")]
-    untold: Annotated[list[str], Meta(description="What could not be told of the replaced file, and why.")]
+    untold: Annotated[list[str], Meta(description="What could not be checked in the replaced file, and why.")]
     note: Annotated[str | None, Meta(description="What could not be done, and what that means.")] = None
     votes_note: Annotated[str | None, Meta(description="How the votes log goes on, where there is one.")] = None
     files: Annotated[int | None, Meta(description="Files of keys and settings in a backup with --all.")] = None
@@ -105,22 +105,12 @@ def restore(settings: Settings, source: Path, progress: Progress) -> Restored:
     )
 
 
-def make_work_folder(settings: Settings) -> tempfile.TemporaryDirectory[str]:
-    """A temporary folder beside the database, for its owner only."""
-    place = settings.db.parent
-    try:
-        place.mkdir(parents=True, exist_ok=True, mode=0o700)
-        return tempfile.TemporaryDirectory(prefix=f".{settings.db.name}.", dir=place)
-    except OSError as error:
-        raise Unavailable(f"{place} cannot be written ({error.strerror})", "give another --db") from None
-
-
 def _copied(stack: ExitStack, settings: Settings, source: Path, progress: Progress) -> tuple[Path, str | None]:
     """A verified copy of the backup with the present schema and a new origin, beside the file; `stack` removes it.
 
     And how its votes log goes on.
     """
-    path = Path(stack.enter_context(make_work_folder(settings)), "restored.db")
+    path = stack.enter_context(make_work_folder(settings.db)) / "restored.db"
     with closing(connect(source, busy_timeout_ms=settings.busy_timeout_ms)) as origin:
         older = migrate.pending_migrations(origin, str(source), migrate.load_migrations())
         if older and not migrate.version(origin):
@@ -191,7 +181,7 @@ def _compared(settings: Settings, kept: Path | None, *, sound: bool) -> RestoreD
     if kept is None:
         return RestoreDiff(forgotten=0)
     if not sound:
-        # Opening it could change it, and whoever examines the damage wants it as it was found.
+        # Opening it could change it, and a damaged file must stay as it was found.
         told = f"{kept} is damaged or not as Cortex made it: what was forgotten and revoked in it could not be told"
         return RestoreDiff(forgotten=None, untold=[told])
     try:

@@ -79,9 +79,12 @@ def escape_name(name: str) -> str:
     """A name with `%C2%A0` and the like for the characters that a key cannot hold."""
     if name.isprintable():
         return name
-    return "".join(
-        char if char.isprintable() else f"%{char.encode('utf-8', 'surrogatepass').hex('%').upper()}" for char in name
-    )
+    return "".join(char if char.isprintable() else _escape_character(char) for char in name)
+
+
+def _escape_character(char: str) -> str:
+    is_raw_byte = "\udc80" <= char <= "\udcff"  # how Python holds a byte of a file name that is not UTF-8
+    return "%" + char.encode("utf-8", "surrogateescape" if is_raw_byte else "surrogatepass").hex("%").upper()
 
 
 def _path_below(root: Path, folder: Path) -> str:

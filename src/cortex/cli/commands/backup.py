@@ -29,7 +29,7 @@ class BackupCommand(OperationCommand):
             if passphrase_file is not None:
                 raise Invalid("only a backup with --all is encrypted", "add --all")
             return super()._run(**options)
-        from cortex.maintenance import back_up_all
+        from cortex.maintenance import back_up_all  # loads libsodium, which help and a plain backup do not need
 
         given = globals_of(ctx)
         settings, target = load(given, file=True).settings, Path(str(self.read(ctx)["target"]))

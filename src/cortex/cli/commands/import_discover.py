@@ -81,7 +81,9 @@ def discover(given: Globals, *, yes: bool | None, watch: bool, allow_secret: boo
 
     def take_in(paths: Collection[Path]) -> None:
         found, passed = discovery.discover(here)
-        changed = [each for each in found if each.path in paths]
+        # A decision record can supersede the others in its folder.
+        folders = {each.path.parent for each in found if each.path in paths and each.kind == "decision"}
+        changed = [each for each in found if each.path in paths or each.path.parent in folders]
         result = _taken_in(settings, changed, passed, here, dry_run=False, allow_secret=allow_secret)
         if result.files:
             _show(structs.replace(result, passed_over=[]), as_json=given.json)

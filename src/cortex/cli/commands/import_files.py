@@ -30,7 +30,7 @@ class ImportCommand(OperationCommand):
         ctx = click.get_current_context()
         chosen: frozenset[str] = frozenset(ctx.meta.get(_GIVEN, ()))
         if "--discover" not in chosen:
-            from cortex.cli.commands import import_folders
+            from cortex.cli.commands import import_folders  # loads the runner, which help does not need
 
             request = cast("ImportFiles", decode(self.operation, self.read(ctx)))
             request.check()
@@ -42,7 +42,7 @@ class ImportCommand(OperationCommand):
         options = {name for name, value in ctx.params.items() if value}
         if options - {"dry_run", "allow_secret"}:
             raise Invalid("--discover finds the files itself", "leave out the files and their options")
-        from cortex.cli.commands.import_discover import discover
+        from cortex.cli.commands.import_discover import discover  # only --discover needs it
 
         yes = None if "dry_run" in options else "--yes" in chosen
         return discover(globals_of(ctx), yes=yes, watch="--watch" in chosen, allow_secret="allow_secret" in options)

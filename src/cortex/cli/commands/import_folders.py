@@ -14,6 +14,7 @@ from cortex.cli.load_settings import load
 from cortex.cli.output import imports
 from cortex.cli.run import call_operation, follow_project, print_result
 from cortex.errors import Invalid
+from cortex.importers.notes.decisions import is_record_name
 from cortex.importers.sources.collect import STANDARD_INPUT
 from cortex.importers.sources.folders import FolderListing, is_markdown
 from cortex.ops.transfer.import_request import ImportFiles
@@ -62,9 +63,10 @@ def watch_paths(request: ImportFiles, given: Globals) -> int:
             # A disk that was taken out has not deleted its notes.
             raise Invalid(f"the folder {missing[0]} is not there", "put it back")
         present = [str(path) for path in list_files() if path in changed and os.access(path, os.F_OK)]
-        # Deleted files, and those that may be settings, are judged as part of their folder.
+        # Deleted files, decision records and files that may be settings are judged as part of their folder.
         alone = len(present) == len(changed) <= limits.IMPORT_FILES_MAX and all(map(is_markdown, present))
         alone = alone and all(map(str.isprintable, present))
+        alone = alone and not any(is_record_name(path.as_posix()) for path in changed)
         report = call_operation(settings, structs.replace(request, paths=present) if alone else request)
         news = [file for file in report.files if file.stored or file.revised or file.ended or file.failed]
         if news:

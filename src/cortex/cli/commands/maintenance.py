@@ -8,8 +8,11 @@ from typing import TYPE_CHECKING, BinaryIO
 import click
 
 from cortex import limits
+from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, globals_of
+from cortex.cli.terminal import one_line
 from cortex.errors import Invalid
+from cortex.plurals import counted
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -26,8 +29,6 @@ def passphrase_option() -> click.Option:
 
 def read_passphrase(settings: Settings, file: BinaryIO | None, *, confirm: bool) -> str:
     """The passphrase of a backup: from the file, the environment, or a person at the terminal."""
-    from cortex.cli import terminal
-
     if file is not None:
         try:
             return file.readline(8 * limits.PASSPHRASE_CHARS_MAX).decode("utf-8-sig").rstrip("\r\n")
@@ -53,8 +54,8 @@ def restore(ctx: click.Context, source: Path, passphrase_file: BinaryIO | None) 
 
     A backup made with --all needs its passphrase, and brings keys and settings too.
     """
+    # Imported here, so that help does not wait for the database and the operations.
     from cortex import maintenance
-    from cortex.cli import terminal
     from cortex.cli.load_settings import load
     from cortex.cli.progress import show_progress
     from cortex.cli.run import print_result
@@ -76,8 +77,7 @@ def restore(ctx: click.Context, source: Path, passphrase_file: BinaryIO | None) 
 
 def _lines(restored: Restored) -> Iterator[str]:
     """The figures, then what the restore undid and how to do it again."""
-    from cortex.cli.output import plain
-    from cortex.cli.terminal import one_line
+    from cortex.cli.output import plain  # help does not need it
 
     apart = ["forgotten", "forgotten_ids", "undone", "undone_more", "untold", "files_before", "settings_changed"]
     yield from plain.part(restored, apart if restored.files else [*apart, "files"])
@@ -93,14 +93,12 @@ def _lines(restored: Restored) -> Iterator[str]:
         yield f"  and {restored.undone_more:,} more, in {one_line(restored.before or '')}"
     if restored.untold:
         yield ""
-        yield "not told of the replaced file:"
-    for told in restored.untold:
-        yield f"  {one_line(told)}"
+        yield "could not be checked in the replaced file:"
+    for reason in restored.untold:
+        yield f"  {one_line(reason)}"
 
 
 def _forgotten(restored: Restored) -> Iterator[str]:
-    from cortex.cli.terminal import one_line
-    from cortex.plurals import counted
 
     if not restored.forgotten:
         return
@@ -124,8 +122,8 @@ def migrate(ctx: click.Context) -> int:
     A copy is kept beside it first. A file of CORTEX 4 keeps its facts with their numbers, its agents and votes, and
     needs this command; any other older file is also migrated when it is opened.
     """
+    # Imported here, so that help does not wait for the database and the operations.
     from cortex import maintenance
-    from cortex.cli import terminal
     from cortex.cli.load_settings import load
     from cortex.cli.output import plain
     from cortex.cli.progress import show_progress
@@ -144,5 +142,5 @@ def migrate(ctx: click.Context) -> int:
     if migrated.only_in_backup:
         lines.append(f"tables that are only in that copy: {', '.join(migrated.only_in_backup)}")
     lines.append("`cortex projects` lists its projects, and `cortex show NUMBER` finds a fact by its old number")
-    terminal.say(map(terminal.one_line, lines))
+    terminal.say(map(one_line, lines))
     return migrated.exit_code

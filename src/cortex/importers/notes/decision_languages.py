@@ -12,6 +12,14 @@ ACCEPTED = (
     r"accepted|approved|adopted|active|reinstated|akzeptiert|angenommen|acceptée?|aceptad[oa]|aceit[oa]|accettat[oa]"
     r"|geaccepteerd|принят[оа]?|承認|採用|已接受|已采纳|승인"
 )
+PROPOSED = (
+    r"propos|draft|pending|review|discussion|\bopen\b|\bwip\b|vorgeschlagen|vorschlag|entwurf|brouillon|propuest"
+    r"|borrador|rascunho|bozza|voorgesteld|proponowan|предлож|черновик|提案|提议|草案|제안"
+)
+SUPERSEDES = (
+    r"super[sc]ee?des|replaces|obsoletes|ersetzt|remplace|(?:reemplaza|sustituye)(?: al?)?"
+    r"|substitui|sostituisce|vervangt|заменяет"
+)
 # By status: words that are followed by a space, and those of scripts without spaces.
 ENDED = {
     "superseded": (

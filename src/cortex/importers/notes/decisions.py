@@ -50,6 +50,23 @@ def names_decision(heading: str) -> bool:
     return _DECISION().search(heading.lower()) is not None
 
 
+def is_record_name(name: str) -> bool:
+    """Whether a file is a decision record by its folder or its name."""
+    return _RECORD_NAME().search(name) is not None
+
+
+def took_effect(properties: Sequence[Property], sections: Sequence[NoteSection], prose: Sequence[str]) -> bool:
+    """Whether a record is or once was in force: it is neither rejected nor only proposed."""
+    stated = list(_property_statuses(properties))
+    for section in sections:
+        if len(_owner(section.path)) <= 1:
+            stated += _section_statuses(section, prose, is_top=len(section.path) <= 1)
+    if ended := _judge(stated):
+        return ended.status != "rejected"
+    texts = [text for _, text in stated]
+    return any(map(_ACCEPTED().match, texts)) or not any(re.search(words.PROPOSED, text) for text in texts)
+
+
 def find_ended(
     name: str, properties: Sequence[Property], sections: Sequence[NoteSection], prose: Sequence[str]
 ) -> dict[tuple[Heading, ...], EndedDecision]:
@@ -84,7 +101,7 @@ def _is_record(name: str, properties: Sequence[Property], sections: Sequence[Not
     headings = (section.path[-1].text for section in sections if section.path)
     kinds = (value_text(each.value).lower() for each in properties if each.name.lower() in {"type", "tags"})
     return (
-        _RECORD_NAME().search(name) is not None
+        is_record_name(name)
         or any(names_decision(text) or _RECORD_TITLE().search(text) for text in headings)
         or any(names_decision(kind) or "adr" in kind.split(", ") for kind in kinds)
     )
@@ -127,7 +144,7 @@ def _section_statuses(section: NoteSection, prose: Sequence[str], *, is_top: boo
     elif is_top or _RECORD_TITLE().search(heading.upper()):
         yield from _title_statuses(section.line, heading)
     all_status, after_label = _STATUS_HEADING().fullmatch(heading) is not None, False
-    lines = [_normalize(line) for line in _blank_comments(prose[section.start : section.end])]
+    lines = [_normalize(line) for line in blank_comments(prose[section.start : section.end])]
     for index, line in enumerate(lines):
         if not line:
             continue
@@ -147,8 +164,8 @@ def _is_banner(line: str) -> bool:
     return status == "superseded" or (status is not None and _BANNER().match(line) is not None)
 
 
-def _blank_comments(lines: Iterable[str]) -> Iterator[str]:
-    """Templates list the possible statuses in comments of several lines."""
+def blank_comments(lines: Iterable[str]) -> Iterator[str]:
+    """The lines without HTML comments, in which templates list the possible statuses."""
     inside = False
     for line in lines:
         yield "" if inside else line.partition("<!--")[0]

@@ -85,7 +85,7 @@ class _Note:
 
     def __init__(self, path: Path, name: str, options: ReadOptions, *, vault: bool = False) -> None:
         self._name, self._vault = name, vault
-        self._lines = _read_lines(path, options)
+        self._lines = read_lines(path, options)
         front = front_matter.take(self._lines)
         self._remarks: list[Entry] = [*front.remarks, *_take_own_lines(self._lines)]
         self._front = NoteProperties(front.properties)
@@ -202,7 +202,8 @@ class _Note:
         )
 
 
-def _read_lines(path: Path, options: ReadOptions) -> list[str]:
+def read_lines(path: Path, options: ReadOptions) -> list[str]:
+    """The lines of a document. Raises TooLarge past the limits for Markdown."""
     text = files.read_text(path, limits.IMPORT_MARKDOWN_BYTES_MAX, options.encoding)
     count = text.count("\n") + 1
     if count > IMPORT_MARKDOWN_LINES_MAX:

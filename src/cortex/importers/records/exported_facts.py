@@ -16,6 +16,8 @@ from cortex.ledger.fact_fields import FACT_FIELDS
 IMPORT_REVISIONS_MAX = 1_000
 IMPORT_HISTORY_CHARS_MAX = 32 << 20
 
+# The key under which a line of a whole export has earlier revisions and retracted facts.
+RETIRED = "retired"
 CSV_COLUMNS = ("id", "project", *FACT_FIELDS, "recorded_at", "retired_at", "revision", "actor", "verdict")
 VOTES_STAY = Notice("votes and verdicts are not imported, so disputed facts count again; `cortex backup` carries them")
 
@@ -60,7 +62,7 @@ def join_revisions(
 ) -> Iterator[Record | Entry]:
     """Make one item of the consecutive revisions of each exported fact. Other records pass unchanged."""
     voted = False
-    for fact_id, group in itertools.groupby(records, key=_find_fact_id):
+    for fact_id, group in itertools.groupby(_unnest_retired(records), key=_find_fact_id):
         history = _History(fact_id or "")
         for record in group:
             if fact_id is None or not isinstance(record, Record):
@@ -68,10 +70,22 @@ def join_revisions(
                 continue
             voted |= record.value.get("verdict") not in (None, "", "none")
             retired = bool(record.value.pop("retired_at", None))
+            history.nested = record.group == RETIRED
             yield from history.add(build(record), retired=retired)
         yield from history.finish(retracted=True)
     if voted:
         yield VOTES_STAY
+
+
+def _unnest_retired(records: Iterable[Record | Entry]) -> Iterator[Record | Entry]:
+    """Put the retired revisions of each line before it, as `export --history` writes them."""
+    for record in records:
+        if isinstance(record, Record) and "recorded_at" in record.value and isinstance(record.value.get(RETIRED), list):
+            for number, revision in enumerate(record.value.pop(RETIRED), start=1):
+                where = f"{record.where}, retired revision {number}"
+                is_retired = isinstance(revision, dict) and revision.get("retired_at")
+                yield Record(where, revision, RETIRED) if is_retired else Skip(where, "not an object with `retired_at`")
+        yield record
 
 
 def _find_fact_id(record: Record | Entry) -> str | None:
@@ -88,6 +102,7 @@ class _History:
         self._fact_id = fact_id
         self._held: deque[Item] = deque()
         self._chars = 0
+        self.nested = False
 
     def add(self, revision: Item | Skip, *, retired: bool) -> Iterator[Item | Skip]:
         if isinstance(revision, Skip):
@@ -108,4 +123,5 @@ class _History:
         if self._held:
             *earlier, last = self._held
             self._held.clear()
-            yield structs.replace(last, origin=Origin(id=self._fact_id, earlier=tuple(earlier), retracted=retracted))
+            origin = Origin(id=self._fact_id, earlier=tuple(earlier), retracted=retracted, nested=self.nested)
+            yield structs.replace(last, origin=origin)

@@ -15,7 +15,7 @@ _NAMES_SHOWN = 12
 _DATE_FIELDS = ("valid_from", "date", "valid_until")
 _DELETED_FLAGS = frozenset({"deleted", "isdeleted", "trashed", "istrashed"})
 # `state` is the word of memory programs. A task with the `status` paused is still worth knowing.
-_ENDED_STATES = {"state": ("deleted", "trashed", "archived", "paused"), "status": ("deleted", "trashed")}
+_ENDED_STATES = {"state": ("deleted", "trashed", "archived", "paused"), "status": ("deleted", "trashed", "archived")}
 _CLOCK = re.compile(r"\d\d?:\d\d(?::\d\d)?(?: ?[AaPp][Mm])?")
 # What databases and spreadsheets write for an empty cell.
 _NO_VALUE = ("NULL", "null", "\\N", "N/A", "n/a", "#N/A", "NaN", "None", "-")

@@ -31,13 +31,11 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
     file_kinds.require_workbook(path)
     with zipfile.ZipFile(path) as archive:
         size = sum(member.file_size for member in archive.infolist() if not member.filename.startswith("xl/media/"))
-        has_comments = any("comment" in member.lower() for member in archive.namelist())
     if size > IMPORT_WORKBOOK_BYTES_MAX:
         raise TooLarge(
             f"{str(path)!r} unpacks to {size} bytes, more than {IMPORT_WORKBOOK_BYTES_MAX}", "save it as CSV"
         )
-    if has_comments:
-        yield Notice("comments on cells are not imported")
+    yield from _report_unread_parts(path)
     # It warns of styles and extensions that it would drop when saving.
     warnings.filterwarnings("ignore", module=r"openpyxl\.")
     with path.open("rb") as file:
@@ -49,13 +47,24 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
         yield from record_items.read_items(lambda: _read_sheets(results, formulas, options), options, name)
 
 
+def _report_unread_parts(path: Path) -> Iterator[Notice]:
+    with _naming_damage(), zipfile.ZipFile(path) as archive:
+        names = archive.namelist()
+        if any("comment" in name.lower() for name in names):
+            yield Notice("comments on cells are not imported")
+        if any(name.startswith("xl/drawings/drawing") for name in names):
+            yield Notice("text boxes, charts and pictures are not imported")
+        if any(b'/hyperlink"' in archive.read(name) for name in names if name.startswith("xl/worksheets/_rels/")):
+            yield Notice("the text of links is imported, but not their addresses")
+
+
 @contextmanager
 def _naming_damage() -> Iterator[None]:
     try:
         yield
     except CortexError:
         raise
-    except Exception as error:  # noqa: BLE001 - openpyxl has no error of its own for damage; the user is told
+    except Exception as error:  # noqa: BLE001 - openpyxl raises errors of any type for a damaged file
         raise Invalid(place_name(f"the workbook is damaged: {error}"), "save it again, or as CSV") from None
 
 

@@ -1,5 +1,6 @@
 """Notes in YAML. Every scalar is read as the text it is: `no`, `1.10` and `02:00` stay as they were written."""
 
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -15,6 +16,8 @@ from cortex.importers.records.json_records import Record
 
 IMPORT_YAML_BYTES_MAX = 8 << 20
 
+_COMMENT = re.compile(r"(?<!\S)#.*")
+_LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 _NULLS = frozenset({"", "~", "null", "Null", "NULL"})
 # How much aliases may add to a file, in characters: each one repeats all that it refers to.
 _ALIASED_CHARS_MAX = 4 << 20
@@ -39,6 +42,7 @@ def _read_records(text: str, options: ReadOptions) -> Iterator[Record | Entry]:
         for document in _Builder(text).read_documents():
             for found in nested_notes.find_notes("line 1", document, options):
                 yield Record(found.where, _drop_lines(found.value)) if isinstance(found, Record) else found
+        yield from _report_comments(text)
         return
     except yaml.MarkedYAMLError as error:
         line, problem = error.problem_mark.line if error.problem_mark else 0, str(error.problem)
@@ -53,6 +57,23 @@ def _read_records(text: str, options: ReadOptions) -> Iterator[Record | Entry]:
     yield Skip(f"line {line + 1}", place_name(f"not valid YAML: {problem}; this document and later ones are not read"))
 
 
+def _report_comments(text: str) -> Iterator[Skip]:
+    """The parser drops comments, so they are looked for between its tokens."""
+    start, line, after_plain_text = 0, 1, False
+    for token in yaml.scan(text, _LOADER) if "#" in text else ():
+        end = token.start_mark.index
+        if getattr(token, "style", None) in {"|", ">"}:
+            end = text.find("\n", end)  # the header of a block may have a comment too
+        for offset, between in enumerate(text[start:end].split("\n")):
+            if not (comment := _COMMENT.search(between)):
+                continue
+            if after_plain_text and not offset and comment[0][1:2].isalnum():  # as in `Fixed in PR #12 by Ann`
+                yield Skip(f"line {line}", "YAML takes the text after ` #` for a comment; put the value in quotes")
+            else:
+                yield Skip(f"line {line + offset}", "a comment", loss=False)
+        start, line, after_plain_text = token.end_mark.index, token.end_mark.line + 1, getattr(token, "plain", False)
+
+
 def _drop_lines(value: Any) -> Any:
     if isinstance(value, dict):
         return {key: _drop_lines(inner) for key, inner in value.items()}
@@ -65,7 +86,7 @@ class _Builder:
     """Builds values from the parser's events, which bounds depth and aliases and never constructs a tagged object."""
 
     def __init__(self, text: str) -> None:
-        self._events: Iterator[Any] = yaml.parse(text, getattr(yaml, "CSafeLoader", yaml.SafeLoader))
+        self._events: Iterator[Any] = yaml.parse(text, _LOADER)
         self._anchors: dict[str, tuple[Any, int]] = {}
         self._size = 0
         self._size_max = 2 * len(text) + _ALIASED_CHARS_MAX

@@ -156,6 +156,7 @@ class SourceFiles(ExitStack):
 
     @cached_property
     def _unpacker(self) -> "Unpacker":
+        # Loaded by name: every command imports this module, and only archives need zipfile.
         unpacker: Unpacker = importlib.import_module("cortex.importers.sources.archives").Unpacker()
         return unpacker
 

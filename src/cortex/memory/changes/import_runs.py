@@ -48,7 +48,8 @@ def advance(tx: Tx, log: LogAppender, run: ImportRun, new: tuple[RevisionContent
     Raises Conflict where another process works on the same run.
     """
     duplicates = restored_facts.store_all(tx, log, new)
-    moved = structs.replace(run, stored=run.stored + len(new) - duplicates, duplicates=run.duplicates + duplicates)
+    stored = len(restored_facts.list_counted(new)) - duplicates
+    moved = structs.replace(run, stored=run.stored + stored, duplicates=run.duplicates + duplicates)
     row = tx.execute("SELECT stored + duplicates FROM import_run WHERE id = ?", (run.id,)).fetchone()
     finished_at = log.ts if run.finished else None
     if row is None:

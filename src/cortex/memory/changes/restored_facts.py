@@ -25,6 +25,10 @@ _BY_ENDING = (
     "SELECT id FROM fact WHERE tail >= :tail AND tail < :tail || 'g' AND tail <> '' AND erased_at IS NULL UNION ALL"
     " SELECT id FROM fact INDEXED BY fact_recent WHERE tail = '' AND substr(id, -length(:ending)) = :ending"
 )
+_IS_ERASED = (
+    "SELECT erased_at IS NOT NULL FROM fact INDEXED BY fact_tail WHERE tail >= ?1 AND tail < ?1 || 'g' AND tail <> ''"
+    " AND project_id = (SELECT id FROM project WHERE name = ?2)"
+)
 
 
 class RestoredFact(RevisionContent, frozen=True, kw_only=True):
@@ -37,6 +41,7 @@ class RestoredFact(RevisionContent, frozen=True, kw_only=True):
     earlier: tuple[RevisionContent, ...]
     retracted: bool
     keep_ending: bool
+    nested: bool = False
 
 
 class _Plan(NamedTuple):
@@ -53,12 +58,19 @@ class _Version(NamedTuple):
     first_id: object
 
 
+def list_counted(all_new: Sequence[RevisionContent]) -> list[RevisionContent]:
+    """The facts that are parts of their file: not retracted ones that came `nested` in the line of another."""
+    return [new for new in all_new if not (isinstance(new, RestoredFact) and new.nested)]
+
+
 def store_all(tx: Tx, log: LogAppender, all_new: Sequence[RevisionContent]) -> int:
-    """Store the facts of an import, restored or not, in their order. Returns how many were there already."""
+    """Store the facts of an import, restored or not, in their order. Returns how many counted ones were known."""
     known = 0
     for restored, group in itertools.groupby(all_new, key=lambda new: isinstance(new, RestoredFact)):
         if restored:
-            known += sum(not _restore(tx, log, new) for new in group if isinstance(new, RestoredFact))
+            known += sum(
+                not _restore(tx, log, new) and not new.nested for new in group if isinstance(new, RestoredFact)
+            )
         else:
             known += sum(one.duplicate_of is not None for one in bulk_insert.insert_all(tx, log, list(group)))
     return known
@@ -69,6 +81,17 @@ def is_known(tx: Tx, new: RevisionContent, now: str, actor: str) -> bool:
     if isinstance(new, RestoredFact):
         return _plan(tx, new, now, actor) is None
     return facts.find_duplicate(tx, new, now, actor) is not None
+
+
+def was_forgotten(tx: Tx, origin_id: str, project: str) -> bool:
+    """Whether this fact, or its imported copy, was erased from the project and has not been restored since."""
+    endings = _derive_endings(origin_id, project)
+    erased = [flag for ending in endings for (flag,) in tx.execute(_IS_ERASED, (ending[::-1], project))]
+    return bool(erased) and all(erased)
+
+
+def _derive_endings(origin_id: str, project: str) -> tuple[str, str]:
+    return origin_id[-_ENDING_DIGITS:], ids.uuid8(f"{origin_id} {project}")[-_ENDING_DIGITS:]
 
 
 def _restore(tx: Tx, log: LogAppender, new: RestoredFact) -> bool:
@@ -88,7 +111,7 @@ def _restore(tx: Tx, log: LogAppender, new: RestoredFact) -> bool:
 
 
 def _plan(tx: Tx, new: RestoredFact, now: str, actor: str) -> _Plan | None:
-    own, derived = (one[-_ENDING_DIGITS:] for one in (new.origin_id, ids.uuid8(f"{new.origin_id} {new.project}")))
+    own, derived = _derive_endings(new.origin_id, new.project)
     taken = _find_by_ending(tx, own)
     revisions = (*new.earlier, new)
     update = None

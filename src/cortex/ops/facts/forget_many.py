@@ -10,8 +10,8 @@ from cortex.memory.model import Fact
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts.erase import erase_facts
-from cortex.ops.facts.selection import Digest, FactSelector, Yes, select_facts
-from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.facts.selection import SELECTOR_OPTIONS, Digest, FactSelector, Yes, bulk_removal, select_facts
+from cortex.ops.operation import Cli, Request
 
 
 class ForgottenFacts(Struct, frozen=True, kw_only=True):
@@ -42,17 +42,11 @@ class ForgetTagged(Request[ForgottenFacts], frozen=True, kw_only=True):
     if_digest: Digest | None = None
 
 
-@operation(
+@bulk_removal(
     "fact.forget_tagged",
-    effect="write",
-    order="gossip",
-    file="needed",
     method="forget_tagged",
     cli=(Cli("forget-tagged TAGS...", group="Memory"),),
     http=("POST /v1/forget-tagged",),
-    scope="admin",
-    confined=True,
-    slow=True,
 )
 async def forget_tagged(ctx: Context, request: ForgetTagged) -> ForgottenFacts:
     """Erase the facts with a tag for good.
@@ -66,17 +60,11 @@ class ForgetFacts(FactSelector, Request[ForgottenFacts], frozen=True, kw_only=Tr
     """Delete many facts for good."""
 
 
-@operation(
+@bulk_removal(
     "fact.forget_many",
-    effect="write",
-    order="gossip",
-    file="needed",
     method="forget_many",
-    cli=(Cli("forget-many [IDS...]", group="Memory", rename={"tags": "tag", "whole_project": "all"}),),
+    cli=(Cli("forget-many [IDS...]", group="Memory", rename=SELECTOR_OPTIONS),),
     http=("POST /v1/forget",),
-    scope="admin",
-    confined=True,
-    slow=True,
 )
 async def forget_many(ctx: Context, request: ForgetFacts) -> ForgottenFacts:
     """Erase facts for good by ids, tag, source or project.
@@ -94,17 +82,11 @@ class DeleteProject(Request[ForgottenFacts], frozen=True, kw_only=True):
     if_digest: Digest | None = None
 
 
-@operation(
+@bulk_removal(
     "project.delete",
-    effect="write",
-    order="gossip",
-    file="needed",
     method="delete_project",
     cli=(Cli("project delete NAME", group="Memory"),),
     http=("POST /v1/projects/{name}/delete",),
-    scope="admin",
-    confined=True,
-    slow=True,
 )
 async def delete_project(ctx: Context, request: DeleteProject) -> ForgottenFacts:
     """Erase a project with all its facts for good.

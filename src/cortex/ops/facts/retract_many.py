@@ -9,9 +9,9 @@ from cortex.ledger.chain import LogAppender
 from cortex.memory.changes import facts
 from cortex.memory.model import Fact
 from cortex.ops.context import Context
-from cortex.ops.facts.selection import FactSelector, select_facts
+from cortex.ops.facts.selection import SELECTOR_OPTIONS, FactSelector, bulk_removal, select_facts
 from cortex.ops.journal import Command
-from cortex.ops.operation import Cli, Order, Request, operation
+from cortex.ops.operation import Cli, Order, Request
 
 # Facts retracted in one transaction; other writers get their turn in between.
 RETRACT_BATCH_FACTS = 250
@@ -43,17 +43,11 @@ class RetractFacts(FactSelector, Request[RetractedFacts], frozen=True, kw_only=T
     """Stop believing many facts."""
 
 
-@operation(
+@bulk_removal(
     "fact.retract_many",
-    effect="write",
-    order="gossip",
-    file="needed",
     method="retract_many",
-    cli=(Cli("retract-many [IDS...]", group="Memory", rename={"tags": "tag", "whole_project": "all"}),),
+    cli=(Cli("retract-many [IDS...]", group="Memory", rename=SELECTOR_OPTIONS),),
     http=("POST /v1/retract",),
-    scope="admin",
-    confined=True,
-    slow=True,
 )
 async def retract_many(ctx: Context, request: RetractFacts) -> RetractedFacts:
     """Retract facts by ids, tag, source or project.

@@ -1,6 +1,7 @@
 """Choosing the facts that are retracted or erased together: by ids, tags, source or project."""
 
 import hashlib
+from functools import partial
 from itertools import islice
 from typing import Annotated, NamedTuple
 
@@ -15,8 +16,16 @@ from cortex.memory.model import Fact
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts.write import resolve_id
+from cortex.ops.operation import operation
 
 PREVIEW_FACTS = 10
+# Fields of `FactSelector` that have another name on the command line.
+SELECTOR_OPTIONS = {"tags": "tag", "whole_project": "all"}
+
+# Declares an operation that retracts or erases a selection.
+bulk_removal = partial(
+    operation, effect="write", order="gossip", file="needed", scope="admin", confined=True, slow=True
+)
 
 Yes = Annotated[bool, Meta(description="Do it. Without this the answer is only a preview.")]
 Digest = Annotated[str, Meta(description="The `digest` of a preview: refuse if the facts differ now.", max_length=64)]

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
+from itertools import accumulate
 
 from msgspec import structs
 
@@ -26,7 +27,6 @@ from cortex.plurals import counted
 _OWN_META = ("front_matter", "relations", "tags")
 # A moved line or a new `updated:` revises nothing: votes count for one revision.
 _COMPARED_META = ("relations", "tags")
-_MOVES_SOUGHT_MAX = 500
 
 
 class DocumentUpdate:
@@ -37,7 +37,8 @@ class DocumentUpdate:
         self._unseen = {fact.key: fact for fact in held}
         self._is_known = bool(held)
         self._sections: set[str | None] = set()
-        self._new_texts: list[str] = []
+        self._new_bodies: set[str] = set()
+        self._new_parents: set[str] = set()
         self._ending: list[Fact] = []
         self._changes: list[ImportedChange] = []
 
@@ -52,7 +53,8 @@ class DocumentUpdate:
                 self._sections.add(entry.source)
                 fact = self._unseen.pop(entry.key, None)
                 if fact is None:
-                    self._new_texts.append(entry.content)
+                    self._new_bodies.add(_body(entry))
+                    self._new_parents.update(accumulate(str(entry.source).split("/"), "{}/{}".format))
                 elif (fact.content, fact.type, fact.valid_until, fact.thread) == (
                     entry.content,
                     entry.type,
@@ -97,9 +99,13 @@ class DocumentUpdate:
         """Former parts of sections that are still there, and sections whose text now has another heading."""
         if self._task.report().lost:
             return []
-        new_text = "\0".join(self._new_texts) if len(gone) <= _MOVES_SOUGHT_MAX else ""
         return [
-            fact for fact in gone if fact.source in self._sections or _body(fact) in new_text or _is_front_matter(fact)
+            fact
+            for fact in gone
+            if fact.source in self._sections
+            or _body(fact) in self._new_bodies
+            or (fact.source in self._new_parents and _body(fact) == fact.content)  # a bare heading got subsections
+            or _is_front_matter(fact)
         ]
 
 
@@ -109,7 +115,7 @@ def _is_front_matter(fact: Fact) -> bool:
     return str(fact.key).endswith("#") and bool(front_matter.take(lines).properties) and not any(lines)
 
 
-def _body(fact: Fact) -> str:
+def _body(fact: Fact | Item) -> str:
     path = (fact.meta or {}).get("path")
     body = fact.content.partition(f"{path[-1]}:")[2].strip() if path and isinstance(path, list) else ""
     return body or fact.content

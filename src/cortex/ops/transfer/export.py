@@ -16,6 +16,7 @@ from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, operation
 from cortex.ops.transfer import export_markdown
+from cortex.ops.transfer.export_retired import RetiredRevisions
 from cortex.system import files
 
 EXPORT_PROGRESS_FACTS = 1_000
@@ -53,6 +54,14 @@ class ExportFacts(Request[ExportReport], frozen=True, kw_only=True):
         | None
     ) = None
     history: Annotated[bool, Meta(description="Include earlier revisions and retracted facts.")] = False
+    believed_only: Annotated[
+        bool, Meta(description="Leave out `retired`: the earlier and retracted texts in an export of all projects.")
+    ] = False
+
+    def nests_retired(self) -> bool:
+        """Whether this is the whole memory with a line for each believed fact."""
+        narrowed = self.types or self.tags or self.believed_only
+        return self.all_projects and self.choose_format() == "jsonl" and not (narrowed or self.history)
 
     def choose_format(self) -> str:
         """The format that was given, or that the name of the output suggests."""
@@ -60,7 +69,9 @@ class ExportFacts(Request[ExportReport], frozen=True, kw_only=True):
         return self.format or ("csv" if output.endswith(".csv") else "jsonl")
 
     def check(self) -> None:
-        """Raise Invalid for what a folder of Markdown cannot do."""
+        """Raise Invalid for options that do not go together."""
+        if self.history and self.believed_only:
+            raise Invalid("--history and --believed-only contradict each other", "leave one of them out")
         if self.format == "markdown" and self.output is None:
             raise Invalid("an export as Markdown is a folder", "name a new one with --output")
         if self.format == "markdown" and self.history:
@@ -118,6 +129,7 @@ def _write_facts(
     write(files.BOM + _join_cells(exported_facts.CSV_COLUMNS) if as_csv else b"")
     condition, bindings = narrow.condition()
     current = _IS_LAST_REVISION if request.history else "r.retired_at IS NULL"
+    retired = RetiredRevisions(tx, narrow) if request.nests_retired() else None
     # By `rev`, not as they arrived on this node: among equal dates that order decides which value a slot has.
     rows: Any = tx.execute(
         f"SELECT r.id, r.fact_id {lookup.FROM} WHERE {condition} AND {current} ORDER BY r.rev", bindings
@@ -125,7 +137,7 @@ def _write_facts(
     for count, (row_id, fact_id) in enumerate(rows, start=1):
         revisions = lookup.history(tx, fact_id) if request.history else [lookup.get_revision(tx, row_id)]
         for revision in sorted(revisions, key=lambda one: one.retired_at is None):
-            write(_encode_row(revision) if as_csv else _encode_line(revision))
+            write(_encode_row(revision) if as_csv else _encode_line(revision, retired))
         yield count
 
 
@@ -145,7 +157,9 @@ def _join_cells(cells: Iterable[str]) -> bytes:
     return (",".join('"' + cell.replace('"', '""') + '"' for cell in cells) + "\r\n").encode()
 
 
-def _encode_line(fact: Fact) -> bytes:
+def _encode_line(fact: Fact, retired: RetiredRevisions | None) -> bytes:
     exported = msgspec.structs.asdict(fact)
     del exported["objection"]  # votes have an export of their own, and older versions skip a line with an unknown key
+    if retired is not None and (revisions := retired.take(fact)):
+        exported[exported_facts.RETIRED] = revisions
     return msgspec.json.encode(exported) + b"\n"

@@ -16,11 +16,12 @@ from cortex.errors import CortexError
 from cortex.importers import batches, files
 from cortex.importers.cortex4 import facts as cortex4_facts
 from cortex.importers.cortex4 import votes as cortex4_votes
-from cortex.importers.items import Entry, Item
+from cortex.importers.items import Entry, Item, Skip
 from cortex.importers.notes import exported, markdown
 from cortex.memory.changes import facts, import_runs, restored_facts
 from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.model import RevisionContent
+from cortex.ops import fields
 from cortex.ops.facts.commands import ImportAdvanced
 from cortex.ops.transfer import document_updates, import_cortex4_votes, import_edits
 from cortex.ops.transfer.import_cortex4_votes import VotesImport
@@ -82,7 +83,8 @@ async def _import_entries(task: ImportTask) -> None:
 async def _begin_run(task: ImportTask) -> ImportRun:
     """A new run, or the interrupted one that read the same bytes in the same way: only there do positions agree."""
     request = task.request
-    way = (__version__, request.read_options(), request.project is None, request.all_projects, request.allow_secret)
+    flags = (request.project is None, request.all_projects, request.allow_secret, request.restore_forgotten)
+    way = (__version__, request.read_options(), *flags)
     run = await asyncio.to_thread(task.new_run, repr(way))
     in_use = os.access(f"{task.path}-wal", os.F_OK)  # the digest of a database misses its write-ahead log
     if task.ctx.reach.limited or request.dry_run or in_use:
@@ -107,11 +109,12 @@ class _BatchWriter:
         task = self._task
         task.resumed_at, task.stored, task.duplicates = self.run.position, self.run.stored, self.run.duplicates
         if task.resumed_at:
-            await asyncio.to_thread(self._replay, entries)
+            await self._replay(entries)
         last = False
         while not last:
             now = task.ctx.now()
-            batch, new = await asyncio.to_thread(self._next_facts, entries, now)
+            batch = await asyncio.to_thread(batches.next_batch, entries)
+            new = await self._accept(batch, now)
             last = batches.is_last(batch)
             run = structs.replace(
                 self.run,
@@ -131,29 +134,42 @@ class _BatchWriter:
         self.run = await ctx.journal.commit(ImportAdvanced(actor=ctx.caller.actor, at=now, run=run, facts=new))
         self._recorded = True
 
-    def _replay(self, entries: Iterator[Entry]) -> None:
+    async def _replay(self, entries: Iterator[Entry]) -> None:
         """Pass the entries before the interruption. Its losses are found again, since nobody has seen a report."""
-        now = self._task.ctx.now()
-        for entry in itertools.islice(entries, self.run.position):
+        done = itertools.islice(entries, self.run.position)
+        while batch := await asyncio.to_thread(batches.next_batch, done):
             if self.run.skipped:
-                self._task.accept(entry, now)
+                await self._accept(batch, self._task.ctx.now())
         self._task.personal = 0
 
-    def _next_facts(self, entries: Iterator[Entry], now: str) -> tuple[list[Entry], tuple[RevisionContent, ...]]:
-        batch = batches.next_batch(entries)
-        return batch, tuple(fact for entry in batch if (fact := self._task.accept(entry, now)))
+    async def _accept(self, batch: list[Entry], now: str) -> tuple[RevisionContent, ...]:
+        task, entries = self._task, batch
+        if not task.request.restore_forgotten and any(isinstance(entry, Item) and entry.origin for entry in batch):
+            entries = await task.ctx.database.read(lambda tx: [self._skip_forgotten(tx, entry) for entry in batch])
+        return await asyncio.to_thread(lambda: tuple(fact for entry in entries if (fact := task.accept(entry, now))))
+
+    def _skip_forgotten(self, tx: Tx, entry: Entry) -> Entry:
+        if isinstance(entry, Item) and entry.origin is not None:
+            with suppress(CortexError):  # a project out of reach is refused, and reported, by `accept`
+                project = fields.project_name(self._task.ctx, self._task.choose_project(entry))
+                if restored_facts.was_forgotten(tx, entry.origin.id, project):
+                    return Skip(entry.where, "it was forgotten here; --restore-forgotten stores it again", loss=False)
+        return entry
 
     async def _write(self, run: ImportRun, new: tuple[RevisionContent, ...], now: str) -> None:
         read, stored = self._task.ctx.database.read, 0
+        counted = restored_facts.list_counted(new)
+        if len(counted) < len(new):
+            self._task.notice("facts that are retracted in the export are retracted here too, and not counted")
         if self._task.request.dry_run:
             before = len(self._rehearsed)
-            await read(lambda tx: self._rehearsed.update(map(_identity, self._unknown(tx, new, now))))
+            await read(lambda tx: self._rehearsed.update(map(_identity, self._unknown(tx, counted, now))))
             stored = len(self._rehearsed) - before
         # A file without news leaves no trace, in the ledger either.
         elif self._recorded or await read(lambda tx: any(self._unknown(tx, new, now))):
             await self.commit(run, new, now)
             return
-        self.run = structs.replace(run, stored=run.stored + stored, duplicates=run.duplicates + len(new) - stored)
+        self.run = structs.replace(run, stored=run.stored + stored, duplicates=run.duplicates + len(counted) - stored)
 
     def _unknown(self, tx: Tx, new: Sequence[RevisionContent], now: str) -> Iterator[RevisionContent]:
         return (fact for fact in new if not restored_facts.is_known(tx, fact, now, self._task.ctx.caller.actor))

@@ -131,6 +131,9 @@ class ImportFiles(Request[ImportReport], frozen=True, kw_only=True):
     timezone: Annotated[_Option, Meta(description="Zone of times without an offset, such as Europe/Vienna.")] | None = (
         None
     )
+    restore_forgotten: Annotated[
+        bool, Meta(description="Store facts of a JSONL or CSV export, or of a Cortex file, that were forgotten here.")
+    ] = False
 
     def check(self) -> None:
         """Raise Invalid for an unknown format, and for options that exclude each other."""

@@ -1,7 +1,8 @@
 """An import as it runs where the files are, whether the memory is a file here or a node elsewhere."""
 
 import asyncio
-from collections.abc import Mapping, Sequence
+import sys
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Protocol
@@ -11,9 +12,10 @@ from msgspec import structs
 
 from cortex import limits
 from cortex.importers import files
+from cortex.importers.notes import markdown, successors
 from cortex.importers.sources.collect import SourceFile, SourceFiles
 from cortex.importers.sources.folders import SkippedFile
-from cortex.ops.transfer.import_request import FileImported, ImportFiles, ImportReport, report_unread
+from cortex.ops.transfer.import_request import FileImported, ImportFiles, ImportReport, Skipped, report_unread
 from cortex.settings.document_naming import NamingContext, escape_name
 
 
@@ -42,7 +44,7 @@ async def import_sources(
             found.collect, request.paths, {request.paths[0]: request.name} if request.name else names
         )
         sources, doubles = await _keep_known_names(found, target)
-        imported = iter(await target.import_files([source for source in sources if source.error is None]))
+        imported = await _import_readable([source for source in sources if source.error is None], request, target)
         reports = []
         for source in sources:
             file = report_unread("", request.format or "", error=source.error) if source.error else next(imported)
@@ -56,6 +58,22 @@ async def import_sources(
             else:
                 found.passed_over.append(SkippedFile(path=shown, reason="gone, but still believed; see --end-missing"))
     return sum_reports(here.project, reports, found.passed_over, dry_run=request.dry_run)
+
+
+async def _import_readable(
+    sources: Sequence[SourceFile], request: ImportFiles, target: ImportTarget
+) -> Iterator[FileImported]:
+    """A report for each file. Decision records that another of them supersedes are ended instead of imported."""
+    notes = {source.name: Path(source.path) for source in sources if source.format in {None, *markdown.FORMATS}}
+    superseded = await asyncio.to_thread(successors.find_superseded, notes, request.read_options())
+    reports = await target.import_files([source for source in sources if source.name not in superseded])
+    for position, source in enumerate(sources):
+        if successor := superseded.get(source.name):
+            reason = f"its decision is superseded by {escape_name(successor)}"
+            skip = Skipped(where="line 1 (the whole record)", reason=reason, loss=False)
+            report = report_unread(source.path, "markdown", ended=await target.end_document(source.name))
+            reports.insert(position, structs.replace(report, parts=1, skipped=1, skips=[skip]))
+    return iter(reports)
 
 
 def sum_reports(
@@ -104,13 +122,13 @@ def _find_deleted(folders: Sequence[SourceFile], documents: Sequence[str]) -> di
     for folder in folders:
         for name in documents:
             within = name.removeprefix(folder.name)
-            # In the root of a repository names have no prefix, so those from elsewhere are told by their form.
+            # In the root of a repository names have no prefix, so those from elsewhere are recognised by their form.
             elsewhere = not folder.name and (":" in name or name.startswith(("~/", "/")))
             if not name.startswith(folder.name) or elsewhere or ".zip/" in within.lower():
                 continue
             spellings = [within]
             with suppress(UnicodeError):  # then the percent signs are those of the file's own name
-                spellings.append(unquote(within, errors="surrogatepass").replace("\0", "%00"))
+                spellings.append(unquote(within, errors=sys.getfilesystemencodeerrors()).replace("\0", "%00"))
             if all(files.is_missing(Path(folder.path, spelling)) for spelling in spellings):
                 gone[name] = str(Path(folder.shown, within))
     return gone

@@ -79,12 +79,15 @@ class ImportTask:
         self.personal += bool(fact.personal)
         return fact
 
+    def choose_project(self, item: Item) -> str:
+        """The project of an item. One that the request names overrides the file's."""
+        return (item.project if self.request.project is None else None) or self.project
+
     def decide(self, item: Item, now: str) -> RevisionContent:
         """Settle the fact of an item. Raises CortexError for one that cannot be stored."""
-        # A project that was asked for counts for every entry, whatever the file says.
-        project = (item.project if self.request.project is None else None) or self.project
+        project = self.choose_project(item)
         if project == USER != self.project and not self.request.all_projects:
-            # What is in `user` stands before the person in every project: that is not for a file to decide.
+            # Facts in `user` appear in every project, so a file alone may not put them there.
             raise Invalid(f"it names the scope {USER!r}: import it with --all-projects", "or give that project")
         given = {name: getattr(item, name) for name in FACT_FIELDS}
         given.update(tags=list(item.tags), project=project)

@@ -32,5 +32,6 @@ def decide_history(
         origin_id=item.origin.id,
         earlier=tuple(earlier),
         retracted=item.origin.retracted,
+        nested=item.origin.nested,
         keep_ending=not ctx.reach.limited,
     )

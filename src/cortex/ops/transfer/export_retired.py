@@ -1,0 +1,63 @@
+"""Retired revisions inside the lines of a whole export.
+
+Search ranks by word statistics that count them, so a restored memory needs them to give the same answers. They cannot
+have lines of their own, because programs take each line for a believed fact.
+"""
+
+import math
+from collections import Counter, defaultdict, deque
+
+import msgspec
+
+from cortex import limits
+from cortex.db.connect import Tx
+from cortex.importers.records.exported_facts import IMPORT_REVISIONS_MAX
+from cortex.ledger.fact_fields import FACT_FIELDS
+from cortex.memory import lookup
+from cortex.memory.model import Fact
+
+# Half of what an import reads, so that a line survives being rewritten by another JSON encoder.
+_LINE_BYTES_MAX = limits.IMPORT_LINE_BYTES_MAX // 2
+_FIELDS = ("id", "project", *FACT_FIELDS, "recorded_at", "retired_at", "actor")
+
+
+class RetiredRevisions:
+    """Spreads retracted facts evenly over the lines of their own project, so that filtering by project stays safe."""
+
+    def __init__(self, tx: Tx, narrow: lookup.Filters) -> None:
+        self._tx = tx
+        self._lines_left: Counter[str] = Counter()
+        self._retracted: defaultdict[str, deque[str]] = defaultdict(deque)
+        self._revised: set[str] = set()
+        condition, bindings = narrow.condition()
+        rows = tx.execute(
+            "SELECT r.fact_id, (SELECT name FROM project WHERE id = r.project_id), count(*), count(r.retired_at)"
+            f" {lookup.FROM} WHERE {condition} GROUP BY r.fact_id ORDER BY r.fact_id",
+            bindings,
+        )
+        for fact_id, project, revisions, retired in rows:
+            if retired == revisions:
+                self._retracted[project].append(fact_id)
+                continue
+            self._lines_left[project] += 1
+            if retired:
+                self._revised.add(fact_id)
+
+    def take(self, fact: Fact) -> list[msgspec.Raw]:
+        """A share of the retracted facts, then the earlier revisions of `fact`. Those that do not fit are left out."""
+        waiting = self._retracted[fact.project]
+        share = math.ceil(len(waiting) / self._lines_left[fact.project])
+        self._lines_left[fact.project] -= 1
+        fact_ids = [fact.id] if fact.id in self._revised else []
+        fact_ids += [waiting.popleft() for _ in range(share)]
+        room = _LINE_BYTES_MAX - len(msgspec.json.encode(fact))
+        taken: deque[msgspec.Raw] = deque()
+        for fact_id in fact_ids:
+            history = [one for one in lookup.history(self._tx, fact_id) if one.retired_at is not None]
+            for revision in history[::-1][: IMPORT_REVISIONS_MAX - 1]:
+                encoded = msgspec.json.encode({name: getattr(revision, name) for name in _FIELDS})
+                if len(encoded) > room:
+                    break
+                room -= len(encoded)
+                taken.appendleft(msgspec.Raw(encoded))
+        return list(taken)
