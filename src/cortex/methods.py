@@ -166,6 +166,7 @@ class Methods:
         sheets: list[str] | None = None,
         date_order: Literal["dmy", "mdy", "ymd"] | None = None,
         timezone: str | None = None,
+        restore_forgotten: bool | None = None,
     ) -> ImportReport:
         """Import facts from files, folders and zip archives: notes, tables, chats, exports of this or other memories.
 
@@ -199,6 +200,7 @@ class Methods:
         tags: list[str] | None = None,
         format: Literal["jsonl", "csv", "markdown"] | None = None,
         history: bool | None = None,
+        believed_only: bool | None = None,
     ) -> ExportReport:
         """Export facts as JSON lines, CSV or a folder of Markdown.
 

@@ -88,7 +88,7 @@ ROWS = [
     changed("another time of signing", (AGENT | STATE, AGENT)),
     # 4 to 7
     changed("another agent", (AGENT | KEY | STATE, AGENT | KEY), (AGENT | KEY, AGENT | KEY)),
-    changed("an agent that there is not", (AGENT | KEY | STATE, AGENT | KEY), (AGENT | KEY, AGENT | KEY)),
+    changed("an agent that does not exist", (AGENT | KEY | STATE, AGENT | KEY), (AGENT | KEY, AGENT | KEY)),
     changed("a signature of zeros", (AGENT | STATE, AGENT)),
     changed("a signature for another one", (AGENT | STATE, AGENT)),
     changed("another digest", (AGENT | STATE | TEXT, AGENT)),
@@ -124,7 +124,7 @@ ROWS = [
     changed("two ids swapped", (LINK | STATE | TIME, TIME), (TIME, TIME)),
     added("a forged vote", AGENT, AGENT, STATE),
     added("a forged vote by a stranger's key", KEY, KEY),
-    added("a vote of an agent that there is not", KEY, KEY),
+    added("a vote of an agent that does not exist", KEY, KEY),
     added("a vote by the key of another agent", KEY, KEY),
     added("an old event again: vote", TWICE | INDEX, TWICE, STATE),
     Row("a vote that the server signed for its agent", LONGER, (STATE | WEIGHT, NONE), (NONE, NONE)),

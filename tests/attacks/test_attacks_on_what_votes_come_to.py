@@ -46,7 +46,7 @@ CASES = [
     case("another count of checkpoints", SEQUENCE),
     case("no row of the node", SEQUENCE),
     case("a checkpoint less, and the node's row with it", NONE),
-    case("a batch that there is not", BATCH),
+    case("a batch that does not exist", BATCH),
     case("the root of a batch deleted", BATCH),
     case("another root of a batch", BATCH),
     case("another end of a batch", BATCH),
@@ -69,7 +69,7 @@ CASES = [
          receipts=(NONE, {"RECEIPT_MISSING", "PROMISE_BROKEN"})),
     case("a name that no log of facts has", NONE, facts={"CHAIN_LINK", "CHECKPOINT_SIG", "ORIGIN"}),
     Case("no state row", ("edit",), (STATE_ROW | {"-"}, {"-"}), remembered=ROLLED_BACK),
-    case("a node that there is not", NODE),
+    case("a node that does not exist", NODE),
     case("another node", NODE),
     case("a node deleted", NODE),
     # 25: of a table that is not that of Cortex nothing else is said. The bundle has what the view shows.

@@ -143,6 +143,7 @@ class Group(click.Group):
 
 def _generated(operation: Operation, line: Cli) -> CommandSpec:
     def load() -> click.Command:
+        # Each command class is imported only when its command is used, to keep start-up short.
         from cortex.cli.operation_command import OperationCommand
 
         # What is found on this machine is no matter of the operation, which may run on another one.

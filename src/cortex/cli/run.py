@@ -162,12 +162,12 @@ def _run_there(
                 terminal.note([f"warning: {node.warning}"])
             return cast("Struct", await node.call(request, progress=progress, emit=stream.emit))
 
-    with show_progress() as progress:
+    with show_progress(log=operation.name == "transfer.import") as progress:
         return asyncio.run(call())
 
 
 def _run(context: Context, operation: Operation, request: Request[Any]) -> Struct:
-    with show_progress() as progress:
+    with show_progress(log=operation.name == "transfer.import") as progress:
         return asyncio.run(invoke(replace(context, progress=progress), operation, request))
 
 

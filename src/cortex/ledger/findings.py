@@ -16,7 +16,7 @@ from cortex.errors import CortexError, Unavailable
 CODES = {
     "SCHEMA": "a table, index, view or trigger is not what Cortex made, or an index does not say what its table says",
     "GAP": "an entry is missing, or a batch is torn",
-    "LEAF_FORM": "an entry is of a version or a kind that there is not at its place",
+    "LEAF_FORM": "an entry is of a version or a kind that is not allowed at its place",
     "LEAF_HASH": "an entry's columns no longer give its hash",
     "CHAIN_LINK": "an entry does not name the hash of the one before",
     "TIME_ORDER": "an entry is older than the one before",

@@ -80,7 +80,7 @@ ATTACKS = (
     Attack("3", "a time a month later than the entry before", _jumped),
     Attack("3", "another time of signing", _vote(f"at = '{START}'")),
     Attack("4", "another agent", _vote("agent_id = 'cay'")),
-    Attack("4", "an agent that there is not", _vote("agent_id = 'nobody'")),
+    Attack("4", "an agent that does not exist", _vote("agent_id = 'nobody'")),
     Attack("5", "a signature of zeros", _vote("signature = zeroblob(64)")),
     Attack("5", "a signature for another one", _vote("signature = (SELECT signature FROM vote_ledger WHERE id = 8)")),
     Attack("6", "another digest", _vote("fact_digest = zeroblob(32)")),

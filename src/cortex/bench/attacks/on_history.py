@@ -127,7 +127,7 @@ ATTACKS = (
     Attack("13", "an untrusted agent that nobody asked for", _appended(forgeries.newcomer), allowed=True),
     Attack("15", "a forged vote", _appended(forgeries.forged_vote)),
     Attack("15", "a forged vote by a stranger's key", _appended(forgeries.usurped_vote)),
-    Attack("15", "a vote of an agent that there is not", _appended(forgeries.unknown_vote)),
+    Attack("15", "a vote of an agent that does not exist", _appended(forgeries.unknown_vote)),
     Attack("15", "a vote by the key of another agent", _appended(forgeries.borrowed_vote)),
     Attack("15", "a vote that the server signed for its agent", _appended(forgeries.custody_vote), allowed=True),
     Attack("17", "the tail deleted under a checkpoint", _shortened(2)),

@@ -101,7 +101,7 @@ _STATE = (
     ("22", "no row of the node", "DELETE FROM vote_seal"),
     (
         "22",
-        "a batch that there is not",
+        "a batch that does not exist",
         "INSERT INTO vote_merkle_roots VALUES (1, zeroblob(32), 1, 2, 2, '', NULL, NULL)",
     ),
     ("24", "another range", "UPDATE vote_log SET range = zeroblob(length(range))"),
@@ -114,7 +114,7 @@ _STATE = (
     ("24", "a name that no log has", "UPDATE vote_log SET origin = 'a name' || char(10)"),
     ("24", "a name that no log of facts has", "UPDATE ledger_log SET origin = 'a name' || char(10)"),
     ("24", "no state row", "DELETE FROM vote_log"),
-    ("24", "a node that there is not", "INSERT INTO vote_tree VALUES (8, 0, zeroblob(32))"),
+    ("24", "a node that does not exist", "INSERT INTO vote_tree VALUES (8, 0, zeroblob(32))"),
     ("reason", "a reason edited", _REASON),
     ("reason", "the reason of a resolution edited", _ADMINS_REASON),
     ("reason", "a reason of nothing", "INSERT INTO vote_reason VALUES ('x', 'y', x'00', 'z')"),
