@@ -1,0 +1,204 @@
+"""The questions about code, as jobs. Clients import this module, so it imports nothing heavy."""
+
+from typing import Annotated, ClassVar, TypeVar
+
+from msgspec import Meta, Struct
+
+from cortex import limits
+from cortex.code.answers import results
+from cortex.code.jobs import TreeJob
+from cortex.errors import Invalid
+
+R = TypeVar("R", bound=Struct)
+
+ITEMS_DEFAULT = 100
+ITEMS_MAX = 100_000
+DEPTH_MAX = 50
+IMPACT_DEPTH = 5
+TESTS_DEPTH = 10
+SOURCE_TOKENS = 4_000
+MAP_TOKENS = 600
+DEADLINE_MS_MAX = 3_600_000
+EDITED_FILES_MAX = 1_000
+
+_Text = Annotated[str, Meta(min_length=1, max_length=4096)]
+UnitName = Annotated[_Text, Meta(description="charge, Invoice.charge, path:name, path:line, a file or a folder.")]
+TreePath = Annotated[_Text, Meta(description="A file or folder.")]
+Depth = Annotated[int, Meta(description="How many edges to follow.", ge=1, le=DEPTH_MAX)]
+Limit = Annotated[int, Meta(description="The most items in a list.", ge=1, le=ITEMS_MAX)]
+Deadline = Annotated[int, Meta(description="Milliseconds after which the answer is partial.", ge=0, le=DEADLINE_MS_MAX)]
+TokenBudget = Annotated[
+    int, Meta(description="The most that the answer may take.", ge=limits.RECALL_TOKENS_MIN, le=limits.RECALL_TOKENS_MAX)
+]
+
+
+class CodeQuestion(TreeJob[R], frozen=True, kw_only=True):
+    """A question about the code of one tree."""
+
+    # The default deadline, as a multiple of `code.deadline_ms`: larger for questions that read the whole tree.
+    deadline_factor: ClassVar[int] = 1
+
+    deadline_ms: Deadline | None = None
+
+
+class ShowCode(CodeQuestion[results.UnitListing], frozen=True, kw_only=True):
+    """Show a function, class or file: its source, its definition or its outline.
+
+    Every match is shown. What does not fit the token budget is left out, and the answer says where to continue.
+    """
+
+    name: UnitName
+    mode: Annotated[results.ShowMode, Meta(description="definition: signature and docstring only.")] = "source"
+    from_line: Annotated[int, Meta(description="Start at this line of the file.", ge=1, le=2**31)] | None = None
+    max_tokens: TokenBudget = SOURCE_TOKENS
+
+
+class OutlineCode(CodeQuestion[results.UnitListing], frozen=True, kw_only=True):
+    """Outline a file, folder or class: signatures, lines and complexity."""
+
+    name: UnitName = "."
+    limit: Limit = 1_000
+
+
+class ListUnits(CodeQuestion[results.UnitListing], frozen=True, kw_only=True):
+    """List the functions, classes and variables of a file or folder."""
+
+    path: TreePath
+    limit: Limit = 1_000
+
+
+class FindCallers(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
+    """List the callers of a function, class or file, and its uses as a value.
+
+    Other modes list its callees or references, or the impact of changing it, with the tests to run. Impact and tests
+    without a name are those of the uncommitted changes.
+    """
+
+    name: UnitName | None = None
+    mode: Annotated[results.CallMode, Meta(description="What to list.")] = "callers"
+    depth: Depth | None = None
+    limit: Limit = ITEMS_DEFAULT
+
+    def check(self) -> None:
+        if self.name is None and self.mode not in ("impact", "tests"):
+            raise Invalid("name is missing", f"name the function, class or file whose {self.mode} you want")
+
+
+class FindCallees(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
+    """List what a function, class or file calls."""
+
+    name: UnitName
+    depth: Depth = 1
+    limit: Limit = ITEMS_DEFAULT
+
+
+class FindReferences(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
+    """List every use of a unit: calls, reads, writes, imports and subclasses."""
+
+    name: UnitName
+    limit: Limit = ITEMS_DEFAULT
+
+
+class AssessImpact(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
+    """Show what a change may break, its risk, and the tests to run.
+
+    Without a name, it assesses the tree's uncommitted changes.
+    """
+
+    name: UnitName | None = None
+    depth: Depth = IMPACT_DEPTH
+    limit: Limit = ITEMS_DEFAULT
+
+
+class FindTests(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
+    """List the tests that reach a unit or file, with a command that runs them.
+
+    Without a name, it lists those of the tree's uncommitted changes.
+    """
+
+    name: UnitName | None = None
+    depth: Depth = TESTS_DEPTH
+    limit: Limit = ITEMS_DEFAULT
+
+
+class ShowHierarchy(CodeQuestion[results.TypeHierarchy], frozen=True, kw_only=True):
+    """Show the bases and subtypes of a class, or the overrides of a method."""
+
+    name: UnitName
+    depth: Depth = DEPTH_MAX
+    limit: Limit = ITEMS_DEFAULT
+
+
+class ListDependencies(CodeQuestion[results.DependencyReport], frozen=True, kw_only=True):
+    """List what a file or folder imports, and what imports it."""
+
+    path: TreePath = "."
+    depth: Depth = 1
+    limit: Limit = ITEMS_DEFAULT
+
+
+class FindCycles(CodeQuestion[results.CycleReport], frozen=True, kw_only=True):
+    """Find files that import each other, or functions that call each other."""
+
+    deadline_factor: ClassVar[int] = 10
+
+    path: TreePath | None = None
+    calls: Annotated[bool, Meta(description="Cycles of calls instead of imports.")] = False
+    limit: Limit = ITEMS_DEFAULT
+
+
+class FindUnused(CodeQuestion[results.UnusedReport], frozen=True, kw_only=True):
+    """Find functions and classes that nothing uses, not even possibly.
+
+    Entry points, tests, overrides, decorated units and exports are not reported.
+    """
+
+    deadline_factor: ClassVar[int] = 10
+
+    path: TreePath | None = None
+    exported: Annotated[bool, Meta(description="Report unused exports too.")] = False
+    limit: Limit = ITEMS_DEFAULT
+
+
+class FindCallPaths(CodeQuestion[results.PathReport], frozen=True, kw_only=True):
+    """Find the chains of calls from one unit to another, the shortest first."""
+
+    source: UnitName
+    target: UnitName
+    depth: Depth = 10
+    limit: Annotated[int, Meta(description="The most chains.", ge=1, le=100)] = 5
+
+
+class DrawCodeGraph(CodeQuestion[results.CodeGraph], frozen=True, kw_only=True):
+    """Export the graph of calls or imports as text, DOT, JSON or Mermaid.
+
+    With a name it is the graph around that unit, file or folder; without, that of the whole tree.
+    """
+
+    deadline_factor: ClassVar[int] = 60
+
+    name: UnitName | None = None
+    format: Annotated[results.GraphFormat, Meta(description="The notation.")] = "text"
+    calls: Annotated[bool, Meta(description="As JSON: only {caller: [callee, ...]}, outside callees included.")] = False
+    imports: Annotated[bool, Meta(description="Imports between files instead of calls.")] = False
+    possible: Annotated[bool, Meta(description="Include possible edges.")] = False
+    outside: Annotated[bool, Meta(description="Include what lies outside the tree.")] = False
+    depth: Depth = 2
+    limit: Annotated[int, Meta(description="The most edges; all unless given.", ge=1, le=ITEMS_MAX)] | None = None
+
+    def check(self) -> None:
+        if self.calls and self.imports:
+            raise Invalid("both calls and imports are asked for", "choose one")
+
+
+class DrawCodeMap(CodeQuestion[results.CodeMap], frozen=True, kw_only=True):
+    """Show a short map of the code: its folders and its most used definitions."""
+
+    path: TreePath | None = None
+    max_tokens: TokenBudget = MAP_TOKENS
+
+
+class DescribeEdit(CodeQuestion[results.EditNotes], frozen=True, kw_only=True):
+    """Say what the latest edit of some files touches elsewhere, and which other worktrees change that code."""
+
+    paths: Annotated[list[_Text], Meta(description="The edited files.", max_length=EDITED_FILES_MAX)]
