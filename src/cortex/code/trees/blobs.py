@@ -1,0 +1,90 @@
+"""Reading files of a tree without following links, and computing their blob ids."""
+
+import errno
+import hashlib
+import os
+import stat
+import time
+from pathlib import Path
+from typing import BinaryIO
+
+from cortex.code.trees.model import EXECUTABLE, LINK, REGULAR, FileEntry
+
+# Larger files are listed, but their content is never loaded.
+CONTENT_BYTES_MAX = 16 << 20
+LFS_HEADER = b"version https://git-lfs.github.com/spec/v1\n"
+
+# A file written twice within one tick of the file system's clock keeps its times. These cover the longest ticks.
+_FINE_TICK_NS = 50_000_000
+_COARSE_TICK_NS = 2_500_000_000
+_OPEN_FLAGS = os.O_RDONLY | sum(getattr(os, flag, 0) for flag in ("O_NONBLOCK", "O_NOFOLLOW", "O_BINARY"))
+
+
+def hash_blob(content: bytes, algorithm: str) -> str:
+    """The id that git gives this content; `algorithm` is sha1 or sha256."""
+    digest = hashlib.new(algorithm, b"blob %d\0" % len(content), usedforsecurity=False)
+    digest.update(content)
+    return digest.hexdigest()
+
+
+def stand_in_blob(status: os.stat_result, algorithm: str) -> str:
+    """An id for a file that is too large to read at each change. It changes with the file's size and times."""
+    return hash_blob(b"\0%d %d %d" % (status.st_size, status.st_mtime_ns, status.st_ctime_ns), algorithm)
+
+
+def file_mode(status: os.stat_result) -> int | None:
+    """The mode of a file or link; None for folders, pipes, sockets and devices."""
+    if stat.S_ISREG(status.st_mode):
+        return EXECUTABLE if status.st_mode & stat.S_IXUSR else REGULAR
+    return LINK if stat.S_ISLNK(status.st_mode) else None
+
+
+def read_content(path: str, mode: int) -> bytes | None:
+    """The bytes of a file or the target of a link; None if the file is too large. Raises OSError."""
+    if mode == LINK:
+        return os.fsencode(os.readlink(path))  # noqa: PTH115 (a Path would normalise the target)
+    with _open_regular(path) as file:
+        size = os.fstat(file.fileno()).st_size
+        return file.read(size) if size <= CONTENT_BYTES_MAX else None
+
+
+def make_lfs_pointer(path: str) -> bytes:
+    """What Git LFS would commit in place of this file. Raises OSError."""
+    digest = hashlib.sha256()
+    with _open_regular(path) as file:
+        while chunk := file.read(1 << 20):
+            digest.update(chunk)
+        return LFS_HEADER + f"oid sha256:{digest.hexdigest()}\nsize {file.tell()}\n".encode()
+
+
+def stamp_status(status: os.stat_result) -> int:
+    """A hash of the stat data that a write changes. A tuple of integers hashes alike in every process."""
+    return hash((status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns, status.st_mode))
+
+
+def fingerprint(entry: FileEntry, status: os.stat_result) -> int:
+    """64 bits that say "the file with this stat data has this entry". An outdated one matches nothing."""
+    return hash((int(entry.blob[:15], 16), entry.mode, stamp_status(status)))
+
+
+def is_settled(status: os.stat_result) -> bool:
+    """Whether any further write is certain to change this stat data."""
+    changed_ns = status.st_mtime_ns if os.name == "nt" else status.st_ctime_ns
+    return time.time_ns() - changed_ns > (_FINE_TICK_NS if changed_ns % 10_000_000 else _COARSE_TICK_NS)
+
+
+def stamp_file(path: Path) -> object:
+    """A value that equals an earlier one only if the file has not changed since; None for a missing file."""
+    try:
+        status = path.stat()
+    except OSError:
+        return None
+    return stamp_status(status) if is_settled(status) else object()
+
+
+def _open_regular(path: str) -> BinaryIO:
+    handle = os.open(path, _OPEN_FLAGS)
+    if not stat.S_ISREG(os.fstat(handle).st_mode):
+        os.close(handle)
+        raise OSError(errno.EINVAL, "not a regular file", path)
+    return os.fdopen(handle, "rb")

@@ -1,0 +1,189 @@
+"""A worktree or plain folder. The files on disk are the truth, and a refresh learns exactly how they changed."""
+
+import os
+import sys
+from array import array
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from cortex.code.trees import blobs, paths
+from cortex.code.trees.git import Git, GitHead
+from cortex.code.trees.git_layout import MAIN_TREE_ID, find_git_folders
+from cortex.code.trees.model import FileEntry, SeenChange, SkippedPath
+from cortex.code.trees.tree import ReadBlob, Tree
+from cortex.code.trees.walker import FolderWalker
+from cortex.errors import TooLarge, Unavailable
+from cortex.plurals import counted
+from cortex.progress import Progress
+
+TREE_FILES_MAX = 500_000
+
+_BATCH_CHANGES_MAX = 2_000
+_BATCH_BYTES_MAX = 4 << 20
+_PROGRESS_FILES = 2_000
+
+
+class ChangedMeanwhile(Unavailable):
+    """A file no longer holds the blob that the last refresh saw. Refreshing and asking again helps."""
+
+
+class DiskTree(Tree):
+    """The files below `root` that git would not ignore, committed or not."""
+
+    root: Path
+
+    def __init__(self, walker: FolderWalker, algorithm: str, read_blob: ReadBlob) -> None:
+        self.root = walker.root
+        self.git_folders = folders = find_git_folders(self.root)
+        name = paths.printable(self.root.name)
+        super().__init__(
+            folders.tree_id if folders else MAIN_TREE_ID, name, "worktree" if folders else "folder", read_blob
+        )
+        self.walker = walker
+        self.algorithm = algorithm
+        # Of the files that the last full scan saw; see `blobs.fingerprint`.
+        self.fingerprints = array("q")
+        # By path: the blobs that git might commit for the file. See `comparison`.
+        self.committed_forms: dict[str, set[str]] = {}
+        self._suspects = {""}
+        # A write through another name of a file causes no event in this tree, so these are checked each time.
+        self._hard_links: dict[str, object] = {}
+        self._root_identity: tuple[int, int] | None = None
+
+    @property
+    def git(self) -> Git | None:
+        """Git in this worktree, if it runs there."""
+        rules = self.walker.repositories.get("")
+        return rules.git if rules else None
+
+    def suspect(self, path: str = "") -> None:
+        """Have the next refresh look at a path, by default at everything, whatever the change feed says."""
+        self._suspects.add(path)
+
+    def refresh(self, record: Callable[[Sequence[SeenChange]], None], progress: Progress) -> None:
+        """Find what changed on disk and hand it to `record` in batches, which must `apply` them."""
+        suspects, self._suspects = self._suspects, {""}  # if this is interrupted, the next refresh scans everything
+        suspects |= self._poll()
+        batch: list[SeenChange] = []
+        size = 0
+        for change in self._scan(suspects, progress) if suspects else ():
+            batch.append(change)
+            size += len(change.content or b"")
+            if size > _BATCH_BYTES_MAX or len(batch) >= _BATCH_CHANGES_MAX:
+                record(batch)
+                batch, size = [], 0
+        if batch:
+            record(batch)
+        self.head = self.git.read_head() if self.git else GitHead()
+        self._suspects = {""} if self.walker.git_failure else set()
+
+    def read(self, path: str) -> bytes:
+        """The bytes that the last refresh saw. Raises NotFound, TooLarge and ChangedMeanwhile."""
+        entry = self.get_entry(path)
+        with suppress(OSError):
+            content = blobs.read_content(f"{self.root}/{path}", entry.mode)
+            if content is None:
+                raise TooLarge(f"{path} is larger than the limit of {blobs.CONTENT_BYTES_MAX:,} bytes")
+            if blobs.hash_blob(content, self.algorithm) == entry.blob:
+                return content
+        self.suspect(path)
+        self.fingerprints = array("q")
+        content = self.read_blob(entry.blob)
+        if content is None:
+            raise ChangedMeanwhile(f"{path} changed while it was read", "ask again", retry_after_ms=100)
+        return content
+
+    def is_hidden(self, path: str) -> bool:
+        """Whether a missing path is unreadable or outside a sparse checkout, and therefore not deleted."""
+        rules = self.walker.find_repository(path)
+        if rules is not None and rules.relative(path) in rules.tracked.skip_worktree:
+            return True
+        return path in self.walker.skipped or paths.is_below(path, self.walker.skipped)
+
+    def list_skipped(self) -> list[SkippedPath]:
+        return list(self.walker.skipped.values())
+
+    def list_notes(self) -> list[str]:
+        notes = [] if self._root_identity else ["the folder does not exist"]
+        if self.walker.git_failure:
+            notes.append(f"read as a plain folder: {self.walker.git_failure}")
+        if rules := self.walker.repositories.get(""):
+            if rules.config.get("core.sparsecheckout") == "true" and rules.tracked.skip_worktree:
+                notes.append(f"{counted(len(rules.tracked.skip_worktree), 'file')} outside the sparse checkout")
+            if absent := rules.tracked.submodules - self.walker.repositories.keys():
+                notes.append(f"{counted(len(absent), 'submodule')} not checked out")
+            if (rules.git.folders.private / "MERGE_HEAD").exists():
+                notes.append("a merge is in progress")
+        return notes
+
+    def close(self) -> None:
+        self.walker.feed.close()
+        self.walker.close_repository()
+
+    def _poll(self) -> set[str]:
+        changed = self.walker.poll()
+        changed |= {path for path, stamp in self._hard_links.items() if blobs.stamp_file(self.root / path) != stamp}
+        # Renaming a folder above the root causes no event.
+        before, self._root_identity = self._root_identity, None
+        with suppress(OSError):
+            status = self.root.stat()
+            self._root_identity = (status.st_dev, status.st_ino)
+        return changed if before == self._root_identity else changed | {""}
+
+    def _scan(self, suspects: set[str], progress: Progress) -> Iterator[SeenChange]:
+        if "" in suspects or any(path.endswith(".gitattributes") for path in suspects):
+            self.committed_forms.clear()
+        prefixes = self.walker.forget(suspects)
+        missing = {path for path in self.files if path.startswith(prefixes)} if prefixes else set()
+        missing.update(path for path in suspects if path in self.files)
+        remembered = set(self.fingerprints) if prefixes else set()
+        fingerprints = array("q")
+        for count, (path, status) in enumerate(self.walker.walk(suspects), 1):
+            self._count_file(count, progress)
+            settled = blobs.is_settled(status)
+            old = new = self.files.get(path)
+            if old is None or path in suspects or blobs.fingerprint(old, status) not in remembered:
+                new, content = self._hash_file(path, status)
+                if new is not None and new != old:
+                    yield SeenChange(sys.intern(path), old, new, content)
+            if new is not None:
+                missing.discard(path)
+                fingerprints.extend([blobs.fingerprint(new, status)] if settled else [])
+                self._note_hard_link(path, status, settled=settled)
+        for path in sorted(missing):
+            self._hard_links.pop(path, None)
+            yield SeenChange(path, self.files[path], None)
+        self.fingerprints = fingerprints if "" in suspects else self.fingerprints
+
+    def _count_file(self, count: int, progress: Progress) -> None:
+        if count % _PROGRESS_FILES == 0:
+            progress(count, 0, "files scanned")
+        if count > TREE_FILES_MAX:
+            raise TooLarge(
+                f"{self.root} has more than {TREE_FILES_MAX:,} files",
+                "ignore some in .gitignore, or register a folder inside it with `cortex workspace create`",
+            )
+
+    def _note_hard_link(self, path: str, status: os.stat_result, *, settled: bool) -> None:
+        if status.st_nlink > 1 and not self.walker.feed.failure:
+            self._hard_links[path] = blobs.stamp_status(status) if settled else object()
+        else:
+            self._hard_links.pop(path, None)
+
+    def _hash_file(self, path: str, status: os.stat_result) -> tuple[FileEntry | None, bytes | None]:
+        self.committed_forms.pop(path, None)
+        mode = blobs.file_mode(status)
+        if mode is None:
+            return None, None
+        if paths.printable(path) != path:
+            self.walker.skipped[path] = SkippedPath(paths.printable(path), "invalid_name", "the name is not UTF-8")
+            return None, None
+        try:
+            content = blobs.read_content(f"{self.root}/{path}", mode)
+        except OSError as error:
+            self.walker.skip_unreadable(path, error)
+            return None, None
+        if content is None:
+            return FileEntry(blobs.stand_in_blob(status, self.algorithm), mode), None
+        return FileEntry(sys.intern(blobs.hash_blob(content, self.algorithm)), mode), content

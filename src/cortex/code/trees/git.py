@@ -1,0 +1,216 @@
+"""Read-only questions to the git program. None takes a lock, runs a hook or filter, or contacts a remote."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from cortex.code.trees import paths
+from cortex.code.trees.blobs import CONTENT_BYTES_MAX
+from cortex.code.trees.git_layout import GitFolders, find_git_folders, read_text, real_path
+from cortex.code.trees.model import SUBMODULE, FileEntry
+from cortex.errors import TooLarge, Unavailable
+
+GIT_SECONDS_MAX = 120
+
+# Any other GIT_* variable, such as GIT_DIR inside a git hook, could point git at another repository.
+_INHERITED_VARIABLES = {"GIT_CONFIG_GLOBAL", "GIT_CONFIG_SYSTEM", "GIT_CONFIG_NOSYSTEM", "GIT_EXEC_PATH"}
+_VARIABLES = {"GIT_OPTIONAL_LOCKS": "0", "GIT_NO_LAZY_FETCH": "1", "GIT_ALLOW_PROTOCOL": "", "LC_ALL": "C"}
+_OPTIONS = {
+    "core.fsmonitor": "",
+    "core.safecrlf": "false",
+    "core.deltaBaseCacheLimit": "8m",
+    "core.packedGitWindowSize": "4m",
+    "core.packedGitLimit": "16m",
+    "core.bigFileThreshold": "16m",
+}
+_OBJECT_ID = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")
+_BRANCH_PREFIX = "refs/heads/"
+
+
+class GitHead(NamedTuple):
+    """What is checked out. There is no branch when HEAD is detached, and no commit before the first one."""
+
+    branch: str | None = None
+    commit: str | None = None
+
+
+class TrackedPaths(NamedTuple):
+    """The paths in git's index; those of them that are submodules; those marked skip-worktree."""
+
+    files: set[str]
+    submodules: set[str]
+    skip_worktree: set[str]
+
+
+class Git:
+    """The git program, run in one worktree or bare repository. Its methods raise Unavailable if git fails."""
+
+    def __init__(self, root: Path, folders: GitFolders) -> None:
+        self.root = root
+        self.folders = folders
+        self._object_reader: subprocess.Popen[bytes] | None = None
+        self._submodules: dict[str, Git] = {}
+
+    def run(self, *arguments: str, stdin: bytes = b"") -> str:
+        """The output of a git command. Exit code 1, git's "nothing found", is no failure."""
+        try:
+            done = subprocess.run(  # noqa: S603
+                self._command(*arguments),
+                input=stdin,
+                capture_output=True,
+                env=self._environment(),
+                timeout=GIT_SECONDS_MAX,
+                check=False,
+            )
+        except (OSError, subprocess.TimeoutExpired) as error:
+            raise Unavailable(f"git could not be run in {self.root} ({error})", "try again") from None
+        if done.returncode not in {0, 1}:
+            reason = done.stderr.decode("utf-8", "replace").partition("\n")[0]
+            raise Unavailable(f"git failed in {self.root} ({reason})", "see what `git status` says there")
+        return os.fsdecode(done.stdout)
+
+    def read_head(self) -> GitHead:
+        """The current branch and commit. Only a packed or missing reference costs a run of git."""
+        head = read_text(self.folders.private / "HEAD")
+        if _OBJECT_ID.fullmatch(head):
+            return GitHead(None, head)
+        reference = head.removeprefix("ref: ")
+        if reference == f"{_BRANCH_PREFIX}.invalid":  # the placeholder in repositories that use reftable
+            reference = self.run("symbolic-ref", "--quiet", "HEAD").strip()
+        loose = read_text(self.folders.common / reference)
+        commit = loose if _OBJECT_ID.fullmatch(loose) else self.find_commit("HEAD")
+        return GitHead(paths.printable(reference.removeprefix(_BRANCH_PREFIX)) or None, commit)
+
+    def find_commit(self, revision: str) -> str | None:
+        """The commit that a branch, tag or other revision names."""
+        if revision.startswith("-") or not revision.isprintable():
+            return None
+        answer = self.run("cat-file", "--batch-check=%(objectname)", stdin=f"{revision}^{{commit}}\n".encode()).strip()
+        return answer if _OBJECT_ID.fullmatch(answer) else None
+
+    def find_merge_base(self, one: str, other: str) -> str | None:
+        """The best common ancestor of two commits."""
+        return self.run("merge-base", one, other).strip() or None
+
+    def list_commit(self, commit: str) -> dict[str, FileEntry]:
+        """The files of a commit, with those of its submodules that are checked out here."""
+        files = {}
+        for line in self.run("ls-tree", "-r", "-z", "--full-tree", commit).split("\0")[:-1]:
+            details, _, path = line.partition("\t")
+            mode, _, blob = details.split()
+            if paths.printable(path) != path or ".." in path.split("/"):
+                continue
+            if int(mode, 8) != SUBMODULE:
+                files[sys.intern(path)] = FileEntry(sys.intern(blob), int(mode, 8))
+            elif (submodule := self.open_submodule(path)) and submodule.find_commit(blob):
+                files.update({f"{path}/{inner}": entry for inner, entry in submodule.list_commit(blob).items()})
+        return files
+
+    def open_submodule(self, path: str) -> "Git | None":
+        """The submodule at `path`, if it is checked out."""
+        root = self.root / path
+        folders = find_git_folders(root) if real_path(root) == root != self.root else None
+        if folders is None:
+            return None
+        submodule = self._submodules.setdefault(path, Git(root, folders))
+        submodule.folders = folders
+        return submodule
+
+    def list_tracked(self) -> TrackedPaths:
+        """The content of git's index, without the blob ids: the files on disk decide those."""
+        tracked = TrackedPaths(set(), set(), set())
+        for line in self.run("ls-files", "--stage", "-t", "-z").split("\0")[:-1]:
+            details, _, path = line.partition("\t")
+            tag, mode, _ = details.split(maxsplit=2)
+            tracked.files.add(sys.intern(path))
+            if int(mode, 8) == SUBMODULE:
+                tracked.submodules.add(path)
+            if tag == "S":
+                tracked.skip_worktree.add(path)
+        return tracked
+
+    def select_ignored(self, candidates: Iterable[str]) -> set[str]:
+        """The paths that the ignore rules match. The prefix keeps a leading colon from being read as pathspec magic."""
+        names = os.fsencode("".join(f"./{path}\0" for path in candidates))
+        matches = self.run("check-ignore", "--no-index", "--stdin", "-z", stdin=names) if names else ""
+        return {path.removeprefix("./") for path in matches.split("\0")[:-1]}
+
+    def read_config(self) -> dict[str, str]:
+        """The settings that apply here, by their lower-case names."""
+        pairs = (item.partition("\n") for item in self.run("config", "--list", "-z").split("\0"))
+        return {name: value for name, _, value in pairs}
+
+    def hash_as_committed(self, files: Sequence[str]) -> list[str]:
+        """The blob ids of files after git's built-in conversions: line ends, `ident` and `working-tree-encoding`."""
+        without_filters = {name: "" for name in self.read_config() if name.startswith("filter.")}
+        if any("=" in name for name in without_filters):
+            raise Unavailable(f"a git filter in {self.root} has '=' in its name and cannot be turned off", "rename it")
+        quoted = "".join('"' + "".join(f"\\{byte:03o}" for byte in os.fsencode(path)) + '"\n' for path in files)
+        return self.run(*_config_arguments(without_filters), "hash-object", "--stdin-paths", stdin=quoted.encode()).split()
+
+    def read_blob(self, blob: str) -> bytes | None:
+        """The content of a blob of this repository or a submodule; None if git does not have it. Raises TooLarge."""
+        content = self._read_object(blob) if _OBJECT_ID.fullmatch(blob) else None
+        for submodule in self._submodules.values():
+            if content is None:
+                content = submodule.read_blob(blob)
+        return content
+
+    def close(self) -> None:
+        """End the process that `read_blob` started. The next read starts another."""
+        reader, self._object_reader = self._object_reader, None
+        if reader is not None:
+            with suppress(OSError), reader:
+                reader.kill()
+        for submodule in self._submodules.values():
+            submodule.close()
+
+    def _read_object(self, blob: str) -> bytes | None:
+        reader = self._object_reader = self._object_reader or subprocess.Popen(  # noqa: S603
+            self._command("cat-file", "--batch"),
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
+            env=self._environment(),
+        )
+        assert reader.stdin is not None
+        assert reader.stdout is not None
+        with suppress(OSError):  # git has ended, and the empty answer below says so
+            reader.stdin.write(f"{blob}\n".encode())
+            reader.stdin.flush()
+        match reader.stdout.readline().split():
+            case [_, b"missing"]:
+                return None
+            case [_, b"blob", size] if int(size) > CONTENT_BYTES_MAX:
+                self.close()
+                raise TooLarge(f"the file has {int(size):,} bytes; the limit is {CONTENT_BYTES_MAX:,}")
+            case [_, b"blob", size]:
+                content = reader.stdout.read(int(size))
+                if reader.stdout.read(1):
+                    return content
+        self.close()
+        return None
+
+    def _command(self, *arguments: str) -> list[str]:
+        program = shutil.which("git")
+        if program is None:
+            raise Unavailable("git is not installed", "install git to work with commits and branches")
+        return [program, "-C", str(self.root), *_config_arguments(_OPTIONS), *arguments]
+
+    def _environment(self) -> dict[str, str]:
+        variables = {
+            name: value
+            for name, value in os.environ.items()
+            if not name.startswith("GIT_") or name in _INHERITED_VARIABLES
+        }
+        return variables | _VARIABLES | {"GIT_CEILING_DIRECTORIES": str(self.root.parent)}
+
+
+def _config_arguments(options: dict[str, str]) -> list[str]:
+    return [part for name, value in options.items() for part in ("-c", f"{name}={value}")]

@@ -1,0 +1,83 @@
+"""Finding repositories and their worktrees from git's own files, which is quick and needs no git program."""
+
+import os
+import re
+from pathlib import Path
+from typing import NamedTuple
+
+from cortex.system.files import read_start
+
+MAIN_TREE_ID = "main"
+
+_FILE_BYTES_MAX = 1 << 16
+
+
+class GitFolders(NamedTuple):
+    """The folder with one worktree's HEAD and index, and the folder that all worktrees of the repository share."""
+
+    private: Path
+    common: Path
+
+    @property
+    def tree_id(self) -> str:
+        """An id of the worktree within its repository that stays the same when the worktree is moved."""
+        return MAIN_TREE_ID if self.private == self.common else f"worktrees/{self.private.name}"
+
+
+def read_text(path: Path) -> str:
+    """The text of one of git's small files without its last line end; empty if it cannot be read."""
+    try:
+        return os.fsdecode(read_start(path, _FILE_BYTES_MAX)).replace("\0", "").rstrip("\r\n")
+    except OSError:
+        return ""
+
+
+def real_path(path: Path) -> Path:
+    """An absolute path without links. Unlike `Path.resolve`, it does not raise on a loop of links."""
+    return Path(os.path.realpath(path))
+
+
+def find_git_folders(root: Path) -> GitFolders | None:
+    """The git folders of the worktree or bare repository at exactly `root`."""
+    pointer = read_text(root / ".git")
+    for private in (root / pointer.removeprefix("gitdir: ") if pointer else root / ".git", root):
+        if read_text(private / "HEAD"):
+            common = private / read_text(private / "commondir")
+            if os.access(common / "objects", os.F_OK):
+                return GitFolders(real_path(private), real_path(common))
+    return None
+
+
+def is_linked_worktree(root: Path) -> bool:
+    """Whether `git worktree add` made this folder, even if its repository has forgotten it since."""
+    return Path(read_text(root / ".git")).parent.name == "worktrees"
+
+
+def is_bare(common: Path) -> bool:
+    """Whether a repository has no main worktree."""
+    return _read_option(common, "bare").lower() == "true"
+
+
+def hash_algorithm(common: Path) -> str:
+    """The hash function of a repository's object ids."""
+    return "sha256" if _read_option(common, "objectformat").lower() == "sha256" else "sha1"
+
+
+def repository_root(root: Path, folders: GitFolders) -> Path:
+    """The folder that stands for the whole repository of the worktree at `root`: its main worktree if it has one."""
+    common = folders.common
+    for candidate in (common.parent, root, common / _read_option(common, "worktree")):
+        if candidate != common and find_git_folders(candidate) == (common, common):
+            return real_path(candidate)
+    return common
+
+
+def list_linked_roots(common: Path) -> list[Path]:
+    """Where git believes the linked worktrees are. They may have been removed or moved since."""
+    pointers = ((file.parent, read_text(file)) for file in sorted(common.glob("worktrees/*/gitdir")))
+    return [real_path(private / target).parent for private, target in pointers if target]
+
+
+def _read_option(common: Path, name: str) -> str:
+    match = re.search(rf"(?im)^\s*{name}\s*=\s*(.*?)\s*$", read_text(common / "config"))
+    return match[1] if match else ""

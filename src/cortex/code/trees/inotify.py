@@ -1,0 +1,119 @@
+"""An exact feed of changed paths on Linux.
+
+The kernel queues an event before the write that caused it returns. Draining the queue at the start of a question
+therefore yields every change made before it, with no thread and no delay.
+"""
+
+import ctypes
+import errno
+import os
+import struct
+import sys
+from functools import cache
+from pathlib import Path
+
+from cortex.code.trees import paths
+
+# From inotify(7): IN_MODIFY, IN_ATTRIB, IN_CLOSE_WRITE, IN_MOVED_FROM, IN_MOVED_TO, IN_CREATE and IN_DELETE.
+_CHANGES = 0x2 | 0x4 | 0x8 | 0x40 | 0x80 | 0x100 | 0x200
+_IN_DELETE_SELF, _IN_MOVE_SELF, _IN_Q_OVERFLOW = 0x400, 0x800, 0x4000
+_IN_ONLYDIR, _IN_DONT_FOLLOW, _IN_EXCL_UNLINK = 0x1000000, 0x2000000, 0x4000000
+_MASK = _CHANGES | _IN_DELETE_SELF | _IN_MOVE_SELF | _IN_ONLYDIR | _IN_DONT_FOLLOW | _IN_EXCL_UNLINK
+_EVENT = struct.Struct("iIII")
+_READ_BYTES = 1 << 16
+_READS_MAX = 64
+
+# On any other file system (NFS, SMB, FUSE, the shared folders of virtual machines) files can change without an event.
+_LOCAL_FILE_SYSTEMS = {"ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs", "bcachefs", "tmpfs", "overlay"}
+
+
+class ChangeFeed:
+    """Watches the folders of one tree. Once `failure` is set, the feed reports that everything may have changed."""
+
+    def __init__(self, root: Path, *, enabled: bool) -> None:
+        self.failure: str | None = None
+        self._root = root
+        self._handle = -1
+        self._folders: dict[int, str] = {}
+        self._watches: dict[str, int] = {}
+        self._local_devices: set[int] = set()
+        if not enabled:
+            self.failure = "only the worker process watches files"
+        elif sys.platform != "linux":
+            self.failure = "this system has no exact change feed"
+        else:
+            self._handle = _libc().inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
+            if self._handle < 0:
+                self.failure = f"inotify is not available ({os.strerror(ctypes.get_errno())})"
+
+    def watch(self, folder: str, device: int) -> None:
+        """Report changes in a folder from now on. Call this before listing it, so that nothing falls in between."""
+        if self.failure:
+            return
+        if device not in self._local_devices:
+            kind = find_file_system(self._root / folder)
+            if kind not in _LOCAL_FILE_SYSTEMS:
+                self._fail(f"the file system ({kind}) may not report every change")
+                return
+            self._local_devices.add(device)
+        watch = _libc().inotify_add_watch(self._handle, os.fsencode(f"{self._root}/{folder}".rstrip("/")), _MASK)
+        if watch >= 0:
+            self._folders[watch], self._watches[folder] = folder, watch
+        elif ctypes.get_errno() not in {errno.ENOENT, errno.ENOTDIR, errno.EACCES, errno.ENAMETOOLONG}:
+            self._fail("the limit fs.inotify.max_user_watches is reached")
+
+    def unwatch(self, folder: str) -> None:
+        """Stop watching a folder."""
+        watch = self._watches.pop(folder, -1)
+        if self._folders.get(watch) == folder:
+            del self._folders[watch]
+            _libc().inotify_rm_watch(self._handle, watch)
+
+    def drain(self) -> set[str]:
+        """The paths that changed since the last call. The root, "", stands for "anything may have changed"."""
+        changed: set[str] = set()
+        for _ in range(_READS_MAX if "" in self._watches else 0):
+            try:
+                self._decode(os.read(self._handle, _READ_BYTES), changed)
+            except BlockingIOError:
+                return changed
+        return changed | {""}
+
+    def close(self) -> None:
+        """Release the watches."""
+        self._fail("the tree is closed")
+
+    def _decode(self, events: bytes, changed: set[str]) -> None:
+        offset = 0
+        while offset < len(events):
+            watch, mask, _, length = _EVENT.unpack_from(events, offset)
+            offset += _EVENT.size + length
+            name = os.fsdecode(events[offset - length : offset].rstrip(b"\0"))
+            if mask & _IN_Q_OVERFLOW:
+                changed.add("")
+            elif (folder := self._folders.get(watch)) is not None:
+                changed.add(paths.join(folder, name) if name else folder)
+
+    def _fail(self, reason: str) -> None:
+        if self._handle >= 0:
+            os.close(self._handle)
+        self.failure, self._handle = reason, -1
+        self._folders.clear()
+        self._watches.clear()
+
+
+def find_file_system(folder: Path) -> str:
+    """The type of the file system that holds a folder, as /proc/self/mounts names it."""
+    try:
+        mounts = [line.split() for line in Path("/proc/self/mounts").read_bytes().splitlines()]
+    except OSError:
+        return "unknown"
+    # Blanks in a mount point are written as octal escapes.
+    kinds = {point.decode("unicode_escape").encode("latin-1"): kind for _, point, kind, *_ in mounts}
+    enclosing = (kinds.get(os.fsencode(above)) for above in (folder, *folder.parents))
+    return next((kind.decode() for kind in enclosing if kind), "unknown")
+
+
+@cache
+def _libc() -> ctypes.CDLL:
+    return ctypes.CDLL(None, use_errno=True)

@@ -1,0 +1,93 @@
+"""The values that describe trees. Clients import this module, so it imports nothing heavy."""
+
+from collections.abc import Mapping
+from typing import Final, Literal, TypeAlias
+
+from msgspec import Struct
+
+from cortex.plurals import counted
+
+# File modes, as git writes them.
+REGULAR: Final = 0o100644
+EXECUTABLE: Final = 0o100755
+LINK: Final = 0o120000
+SUBMODULE: Final = 0o160000
+
+TreeKind: TypeAlias = Literal["worktree", "folder", "commit", "virtual"]
+SkipReason: TypeAlias = Literal[
+    "quarantined", "too_large", "minified", "binary", "lfs_pointer", "unreadable", "invalid_name", "repository"
+]
+
+_NAMED_FILES_MAX = 3
+
+
+class FileEntry(Struct, frozen=True, gc=False):
+    """A file of a tree: git's blob id of its exact bytes, and its mode. The content of a link is its target."""
+
+    blob: str
+    mode: int = REGULAR
+
+
+class PathChange(Struct, frozen=True):
+    """A file that differs between two states of a tree. `old` is None if it was added, `new` if it was deleted."""
+
+    path: str
+    old: FileEntry | None
+    new: FileEntry | None
+
+
+class SeenChange(PathChange, frozen=True):
+    """A change on disk, with the exact bytes that `new` was computed from; None if deleted or over the size cap."""
+
+    content: bytes | None = None
+
+
+class SkippedPath(Struct, frozen=True):
+    """A path whose code is missing from the answers, and why."""
+
+    path: str
+    reason: SkipReason
+    detail: str = ""
+
+
+class TreeInfo(Struct, frozen=True, kw_only=True):
+    """The tree that an answer is about.
+
+    `revision` is a digest of all its files. `pending` counts source files that are not indexed yet.
+    """
+
+    workspace: str
+    name: str
+    kind: TreeKind
+    root: str | None = None
+    branch: str | None = None
+    commit: str | None = None
+    revision: str = ""
+    files: int = 0
+    pending: int = 0
+    quarantined: list[str] = []
+    notes: list[str] = []
+
+    def describe(self) -> str:
+        """One line that names the tree and whatever limits an answer about it."""
+        head = " at ".join(part for part in (self.branch, (self.commit or "")[:8]) if part)
+        parts = [(self.root or f"{self.name} of {self.workspace}") + (f" ({head})" if head else "")]
+        if self.pending:
+            parts.append(f"partial: {counted(self.pending, 'file')} not indexed yet")
+        if self.quarantined:
+            parts.append(f"quarantined: {name_some(self.quarantined)}")
+        return "; ".join([*parts, *self.notes])
+
+
+def name_some(paths: list[str]) -> str:
+    """The first few paths, and how many more there are."""
+    more = len(paths) - _NAMED_FILES_MAX
+    shown = (path if path.isprintable() else repr(path) for path in paths[:_NAMED_FILES_MAX])
+    return ", ".join(shown) + (f" and {more:,} more" if more > 0 else "")
+
+
+def compare_files(old: Mapping[str, FileEntry], new: Mapping[str, FileEntry]) -> list[PathChange]:
+    """The differences between two listings, ordered by path."""
+    paths = [path for path, entry in new.items() if old.get(path) != entry]
+    paths += old.keys() - new.keys()
+    return [PathChange(path, old.get(path), new.get(path)) for path in sorted(paths)]

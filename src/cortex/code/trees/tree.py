@@ -1,0 +1,116 @@
+"""What all trees have in common. Used as it is, `Tree` is a commit or a virtual tree."""
+
+import hashlib
+import os
+import posixpath
+from collections.abc import Callable, Iterable, Mapping
+from pathlib import Path
+from typing import TypeAlias
+
+from cortex.code.trees import paths
+from cortex.code.trees.git import GitHead
+from cortex.code.trees.git_layout import real_path
+from cortex.code.trees.model import LINK, FileEntry, PathChange, SkippedPath, TreeKind, compare_files
+from cortex.errors import Invalid, NotFound
+
+# The content of a blob; None if neither git nor the work file has it.
+ReadBlob: TypeAlias = Callable[[str], bytes | None]
+
+_LINKS_MAX = 40
+
+
+class Tree:
+    """A mapping from paths to blobs that remembers which paths its view has not caught up with.
+
+    `id` stays the same for as long as the tree exists in its workspace; `name` is what people call it.
+    """
+
+    root: Path | None = None
+
+    def __init__(self, tree_id: str, name: str, kind: TreeKind, read_blob: ReadBlob) -> None:
+        self.id = tree_id
+        self.name = name
+        self.kind = kind
+        self.head = GitHead()
+        self.files: dict[str, FileEntry] = {}
+        self.unindexed: set[str] = set()
+        # The blob that each changed path had before its latest change; None if the path was new.
+        self.previous: dict[str, str | None] = {}
+        self.read_blob = read_blob
+        self._digest = 0
+
+    @property
+    def revision(self) -> str:
+        """A digest of all paths, blobs and modes: trees with the same files have the same revision."""
+        return f"{self._digest:016x}"
+
+    def apply(self, changes: Iterable[PathChange]) -> None:
+        """Give the changed paths their new entries. This is the only place where `files` changes."""
+        for change in changes:
+            self._digest ^= _hash_entry(change.path, self.files.pop(change.path, None))
+            self._digest ^= _hash_entry(change.path, change.new)
+            if change.new is not None:
+                self.files[change.path] = change.new
+            self.unindexed.add(change.path)
+
+    def replace_files(self, files: Mapping[str, FileEntry]) -> None:
+        """Make the tree hold exactly these files."""
+        self.apply(compare_files(self.files, files))
+
+    def read(self, path: str) -> bytes:
+        """The exact bytes of a file, or the target of a link. Raises NotFound and TooLarge."""
+        content = self.read_blob(self.get_entry(path).blob)
+        if content is None:
+            raise NotFound(f"the content of {path} in {self.name} is not on this machine", "fetch it with git")
+        return content
+
+    def get_entry(self, path: str) -> FileEntry:
+        """The entry of a file. Raises NotFound."""
+        if path not in self.files:
+            raise NotFound(f"there is no file {path} in {self.root or self.name}", "ignored files are left out")
+        return self.files[path]
+
+    def locate(self, path: str, start: str = "") -> str:
+        """The tree's path for one that a user gave, with links followed. It need not exist.
+
+        A relative path starts at the folder `start`. An absolute path that is not below the root counts from the root.
+        Raises Invalid for a path or link that leads outside the tree.
+        """
+        if "\0" in path:
+            raise Invalid("a path cannot contain a NUL character")
+        current: str | None = self._strip_root(path) or posixpath.join(start, path.replace(os.sep, "/")).lstrip("/")
+        for _ in range(_LINKS_MAX):
+            if current is None or (current := posixpath.normpath(current)).partition("/")[0] == "..":
+                raise Invalid(f"{path} leads outside the tree", "give a path inside it")
+            link = next((part for part in (current, *paths.ancestors(current)) if self._is_link(part)), None)
+            if link is None:
+                return "" if current == "." else current
+            target = os.fsdecode(self.read(link)) + current.removeprefix(link)
+            current = self._strip_root(target) if Path(target).anchor else paths.join(paths.parent(link), target)
+        raise Invalid(f"{path} leads into a loop of links")
+
+    def list_skipped(self) -> list[SkippedPath]:
+        """The paths that exist but could not be made part of the tree."""
+        return []
+
+    def list_notes(self) -> list[str]:
+        """What a reader of an answer should know about the state of this tree."""
+        return []
+
+    def close(self) -> None:
+        """Release watches and processes."""
+
+    def _is_link(self, path: str) -> bool:
+        return path in self.files and self.files[path].mode == LINK
+
+    def _strip_root(self, path: str) -> str | None:
+        if self.root is None or not Path(path).is_absolute():
+            return None
+        inside = (full for full in (Path(path), real_path(Path(path))) if full.is_relative_to(self.root))
+        return next((full.relative_to(self.root).as_posix() for full in inside), None)
+
+
+def _hash_entry(path: str, entry: FileEntry | None) -> int:
+    if entry is None:
+        return 0
+    return int.from_bytes(hashlib.blake2b(f"{entry.mode} {entry.blob} {path}".encode(), digest_size=8).digest())

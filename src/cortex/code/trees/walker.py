@@ -1,0 +1,181 @@
+"""Finding the files of a folder that may have changed. A full scan is the special case in which the root changed."""
+
+import os
+import stat
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator
+from pathlib import Path
+from typing import TypeAlias
+
+from cortex.code.trees import paths
+from cortex.code.trees.git import Git
+from cortex.code.trees.git_layout import find_git_folders, is_linked_worktree
+from cortex.code.trees.ignore import FolderRules, GitRules
+from cortex.code.trees.inotify import ChangeFeed
+from cortex.code.trees.model import SkippedPath
+from cortex.errors import Unavailable
+
+_Rules: TypeAlias = GitRules | FolderRules
+
+# Installed packages, caches and other tools' repositories are left out even if no rule says so, unless git tracks them.
+_TOOL_FOLDERS = {"node_modules", "__pycache__", ".hg", ".svn", ".jj"}
+_TOOL_MARKERS = {"pyvenv.cfg", "CACHEDIR.TAG", "conda-meta"}
+# A change to one of these can change what belongs to the tree in the whole folder.
+_RULE_NAMES = {".git", ".gitignore", *_TOOL_MARKERS}
+
+
+class FolderWalker:
+    """Knows the folders of one tree and the rules in each, and watches them.
+
+    `excluded` is Cortex's own folder, which may lie inside the tree.
+    """
+
+    def __init__(self, root: Path, excluded: Path, *, watch: bool) -> None:
+        self.root = root
+        self.feed = ChangeFeed(root, enabled=watch)
+        # The repository (at "") and its submodules.
+        self.repositories: dict[str, GitRules] = {}
+        self.git_failure: str | None = None
+        self.skipped: dict[str, SkippedPath] = {}
+        self._excluded = excluded.relative_to(root).as_posix() if excluded.is_relative_to(root) else None
+        # None for a folder that is left out but watched, because the reason for leaving it out may go away.
+        self._folders: dict[str, _Rules | None] = {}
+
+    def poll(self) -> set[str]:
+        """The paths that may have changed since the last walk."""
+        changed = self.feed.drain()
+        changed |= {paths.parent(path) for path in changed if path.rpartition("/")[2] in _RULE_NAMES}
+        for top, rules in self.repositories.items():
+            try:
+                changed |= rules.poll()
+            except Unavailable:  # the walk opens the repository again, and reports a failure that lasts
+                changed.add(top)
+        return changed
+
+    def forget(self, changed: Collection[str]) -> tuple[str, ...]:
+        """Drop what is known of paths before they are walked again. Returns the prefixes of the folders among them."""
+        prefixes = ("",) if "" in changed else tuple(f"{path}/" for path in changed if path in self._folders)
+        for folder in [folder for folder in self._folders if f"{folder}/".startswith(prefixes)] if prefixes else ():
+            del self._folders[folder]
+            self.feed.unwatch(folder)
+            if folder:
+                self.repositories.pop(folder, None)
+        self.skipped = {
+            path: skipped
+            for path, skipped in self.skipped.items()
+            if path not in changed and not path.startswith(prefixes)
+        }
+        return prefixes
+
+    def walk(self, changed: Collection[str]) -> Iterator[tuple[str, os.stat_result]]:
+        """The files of the tree at and below the changed paths.
+
+        It goes level by level, so that git is asked once for all untracked paths of a level.
+        """
+        level = self._enter_root() if "" in changed else [p for p in changed if self._folders.get(paths.parent(p))]
+        while level:
+            below: list[str] = []
+            for path, status in self._select(level):
+                if stat.S_ISDIR(status.st_mode):
+                    below += self._enter(path, status)
+                else:
+                    yield path, status
+            level = below
+
+    def skip_unreadable(self, path: str, error: OSError) -> None:
+        """Note a path that cannot be read. One that has vanished needs no note."""
+        if not isinstance(error, FileNotFoundError | NotADirectoryError):
+            self.skipped[path] = SkippedPath(paths.printable(path) or ".", "unreadable", error.strerror or "")
+
+    def find_repository(self, path: str) -> GitRules | None:
+        """The innermost repository or submodule that holds a path."""
+        return next((self.repositories[top] for top in paths.ancestors(path) if top in self.repositories), None)
+
+    def close_repository(self) -> None:
+        """Forget the repository, so that the next full walk opens it again."""
+        if rules := self.repositories.pop("", None):
+            rules.git.close()
+
+    def _select(self, level: Iterable[str]) -> Iterator[tuple[str, os.stat_result]]:
+        untracked: dict[_Rules, dict[str, os.stat_result]] = defaultdict(dict)
+        for path in level:
+            folder, _, name = path.rpartition("/")
+            rules = self._folders[folder]
+            if rules is None or name == ".git" or (status := self._read_status(path)) is None:
+                continue
+            if rules.is_tracked(path):
+                yield path, status
+            elif name not in _TOOL_FOLDERS:
+                untracked[rules][path] = status
+        for rules, found in untracked.items():
+            ignored = rules.select_ignored({path: stat.S_ISDIR(status.st_mode) for path, status in found.items()})
+            yield from ((path, status) for path, status in found.items() if path not in ignored)
+
+    def _read_status(self, path: str) -> os.stat_result | None:
+        try:
+            return None if path == self._excluded else os.lstat(f"{self.root}/{path}")
+        except OSError as error:
+            self.skip_unreadable(path, error)
+            return None
+
+    def _enter_root(self) -> list[str]:
+        rules = self._open_repository() or FolderRules(self.root)
+        status = self._read_status("")
+        return self._include("", rules, self._list("", status)) if status else []
+
+    def _open_repository(self) -> GitRules | None:
+        folders, rules = find_git_folders(self.root), self.repositories.get("")
+        self.git_failure = None
+        try:
+            if rules is None or rules.git.folders != folders or "" in rules.poll():
+                self.close_repository()
+                if folders is not None:
+                    self.repositories[""] = GitRules(Git(self.root, folders), "")
+        except Unavailable as error:
+            self.close_repository()
+            self.git_failure = error.message
+        return self.repositories.get("")
+
+    def _enter(self, folder: str, status: os.stat_result) -> list[str]:
+        rules = self._folders[paths.parent(folder)]
+        assert rules is not None
+        names = self._list(folder, status)
+        if not _TOOL_MARKERS.isdisjoint(names) and not rules.is_tracked(folder):
+            return []
+        if ".git" in names:
+            rules = self._choose_nested_rules(folder, rules)
+        return self._include(folder, rules, names) if rules else []
+
+    def _choose_nested_rules(self, folder: str, outer: _Rules) -> _Rules | None:
+        """The rules for a folder with a `.git` of its own; None if it is a tree of its own."""
+        is_submodule = isinstance(outer, GitRules) and outer.relative(folder) in outer.tracked.submodules
+        if outer.is_tracked(folder) and not is_submodule:
+            return outer
+        if is_linked_worktree(self.root / folder):
+            return None
+        if isinstance(outer, FolderRules):
+            return outer
+        detail = "it is not a submodule"
+        try:
+            if is_submodule and (git := outer.git.open_submodule(outer.relative(folder))):
+                self.repositories[folder] = GitRules(git, folder)
+                return self.repositories[folder]
+        except Unavailable as error:
+            detail = error.message
+        self.skipped[folder] = SkippedPath(paths.printable(folder), "repository", detail)
+        return None
+
+    def _list(self, folder: str, status: os.stat_result) -> list[str]:
+        self._folders[folder] = None
+        self.feed.watch(folder, status.st_dev)
+        try:
+            return os.listdir(f"{self.root}/{folder}")  # noqa: PTH208 (Path objects would double the time of a scan)
+        except OSError as error:
+            self.skip_unreadable(folder, error)
+            return []
+
+    def _include(self, folder: str, rules: _Rules, names: list[str]) -> list[str]:
+        self._folders[folder] = rules
+        if isinstance(rules, FolderRules):
+            rules.enter(folder)
+        return [paths.join(folder, name) for name in names]
