@@ -1,6 +1,7 @@
 """Folders, vaults and archives; documents that are imported again; a report that adds up."""
 
 import io
+import json
 import sys
 import zipfile
 from collections.abc import Callable, Mapping
@@ -248,3 +249,23 @@ def test_a_file_name_that_is_not_utf8_is_keyed_by_its_bytes(memory: Memory, note
 
     (fact,) = memory.call(ListFacts()).facts
     assert str(fact.key).endswith("caf%E9.md#a")
+
+
+def queued(prompt: str, mode: str) -> dict[str, Any]:
+    return {"type": "attachment", "attachment": {"type": "queued_command", "prompt": prompt, "commandMode": mode}}
+
+
+@pytest.mark.parametrize(
+    ("form", "lines"),
+    [
+        ("claude-code", [queued("use pnpm", "prompt"), queued("build done", "task-notification")]),
+        ("dialogue", [{"role": "user", "content": [{"text": "use pnpm"}, {"type": "image_url"}]}]),
+        ("mcp-memory", [{"name": "user", "observations": ["use pnpm", {"text": "use npm", "status": "deleted"}]}]),
+    ],
+)
+def test_the_current_text_is_taken_and_the_rest_reported(
+    memory: Memory, notes: Path, form: str, lines: list[Any]
+) -> None:
+    report = take(memory, fill(notes, {"a.jsonl": "\n".join(map(json.dumps, lines))}), format=form)
+
+    assert (["user: use pnpm"], 1) == (believed(memory), report.skipped + len(report.files[0].notices))

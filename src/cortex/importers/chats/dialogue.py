@@ -7,7 +7,7 @@ begin with a letter. As JSON, a file holds messages, or conversations that each 
 
 import itertools
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +16,7 @@ from cortex.importers import files
 from cortex.importers.chats import turns
 from cortex.importers.chats.turns import ChatThread, ChatTurn, get_first
 from cortex.importers.dates import DateReader
-from cortex.importers.items import Entry, Passage, ReadOptions, Skip
+from cortex.importers.items import Entry, Notice, Passage, ReadOptions, Skip
 from cortex.importers.records import json_keys, json_records
 from cortex.importers.records.json_records import Record
 from cortex.transcripts.messages import list_objects
@@ -82,13 +82,22 @@ def _read_json(records: Iterator[Record | Skip], name: str, dates: DateReader) -
         if record.group == json_records.BESIDE or messages == []:
             yield Passage(record.where)
         elif messages is None:
-            yield _read_message(record.where, record.value)
+            yield from _read_messages([(record.where, record.value)])
         else:
             if isinstance(value.get("system"), str) and value["system"].strip():
                 messages = [{"role": "system", "content": value["system"]}, *messages]
-            found = (_read_message(f"{record.where}, message {n}", one) for n, one in enumerate(messages, start=1))
+            found = _read_messages((f"{record.where}, message {n}", one) for n, one in enumerate(messages, start=1))
             conversation = ChatThread(next(threads), name, get_first(value, "title", "name"), get_first(value, *_TIMES))
             yield from turns.number_turns(found, conversation, dates)
+
+
+def _read_messages(messages: Iterable[tuple[str, Any]]) -> Iterator[ChatTurn | Entry]:
+    for where, value in messages:
+        turn = _read_message(where, value)
+        yield turn
+        parts = list_objects(get_first(value, *json_keys.UTTERANCES)) if isinstance(turn, ChatTurn) else []
+        if any("text" not in part for part in parts):
+            yield Notice("attachments and tool calls beside the text of a message are not imported")
 
 
 def _read_message(where: str, value: Any) -> ChatTurn | Skip:

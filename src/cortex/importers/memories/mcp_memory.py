@@ -13,7 +13,7 @@ from cortex.importers.dates import DateReader
 from cortex.importers.items import Entry, Item, Notice, Passage, ReadOptions, Skip, check_item
 from cortex.importers.records import json_records
 from cortex.importers.records.json_records import Record
-from cortex.importers.records.record_items import split_tags
+from cortex.importers.records.record_items import find_deletion, split_tags
 
 _WRAPPERS = ("entities", "relations")
 _ENDS = {
@@ -83,6 +83,8 @@ def _read_entity(where: str, rest: dict[str, Any], source: str, dates: DateReade
         text = _take_text(own, "text", "content", "observation", "value")
         if text is None:
             yield Skip(place, "the observation is not a text")
+        elif deletion := find_deletion(own):
+            yield Skip(place, deletion, loss=False)
         else:
             yield _build_item(rest | own, dates, content=f"{entity}: {text}", where=place, **about)
 
@@ -98,7 +100,8 @@ def _read_relation(where: str, rest: dict[str, Any], source: str, dates: DateRea
 
 def _build_item(rest: dict[str, Any], dates: DateReader, *, meta: dict[str, Any], **fields: Any) -> Item | Skip:
     since, until = (dates.read_if_possible(next(filter(None, map(rest.get, keys)), None)) for keys in (_SINCE, _UNTIL))
-    if rest.get("deleted") is True or rest.get("deletedAt") or (until and until <= (since or times.now())):
+    is_deleted = rest.get("deleted") is True or rest.get("deletedAt") or rest.get("deleted_at")
+    if is_deleted or (until and until <= (since or times.now())):
         return Skip(fields["where"], "it was deleted or has ended", loss=False)
     rest.pop("embedding", None)
     meta = meta | {_OTHER_KEYS: rest} if rest else meta

@@ -56,7 +56,8 @@ def _list_dates(source: RecordSource, options: ReadOptions) -> Iterator[object]:
             yield from (record.value[name] for field in _DATE_FIELDS for name in matched.get(field, ()))
 
 
-def _find_deletion(values: dict[str, Any]) -> str | None:
+def find_deletion(values: dict[str, Any]) -> str | None:
+    """How a record is marked as deleted or archived, as the reason to skip it; None if it is not."""
     for key, value in values.items():
         name = columns.normalize_name(key)
         if name in {"retiredat", "deletedat"} and value and value not in _NO_VALUE:
@@ -98,7 +99,7 @@ class _ItemBuilder:
     def build(self, record: Record) -> Item | Skip:
         matched = columns.match_columns(tuple(record.value), self._columns)
         rest = {key: value for key, value in record.value.items() if value is not None and value != ""}
-        if deletion := _find_deletion(rest):
+        if deletion := find_deletion(rest):
             return Skip(record.where, deletion, loss=False)
         content = _take_content(rest, matched)
         if not content:
