@@ -13,6 +13,7 @@ from msgspec import Struct
 
 from cortex import settings
 from cortex.app import App, without_file
+from cortex.code.worker.launch import stop_workers
 from cortex.ops.catalog import BY_REQUEST
 from cortex.ops.code.declare import run_job
 from cortex.ops.operation import Request
@@ -49,6 +50,7 @@ class CodeHome:
         while self.context.ending:
             self.context.ending.pop()()
         self.context.code.client = None
+        stop_workers(self.settings.code_folder)
 
 
 class Repository:

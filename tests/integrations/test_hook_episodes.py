@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from homes import Home
 
+from cortex import token_count
 from cortex.integrations.hooks import session_summary, transcripts
-from cortex.memory.recall import token_count
 
 COMMIT = "[main 1a2b3c4] Count blank lines\n 1 file changed"
 ANSWER = "They count now: the parser took them for comments."

@@ -11,8 +11,8 @@ from unittest import mock
 import pytest
 from homes import Home
 
+from cortex import token_count
 from cortex.integrations.hooks import command, sessions
-from cortex.memory.recall import token_count
 from cortex.serving import node_file
 from cortex.settings import project_detection
 

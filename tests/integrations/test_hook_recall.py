@@ -7,9 +7,8 @@ import apsw
 import pytest
 from homes import Home
 
-from cortex import limits
+from cortex import limits, token_count
 from cortex.integrations.hooks import error_log
-from cortex.memory.recall import token_count
 
 FACT = "Deploys go out on Tuesdays"
 

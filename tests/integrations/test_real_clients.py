@@ -13,7 +13,7 @@ import pytest
 from tests.cli.argv import drive
 from tests.integrations.model_apis import serve_model
 
-from cortex.memory.recall import token_count
+from cortex import token_count
 
 CLIENTS = Path(sys.prefix) / "clients" / "node_modules" / ".bin"
 PATH = f"{CLIENTS}{os.pathsep}{os.environ['PATH']}"

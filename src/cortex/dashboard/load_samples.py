@@ -9,7 +9,7 @@ from itertools import pairwise
 from cortex import metrics
 from cortex.db.connect import integer
 from cortex.db.database import Database
-from cortex.runtime.resource_guard import resident_mb
+from cortex.system.process_memory import resident_mb
 
 SAMPLE_SECONDS = 2
 SAMPLES_MAX = 150

@@ -1,16 +1,13 @@
 """What room this machine has left: as it gets less, caches are emptied first, then work that takes much is refused."""
 
-import ctypes
-import gc
-import os
 import shutil
-import sys
 import threading
 import time
 from collections.abc import Callable
 from pathlib import Path
 
 from cortex.errors import Unavailable
+from cortex.system.process_memory import resident_mb, trim
 
 # How often memory and disk are looked at, how often caches are emptied for want of memory, and when to ask again.
 ROOM_LOOK_SECONDS = 1
@@ -18,15 +15,6 @@ ROOM_SHED_SECONDS = 30
 ROOM_RETRY_MS = 5_000
 # Below this a disk is nearly full.
 DISK_FREE_BYTES_MIN = 64 << 20
-
-
-def resident_mb() -> float | None:
-    """The memory that this process has, in MiB; None where the system does not tell it."""
-    try:
-        pages = int(Path("/proc/self/statm").read_text().split()[1])
-    except (OSError, ValueError, IndexError):
-        return None
-    return pages * os.sysconf("SC_PAGE_SIZE") / (1 << 20)
 
 
 def disk_is_full(folder: Path) -> bool:
@@ -95,12 +83,3 @@ class ResourceGuard:
         self._shed_at = now
         self._shed()
         threading.Thread(target=trim, name="cortex-trimming", daemon=True).start()
-
-
-def trim() -> None:
-    """Give memory that is not used back to the system, where its C library can."""
-    gc.collect()
-    if sys.platform == "linux":
-        release = getattr(ctypes.CDLL(None), "malloc_trim", None)
-        if release is not None:
-            release(0)

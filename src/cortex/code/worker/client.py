@@ -1,26 +1,50 @@
-"""A process's way to run jobs."""
+"""A process's way to run jobs: in the shared worker, or by itself where there can be none."""
 
+import threading
+import time
 from collections.abc import Callable
-from typing import TypeVar, cast
+from contextlib import ExitStack, suppress
+from multiprocessing.connection import Connection
+from typing import TYPE_CHECKING, TypeVar, cast
 
-from msgspec import Struct
+from msgspec import Raw, Struct
 
-from cortex.code.jobs import CodeSettings, Job, JobCaller
-from cortex.code.worker.runner import JobRunner
+from cortex.code.jobs import CodeSettings, Job, JobCaller, find_result_type
+from cortex.code.worker import launch, messages
+from cortex.code.worker.files import WorkerFiles
+from cortex.code.worker.messages import JobFailure, JobSuccess, ProgressUpdate, RunOrder
+from cortex.errors import Unavailable
 from cortex.progress import Progress, silent
 from cortex.settings import Settings
 
+if TYPE_CHECKING:
+    from cortex.code.worker.runner import JobRunner
+
 R = TypeVar("R", bound=Struct)
+
+READ_ATTEMPTS_MAX = 3
+# For how long jobs run in this process after no worker could be had.
+FALLBACK_SECONDS = 60
 
 
 class CodeClient:
     """Runs jobs for any number of threads."""
 
     def __init__(self, settings: Settings) -> None:
-        self._settings = CodeSettings(
-            **{name: getattr(settings, f"code_{name}") for name in CodeSettings.__struct_fields__}
-        )
-        self._runner = JobRunner()
+        fields = {name: getattr(settings, f"code_{name}") for name in CodeSettings.__struct_fields__}
+        self._settings = CodeSettings(**fields)
+        self._files = WorkerFiles(settings.code_folder)
+        self._launcher = launch.WorkerLauncher(self._files) if settings.code_worker == "on" else None
+        self._fallback_until = 0.0
+        self._lock = threading.Lock()
+        self._runner: JobRunner | None = None
+        self._resources = ExitStack()
+
+    def keep_worker_alive(self) -> None:
+        """Until `close`, the worker does not end for idleness. Starts none."""
+        if self._launcher is not None:
+            with suppress(OSError):  # where the folder cannot be written there is no worker to keep
+                self._resources.enter_context(self._files.hold_lease())
 
     def run(
         self,
@@ -28,10 +52,64 @@ class CodeClient:
         caller: JobCaller,
         progress: Progress = silent,
         is_cancelled: Callable[[], bool] = lambda: False,
+        *,
+        detached: bool = False,
     ) -> R:
-        """The result of a job."""
-        return cast("R", self._runner.run(job, caller, self._settings, progress, is_cancelled))
+        """The result of a job, or its error. The worker finishes a `detached` job even if this process ends."""
+
+        def check_cancelled() -> None:
+            if is_cancelled():
+                raise Unavailable("the code job was cancelled")
+
+        order = messages.encode(
+            RunOrder(type(job).__name__, Raw(messages.encode(job)), caller, self._settings, detached)
+        )
+        for _ in range(1 if job.writes else READ_ATTEMPTS_MAX):
+            connection = self._connect(check_cancelled)
+            if connection is None:
+                return cast("R", self._open_runner().run(job, caller, self._settings, progress, is_cancelled))
+            with connection:
+                result = _exchange(connection, order, progress, check_cancelled)
+            if result is not None:
+                return cast("R", messages.decode(result, find_result_type(type(job))))
+        hint = "the change may have been made: check before repeating it" if job.writes else f"see {self._files.log}"
+        raise Unavailable("the code worker ended before it answered", hint)
 
     def close(self) -> None:
-        """Release what the jobs opened."""
-        self._runner.close()
+        """Give up the lease, and close what jobs opened in this process."""
+        self._resources.close()
+
+    def _connect(self, check: launch.WaitCheck) -> Connection | None:
+        if self._launcher is None or time.monotonic() < self._fallback_until:
+            return None
+        try:
+            return self._launcher.connect(check)
+        except OSError:  # as in a sandbox; `cortex code status` says where jobs run
+            self._fallback_until = time.monotonic() + FALLBACK_SECONDS
+            return None
+
+    def _open_runner(self) -> "JobRunner":
+        from cortex.code.worker.runner import JobRunner  # the index and the resolver: a worker's clients load neither
+
+        with self._lock:
+            if self._runner is None:
+                self._runner = JobRunner()
+                self._resources.callback(self._runner.close)
+            return self._runner
+
+
+def _exchange(connection: Connection, order: bytes, progress: Progress, check: launch.WaitCheck) -> Raw | None:
+    """Send an order and wait for its result; None where the worker died."""
+    try:
+        connection.send_bytes(order)
+    except OSError:
+        return None
+    while (data := launch.receive(connection, check)) is not None:
+        match messages.decode(data, ProgressUpdate | JobSuccess | JobFailure):
+            case ProgressUpdate(done, total, label):
+                progress(done, total, label)
+            case JobSuccess(result):
+                return result
+            case JobFailure() as failure:
+                raise failure.to_error()
+    return None

@@ -46,6 +46,7 @@ class ResidentSlot:
         # Jobs that hold the lock or wait for it.
         self.users = 0
         self.used_at = time.monotonic()
+        self.trimmed_at = float("-inf")
         # The progress of the job that holds the lock, which is shown to those that wait.
         self.report: Report | None = None
 

@@ -93,6 +93,6 @@ class JobRunner:
 
     def _work_until(self, deadline: float) -> None:
         for slot in self._residents.list_slots():
-            more = True
+            more = slot.trimmed_at < slot.used_at  # emptied caches are filled again only after the next job
             while more and not self._should_yield() and time.monotonic() < deadline:
                 more = slot.visit(lambda resident: resident.work())

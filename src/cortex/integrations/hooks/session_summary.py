@@ -10,9 +10,9 @@ from pathlib import Path
 
 from msgspec import Struct
 
+from cortex import token_count
 from cortex.integrations.hooks.transcripts import SessionLog
 from cortex.memory.kept_sessions import COMMITS, FILES
-from cortex.memory.recall import token_count
 from cortex.sensitive import credentials, personal
 from cortex.sensitive.match import redact
 from cortex.transcripts.private_text import PrivateWords

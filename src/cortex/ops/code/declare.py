@@ -70,6 +70,7 @@ def open_client(ctx: Context) -> CodeClient:
         if ctx.code.client is None:
             ctx.code.client = CodeClient(ctx.settings)
             ctx.ending.append(ctx.code.client.close)
+            ctx.code.client.keep_worker_alive()
         return ctx.code.client
 
 

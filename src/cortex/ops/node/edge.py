@@ -7,8 +7,8 @@ from msgspec import Meta, Struct
 from cortex import metrics as process_metrics
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, operation
-from cortex.runtime.resource_guard import resident_mb
 from cortex.system.circuit_breaker import Breaker, State
+from cortex.system.process_memory import resident_mb
 
 _GROUP = "Node"
 

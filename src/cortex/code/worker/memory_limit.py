@@ -1,0 +1,42 @@
+"""Keeps the worker within `code.memory_mb`, however many workspaces it has open."""
+
+import time
+from collections.abc import Callable
+
+from cortex.code.worker.residents import ResidentPool, ResidentSlot
+from cortex.system import process_memory
+
+# Background work stops at this share of the limit, so that it does not fill caches that then have to be emptied.
+BACKGROUND_SHARE = 0.85
+# After this long without a job, caches are emptied in all but the workspace that was used last.
+UNUSED_SECONDS = 600
+# Caches in use are emptied at most this often: a workspace that needs more than the limit stays usable.
+TRIM_SECONDS = 30
+
+
+class MemoryLimit:
+    """Empties the caches of residents, the least recently used first."""
+
+    def __init__(self, measure_mb: Callable[[], float | None] = process_memory.resident_mb) -> None:
+        self.limit_mb = float("inf")
+        self._measure_mb = measure_mb
+
+    def make_room(self, residents: ResidentPool) -> bool:
+        """Trim what has to be. Returns whether there is room for background work."""
+        slots, now = residents.list_slots(), time.monotonic()
+        for slot in reversed(slots):
+            may_trim = slot.trimmed_at < min(slot.used_at, now - TRIM_SECONDS)
+            is_unused = slot is not slots[0] and now - slot.used_at > UNUSED_SECONDS
+            if may_trim and (is_unused or self._exceeds(1)):
+                _trim(slot)
+        return not self._exceeds(BACKGROUND_SHARE)
+
+    def _exceeds(self, share: float) -> bool:
+        return (self._measure_mb() or 0) > share * self.limit_mb
+
+
+def _trim(slot: ResidentSlot) -> None:
+    if not slot.users:
+        slot.visit(lambda resident: resident.trim())
+        slot.trimmed_at = time.monotonic()
+        process_memory.trim()

@@ -1,0 +1,93 @@
+"""What a client and the worker send each other, as MessagePack.
+
+A connection carries one job: the worker's Greeting, the client's RunOrder, any ProgressUpdates, then the outcome.
+Greeting and StopOrder never change, so that any version can stop any other.
+"""
+
+from pathlib import Path
+from typing import Any
+
+import msgspec
+from msgspec import Raw, Struct
+
+from cortex import errors
+from cortex.code.jobs import CodeSettings, JobCaller
+from cortex.request_base import decode_custom, encode_custom
+
+
+class Greeting(Struct, frozen=True):
+    """The worker has taken the connection, and will not end for idleness while it is open."""
+
+    pid: int
+    build: int
+
+
+class RunOrder(Struct, frozen=True, tag="run"):
+    """A job, by the name of its class. A `detached` one is finished even if its caller leaves."""
+
+    kind: str
+    job: Raw
+    caller: JobCaller
+    settings: CodeSettings
+    detached: bool
+
+
+class StopOrder(Struct, frozen=True, tag="stop"):
+    """Ends the worker. The connection closes when the process is gone."""
+
+
+class ProgressUpdate(Struct, frozen=True, tag="progress"):
+    done: int
+    total: int
+    label: str
+
+
+class JobSuccess(Struct, frozen=True, tag="success"):
+    result: Raw
+
+
+class JobFailure(Struct, frozen=True, tag="failure"):
+    kind: str
+    message: str
+    hint: str
+    retry_after_ms: int | None
+
+    @classmethod
+    def from_error(cls, error: errors.CortexError) -> "JobFailure":
+        """The error with bytes of file names escaped where they are not UTF-8."""
+        message, hint = (text.encode(errors="backslashreplace").decode() for text in (error.message, error.hint))
+        return cls(error.kind, message, hint, error.retry_after_ms)
+
+    def to_error(self) -> errors.CortexError:
+        return errors.BY_KIND.get(self.kind, errors.Internal)(self.message, self.hint, self.retry_after_ms)
+
+
+def encode(message: Struct) -> bytes:
+    """Raises Invalid for text that UTF-8 cannot hold."""
+    try:
+        return msgspec.msgpack.encode(message, enc_hook=_encode_value)
+    except UnicodeEncodeError as error:
+        raise errors.Invalid(f"{error.object[:200]!a} is not valid Unicode", "use a name in UTF-8") from None
+
+
+def decode(data: bytes | Raw, kind: Any) -> Any:
+    """A value of the type `kind`. Raises Unavailable where the other side has other fields."""
+    try:
+        return msgspec.msgpack.decode(data, type=kind, dec_hook=_decode_value)
+    except msgspec.DecodeError as error:
+        raise version_error(str(error)) from None
+
+
+def version_error(detail: str) -> errors.Unavailable:
+    return errors.Unavailable(
+        f"this process and the code worker do not understand each other ({detail})",
+        "if Cortex was updated, restart this process",
+    )
+
+
+def _encode_value(value: object) -> object:
+    return str(value) if isinstance(value, Path) else encode_custom(value)
+
+
+def _decode_value(kind: type, value: Any) -> object:
+    return Path(value) if kind is Path else decode_custom(kind, value)

@@ -1,0 +1,49 @@
+"""Stopping the code worker."""
+
+import asyncio
+
+from msgspec import Struct
+
+from cortex.code.worker.launch import stop_workers
+from cortex.errors import Unavailable
+from cortex.ops.code.declare import HELP_GROUP
+from cortex.ops.context import Context
+from cortex.ops.operation import Cli, Output, Request, operation
+
+
+class StoppedWorkers(Struct, frozen=True, kw_only=True):
+    """The process ids of the workers that were ended."""
+
+    pids: list[int]
+
+
+class StopCodeWorker(Request[StoppedWorkers], frozen=True, kw_only=True):
+    """Stop the code worker."""
+
+
+def _format_stopped(stopped: StoppedWorkers) -> list[str]:
+    return [f"stopped the code worker (process {pid})" for pid in stopped.pids] or ["no code worker was running"]
+
+
+@operation(
+    "code.stop",
+    effect="write",
+    order="local",
+    method="code_stop",
+    cli=(Cli("code stop", HELP_GROUP),),
+    http=("POST /v1/code/stop",),
+    file="beside",
+    scope="admin",
+    output=Output(text=_format_stopped),
+)
+async def stop_worker(ctx: Context, request: StopCodeWorker) -> StoppedWorkers:
+    """Stop the background process of code memory.
+
+    Running jobs are cancelled and the index stays. The next question or hook starts it again.
+    """
+    try:
+        return StoppedWorkers(pids=await asyncio.to_thread(stop_workers, ctx.settings.code_folder))
+    except OSError as error:
+        raise Unavailable(
+            f"the code worker cannot be reached ({error.strerror})", "run it outside the sandbox"
+        ) from None

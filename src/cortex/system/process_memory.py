@@ -1,0 +1,25 @@
+"""How much memory this process has, and giving back what it does not use."""
+
+import ctypes
+import gc
+import os
+import sys
+from pathlib import Path
+
+
+def resident_mb() -> float | None:
+    """The memory that this process has, in MiB; None where the system does not tell it."""
+    try:
+        pages = int(Path("/proc/self/statm").read_text().split()[1])
+    except (OSError, ValueError, IndexError):
+        return None
+    return pages * os.sysconf("SC_PAGE_SIZE") / (1 << 20)
+
+
+def trim() -> None:
+    """Give memory that is not used back to the system, where its C library can."""
+    gc.collect()
+    if sys.platform == "linux":
+        release = getattr(ctypes.CDLL(None), "malloc_trim", None)
+        if release is not None:
+            release(0)
