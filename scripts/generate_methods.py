@@ -5,7 +5,9 @@ After changing an operation run `make methods`; `--check` only compares.
 
 import ast
 import inspect
+import re
 import sys
+import textwrap
 import typing
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,7 +15,7 @@ from pathlib import Path
 import msgspec
 
 from cortex.cli.usage import parse_usage
-from cortex.ops.catalog import OPERATIONS
+from cortex.ops.catalog import MEMORY_OPERATIONS, OPERATIONS
 from cortex.ops.operation import Operation
 
 PACKAGE = Path(__file__).parent.parent / "src" / "cortex"
@@ -21,11 +23,14 @@ PACKAGE = Path(__file__).parent.parent / "src" / "cortex"
 HEAD = '''"""The friendly Python methods, one for each operation; made by `make methods` from the operations."""
 
 from datetime import datetime
-from typing import Any, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 from msgspec import Struct
 
 {imports}
+
+if TYPE_CHECKING:  # code memory is imported when one of its methods is called
+{code_imports}
 
 R = TypeVar("R", bound=Struct)
 
@@ -36,6 +41,10 @@ Time = str | datetime
 def _given(fields: dict[str, Any]) -> dict[str, Any]:
     """The arguments that were given: those left at None take the request's default."""
     return {{name: value for name, value in fields.items() if value is not None and name != "self"}}
+
+
+def _make_request(operation: str, fields: dict[str, Any]) -> Request[R]:
+    return BY_NAME[operation].request(**_given(fields))
 
 
 class Methods:
@@ -49,7 +58,22 @@ class Methods:
 
 REQUESTS = '''"""Every request that `call` takes, and the types in them; made by `make methods` from the operations."""
 
+import importlib
+from typing import TYPE_CHECKING
+
 {imports}
+
+if TYPE_CHECKING:
+{code_imports}
+else:
+
+    def __getattr__(name: str) -> type:
+        """The requests of code memory are imported when one of them is asked for."""
+        if name not in __all__:
+            raise AttributeError(f"module {{__name__!r}} has no attribute {{name!r}}")
+        modules = map(importlib.import_module, {code_modules})
+        return next(getattr(module, name) for module in modules if hasattr(module, name))
+
 
 __all__ = {names}
 '''
@@ -75,7 +99,7 @@ def main() -> int:
 def normal(text: str) -> str:
     """A module as syntax with its imports in one order: the file is formatted after it is made."""
     tree = ast.parse(text)
-    for node in tree.body:
+    for node in ast.walk(tree):
         if isinstance(node, ast.ImportFrom):
             node.names.sort(key=lambda alias: alias.name)
     tree.body.sort(key=lambda node: ast.dump(node) if isinstance(node, ast.ImportFrom) else "~")
@@ -85,11 +109,14 @@ def normal(text: str) -> str:
 def requests() -> str:
     """The text of requests.py."""
     used: dict[str, set[str]] = {}
+    code: dict[str, set[str]] = {}
     for operation in OPERATIONS:
         for kind in structs_in(operation.request):
-            remember(used, kind)
-    names = sorted(name for found in used.values() for name in found)
-    return REQUESTS.format(imports=import_lines(used), names=names)
+            remember(used if operation in MEMORY_OPERATIONS else code, kind)
+    names = sorted({name for found in (*used.values(), *code.values()) for name in found})
+    return REQUESTS.format(
+        imports=import_lines(used), code_imports=guarded_imports(code, used), code_modules=sorted(code), names=names
+    )
 
 
 def structs_in(hint: object) -> Iterator[type]:
@@ -111,9 +138,16 @@ def reading_tools() -> str:
 
 def methods() -> str:
     """The text of methods.py."""
-    used: dict[str, set[str]] = {"cortex.ops.operation": {"Request"}}
-    bodies = [method(operation, used) for operation in OPERATIONS]
-    return HEAD.format(imports=import_lines(used)) + "".join(bodies)
+    used: dict[str, set[str]] = {"cortex.ops.operation": {"Request"}, "cortex.ops.catalog": {"BY_NAME"}}
+    code: dict[str, set[str]] = {}
+    bodies = [method(operation, used if operation in MEMORY_OPERATIONS else code) for operation in OPERATIONS]
+    return HEAD.format(imports=import_lines(used), code_imports=guarded_imports(code, used)) + "".join(bodies)
+
+
+def guarded_imports(wanted: dict[str, set[str]], imported: dict[str, set[str]]) -> str:
+    """The imports below `if TYPE_CHECKING`."""
+    missing = {module: rest for module, names in wanted.items() if (rest := names - imported.get(module, set()))}
+    return textwrap.indent(import_lines(missing), "    ")
 
 
 def import_lines(used: dict[str, set[str]]) -> str:
@@ -130,17 +164,30 @@ def method(operation: Operation, used: dict[str, set[str]]) -> str:
     signature = ", ".join(["self", *first, *(["*", *rest] if rest else [])])
     part = operation.returns
     returned = plain(typing.get_type_hints(operation.response)[part] if part else operation.response, used)
-    remember(used, operation.request)
     about = inspect.cleandoc(operation.about).splitlines()
     doc = "\n".join(f"        {line}".rstrip() for line in about).strip()
     close = '\n        """' if len(about) > 1 else '"""'
-    given = "_given(locals())" if fields else ""
-    call = f"await self.call({operation.request.__name__}({'**' + given if given else ''}))"
-    return (
-        f"\n    async def {operation.method}({signature}) -> {returned}:\n"
-        f'        """{doc}{close}\n'
-        f"        return {f'({call}).{part}' if part else call}\n"
-    )
+    head = f"async def {operation.method}({signature}) -> {annotation(operation, returned)}:"
+    return f'\n    {head}\n        """{doc}{close}\n{textwrap.indent(body(operation, used), " " * 8)}\n'
+
+
+def body(operation: Operation, used: dict[str, set[str]]) -> str:
+    """The statements of a method."""
+    if operation in MEMORY_OPERATIONS:
+        remember(used, operation.request)
+        given = "**_given(locals())" if operation.request.__struct_fields__ else ""
+        call = f"await self.call({operation.request.__name__}({given}))"
+        return f"return ({call}).{operation.returns}" if operation.returns else f"return {call}"
+    call = f"await self.call(_make_request({operation.name!r}, locals()))"
+    if operation.returns is None:
+        return f"return {call}"
+    return f"response: {plain(operation.response, used)} = {call}\nreturn response.{operation.returns}"
+
+
+def annotation(operation: Operation, hint: str) -> str:
+    """A type in a signature: in quotes where it names a class that only type checkers import."""
+    names_class = re.search(r"\b(?!(?:None|Literal|Time|Any)\b)[A-Z]", hint)
+    return repr(hint) if names_class and operation not in MEMORY_OPERATIONS else hint
 
 
 def positional(operation: Operation) -> tuple[str, ...]:
@@ -156,8 +203,8 @@ def parameter(operation: Operation, field: msgspec.structs.FieldInfo, used: dict
     """One parameter with its type; optional ones default to None, which stands for the request's default."""
     hint = plain(typing.get_type_hints(operation.request)[field.name], used)
     if field.required:
-        return f"{field.name}: {hint}"
-    return f"{field.name}: {hint if hint.endswith('None') else hint + ' | None'} = None"
+        return f"{field.name}: {annotation(operation, hint)}"
+    return f"{field.name}: {annotation(operation, hint if hint.endswith('None') else hint + ' | None')} = None"
 
 
 def plain(hint: object, used: dict[str, set[str]]) -> str:

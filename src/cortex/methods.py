@@ -1,7 +1,7 @@
 """The friendly Python methods, one for each operation; made by `make methods` from the operations."""
 
 from datetime import datetime
-from typing import Any, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 from msgspec import Struct
 
@@ -16,6 +16,7 @@ from cortex.ops.agents.agents import AddAgent, AgentList, AgentView, ListAgents,
 from cortex.ops.agents.history import AgentHistory, ReadAgentHistory
 from cortex.ops.agents.keys import AddAgentKey, RotateAgentKey
 from cortex.ops.agents.trust_level import AgentChange, RevokeAgent, TrustAgent
+from cortex.ops.catalog import BY_NAME
 from cortex.ops.cluster.check import CheckCluster, ClusterCheck
 from cortex.ops.cluster.conflicts import ConflictList, ListConflicts, SettleConflict, SettledConflict
 from cortex.ops.cluster.membership import CreateJoinToken, InitCluster, JoinCluster, LeaveCluster
@@ -83,6 +84,9 @@ from cortex.ops.votes.resubmit import Resubmitted, ResubmitVotes
 from cortex.ops.votes.submit_event import SubmitEvent, SubmittedEvent
 from cortex.ops.votes.vote_checker import NewVote
 
+if TYPE_CHECKING:  # code memory is imported when one of its methods is called
+    from cortex.ops.code.stop import StoppedWorkers
+
 R = TypeVar("R", bound=Struct)
 
 # Times are text in RFC 3339 or aware datetimes.
@@ -92,6 +96,10 @@ Time = str | datetime
 def _given(fields: dict[str, Any]) -> dict[str, Any]:
     """The arguments that were given: those left at None take the request's default."""
     return {name: value for name, value in fields.items() if value is not None and name != "self"}
+
+
+def _make_request(operation: str, fields: dict[str, Any]) -> Request[R]:
+    return BY_NAME[operation].request(**_given(fields))
 
 
 class Methods:
@@ -1004,3 +1012,10 @@ class Methods:
     async def hub_verdicts(self, *, after: str | None = None) -> HubVerdicts:
         """List the verdicts that changed since a cursor, for a device."""
         return await self.call(ListHubVerdicts(**_given(locals())))
+
+    async def code_stop(self) -> "StoppedWorkers":
+        """Stop the background process of code memory.
+
+        Running jobs are cancelled and the index stays. The next question or hook starts it again.
+        """
+        return await self.call(_make_request("code.stop", locals()))

@@ -1,5 +1,8 @@
 """Every request that `call` takes, and the types in them; made by `make methods` from the operations."""
 
+import importlib
+from typing import TYPE_CHECKING
+
 from cortex.ops.agents.admin_key import LockAdmin, RotateAdmin, ShowAdmin, UnlockAdmin
 from cortex.ops.agents.agents import AddAgent, ListAgents, ShowAgent
 from cortex.ops.agents.history import ReadAgentHistory
@@ -53,6 +56,18 @@ from cortex.ops.votes.resolve import ResolveFact
 from cortex.ops.votes.resubmit import ResubmitVotes
 from cortex.ops.votes.submit_event import SubmitEvent
 from cortex.ops.votes.vote_checker import NewVote
+
+if TYPE_CHECKING:
+    from cortex.ops.code.stop import StopCodeWorker
+else:
+
+    def __getattr__(name: str) -> type:
+        """The requests of code memory are imported when one of them is asked for."""
+        if name not in __all__:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        modules = map(importlib.import_module, ["cortex.ops.code.stop"])
+        return next(getattr(module, name) for module in modules if hasattr(module, name))
+
 
 __all__ = [
     "AcceptLedger",
@@ -141,6 +156,7 @@ __all__ = [
     "ShowAgent",
     "ShowFact",
     "ShowGraph",
+    "StopCodeWorker",
     "StoreFact",
     "StoreFacts",
     "SubmitEvent",

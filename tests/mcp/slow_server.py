@@ -102,9 +102,8 @@ async def hold(ctx: Context, request: Hold) -> Counted:
 ADDED = (hold, count, wait, stuck, break_down)
 
 if __name__ == "__main__":
-    for module in (catalog, sys.modules.get("cortex.mcp.server")):
-        if module is not None:  # it was imported beforehand, with the operations of then
-            module.OPERATIONS += ADDED
+    catalog.MEMORY_OPERATIONS += ADDED
+    catalog.load_operations.cache_clear()
     catalog.BY_REQUEST.loaded |= {operation.request: operation for operation in ADDED}
     if sys.argv[1:] == ["node"]:
         from cortex import node

@@ -12,7 +12,7 @@ from cortex.cli.click_classes import warn_of_repeated_options, with_globals, wri
 from cortex.cli.extra_commands import EXTRAS, ExtraCommand
 from cortex.cli.usage import parse_usage
 from cortex.errors import Invalid
-from cortex.ops.catalog import OPERATIONS
+from cortex.ops.catalog import MEMORY_OPERATIONS, load_operations
 from cortex.ops.operation import Cli, Operation
 
 # The headings of the help. What is used every day stands there alone, and in no other group.
@@ -45,10 +45,12 @@ class CommandSpec:
 
 
 @cache
-def lines() -> tuple[CommandSpec, ...]:
+def lines(*, with_code: bool = True) -> tuple[CommandSpec, ...]:
     """Every command: operations in the order of the catalog, the extra ones before or after them."""
-    generated = [_generated(operation, line) for operation in OPERATIONS for line in operation.cli]
-    before, after = ([_extra(extra) for extra in EXTRAS if extra.leads is leads] for leads in (True, False))
+    operations = load_operations() if with_code else MEMORY_OPERATIONS
+    extras = [extra for extra in EXTRAS if with_code or extra.group != "Code"]
+    generated = [_generated(operation, line) for operation in operations for line in operation.cli]
+    before, after = ([_extra(extra) for extra in extras if extra.leads is leads] for leads in (True, False))
     found = (*before, *generated, *after)
     assert len({line.words for line in found}) == len(found), "a command line belongs to one command"
     return found
@@ -56,7 +58,7 @@ def lines() -> tuple[CommandSpec, ...]:
 
 def root() -> "Group":
     """The command `cortex`."""
-    group = Group("cortex", (), lines(), help=_ABOUT)
+    group = Group("cortex", (), lines(with_code=False), help=_ABOUT)
     version = click.version_option(__version__, prog_name="cortex", message="%(prog)s %(version)s")
     return version(group)
 
@@ -88,7 +90,12 @@ class Group(click.Group):
         )
         with_globals(self)
         self._prefix = prefix
-        self._lines = found
+        self._loaded = found
+
+    @property
+    def _lines(self) -> tuple[CommandSpec, ...]:
+        """All its commands. The root imports those of code memory only here."""
+        return self._loaded if self._prefix else lines()
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         warn_of_repeated_options(self, ctx, args)
@@ -99,7 +106,7 @@ class Group(click.Group):
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         words = (*self._prefix, cmd_name)
-        below = tuple(line for line in self._lines if line.words[: len(words)] == words)
+        below = _starting_with(words, self._loaded) or _starting_with(words, self._lines)
         if not below:
             return None
         if below[0].words == words:
@@ -139,6 +146,10 @@ class Group(click.Group):
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         self.format_commands(ctx, formatter)
         write_options(self, ctx, formatter)
+
+
+def _starting_with(words: tuple[str, ...], commands: tuple[CommandSpec, ...]) -> tuple[CommandSpec, ...]:
+    return tuple(line for line in commands if line.words[: len(words)] == words)
 
 
 def _generated(operation: Operation, line: Cli) -> CommandSpec:

@@ -49,7 +49,8 @@ async def call(
     session: ClientSession, offered: Mapping[str, Operation], calling: Calling, params: CallToolRequestParams
 ) -> dict[str, Any]:
     """Run the tool that `params` name. Unknown names are protocol errors, all other failures are results."""
-    operation = offered.get(tools.called_name(params.name))
+    called = tools.called_name(params.name)
+    operation = offered.get(called) or tools.find_unlisted(called)
     if operation is None:
         names = ", ".join(lists.listed_name(name, session.settings) for name in offered)
         raise MCPError(code=INVALID_PARAMS, message=f"Unknown tool: {params.name[:100]!r}. There are: {names}")

@@ -28,15 +28,15 @@ def list_reply(line: bytes, settings: Settings, client_name: str = "") -> bytes 
     request = read_request(line)
     if not _is_whole_list(request):
         return None
-    lists = json.loads(LISTS.read_bytes())
     if request["method"] == TOOLS:
-        tools = [_listed(entry["tool"], settings) for entry in lists[TOOLS] if _is_offered(entry, settings)]
+        entries = _read_lines(*(f'{{"preset":"{name}"' for name in offered_presets(settings)))
+        tools = [_listed(entry["tool"], settings) for entry in entries]
         if not gets_structured(settings, client_name):
             for tool in tools:
                 del tool["outputSchema"]
         result = {"tools": tools}
     else:
-        result = lists[request["method"]]
+        result = _read_lines(f'"{request["method"]}":')[0]
     return reply(request["id"], result=result)
 
 
@@ -68,8 +68,12 @@ def _is_progress(rest: dict[str, Any]) -> bool:
     return False
 
 
-def _is_offered(entry: dict[str, Any], settings: Settings) -> bool:
-    return entry["preset"] in offered_presets(settings)
+def _read_lines(*beginnings: str) -> list[Any]:
+    """The objects on the lines that begin so. Each tool and each other list has a line, and most are not needed."""
+    with LISTS.open(encoding="utf-8") as lines:
+        return [
+            json.JSONDecoder().raw_decode(line, line.index("{"))[0] for line in lines if line.startswith(beginnings)
+        ]
 
 
 def _listed(tool: dict[str, Any], settings: Settings) -> dict[str, Any]:

@@ -63,6 +63,10 @@ class ProjectResolver:
                 self._found = found
             return found
 
+    async def folder(self, calling: Calling) -> Path | None:
+        """The folder that the client works in, if that is known. Raises RootsNeeded."""
+        return self._folders.get(await self.project(calling))
+
     def changed(self) -> None:
         """The client has other roots now."""
         self._found = None

@@ -1,9 +1,13 @@
 """The MCP server: the SDK's protocol machinery with the operations behind it."""
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
 from typing import Any, TypeVar
 
+from mcp.server.context import CallNext, HandlerResult
 from mcp.server.lowlevel import Server
+from mcp.shared.exceptions import MCPError
 from mcp.types import (
     CallToolRequestParams,
     InputRequiredResult,
@@ -16,7 +20,6 @@ from cortex._version import __version__
 from cortex.mcp import call_tool, initialize, prompts, resources, roots, subscriptions, tools
 from cortex.mcp.project import Calling
 from cortex.mcp.session import ClientSession
-from cortex.ops.catalog import OPERATIONS
 
 P = TypeVar("P")
 T = TypeVar("T")
@@ -24,7 +27,7 @@ T = TypeVar("T")
 
 def build(at: Callable[[Calling], ClientSession]) -> Server[Any]:
     """The SDK's server with our handlers. `at` finds the session of whoever calls."""
-    catalog = tools.ToolCatalog(OPERATIONS)
+    catalog = tools.ToolCatalog()
 
     def served(handler: Callable[[ClientSession, Calling, P], Awaitable[T]]) -> Callable[[Calling, P], Awaitable[T]]:
         return lambda calling, params: handler(at(calling), calling, params)
@@ -61,8 +64,18 @@ def build(at: Callable[[Calling], ClientSession]) -> Server[Any]:
     # Here a plain dictionary may be the result. The SDK checks it in any case; a model would be made for nothing.
     server.add_request_handler("tools/call", CallToolRequestParams, _asking_for_roots(call))
     server.add_notification_handler("notifications/roots/list_changed", NotificationParams, roots_changed)
-    server.middleware.clear()  # it only makes spans, and ours begin where operations run
+    # The SDK's own only makes spans, and ours begin where operations run.
+    server.middleware[:] = [partial(_add_instructions, at)]
     return server
+
+
+async def _add_instructions(at: Callable[[Calling], ClientSession], ctx: Calling, call_next: CallNext) -> HandlerResult:
+    """Give each client the instructions for its own sets of tools: the SDK has one text for all."""
+    result = await call_next(ctx)
+    if ctx.method in ("initialize", "server/discover") and isinstance(result, dict):
+        with suppress(MCPError):  # headers that the key does not allow are refused at the first call
+            result["instructions"] = initialize.compose_instructions(at(ctx).settings.mcp_tools)
+    return result
 
 
 def _asking_for_roots(

@@ -8,7 +8,7 @@ from typing import Protocol, TypeVar
 
 from mcp.shared.exceptions import MCPError
 from mcp.types import INTERNAL_ERROR, INVALID_PARAMS
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from cortex import limits
 from cortex.app import App, actor_name, open_app
@@ -56,6 +56,8 @@ class ClientSession:
         self._identify = identify
         self._under_way = 0
         self._last: Context | None = None
+        # The workspace that this client created last: the one that is meant where it names none.
+        self._workspace: str | None = None
         # What else belongs to this client, by its type; it is closed with the session.
         self.beside: dict[type, Closeable] = {}
 
@@ -69,16 +71,26 @@ class ClientSession:
         try:
             app = await self._opened()
             context = self._context(app, await self.resolver.place_caller(app, await self._identify(calling)))
-            if BY_REQUEST[type(request)].destructive:
+            operation = BY_REQUEST[type(request)]
+            if operation.destructive:
                 context = replace(context, caller=replace(context.caller, full_ids=True))
-            if not calling.meta or "progress_token" not in calling.meta:
-                return await app.call(request, context=context)
-            reporter = _Reporter(calling)
-            response = await app.call(request, context=replace(context, progress=reporter.report))
-            await reporter.finish()
-            return response
+            if operation.order == "home":
+                return await self._run_in_workspace(app, context, calling, request)
+            return await _call_with_progress(app, context, calling, request)
         finally:
             self._under_way -= 1
+
+    async def _run_in_workspace(self, app: App, context: Context, calling: Calling, request: Request[R]) -> R:
+        """Run a request of code memory. Only the file's owner has a folder here; a client with an API key has none."""
+        if self.grant.key is None:
+            context = replace(context, caller=replace(context.caller, folder=await self.resolver.folder(calling)))
+        fields = structs.asdict(request)
+        if fields.get("workspace", "") is None and fields.get("tree") is None:
+            request = structs.replace(request, workspace=self._workspace)
+        response = await _call_with_progress(app, context, calling, request)
+        if BY_REQUEST[type(request)].name == "workspace.create":
+            self._workspace = structs.asdict(response)["name"]
+        return response
 
     def gets_structured(self, calling: Calling) -> bool:
         """Whether the answer to this request has structured content, or output schemas."""
@@ -101,6 +113,15 @@ class ClientSession:
         """The client is gone."""
         for found in self.beside.values():
             found.close()
+
+
+async def _call_with_progress(app: App, context: Context, calling: Calling, request: Request[R]) -> R:
+    if not calling.meta or "progress_token" not in calling.meta:
+        return await app.call(request, context=context)
+    reporter = _Reporter(calling)
+    response = await app.call(request, context=replace(context, progress=reporter.report))
+    await reporter.finish()
+    return response
 
 
 class LazyApp:

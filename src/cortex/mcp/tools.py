@@ -11,6 +11,7 @@ from cortex.mcp.lists import listed_name, offered_presets
 from cortex.mcp.output import json_schema
 from cortex.mcp.tool_texts import TOOL_TEXTS, ToolText
 from cortex.memory.project_access import EVERYWHERE
+from cortex.ops import catalog
 from cortex.ops.invoke import permitted
 from cortex.ops.operation import Operation
 from cortex.ops.permissions import EVERYTHING, Permissions
@@ -18,6 +19,11 @@ from cortex.settings import Settings
 
 MCP_TEXT_CHARS_MAX = 2_047
 MCP_NAME_CHARS_MAX = 60
+
+# Clients written for the earlier design call these without asking for a list.
+EARLIER_TOOLS = frozenset(
+    {"cortex_workspace_create", "cortex_vfs_create_file", "cortex_code_list_units", "cortex_search_semantic"}
+)
 
 _MAX_TOKENS = {"type": "integer", "minimum": MCP_ASKED_TOKENS_MIN, "description": "The most that the answer may take."}
 
@@ -34,15 +40,15 @@ class ToolList:
 class ToolCatalog:
     """What is offered to whom. There are few kinds of clients, and each one's offer is made once."""
 
-    def __init__(self, operations: Iterable[Operation]) -> None:
-        self._operations = tuple(operations)
+    def __init__(self) -> None:
         self._made: dict[object, ToolList] = {}
 
     def offer(self, settings: Settings, grant: Permissions) -> ToolList:
         """The tools of the chosen sets that a client with this grant may call."""
         kind = (settings.mcp_tools, settings.mcp_tool_names, grant.scope, grant.reach == EVERYWHERE)
         if (made := self._made.get(kind)) is None:
-            tools = offered(self._operations, settings, grant)
+            with_code = "code" in offered_presets(settings)
+            tools = offered(catalog.load_operations() if with_code else catalog.MEMORY_OPERATIONS, settings, grant)
             listed = ListToolsResult(tools=[described(operation, settings) for operation in tools.values()])
             plain = ListToolsResult(tools=[tool.model_copy(update={"output_schema": None}) for tool in listed.tools])
             made = self._made[kind] = ToolList(tools, listed, plain)
@@ -52,13 +58,20 @@ class ToolCatalog:
 def offered(
     operations: Iterable[Operation], settings: Settings, grant: Permissions = EVERYTHING
 ) -> dict[str, Operation]:
-    """The tools of the chosen presets by `tool_name`; each preset has those before it too."""
+    """The tools of the chosen presets by `tool_name`."""
     presets = offered_presets(settings)
     return {
         operation.tool_name: operation
         for operation in operations
         if operation.mcp is not None and operation.mcp.preset in presets and permitted(grant, operation)
     }
+
+
+def find_unlisted(tool_name: str) -> Operation | None:
+    """A tool that can be called whichever sets are listed. Permission is checked when it runs."""
+    if tool_name not in EARLIER_TOOLS:
+        return None
+    return next((each for each in catalog.load_operations() if each.mcp and each.tool_name == tool_name), None)
 
 
 def called_name(name: str) -> str:

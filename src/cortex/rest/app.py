@@ -11,7 +11,7 @@ from starlette.types import Receive, Scope, Send
 
 from cortex.app import App
 from cortex.errors import CortexError, Internal, NotFound, RevisionConflict, Unavailable
-from cortex.ops.catalog import OPERATIONS
+from cortex.ops.catalog import MEMORY_OPERATIONS, load_operations
 from cortex.ops.consistency import is_linearizable
 from cortex.ops.context import Context
 from cortex.ops.idempotency import IdempotentRequests
@@ -45,12 +45,16 @@ class Rest:
         self._app = app
         self._authenticator = authenticator
         self._carrier = file_requests.FileRequestHandler(app)
-        routes = declared_routes(OPERATIONS)
+        routes = declared_routes(MEMORY_OPERATIONS)
         self._table = RouteTable(routes)
         self._route_of = {route.operation.request: route for route in routes}
         self._repeats = IdempotentRequests()
         self._repeated = ResponseCache(app.context)
         self._deadlines = Deadlines(app.context.settings.serve_deadline_ms / 1_000)
+
+    @cached_property
+    def _code_table(self) -> RouteTable:
+        return RouteTable(declared_routes(load_operations()[len(MEMORY_OPERATIONS) :]))
 
     @cached_property
     def _sync(self) -> "SyncRoute":
@@ -105,7 +109,7 @@ class Rest:
         """The answer; None where it is sent already, with files."""
         method, seen = scope["method"], request_info(scope)
         if method == "OPTIONS":
-            return _options(self._table.find(scope["path"], scope["raw_path"])[0])
+            return _options(self._match_path(scope)[0])
         admitted = self._authenticator.admit(headers)
         seen.key = admitted.grant.key
         if scope["path"] == SYNC_PATH and method == "POST":
@@ -136,9 +140,13 @@ class Rest:
             self._repeated.put(scope, body, admitted, route, answer, reply)
         return reply
 
+    def _match_path(self, scope: Scope) -> tuple[dict[str, HttpRoute], dict[str, str]]:
+        methods, given = self._table.find(scope["path"], scope["raw_path"])
+        return (methods, given) if methods else self._code_table.find(scope["path"], scope["raw_path"])
+
     def _find_route(self, scope: Scope) -> tuple[HttpRoute, dict[str, str]]:
         """The route of a request, and the fields in its path."""
-        methods, given = self._table.find(scope["path"], scope["raw_path"])
+        methods, given = self._match_path(scope)
         route = methods.get("GET" if scope["method"] == "HEAD" else scope["method"])
         if route is None:
             raise _nowhere(scope["method"], scope["path"], methods)

@@ -19,7 +19,7 @@ from starlette.types import Receive, Scope, Send
 
 from cortex import limits
 from cortex.errors import NotFound
-from cortex.ops.catalog import OPERATIONS
+from cortex.ops.catalog import load_operations
 from cortex.rest import openapi
 from cortex.rest.routes import BY_QUERY, HttpRoute, declared_routes
 from cortex.serving import problems
@@ -42,7 +42,7 @@ class DocsApp:
 
     @cached_property
     def _document(self) -> Response:
-        document = openapi.document(declared_routes(OPERATIONS))
+        document = openapi.document(declared_routes(load_operations()))
         return Response(msgspec.json.encode(document), media_type="application/json", headers=_headers("'none'"))
 
     @cached_property
@@ -54,7 +54,7 @@ class DocsApp:
 
 def page() -> tuple[str, str]:
     """The page for people, and the style in it."""
-    routes = declared_routes(OPERATIONS)
+    routes = declared_routes(load_operations())
     document = openapi.document(routes)
     subjects: dict[str, list[dict[str, Any]]] = {subject: [] for subject in openapi.SUBJECTS}
     for route in routes:

@@ -18,7 +18,7 @@ _PLACES = {"http": ("http", "/mcp"), "sse": ("http", "/sse"), "websocket": ("ws"
 )
 @click.option("--port", metavar="N", help="Where to listen, but for stdio.  [default: 9999]")
 @click.option("--host", metavar="ADDRESS", help="[default: 127.0.0.1]")
-@click.option("--tools", metavar="LIST", help="Sets of tools to offer: memory, trust, all; separated by commas.")
+@click.option("--tools", metavar="LIST", help="Sets of tools to offer: memory, trust, code, all; separated by commas.")
 @click.option("--edge-mode", is_flag=True, help="Keep caches and models within a small device.")
 @click.pass_context
 def start(

@@ -43,7 +43,7 @@ class CodeClient:
     def keep_worker_alive(self) -> None:
         """Until `close`, the worker does not end for idleness. Starts none."""
         if self._launcher is not None:
-            with suppress(OSError):  # where the folder cannot be written there is no worker to keep
+            with suppress(OSError, Unavailable):  # where the folder cannot be written there is no worker to keep
                 self._resources.enter_context(self._files.hold_lease())
 
     def run(

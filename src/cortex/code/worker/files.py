@@ -35,7 +35,7 @@ class WorkerFiles:
 
     @contextmanager
     def open_file(self, path: Path) -> Iterator[int]:
-        """A handle that appends to one of the files, which is made if need be. Raises OSError."""
+        """A handle that appends to one of the files, which is made if need be. Raises OSError, Unavailable."""
         private_files.make_folder(self.folder)
         handle = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o600)
         try:

@@ -2,6 +2,7 @@
 
 import importlib
 import os
+from contextlib import ExitStack, suppress
 
 from cortex import limits
 from cortex.errors import TooLarge, Unavailable
@@ -34,13 +35,26 @@ def run(settings: Settings) -> int:
         first = _first(lines)
         if first is None:
             return 0
-        answer = initialize.initialize_reply(first) or initialize.discover_reply(first)
+        tool_sets = settings.mcp_tools
+        answer = initialize.initialize_reply(first, tool_sets) or initialize.discover_reply(first, tool_sets)
         if answer is not None:
             write_all(outgoing, answer)
-        _serve(settings, lines, outgoing, first, answered=answer is not None)
+        with _keep_code_worker(settings):
+            _serve(settings, lines, outgoing, first, answered=answer is not None)
     except (KeyboardInterrupt, BrokenPipeError):
         pass  # an interrupt, or a client that left: both mean to stop
     return 0
+
+
+def _keep_code_worker(settings: Settings) -> ExitStack:
+    """Keep the code worker from ending during an agent's session, in which perhaps only hooks use it."""
+    lease = ExitStack()
+    if "code" in settings.mcp_tools and settings.code_enabled == settings.code_worker == "on":
+        from cortex.code.worker.files import WorkerFiles  # other servers import nothing of code memory
+
+        with suppress(OSError, Unavailable):  # where the folder cannot be written there is no worker to keep
+            lease.enter_context(WorkerFiles(settings.code_folder).hold_lease())
+    return lease
 
 
 def _serve(settings: Settings, lines: Lines, outgoing: int, first: bytes, *, answered: bool) -> None:

@@ -211,7 +211,7 @@ def connection_to(
         )
         headers[PROJECT] = quote(project)
         headers |= former_projects_header(settings, folder)
-    else:
+    if settings.url is None:
         headers[FOLDER] = quote(str(folder))
     if settings.agent is not None:
         headers[AGENT] = settings.agent

@@ -1,5 +1,6 @@
 """Every operation of code memory. The catalog imports this module only when one of them is needed."""
 
+from cortex.ops.code import stop
 from cortex.ops.operation import Operation
 
-OPERATIONS: tuple[Operation, ...] = ()
+OPERATIONS: tuple[Operation, ...] = (stop.stop_worker,)
