@@ -85,6 +85,13 @@ from cortex.ops.votes.submit_event import SubmitEvent, SubmittedEvent
 from cortex.ops.votes.vote_checker import NewVote
 
 if TYPE_CHECKING:  # code memory is imported when one of its methods is called
+    from cortex.code.workspaces.model import (
+        IndexStatus,
+        WorkspaceDeleted,
+        WorkspaceDetails,
+        WorkspaceList,
+        WorkspaceVerification,
+    )
     from cortex.ops.code.stop import StoppedWorkers
 
 R = TypeVar("R", bound=Struct)
@@ -1012,6 +1019,53 @@ class Methods:
     async def hub_verdicts(self, *, after: str | None = None) -> HubVerdicts:
         """List the verdicts that changed since a cursor, for a device."""
         return await self.call(ListHubVerdicts(**_given(locals())))
+
+    async def code_index(
+        self,
+        tree: str | None = None,
+        *,
+        workspace: str | None = None,
+        retry: bool | None = None,
+        rebuild: bool | None = None,
+    ) -> "IndexStatus":
+        """Index a tree now.
+
+        Every question does this by itself. An interrupted run resumes where it stopped.
+        """
+        return await self.call(_make_request("code.index", locals()))
+
+    async def code_status(self, tree: str | None = None, *, workspace: str | None = None) -> "IndexStatus":
+        """Show what is indexed of a tree, and which files are skipped or quarantined."""
+        return await self.call(_make_request("code.status", locals()))
+
+    async def workspace_create(
+        self,
+        name: str,
+        root_path: str | None = None,
+        *,
+        workspace_type: Literal["python", "rust_cargo", "typescript", "go_modules", "mixed"] | None = None,
+    ) -> "WorkspaceDetails":
+        """Register a repository or folder as a workspace.
+
+        Questions asked inside a repository need no registration. Callers over the network do.
+        """
+        return await self.call(_make_request("workspace.create", locals()))
+
+    async def workspace_list(self) -> "WorkspaceList":
+        """List the workspaces."""
+        return await self.call(_make_request("workspace.list", locals()))
+
+    async def workspace_show(self, workspace: str | None = None) -> "WorkspaceDetails":
+        """Show a workspace and its worktrees."""
+        return await self.call(_make_request("workspace.show", locals()))
+
+    async def workspace_delete(self, workspace: str, *, force: bool | None = None) -> "WorkspaceDeleted":
+        """Delete a workspace's index and work file; its folder stays as it is."""
+        return await self.call(_make_request("workspace.delete", locals()))
+
+    async def workspace_verify(self, workspace: str | None = None) -> "WorkspaceVerification":
+        """Check a workspace's work file and index, and rebuild a damaged index."""
+        return await self.call(_make_request("workspace.verify", locals()))
 
     async def code_stop(self) -> "StoppedWorkers":
         """Stop the background process of code memory.

@@ -58,6 +58,15 @@ from cortex.ops.votes.submit_event import SubmitEvent
 from cortex.ops.votes.vote_checker import NewVote
 
 if TYPE_CHECKING:
+    from cortex.code.workspaces.jobs import (
+        CreateWorkspace,
+        DeleteWorkspace,
+        IndexCode,
+        ListWorkspaces,
+        ShowIndexStatus,
+        ShowWorkspace,
+        VerifyWorkspace,
+    )
     from cortex.ops.code.stop import StopCodeWorker
 else:
 
@@ -65,7 +74,7 @@ else:
         """The requests of code memory are imported when one of them is asked for."""
         if name not in __all__:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        modules = map(importlib.import_module, ["cortex.ops.code.stop"])
+        modules = map(importlib.import_module, ["cortex.code.workspaces.jobs", "cortex.ops.code.stop"])
         return next(getattr(module, name) for module in modules if hasattr(module, name))
 
 
@@ -83,7 +92,9 @@ __all__ = [
     "CountDays",
     "CreateJoinToken",
     "CreateKey",
+    "CreateWorkspace",
     "DeleteProject",
+    "DeleteWorkspace",
     "Diagnose",
     "EmbedFacts",
     "EndDocuments",
@@ -95,6 +106,7 @@ __all__ = [
     "ForgetFacts",
     "ForgetTagged",
     "ImportFiles",
+    "IndexCode",
     "InitCluster",
     "InitNode",
     "InitVoteLog",
@@ -112,6 +124,7 @@ __all__ = [
     "ListKeys",
     "ListProjects",
     "ListVoteExports",
+    "ListWorkspaces",
     "LockAdmin",
     "MakeCheckpoint",
     "MakeVoteCheckpoint",
@@ -156,6 +169,8 @@ __all__ = [
     "ShowAgent",
     "ShowFact",
     "ShowGraph",
+    "ShowIndexStatus",
+    "ShowWorkspace",
     "StopCodeWorker",
     "StoreFact",
     "StoreFacts",
@@ -167,4 +182,5 @@ __all__ = [
     "VerifyExternal",
     "VerifyLedger",
     "VerifyVotes",
+    "VerifyWorkspace",
 ]

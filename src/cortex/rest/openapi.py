@@ -28,6 +28,7 @@ SUBJECTS = {
     "trust": {"votes", "agents"},
     "ledgers": {"ledger", "vote-ledger"},
     "keys": {"keys"},
+    "code": {"code", "workspaces"},
     "node": set[str](),
 }
 

@@ -61,6 +61,11 @@ class DiskTree(Tree):
         """Have the next refresh look at a path, by default at everything, whatever the change feed says."""
         self._suspects.add(path)
 
+    def distrust_stat_data(self) -> None:
+        """Have the next refresh read every file."""
+        self.fingerprints = array("q")
+        self.suspect()
+
     def refresh(self, record: Callable[[Sequence[SeenChange]], None], progress: Progress) -> None:
         """Find what changed on disk and hand it to `record` in batches, which must `apply` them."""
         suspects, self._suspects = self._suspects, {""}  # if this is interrupted, the next refresh scans everything
@@ -88,7 +93,6 @@ class DiskTree(Tree):
             if blobs.hash_blob(content, self.algorithm) == entry.blob:
                 return content
         self.suspect(path)
-        self.fingerprints = array("q")
         content = self.read_blob(entry.blob)
         if content is None:
             raise ChangedMeanwhile(f"{path} changed while it was read", "ask again", retry_after_ms=100)

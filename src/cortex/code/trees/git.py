@@ -152,7 +152,9 @@ class Git:
         if any("=" in name for name in without_filters):
             raise Unavailable(f"a git filter in {self.root} has '=' in its name and cannot be turned off", "rename it")
         quoted = "".join('"' + "".join(f"\\{byte:03o}" for byte in os.fsencode(path)) + '"\n' for path in files)
-        return self.run(*_config_arguments(without_filters), "hash-object", "--stdin-paths", stdin=quoted.encode()).split()
+        return self.run(
+            *_config_arguments(without_filters), "hash-object", "--stdin-paths", stdin=quoted.encode()
+        ).split()
 
     def read_blob(self, blob: str) -> bytes | None:
         """The content of a blob of this repository or a submodule; None if git does not have it. Raises TooLarge."""

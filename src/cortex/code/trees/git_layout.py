@@ -5,6 +5,7 @@ import re
 from pathlib import Path
 from typing import NamedTuple
 
+from cortex.code.trees import paths
 from cortex.system.files import read_start
 
 MAIN_TREE_ID = "main"
@@ -56,6 +57,12 @@ def is_linked_worktree(root: Path) -> bool:
 def is_bare(common: Path) -> bool:
     """Whether a repository has no main worktree."""
     return _read_option(common, "bare").lower() == "true"
+
+
+def read_branch(folders: GitFolders) -> str | None:
+    """The branch that a worktree's HEAD file names. With reftable, that file holds only the placeholder `.invalid`."""
+    branch = read_text(folders.private / "HEAD").partition("ref: refs/heads/")[2]
+    return paths.printable(branch) if branch not in {"", ".invalid"} else None
 
 
 def hash_algorithm(common: Path) -> str:

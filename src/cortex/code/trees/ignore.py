@@ -10,7 +10,7 @@ from cortex.code.trees.blobs import stamp_file
 from cortex.code.trees.git import Git
 from cortex.code.trees.git_layout import read_text
 from cortex.errors import CortexError
-from cortex.importers.sources.ignore_rules import IgnoreFile, is_ignored, read_ignore_files
+from cortex.importers.sources.ignore_rules import IgnoreFile, inherit_ignore_files, is_ignored, read_ignore_files
 
 
 class GitRules:
@@ -91,4 +91,5 @@ class FolderRules:
         """Read the rules of a folder. Its parent has been entered before."""
         self._files[folder] = list(self._files[paths.parent(folder)]) if folder else []
         with suppress(CortexError, OSError):  # in git, too, an unreadable file ignores nothing
+            self._files[folder] += [] if folder else inherit_ignore_files(self._root)
             self._files[folder] += read_ignore_files(self._root / folder)

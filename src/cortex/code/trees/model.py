@@ -71,7 +71,7 @@ class TreeInfo(Struct, frozen=True, kw_only=True):
     def describe(self) -> str:
         """One line that names the tree and whatever limits an answer about it."""
         head = " at ".join(part for part in (self.branch, (self.commit or "")[:8]) if part)
-        parts = [(self.root or f"{self.name} of {self.workspace}") + (f" ({head})" if head else "")]
+        parts = [quote_path(self.root or f"{self.name} of {self.workspace}") + (f" ({head})" if head else "")]
         if self.pending:
             parts.append(f"partial: {counted(self.pending, 'file')} not indexed yet")
         if self.quarantined:
@@ -79,11 +79,15 @@ class TreeInfo(Struct, frozen=True, kw_only=True):
         return "; ".join([*parts, *self.notes])
 
 
+def quote_path(path: str) -> str:
+    """A path for one line of text: quoted if it has a line break or another control character."""
+    return path if path.isprintable() else repr(path)
+
+
 def name_some(paths: list[str]) -> str:
     """The first few paths, and how many more there are."""
     more = len(paths) - _NAMED_FILES_MAX
-    shown = (path if path.isprintable() else repr(path) for path in paths[:_NAMED_FILES_MAX])
-    return ", ".join(shown) + (f" and {more:,} more" if more > 0 else "")
+    return ", ".join(map(quote_path, paths[:_NAMED_FILES_MAX])) + (f" and {more:,} more" if more > 0 else "")
 
 
 def compare_files(old: Mapping[str, FileEntry], new: Mapping[str, FileEntry]) -> list[PathChange]:

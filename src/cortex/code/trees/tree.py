@@ -45,7 +45,7 @@ class Tree:
         return f"{self._digest:016x}"
 
     def apply(self, changes: Iterable[PathChange]) -> None:
-        """Give the changed paths their new entries. This is the only place where `files` changes."""
+        """Give the changed paths their new entries."""
         for change in changes:
             self._digest ^= _hash_entry(change.path, self.files.pop(change.path, None))
             self._digest ^= _hash_entry(change.path, change.new)
@@ -56,6 +56,20 @@ class Tree:
     def replace_files(self, files: Mapping[str, FileEntry]) -> None:
         """Make the tree hold exactly these files."""
         self.apply(compare_files(self.files, files))
+
+    def copy_files(self, other: "Tree") -> None:
+        """Like `replace_files`, and much quicker for a tree that is still empty."""
+        if self.files:
+            self.replace_files(other.files)
+        else:
+            self.files, self._digest = dict(other.files), int(other.revision, 16)
+            self.unindexed.update(self.files)
+
+    def note_previous(self, changes: Iterable[PathChange]) -> None:
+        """Remember what these changes replaced, the latest last."""
+        for change in changes:
+            self.previous.pop(change.path, None)
+            self.previous[change.path] = change.old.blob if change.old else None
 
     def read(self, path: str) -> bytes:
         """The exact bytes of a file, or the target of a link. Raises NotFound and TooLarge."""

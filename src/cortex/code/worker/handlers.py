@@ -6,7 +6,8 @@ from typing import Any
 from msgspec import Struct
 
 from cortex.code.worker.context import JobContext
+from cortex.code.workspaces import handlers as workspaces
 
 Handler = Callable[[JobContext, Any], Struct]
 
-HANDLERS: tuple[Handler, ...] = ()
+HANDLERS: tuple[Handler, ...] = (*workspaces.HANDLERS,)

@@ -2,5 +2,9 @@
 
 from cortex.ops.code import stop
 from cortex.ops.operation import Operation
+from cortex.ops.workspace import operations as workspace
 
-OPERATIONS: tuple[Operation, ...] = (stop.stop_worker,)
+OPERATIONS: tuple[Operation, ...] = (
+    *workspace.OPERATIONS,
+    stop.stop_worker,
+)

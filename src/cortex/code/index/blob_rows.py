@@ -1,0 +1,84 @@
+"""The rows that the index holds for each blob."""
+
+from collections.abc import Iterable
+from typing import Literal, NamedTuple
+
+import msgspec
+
+from cortex.code.compression import decompress
+from cortex.code.index.blob_data import BlobKey, BlobSummary, DerivedBlob
+from cortex.code.index.index_file import IndexDamaged
+from cortex.code.units import Unit
+from cortex.db.connect import Tx
+
+_COLUMNS = ", ".join(BlobSummary.__struct_fields__)
+_FIND = f"SELECT id, {_COLUMNS} FROM blob WHERE oid = unhex(?) AND path_language = ?"
+_INSERT = (
+    f"INSERT INTO blob (oid, path_language, {_COLUMNS})"
+    f" VALUES (unhex(?), ?{', ?' * len(BlobSummary.__struct_fields__)})"
+)
+_UNITS = msgspec.msgpack.Decoder(list[Unit])
+
+
+class BlobRow(NamedTuple):
+    """A row of the table `blob`."""
+
+    id: int
+    summary: BlobSummary
+
+
+def find_blob(db: Tx, key: BlobKey) -> BlobRow | None:
+    """The row of a blob, if it was indexed."""
+    return next((BlobRow(row[0], BlobSummary(*row[1:])) for row in db.execute(_FIND, key)), None)
+
+
+def insert_blob(tx: Tx, key: BlobKey, derived: DerivedBlob) -> None:
+    """Store what was derived from a blob. A record that says it was skipped is replaced; any other stays."""
+    if existing := find_blob(tx, key):
+        if existing.summary.skip_reason is None:
+            return
+        tx.execute("DELETE FROM blob WHERE id = ?", (existing.id,))
+    tx.execute(_INSERT, (*key, *msgspec.structs.astuple(derived.summary)))
+    blob = tx.last_insert_rowid()
+    if derived.units:
+        tx.execute("INSERT INTO parsed VALUES (?, ?, ?)", (blob, derived.units, derived.form))
+        tx.execute("INSERT INTO name (rowid, tokens) VALUES (?, ?)", (blob, derived.name_tokens))
+
+
+def delete_blobs(tx: Tx, blobs: Iterable[int]) -> None:
+    """Delete blobs with all that was derived from them, and make every process look its row ids up again."""
+    if rows := [(blob,) for blob in blobs]:
+        tx.executemany("DELETE FROM name WHERE rowid = ?", rows)
+        tx.executemany("DELETE FROM blob WHERE id = ?", rows)
+        tx.execute("UPDATE state SET generation = random()")
+
+
+def list_quarantined(db: Tx) -> list[int]:
+    """The blobs that broke the parser."""
+    return [blob for (blob,) in db.execute("SELECT id FROM blob WHERE skip_reason = 'quarantined'")]
+
+
+def count_lines_and_units(db: Tx, blobs: Iterable[int]) -> tuple[int, int]:
+    """The sums over these blobs; one that is given twice counts twice."""
+    lines, units = db.execute(
+        "SELECT total(lines), total(unit_count) FROM json_each(?) JOIN blob ON blob.id = value",
+        (msgspec.json.encode(list(blobs)).decode(),),
+    ).get
+    return int(lines), int(units)
+
+
+def read_units(db: Tx, blob: int) -> list[Unit]:
+    """The units of a parsed blob."""
+    return _UNITS.decode(_read_column(db, "units", blob))
+
+
+def read_form(db: Tx, blob: int) -> bytes:
+    """The intermediate form of a parsed blob."""
+    return _read_column(db, "form", blob)
+
+
+def _read_column(db: Tx, column: Literal["units", "form"], blob: int) -> bytes:
+    data = decompress(db.execute(f"SELECT {column} FROM parsed WHERE blob = ?", (blob,)).get)
+    if data is None:
+        raise IndexDamaged(f"{db.filename} has lost the {column} of a file", "run `cortex code index --rebuild`")
+    return data

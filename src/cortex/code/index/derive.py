@@ -1,0 +1,34 @@
+"""Everything that is computed from the content of a source file. This runs in a parser process."""
+
+import msgspec
+
+from cortex.code.compression import compress
+from cortex.code.index import names
+from cortex.code.index.blob_data import BlobSummary, DerivedBlob, skip_blob
+from cortex.code.languages.registry import lower_file
+from cortex.code.trees.blobs import LFS_HEADER
+from cortex.syntax.decoding import is_binary
+
+_MINIFIED_LANGUAGES = {"javascript", "css", "html", "json"}
+_MINIFIED_BYTES_MIN = 4_096
+_MINIFIED_LINE_BYTES = 500
+
+
+def derive_blob(content: bytes, language: str) -> DerivedBlob:
+    """Parse a file, unless it only looks like source by its name. Raises ParseError."""
+    size, lines = len(content), len(content.splitlines())
+    if content.startswith(LFS_HEADER):
+        return skip_blob(language, size, "lfs_pointer", "run `git lfs pull`")
+    if is_binary(content):
+        return skip_blob(language, size, "binary")
+    if language in _MINIFIED_LANGUAGES and size > max(_MINIFIED_BYTES_MIN, lines * _MINIFIED_LINE_BYTES):
+        return skip_blob(language, size, "minified")
+    parsed = lower_file(content, language)
+    named_units = parsed.units[1:]
+    defined = names.encode_names(names.DEFINED, {unit.name for unit in named_units})
+    return DerivedBlob(
+        BlobSummary(language, size, lines, len(named_units), min(parsed.error_lines, default=None)),
+        units=compress(msgspec.msgpack.encode(parsed.units)),
+        form=compress(parsed.form),
+        name_tokens=f"{defined} {names.encode_names(names.MENTIONED, parsed.mentions)}",
+    )

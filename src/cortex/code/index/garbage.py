@@ -1,0 +1,40 @@
+"""Deleting blobs that no tree uses. A blob deleted too early costs one more parse and nothing else."""
+
+from collections.abc import Container
+
+from cortex.code.index.blob_rows import delete_blobs
+from cortex.code.index.index_file import IndexFile
+from cortex.code.storage import transaction
+from cortex.db.connect import integer
+
+COLLECT_EVERY_SECONDS = 3_600
+# Unused blobs stay for a while, because switching back to a branch needs them again.
+UNUSED_SECONDS_MAX = 3 * 24 * 3_600
+UNUSED_BLOBS_MAX = 2_000
+
+
+def is_collection_due(index: IndexFile, now: int) -> bool:
+    """Whether the last collection is long enough ago."""
+    return abs(now - integer(index.db, "SELECT collected_at FROM state")) >= COLLECT_EVERY_SECONDS
+
+
+def collect_blobs(index: IndexFile, used: Container[str], now: int) -> int:
+    """Delete the blobs that were unused for too long, and the oldest beyond the limit. Returns how many."""
+    with transaction(index.db) as tx:
+        marks = [
+            (None if oid in used else now, blob)
+            for blob, oid, since in tx.execute("SELECT id, lower(hex(oid)), unused_since FROM blob")
+            if (oid in used) != (since is None)
+        ]
+        tx.executemany("UPDATE blob SET unused_since = ? WHERE id = ?", marks)
+        unused = tx.execute("SELECT id, unused_since FROM blob WHERE unused_since ORDER BY unused_since DESC, id DESC")
+        expired = [
+            blob
+            for place, (blob, since) in enumerate(unused)
+            if place >= UNUSED_BLOBS_MAX or now - since > UNUSED_SECONDS_MAX
+        ]
+        delete_blobs(tx, expired)
+        tx.execute("UPDATE state SET collected_at = ?", (now,))
+    index.db.execute("PRAGMA incremental_vacuum").fetchall()
+    index.shrink_log()
+    return len(expired)

@@ -1,0 +1,131 @@
+"""Opening the index file, and emptying it when it is damaged or was written by other code."""
+
+import hashlib
+import importlib.util
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+
+import apsw
+
+from cortex.code.storage import BUSY_TIMEOUT_MS, hold_lock, identify_file, transaction
+from cortex.db.connect import create_file, enable_wal, integer
+from cortex.errors import Corrupt
+
+INDEX_FILE_NAME = "index.db"
+
+_PACKAGE = Path(__file__).parents[2]
+# The files that decide what is stored for a blob.
+_DERIVING_FILES = (
+    "code/index/schema.sql",
+    "code/index/derive.py",
+    "code/index/names.py",
+    "code/units.py",
+    "code/form/*.py",
+    "code/languages/**/*.py",
+    "syntax/*.py",
+)
+_PRAGMAS = """
+PRAGMA foreign_keys = ON;
+PRAGMA synchronous = NORMAL;
+PRAGMA secure_delete = FAST;
+PRAGMA trusted_schema = OFF;
+PRAGMA cell_size_check = ON;
+PRAGMA cache_size = -2048;
+PRAGMA wal_autocheckpoint = 200;
+PRAGMA journal_size_limit = 0;
+"""
+
+
+class IndexDamaged(Corrupt):
+    """The index does not hold what it should. Rebuilding it helps."""
+
+
+# What a damaged or foreign index file can raise.
+DAMAGE = (IndexDamaged, apsw.CorruptError, apsw.NotADBError, apsw.SQLError, apsw.ConstraintError, UnicodeDecodeError)
+
+
+class IndexFile:
+    """The connection to a workspace's index. `generation` is that of the last `check`."""
+
+    def __init__(self, folder: Path) -> None:
+        self.path = folder / INDEX_FILE_NAME
+        self._open()
+
+    def check(self) -> bool:
+        """Reopen the file if it was deleted, emptied or collected. Returns whether earlier row ids still hold."""
+        if self.is_current():
+            return True
+        self.close()
+        self._open()
+        return False
+
+    def is_current(self) -> bool:
+        """Whether nothing was deleted from the file since the last `check`."""
+        return identify_file(self.path) == self._identity and self._read_generation() == self.generation
+
+    def reset(self) -> None:
+        """Empty the file in place, which is safe while other processes have it open."""
+        with hold_lock(self.path.with_name("open.lock")):
+            self._create_tables()
+
+    def shrink_log(self) -> None:
+        """Move the write-ahead log into the file, unless that means waiting for another process."""
+        self.db.set_busy_timeout(0)
+        with suppress(apsw.BusyError, apsw.LockedError):
+            self.db.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)
+        self.db.set_busy_timeout(BUSY_TIMEOUT_MS)
+
+    def close(self) -> None:
+        """Close the connection."""
+        self.db.close(force=True)
+
+    def _open(self) -> None:
+        with hold_lock(self.path.with_name("open.lock")):
+            if not self.path.exists():
+                for suffix in ("-wal", "-shm"):
+                    Path(f"{self.path}{suffix}").unlink(missing_ok=True)
+                create_file(self.path)
+            self._connect()
+            self._identity = identify_file(self.path)
+            if self._read_generation() is None:
+                self._create_tables()
+            self.db.execute(_PRAGMAS).fetchall()
+            self.generation = integer(self.db, "SELECT generation FROM state")
+
+    def _connect(self) -> None:
+        self.db = apsw.Connection(str(self.path))
+        self.db.set_busy_timeout(BUSY_TIMEOUT_MS)
+
+    def _read_generation(self) -> object:
+        try:
+            return self.db.execute("SELECT generation FROM state WHERE version = ?", (compute_version(),)).get
+        except (*DAMAGE, apsw.ConnectionClosedError):
+            return None
+
+    def _create_tables(self) -> None:
+        self.close()  # ends any statement that the failed question left open
+        self._connect()
+        self._read_generation()  # lets SQLite notice the write-ahead log before the reset
+        self.db.config(apsw.SQLITE_DBCONFIG_RESET_DATABASE, 1)
+        self.db.execute("VACUUM")
+        self.db.config(apsw.SQLITE_DBCONFIG_RESET_DATABASE, 0)
+        self.db.execute("PRAGMA synchronous = NORMAL; PRAGMA auto_vacuum = INCREMENTAL; VACUUM")
+        enable_wal(self.db, BUSY_TIMEOUT_MS)
+        with transaction(self.db):
+            self.db.execute(Path(__file__).with_name("schema.sql").read_text(encoding="utf-8"))
+            self.db.execute("INSERT INTO state VALUES (?, random(), unixepoch())", (compute_version(),))
+
+
+@cache
+def compute_version() -> str:
+    """A checksum of the code and the grammars that fill the index, so that no change to them can go unnoticed."""
+    digest = hashlib.sha256()
+    for pattern in _DERIVING_FILES:
+        for file in sorted(_PACKAGE.glob(pattern)):
+            digest.update(file.read_bytes())
+    spec = importlib.util.find_spec("tree_sitter")
+    if spec and spec.origin:
+        for distribution in sorted(Path(spec.origin).parents[1].glob("tree_sitter*.dist-info")):
+            digest.update(distribution.name.encode())
+    return digest.hexdigest()

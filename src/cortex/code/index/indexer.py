@@ -1,0 +1,142 @@
+"""Parsing the blobs that the index lacks. Each batch is committed, so an interrupted run resumes where it stopped."""
+
+import time
+from collections import deque
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import closing, suppress
+from typing import NamedTuple
+
+from cortex.code.index import blob_rows
+from cortex.code.index.blob_data import BlobKey, BlobSummary, DerivedBlob, skip_blob
+from cortex.code.index.blob_rows import BlobRow
+from cortex.code.index.index_file import IndexFile
+from cortex.code.index.parsers import PARSERS, PARSERS_MAX
+from cortex.code.storage import LockBusy, hold_lock, transaction
+from cortex.code.trees.blobs import CONTENT_BYTES_MAX
+from cortex.code.trees.disk_tree import ChangedMeanwhile
+from cortex.code.trees.model import LINK, FileEntry
+from cortex.errors import NotFound, TooLarge
+from cortex.progress import Progress
+from cortex.syntax.detection import detect_language, needs_head
+
+_COMMIT_SECONDS = 0.25
+_QUEUED_FILES_MAX = 64
+_QUEUED_BYTES_MAX = 2 << 20
+# From this many files on, a second parser process is worth its start.
+_PARALLEL_FILES_MIN = 12
+# After this many files the parser processes have grown, and are replaced.
+_LARGE_RUN_FILES = 200
+
+
+class _QueuedFile(NamedTuple):
+    key: BlobKey
+    size: int
+    future: Future[DerivedBlob]
+
+
+def make_key(path: str, entry: FileEntry | None) -> BlobKey | None:
+    """The key under which a file is indexed; None if it cannot be source code."""
+    if entry is None or entry.mode == LINK:
+        return None
+    language = "" if needs_head(path) else detect_language(path)
+    return None if language is None else BlobKey(entry.blob, language)
+
+
+class BlobIndexer:
+    """Looks blobs up in an index file and adds the missing ones. Files over `source_bytes_max` are not parsed."""
+
+    def __init__(self, file: IndexFile, source_bytes_max: int) -> None:
+        self.file = file
+        self.source_bytes_max = source_bytes_max
+        self.parsed_count = 0
+        # Parses that outlasted a deadline. The next run takes them over, so a slow file is not started again and again.
+        self._unfinished: dict[BlobKey, Future[DerivedBlob]] = {}
+
+    def find(self, key: BlobKey) -> BlobRow | None:
+        """The row of a blob under the current size cap, which may differ from the cap that it was indexed with."""
+        row = blob_rows.find_blob(self.file.db, key)
+        if row is None or row.summary.language is None:
+            return row
+        if oversized := self._skip_if_too_large(row.summary.language, row.summary.size):
+            return BlobRow(row.id, oversized.summary)
+        return None if row.summary.skip_reason == "too_large" else row
+
+    def add(
+        self, missing: Mapping[BlobKey, str], read: Callable[[str], bytes], progress: Progress, deadline: float | None
+    ) -> None:
+        """Index blobs, each given with a path to `read`. Those that cannot be read or miss the deadline stay out."""
+        # The lock only keeps two processes from doing the same work.
+        with suppress(LockBusy), hold_lock(self.file.path.with_name("parse.lock"), progress, deadline):
+            missing = {key: path for key, path in missing.items() if self.find(key) is None}
+            with closing(self._derive_all(missing, read, deadline)) as derived:
+                self._store(derived, len(missing), progress)
+            if len(missing) >= _PARALLEL_FILES_MIN and not self._unfinished:
+                self.file.shrink_log()
+                PARSERS.close(keep=0 if len(missing) >= _LARGE_RUN_FILES else 1)
+
+    def _store(self, derived: Iterable[tuple[BlobKey, DerivedBlob]], total: int, progress: Progress) -> None:
+        batch: dict[BlobKey, DerivedBlob] = {}
+        due = time.monotonic() + _COMMIT_SECONDS
+        for done, (key, blob) in enumerate(derived, 1):
+            batch[key] = blob
+            if time.monotonic() > due or done == total >= _PARALLEL_FILES_MIN:
+                self._commit(batch)
+                progress(done, total, "files indexed")
+                batch, due = {}, time.monotonic() + _COMMIT_SECONDS
+        self._commit(batch)
+
+    def _commit(self, batch: Mapping[BlobKey, DerivedBlob]) -> None:
+        with transaction(self.file.db) as tx:
+            if self.file.is_current():  # otherwise it may belong to another version of Cortex by now
+                for key, blob in batch.items():
+                    blob_rows.insert_blob(tx, key, blob)
+                    self.parsed_count += bool(blob.units)
+
+    def _derive_all(
+        self, missing: Mapping[BlobKey, str], read: Callable[[str], bytes], deadline: float | None
+    ) -> Generator[tuple[BlobKey, DerivedBlob], None, None]:
+        queue: deque[_QueuedFile] = deque()
+        threads = ThreadPoolExecutor(PARSERS_MAX if len(missing) >= _PARALLEL_FILES_MIN else 1, "cortex-parse")
+        try:
+            for key, path, content in _read_all(missing, read):
+                future = self._unfinished.pop(key, None) or threads.submit(self._derive, path, content)
+                queue.append(_QueuedFile(key, len(content or b""), future))
+                while len(queue) > _QUEUED_FILES_MAX or sum(file.size for file in queue) > _QUEUED_BYTES_MAX:
+                    yield _take_oldest(queue, deadline)
+            while queue:
+                yield _take_oldest(queue, deadline)
+            self._unfinished.clear()
+        except TimeoutError:
+            self._unfinished = {file.key: file.future for file in queue if not file.future.cancel()}
+        finally:
+            threads.shutdown(wait=False, cancel_futures=True)
+
+    def _derive(self, path: str, content: bytes | None) -> DerivedBlob:
+        language = detect_language(path, content or b"")
+        size = CONTENT_BYTES_MAX + 1 if content is None else len(content)
+        if language is None:
+            return DerivedBlob(BlobSummary(None, size))
+        return self._skip_if_too_large(language, size) or PARSERS.derive(content or b"", language)
+
+    def _skip_if_too_large(self, language: str, size: int) -> DerivedBlob | None:
+        cap = min(self.source_bytes_max, CONTENT_BYTES_MAX)
+        return skip_blob(language, size, "too_large", f"over {cap >> 10:,} KB") if size > cap else None
+
+
+def _read_all(
+    missing: Mapping[BlobKey, str], read: Callable[[str], bytes]
+) -> Iterator[tuple[BlobKey, str, bytes | None]]:
+    """Each blob that can be read, with its path and content; None stands for content that is too large to load."""
+    for key, path in missing.items():
+        try:
+            yield key, path, read(path)
+        except TooLarge:
+            yield key, path, None
+        except (ChangedMeanwhile, NotFound):
+            continue
+
+
+def _take_oldest(queue: deque[_QueuedFile], deadline: float | None) -> tuple[BlobKey, DerivedBlob]:
+    derived = queue[0].future.result(None if deadline is None else deadline - time.monotonic())
+    return queue.popleft().key, derived

@@ -1,0 +1,56 @@
+"""Which blobs define or mention a name.
+
+The lists live in an FTS5 table, which appends where a B-tree would rewrite a page for each name. A token is a letter
+for the role and the name in hexadecimal, so that the tokenizer neither splits nor folds it.
+"""
+
+import heapq
+from collections.abc import Container, Iterable
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:  # the parser processes import this module, and they do not need SQLite
+    from cortex.db.connect import Tx
+
+DEFINED, MENTIONED = "d", "m"
+
+_NAME_CHARACTERS_MAX = 1_000
+
+
+def encode_names(role: str, names: Iterable[str]) -> str:
+    """The tokens for names in one role."""
+    return " ".join(role + name[:_NAME_CHARACTERS_MAX].encode(errors="replace").hex() for name in names)
+
+
+def find_blobs(db: "Tx", role: str, name: str) -> list[int]:
+    """The blobs of all trees in which a name has this role."""
+    return [row for (row,) in db.execute("SELECT rowid FROM name WHERE name MATCH ?", (encode_names(role, [name]),))]
+
+
+def list_defined(db: "Tx", blobs: Container[int]) -> list[str]:
+    """The distinct names of the units of these blobs, in order."""
+    rows = db.execute("SELECT term, doc FROM name_instance WHERE term > ? AND term < ?", (DEFINED, MENTIONED))
+    return [_decode(token) for token in dict.fromkeys(token for token, blob in rows if blob in blobs)]
+
+
+def rank_mentioned(db: "Tx", blobs: Container[int], limit: int) -> list[tuple[str, int]]:
+    """The names that these blobs define and most of them mention, each with that number.
+
+    A name's count over all trees bounds its count in one, so only the top of that order is counted exactly.
+    """
+    best: list[tuple[int, str]] = []
+    for token, bound in db.execute(
+        "SELECT term, doc FROM name_count WHERE term > :mentioned AND substr(term, 2) IN"
+        " (SELECT substr(term, 2) FROM name_count WHERE term < :mentioned) ORDER BY doc DESC, term DESC",
+        {"mentioned": MENTIONED},
+    ):
+        name = _decode(token)
+        if len(best) == limit and (not best or (bound, name) < best[0]):
+            break
+        count = sum(blob in blobs for blob in find_blobs(db, MENTIONED, name))
+        if count and any(blob in blobs for blob in find_blobs(db, DEFINED, name)):
+            (heapq.heappushpop if len(best) == limit else heapq.heappush)(best, (count, name))
+    return [(name, count) for count, name in sorted(best, key=lambda item: (-item[0], item[1]))]
+
+
+def _decode(token: str) -> str:
+    return bytes.fromhex(token[1:]).decode()

@@ -1,0 +1,138 @@
+"""The parser processes, shared by all workspaces of this process. A file that breaks one is quarantined."""
+
+import atexit
+import signal
+import subprocess
+import sys
+import threading
+import time
+from contextlib import nullcontext, suppress
+from pathlib import Path
+
+import msgspec
+
+from cortex.code.index.blob_data import DerivedBlob, skip_blob
+from cortex.code.index.frames import READY, read_frame, write_frame
+from cortex.errors import Unavailable
+from cortex.system.machine import cores
+
+PARSERS_MAX = min(2, cores())
+FILE_SECONDS_MAX = 8.0
+PARSER_BYTES_MAX = 256 << 20
+IDLE_SECONDS_MAX = 300
+
+# A syntax tree takes up to a hundred times the bytes of its source, and a process does not give them back. So large
+# files are parsed one at a time, and the process is replaced afterwards.
+_LARGE_FILE_BYTES = 256 << 10
+_MAIN_MODULE = "cortex.code.index.parser_process"
+
+
+class _Parser:
+    """One parser process."""
+
+    def __init__(self, seconds_max: float, bytes_max: int) -> None:
+        try:
+            # -P and the working folder keep modules of the indexed repository off the import path.
+            self.process = subprocess.Popen(  # noqa: S603
+                [sys.executable, "-P", "-m", _MAIN_MODULE, str(seconds_max), str(bytes_max)],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.DEVNULL,
+                cwd=Path(__file__).parents[3],
+                start_new_session=True,  # Ctrl-C must not look like a crash
+            )
+        except OSError as error:
+            raise Unavailable(f"a parser process could not be started ({error.strerror})", "try again") from None
+        self._is_ready = False
+
+    def exchange(self, request: bytes) -> bytes:
+        """The answer to a request; empty if the process ended over it."""
+        assert self.process.stdin is not None
+        assert self.process.stdout is not None
+        if not self._is_ready and read_frame(self.process.stdout) != READY:
+            self.close()
+            raise Unavailable("a parser process ended at its start", f"`python -m {_MAIN_MODULE}` shows why")
+        self._is_ready = True
+        with suppress(OSError):
+            write_frame(self.process.stdin, request)
+        return read_frame(self.process.stdout)
+
+    def close(self) -> int:
+        """End the process and return its exit status."""
+        with suppress(OSError), self.process:
+            self.process.kill()
+        return self.process.wait()
+
+
+class ParserPool:
+    """Starts parser processes on demand and keeps idle ones. Any thread may call it."""
+
+    def __init__(self, seconds_max: float = FILE_SECONDS_MAX, bytes_max: int = PARSER_BYTES_MAX) -> None:
+        self._seconds_max = seconds_max
+        self._bytes_max = bytes_max
+        self._idle: list[_Parser] = []
+        self._used_at = time.monotonic()
+        self._lock = threading.Lock()
+        self._slots = threading.Semaphore(PARSERS_MAX)
+        self._large_file_slot = threading.Lock()
+
+    def derive(self, content: bytes, language: str) -> DerivedBlob:
+        """Parse one file within the limits. A crash counts against the file only if a new process crashes too."""
+        is_large = len(content) > _LARGE_FILE_BYTES
+        request = msgspec.msgpack.encode((content, language))
+        detail = "the parser crashed or ran out of memory"
+        with self._large_file_slot if is_large else nullcontext(), self._slots:
+            for get_parser in (self._take, self._start):
+                parser = get_parser()
+                if answer := parser.exchange(request):
+                    derived = msgspec.msgpack.decode(answer, type=DerivedBlob)
+                    self._release(parser, reuse=not is_large and derived.summary.skip_reason != "quarantined")
+                    return derived
+                if -parser.close() == getattr(signal, "SIGPROF", None):
+                    detail = f"parsing took more than {self._seconds_max:g} s"
+                    break
+        return skip_blob(language, len(content), "quarantined", detail)
+
+    def warm_up(self) -> None:
+        """Have a process ready, so that the next edit does not wait for one to start."""
+        if self._slots.acquire(blocking=False):
+            try:
+                self._release(self._take(), reuse=True)
+            finally:
+                self._slots.release()
+
+    def close(self, keep: int = 0) -> None:
+        """End all idle processes but `keep`. The pool stays usable."""
+        with self._lock:
+            idle, self._idle = self._idle[keep:], self._idle[:keep]
+        for parser in idle:
+            parser.close()
+
+    def close_if_idle(self) -> None:
+        """End the processes if none was needed for a while."""
+        if time.monotonic() - self._used_at > IDLE_SECONDS_MAX:
+            self.close()
+
+    def _start(self) -> _Parser:
+        return _Parser(self._seconds_max, self._bytes_max)
+
+    def _take(self) -> _Parser:
+        with self._lock:
+            while self._idle:
+                parser = self._idle.pop()
+                if parser.process.poll() is None:
+                    return parser
+                parser.close()
+        return self._start()
+
+    def _release(self, parser: _Parser, *, reuse: bool) -> None:
+        self._used_at = time.monotonic()
+        if reuse:
+            with self._lock:
+                self._idle.append(parser)
+        else:
+            parser.close()
+
+
+PARSERS = ParserPool()
+atexit.register(PARSERS.close)

@@ -1,0 +1,60 @@
+-- All of this is derived. The file is emptied when this schema or the code that fills it changes.
+
+-- `generation` changes when blobs are deleted, which tells other processes to drop the row ids that they hold.
+CREATE TABLE state (
+    version      TEXT NOT NULL,
+    generation   INTEGER NOT NULL,
+    collected_at INTEGER NOT NULL
+) STRICT;
+
+-- `path_language` is what the file's name says, or '' where only a #! line can tell; `language` is the outcome.
+CREATE TABLE blob (
+    id            INTEGER PRIMARY KEY AUTOINCREMENT,
+    oid           BLOB NOT NULL,
+    path_language TEXT NOT NULL,
+    language      TEXT,
+    size          INTEGER NOT NULL,
+    lines         INTEGER NOT NULL,
+    unit_count    INTEGER NOT NULL,
+    error_line    INTEGER,
+    skip_reason   TEXT,
+    skip_detail   TEXT NOT NULL,
+    unused_since  INTEGER,
+    UNIQUE (oid, path_language)
+) STRICT;
+
+-- Both columns are compressed with zstd.
+CREATE TABLE parsed (
+    blob  INTEGER PRIMARY KEY REFERENCES blob ON DELETE CASCADE,
+    units BLOB NOT NULL,
+    form  BLOB NOT NULL
+) STRICT;
+
+-- The names that a blob defines and mentions; the rowid is the blob's id. See names.py.
+CREATE VIRTUAL TABLE name USING fts5(tokens, content='', contentless_delete=1, detail=none, tokenize='ascii');
+CREATE VIRTUAL TABLE name_count USING fts5vocab(name, row);
+CREATE VIRTUAL TABLE name_instance USING fts5vocab(name, instance);
+
+-- What was last seen in a folder on disk, as differences from the commit `base` (from nothing if that is NULL).
+CREATE TABLE tree (
+    id       INTEGER PRIMARY KEY,
+    root     TEXT NOT NULL UNIQUE,
+    base     TEXT,
+    revision TEXT NOT NULL,
+    seen_at  INTEGER NOT NULL
+) STRICT;
+
+CREATE TABLE tree_fingerprints (
+    tree         INTEGER PRIMARY KEY REFERENCES tree ON DELETE CASCADE,
+    fingerprints BLOB NOT NULL
+) STRICT;
+
+-- `oid` is NULL for a deleted file. `previous` is the blob before the latest change.
+CREATE TABLE entry (
+    tree     INTEGER NOT NULL REFERENCES tree ON DELETE CASCADE,
+    path     TEXT NOT NULL,
+    oid      TEXT,
+    mode     INTEGER,
+    previous TEXT,
+    PRIMARY KEY (tree, path)
+) STRICT, WITHOUT ROWID;

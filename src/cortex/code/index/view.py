@@ -1,0 +1,229 @@
+"""One tree as the index sees it: what answers and the resolver read."""
+
+from collections.abc import Collection, Hashable, Iterable, Mapping
+from contextlib import suppress
+from typing import Any
+
+from cortex.code.index import blob_rows, names
+from cortex.code.index.blob_data import BlobKey
+from cortex.code.index.blob_rows import BlobRow
+from cortex.code.index.folders import FolderIndex
+from cortex.code.index.indexer import BlobIndexer, make_key
+from cortex.code.trees.model import FileEntry, SkippedPath, TreeInfo, name_some
+from cortex.code.trees.tree import Tree
+from cortex.code.units import Unit
+from cortex.errors import Invalid, NotFound, TooLarge
+from cortex.progress import Progress
+from cortex.syntax.detection import detect_language
+
+_CACHED_UNITS_MAX = 8_000
+# Files in these languages have no calls, so an answer need not say that one was left out.
+_LANGUAGES_WITHOUT_CALLS = {None, "json", "yaml", "toml", "html", "css", "sql", "markdown"}
+
+
+class IndexedTree:
+    """A tree joined with the index. It does not change between two calls of `catch_up`.
+
+    Lists come in the order of their paths, so that no answer depends on the order in which files were indexed.
+    """
+
+    def __init__(self, workspace: str, tree: Tree, indexer: BlobIndexer) -> None:
+        self.tree = tree
+        self.db = indexer.file.db
+        # The parsed files with the row ids of their blobs, and the reverse.
+        self.sources: dict[str, int] = {}
+        self.paths_by_blob: dict[int, list[str]] = {}
+        self.syntax_errors: dict[str, int] = {}
+        # For callers' results that depend on the tree's content alone. Any change empties it.
+        self.memo: dict[Hashable, Any] = {}
+        self._workspace = workspace
+        self._indexer = indexer
+        self._script_languages: dict[str, str] = {}
+        self._skipped: dict[str, SkippedPath] = {}
+        self._units: dict[int, list[Unit]] = {}
+        self._cached_units = 0
+        self._folder_index: FolderIndex | None = None
+        self._resolver: Any = None
+        tree.unindexed = set(tree.files)
+
+    @property
+    def files(self) -> Mapping[str, FileEntry]:
+        """All files of the tree, source code or not."""
+        return self.tree.files
+
+    @property
+    def resolver(self) -> Any:
+        """The resolver for the tree's current content."""
+        if self._resolver is None:
+            from cortex.code.resolve.resolver import Resolver
+
+            self._resolver = Resolver(self)
+        return self._resolver
+
+    @property
+    def info(self) -> TreeInfo:
+        """What every answer says about its tree."""
+        tree, skipped = self.tree, self.skipped()
+        left_out = [file.path for file in skipped if _may_hide_calls(file)]
+        return TreeInfo(
+            workspace=self._workspace,
+            name=tree.name,
+            kind=tree.kind,
+            root=str(tree.root) if tree.root else None,
+            branch=tree.head.branch,
+            commit=tree.head.commit,
+            revision=tree.revision,
+            files=len(tree.files),
+            pending=len(tree.unindexed),
+            quarantined=[file.path for file in skipped if file.reason == "quarantined"],
+            notes=tree.list_notes() + ([f"not indexed: {name_some(left_out)}"] if left_out else []),
+        )
+
+    def catch_up(self, progress: Progress, deadline: float | None) -> None:
+        """Index the paths that changed. Those that could not be indexed stay in `tree.unindexed`."""
+        if not self.tree.unindexed:
+            return
+        self.memo.clear()
+        self._resolver = None
+        if missing := self._link_indexed():
+            self._indexer.add(missing, self.tree.read, progress, deadline)
+            self._link_indexed()
+
+    def drop_caches(self) -> None:
+        """Free the memory of everything that can be computed again."""
+        self.memo.clear()
+        self._units, self._cached_units = {}, 0
+        self._resolver = self._folder_index = None
+
+    def language(self, path: str) -> str | None:
+        """The language of a file."""
+        return self._script_languages.get(path) or detect_language(path)
+
+    def read(self, path: str) -> bytes:
+        """The exact bytes of a file. Raises NotFound and TooLarge."""
+        return self.tree.read(path)
+
+    def locate(self, path: str, start: str = "") -> str:
+        """See `Tree.locate`."""
+        return self.tree.locate(path, start)
+
+    def units(self, path: str) -> list[Unit]:
+        """The units of a file by ordinal; none if it is not parsed. The list is shared: do not change it."""
+        blob = self.sources.get(path)
+        if blob is None:
+            return []
+        units = self._units.pop(blob, None)
+        if units is None:
+            units = blob_rows.read_units(self.db, blob)
+            self._cached_units += len(units)
+        while self._units and self._cached_units > _CACHED_UNITS_MAX:
+            self._cached_units -= len(self._units.pop(next(iter(self._units))))
+        self._units[blob] = units
+        return units
+
+    def units_named(self, name: str) -> list[tuple[str, Unit]]:
+        """The units with exactly this name, each with its path."""
+        return [(path, unit) for path in self.files_defining(name) for unit in self.units(path) if unit.name == name]
+
+    def unit_names(self) -> list[str]:
+        """The distinct names of all units."""
+        return names.list_defined(self.db, self.paths_by_blob)
+
+    def most_mentioned(self, limit: int) -> list[tuple[str, int]]:
+        """The unit names that most files mention, with that number. Identical files count once."""
+        return names.rank_mentioned(self.db, self.paths_by_blob, limit)
+
+    def files_defining(self, name: str) -> list[str]:
+        """The files that have a unit with exactly this name."""
+        return self._list_paths(names.find_blobs(self.db, names.DEFINED, name))
+
+    def skipped(self) -> list[SkippedPath]:
+        """The paths whose code is missing from answers."""
+        return sorted([*self._skipped.values(), *self.tree.list_skipped()], key=lambda file: file.path)
+
+    # The rest of the public methods are the resolver's `TreeView`.
+
+    def files_mentioning(self, key: str) -> list[str]:
+        return self._list_paths(names.find_blobs(self.db, names.MENTIONED, key))
+
+    def paths(self) -> Iterable[str]:
+        return sorted(self.files)
+
+    def has_file(self, path: str) -> bool:
+        return path in self.tree.files
+
+    def has_folder(self, folder: str) -> bool:
+        return not folder or folder in self._folders.child_counts
+
+    def files_in(self, folder: str) -> Collection[str]:
+        return sorted(self._folders.files_by_folder.get(folder, ()))
+
+    def files_named(self, name: str) -> Collection[str]:
+        return sorted(self._folders.files_by_name.get(name, ()))
+
+    def folders_named(self, name: str) -> Collection[str]:
+        return sorted(self._folders.folders_by_name.get(name, ()))
+
+    def form_key(self, path: str) -> Hashable | None:
+        return (self.files[path].blob, self.language(path)) if path in self.sources else None
+
+    def read_form(self, path: str) -> bytes:
+        return blob_rows.read_form(self.db, self.sources[path]) if path in self.sources else b""
+
+    def read_file(self, path: str) -> bytes | None:
+        with suppress(Invalid, NotFound, TooLarge):
+            return self.read(self.locate(path))
+        return None
+
+    @property
+    def _folders(self) -> FolderIndex:
+        if self._folder_index is None:
+            self._folder_index = FolderIndex(self.files)
+        return self._folder_index
+
+    def _list_paths(self, blobs: Iterable[int]) -> list[str]:
+        return sorted(path for blob in blobs for path in self.paths_by_blob.get(blob, ()))
+
+    def _link_indexed(self) -> dict[BlobKey, str]:
+        """Link the changed paths to the rows of their blobs. Returns the blobs that have no row yet."""
+        waiting: dict[str, BlobKey] = {}
+        with self.db:
+            for path in sorted(self.tree.unindexed):
+                self._unlink(path)
+                if key := make_key(path, self.files.get(path)):
+                    if row := self._indexer.find(key):
+                        self._link(path, key, row)
+                    else:
+                        waiting[path] = key
+        self.tree.unindexed = set(waiting)
+        return {key: path for path, key in waiting.items()}
+
+    def _link(self, path: str, key: BlobKey, row: BlobRow) -> None:
+        summary = row.summary
+        if summary.language is None:
+            return
+        if not key.path_language:
+            self._script_languages[path] = summary.language
+        if summary.skip_reason:
+            self._skipped[path] = SkippedPath(path, summary.skip_reason, summary.skip_detail)
+            return
+        self.sources[path] = row.id
+        self.paths_by_blob.setdefault(row.id, []).append(path)
+        if summary.error_line is not None:
+            self.syntax_errors[path] = summary.error_line
+
+    def _unlink(self, path: str) -> None:
+        for table in (self._skipped, self._script_languages, self.syntax_errors):
+            table.pop(path, None)
+        if (blob := self.sources.pop(path, None)) is not None:
+            self.paths_by_blob[blob].remove(path)
+            if not self.paths_by_blob[blob]:
+                del self.paths_by_blob[blob]
+        if self._folder_index is not None:
+            (self._folder_index.add if path in self.files else self._folder_index.discard)(path)
+
+
+def _may_hide_calls(file: SkippedPath) -> bool:
+    if file.reason in {"too_large", "lfs_pointer", "invalid_name"}:
+        return detect_language(file.path) not in _LANGUAGES_WITHOUT_CALLS
+    return file.reason == "unreadable"

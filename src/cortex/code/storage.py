@@ -1,0 +1,72 @@
+"""What the index file and the work file share: transactions, and locks between processes."""
+
+import os
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from cortex.db.connect import Tx
+from cortex.errors import Unavailable
+from cortex.progress import Progress, silent
+from cortex.system.file_lock import try_lock
+from cortex.system.files import stat_or_none
+from cortex.system.private_files import open_private
+
+BUSY_TIMEOUT_MS = 30_000
+LOCK_SECONDS_MAX = 600
+
+_LOCK_POLL_SECONDS = 0.02
+
+
+class LockBusy(Unavailable):
+    """Another process held a lock for longer than the caller could wait."""
+
+
+@contextmanager
+def transaction(db: Tx) -> Iterator[Tx]:
+    """A write transaction, or a savepoint inside one. It takes the write lock first, so its reads stay true."""
+    if db.in_transaction:
+        with db:
+            yield db
+        return
+    db.execute("BEGIN IMMEDIATE")
+    try:
+        yield db
+        db.execute("COMMIT")
+    finally:
+        if not db.get_autocommit():
+            db.execute("ROLLBACK")
+
+
+@contextmanager
+def hold_lock(path: Path, progress: Progress = silent, deadline: float | None = None) -> Iterator[None]:
+    """Hold a lock file. The system releases it if the process is killed. Raises LockBusy past the deadline."""
+    deadline = time.monotonic() + LOCK_SECONDS_MAX if deadline is None else deadline
+    handle = open_private(path, os.O_RDWR | os.O_CREAT, "try again")
+    try:
+        while True:
+            with try_lock(handle) as acquired:
+                if acquired:
+                    yield
+                    return
+            if time.monotonic() > deadline:
+                raise LockBusy(f"another process keeps {path} locked", "try again", retry_after_ms=1_000)
+            progress(0, 0, "waiting for another process")
+            time.sleep(_LOCK_POLL_SECONDS)
+    finally:
+        os.close(handle)
+
+
+def identify_file(path: Path) -> tuple[int, int] | None:
+    """Device and inode, which tell whether an open database file was deleted or replaced."""
+    try:
+        status = path.stat()
+    except OSError:
+        return None
+    return status.st_dev, status.st_ino
+
+
+def measure_database(path: Path) -> int:
+    """The bytes of a database file with its write-ahead log."""
+    return sum(status.st_size for file in (path, Path(f"{path}-wal")) if (status := stat_or_none(file)))

@@ -1,0 +1,171 @@
+"""From a job to its workspace and tree: which one is meant, and whether the caller may see it."""
+
+import os
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, NamedTuple, TypeVar
+
+from cortex.code.index.view import IndexedTree
+from cortex.code.jobs import TreeJob, WorkspaceJob
+from cortex.code.trees import paths
+from cortex.code.trees.git_layout import real_path
+from cortex.code.worker.context import JobContext
+from cortex.code.workspaces import registry
+from cortex.code.workspaces.locating import TreeLocation, is_too_wide, locate_folder, may_hold_source
+from cortex.code.workspaces.model import WorkspaceRecord
+from cortex.code.workspaces.work_file import translate_errors
+from cortex.code.workspaces.workspace import ChangeListener, Workspace
+from cortex.errors import Invalid, NotFound
+from cortex.settings import project_detection
+
+T = TypeVar("T")
+
+# Every workspace is opened with these.
+LISTENERS: tuple[ChangeListener, ...] = ()
+
+_CREATE_HINT = "register one with `cortex workspace create NAME FOLDER`"
+
+
+class JobTarget(NamedTuple):
+    """What a job is about. `root` is the worktree that the caller is in or named, `folder` its place in there."""
+
+    record: WorkspaceRecord
+    tree_name: str | None = None
+    root: Path | None = None
+    folder: str = ""
+
+
+class OpenedTree(NamedTuple):
+    """A refreshed and indexed tree. `folder` is where the caller is, relative to the root."""
+
+    workspace: Workspace
+    view: IndexedTree
+    folder: str
+
+    def locate(self, path: str) -> str:
+        """The tree's path for one that counts from the caller's folder or, if only that exists, from the root."""
+        nearby = self.view.locate(path, self.folder)
+        if not self.folder or ".." in Path(path).parts or self._exists(nearby):
+            return nearby
+        from_root = self.view.locate(path)
+        return from_root if self._exists(from_root) else nearby
+
+    def _exists(self, path: str) -> bool:
+        return self.view.has_file(path) or self.view.has_folder(path)
+
+
+def ask_tree(
+    ctx: JobContext, job: TreeJob[Any], question: Callable[[OpenedTree], T], deadline: float | None = None
+) -> T:
+    """Answer a question about the job's tree. It is asked again if a file or the index changes under it."""
+    target = find_target(ctx, job)
+    with use_workspace(ctx, target.record) as workspace:
+        return workspace.retry(lambda: question(_open_target(ctx, workspace, target, deadline)))
+
+
+@contextmanager
+def open_tree(ctx: JobContext, job: TreeJob[Any], deadline: float | None = None) -> Iterator[OpenedTree]:
+    """The job's tree, for work that must not be repeated."""
+    target = find_target(ctx, job)
+    with use_workspace(ctx, target.record) as workspace:
+        yield workspace.retry(lambda: _open_target(ctx, workspace, target, deadline))
+
+
+@contextmanager
+def open_workspace(ctx: JobContext, job: WorkspaceJob[Any]) -> Iterator[Workspace]:
+    """The job's workspace, with no tree refreshed."""
+    with use_workspace(ctx, find_target(ctx, job).record) as workspace:
+        yield workspace
+
+
+@contextmanager
+def use_workspace(ctx: JobContext, record: WorkspaceRecord) -> Iterator[Workspace]:
+    """A workspace, for this job alone. The key of its resident is its folder."""
+
+    def open_resident() -> Workspace:
+        return Workspace(record, ctx.settings, watch=ctx.in_worker, listeners=LISTENERS)
+
+    key = ctx.settings.folder / record.id
+    with translate_errors(key), ctx.use(key, open_resident) as resident:
+        if resident.is_outdated(record):
+            ctx.discard(key)
+        with ctx.use(key, open_resident) as workspace, workspace.serve_job(record, ctx.settings):
+            yield workspace
+
+
+def find_target(ctx: JobContext, job: WorkspaceJob[Any]) -> JobTarget:
+    """The workspace that a job names; else that of the caller's folder, adopted if need be; else the newest."""
+    records = registry.list_workspaces(ctx.settings.folder).workspaces
+    tree_name = job.tree if isinstance(job, TreeJob) else None
+    if ctx.caller.folder is None:
+        return JobTarget(choose_record(ctx, records, job.workspace), tree_name)
+    folder = real_path(Path(ctx.caller.folder))
+    location = locate_folder(folder, records)
+    named_folder = _find_named_folder(tree_name, folder, location, records)
+    if named_folder:
+        folder, location = named_folder, locate_folder(named_folder, records)
+    if paths.printable(str(folder)) != str(folder):
+        raise Invalid(f"the path {paths.printable(str(folder))} is not UTF-8", "rename the folder")
+    if job.workspace:
+        record = choose_record(ctx, records, job.workspace)
+    else:
+        record = _find_or_adopt(ctx, records, location, is_named=named_folder is not None)
+    if not location.belongs_to(record):
+        return JobTarget(record, tree_name)
+    inside = folder.relative_to(location.tree_root).parts if folder.is_relative_to(location.tree_root) else ()
+    return JobTarget(record, None if named_folder else tree_name, location.tree_root, "/".join(inside))
+
+
+def choose_record(ctx: JobContext, records: list[WorkspaceRecord], name: str | None) -> WorkspaceRecord:
+    """The workspace with this name, id or root, or else the newest, among those that the caller may see."""
+    visible = [record for record in reversed(records) if ctx.caller.reaches(record.project)]
+    if name is None and visible:
+        return min(visible, key=lambda record: record.adopted)
+    for field in ("name", "id", "root"):
+        for record in visible:
+            if getattr(record, field) == name:
+                return record
+    if name is None:
+        raise NotFound("there is no workspace", _CREATE_HINT)
+    raise NotFound(f"there is no workspace {name}", "`cortex workspace list` shows them")
+
+
+def expand_folder(text: str, start: Path) -> Path:
+    """The real, absolute path of a folder that a user typed."""
+    return real_path(start / os.path.expanduser(text))  # noqa: PTH111 (Path.expanduser raises for an unknown user)
+
+
+def _find_named_folder(
+    name: str | None, start: Path, current: TreeLocation, records: list[WorkspaceRecord]
+) -> Path | None:
+    """The folder that a job's `tree` names. `docs` means the branch, even if the repository has such a folder."""
+    if name is None or not os.path.isdir(folder := expand_folder(name, start)):  # noqa: PTH112 (it must not raise)
+        return None
+    is_path = name.startswith((".", "~")) or name.endswith("/") or Path(name).is_absolute()
+    return folder if is_path or current.git_folder is None or locate_folder(folder, records) != current else None
+
+
+def _find_or_adopt(
+    ctx: JobContext, records: list[WorkspaceRecord], location: TreeLocation, *, is_named: bool
+) -> WorkspaceRecord:
+    root, record = location.tree_root, next(filter(location.belongs_to, records), None)
+    if record is None and ctx.caller.may_register:
+        created = [other for other in records if not other.adopted and ctx.caller.reaches(other.project)]
+        if created and not is_named and (is_too_wide(root) or not (location.git_folder or may_hold_source(root))):
+            return created[-1]
+        if is_too_wide(root):
+            raise Invalid(f"{root} is too wide to be indexed unasked", f"go to a project's folder, or {_CREATE_HINT}")
+        if not os.access(root, os.F_OK):
+            raise NotFound(f"the folder {root} does not exist", "change to a folder that exists")
+        home = project_detection.user_home() or Path(root.anchor)
+        project = project_detection.detect(root, home=home) if is_named else ctx.caller.project
+        record = registry.adopt_workspace(ctx.settings.folder, location, project)
+    if record is None or not ctx.caller.reaches(record.project):
+        raise NotFound("this folder is in no workspace", _CREATE_HINT)
+    return record
+
+
+def _open_target(ctx: JobContext, workspace: Workspace, target: JobTarget, deadline: float | None) -> OpenedTree:
+    tree = workspace.tree(target.tree_name, target.root)
+    return OpenedTree(workspace, workspace.view(tree, ctx.progress, deadline), target.folder)

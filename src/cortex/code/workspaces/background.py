@@ -1,0 +1,60 @@
+"""Work between questions. Each function yields after a short step, so that a question never waits long."""
+
+import os
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+
+from cortex.code.index import garbage, tree_rows
+from cortex.code.index.index_file import IndexFile
+from cortex.code.index.view import IndexedTree
+from cortex.code.workspaces.open_trees import OpenTrees
+from cortex.errors import Unavailable
+from cortex.progress import silent
+
+_INDEX_STEP_SECONDS = 0.5
+_WARM_STEP_SECONDS = 0.03
+# Every edit empties the resolver's memo, so this is the processor time that an edit may cost in the background.
+_WARM_SECONDS_MAX = 2.0
+
+
+def finish_indexing(view: IndexedTree) -> Iterator[None]:
+    """Go on with what a question left at its deadline."""
+    while view.tree.unindexed:
+        deadline = time.monotonic() + _INDEX_STEP_SECONDS
+        view.catch_up(silent, deadline)
+        if time.monotonic() < deadline:
+            return  # whatever is left cannot be read before the next refresh
+        yield
+
+
+def warm_resolver(view: IndexedTree) -> Iterator[None]:
+    """Resolve calls ahead of the next question, starting with the files that were changed last."""
+    if warm_resolver not in view.memo:
+        view.memo[warm_resolver] = iter(dict.fromkeys([*reversed(view.tree.previous), *view.sources])), 0.0
+    paths, seconds = view.memo[warm_resolver]
+    while seconds < _WARM_SECONDS_MAX and (path := next(paths, None)):
+        started = time.thread_time()
+        if path in view.sources:
+            view.resolver.calls_in(path, deadline=time.monotonic() + _WARM_STEP_SECONDS)
+        seconds += time.thread_time() - started
+        view.memo[warm_resolver] = paths, seconds
+        yield
+
+
+def collect_garbage(index: IndexFile, trees: OpenTrees, now: int) -> Iterator[None]:
+    """Forget the folders that are gone, and delete the blobs that no folder or open tree has used for a while."""
+    used = {entry.blob for tree in trees.by_key.values() for entry in tree.files.values()}
+    bases = set()
+    for row in tree_rows.list_trees(index.db):
+        if os.access(row.root, os.F_OK):
+            bases.add(row.base)
+            used.update(change.new.blob for change in tree_rows.read_differences(index.db, row.id) if change.new)
+        else:
+            tree_rows.delete_tree(index.db, row.id)
+    for base in bases:
+        if base and trees.git:
+            with suppress(Unavailable):  # git has pruned the commit
+                used.update(entry.blob for entry in trees.git.list_commit(base).values())
+        yield
+    garbage.collect_blobs(index, used, now)

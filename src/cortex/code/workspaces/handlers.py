@@ -1,0 +1,175 @@
+"""The handlers of the jobs about workspaces and their index."""
+
+import os
+import time
+from collections import Counter
+from pathlib import Path
+
+from msgspec.structs import asdict
+
+from cortex.code.index import blob_rows
+from cortex.code.storage import measure_database, transaction
+from cortex.code.trees.disk_tree import DiskTree
+from cortex.code.worker.context import JobContext
+from cortex.code.workspaces import access, background, jobs, locating, registry, verification, work_file
+from cortex.code.workspaces.model import (
+    IndexStatus,
+    WorkspaceDeleted,
+    WorkspaceDetails,
+    WorkspaceList,
+    WorkspaceVerification,
+)
+from cortex.code.workspaces.workspace import Workspace
+from cortex.errors import Conflict, Forbidden, Invalid
+from cortex.plurals import counted
+
+LISTED_FILES_MAX = 200
+# `status` parses for at most this long, and reports the rest as pending.
+STATUS_SECONDS = 2.0
+
+
+def index_code(ctx: JobContext, job: jobs.IndexCode) -> IndexStatus:
+    """Index a tree completely, and delete what no tree needs."""
+    target = access.find_target(ctx, job)
+    with access.use_workspace(ctx, target.record) as workspace:
+        if job.rebuild:
+            workspace.index.reset()
+        elif job.retry:
+            workspace.retry(lambda: _lift_quarantine(workspace))
+        workspace.check_index()
+        status = _index_target(ctx, workspace, target, None)
+        workspace.retry(lambda: list(background.collect_garbage(workspace.index, workspace.trees, int(time.time()))))
+        return status
+
+
+def show_index_status(ctx: JobContext, job: jobs.ShowIndexStatus) -> IndexStatus:
+    """Report on a tree without waiting for a first index."""
+    target = access.find_target(ctx, job)
+    with access.use_workspace(ctx, target.record) as workspace:
+        return _index_target(ctx, workspace, target, time.monotonic() + STATUS_SECONDS)
+
+
+def create_workspace(ctx: JobContext, job: jobs.CreateWorkspace) -> WorkspaceDetails:
+    """Register a folder. Nothing is written to it, and it is not created."""
+    if not ctx.caller.may_register:
+        raise Forbidden("only an admin of all projects may register a folder of this machine")
+    if ctx.caller.folder is None and not Path(job.root_path or "").is_absolute():
+        raise Invalid("root_path must be an absolute path on the node's machine")
+    root = access.expand_folder(job.root_path or ".", Path(ctx.caller.folder or "/"))
+    existing = next((folder for folder in (root, *root.parents) if os.access(folder, os.F_OK)), None)
+    if existing is None or not existing.is_dir():
+        raise Invalid(f"{existing or root} is not a folder", "give a folder, or a path where one can be made")
+    if root.is_relative_to(ctx.settings.folder.resolve()) or root == root.parent:
+        raise Invalid(f"{root} cannot be a workspace", "give a project's folder")
+    if job.root_path is None and locating.is_too_wide(root):
+        raise Invalid(f"{root} is too wide to be indexed unasked", "give the folder")
+    location = locating.locate_root(root) if job.root_path else locating.locate_folder(root, ())
+    record = registry.create_workspace(ctx.settings.folder, job.name, location, ctx.caller.project, job.workspace_type)
+    with access.use_workspace(ctx, record) as workspace:
+        return _describe_workspace(workspace)
+
+
+def list_workspaces(ctx: JobContext, job: jobs.ListWorkspaces) -> WorkspaceList:
+    """The project of an unreadable workspace is unknown, so only a caller who sees all projects hears of it."""
+    everything = registry.list_workspaces(ctx.settings.folder)
+    visible = [record for record in everything.workspaces if ctx.caller.reaches(record.project)]
+    return everything if ctx.caller.projects is None else WorkspaceList(visible)
+
+
+def show_workspace(ctx: JobContext, job: jobs.ShowWorkspace) -> WorkspaceDetails:
+    """Describe a workspace without scanning its folders."""
+    with access.open_workspace(ctx, job) as workspace:
+        return _describe_workspace(workspace)
+
+
+def delete_workspace(ctx: JobContext, job: jobs.DeleteWorkspace) -> WorkspaceDeleted:
+    """Delete a workspace, unless that would lose kept content."""
+    record = access.choose_record(ctx, registry.list_workspaces(ctx.settings.folder).workspaces, job.workspace)
+    with access.use_workspace(ctx, record) as workspace:
+        if not job.force and (kept := len(work_file.list_contents(workspace.work_db))):
+            raise Conflict(
+                f"{record.name} keeps {counted(kept, 'file version')} that may exist nowhere else",
+                "add --force to delete it anyway",
+            )
+        ctx.discard(workspace.folder)
+        registry.delete_workspace(ctx.settings.folder, record)
+    return WorkspaceDeleted(record.name, record.root)
+
+
+def verify_workspace(ctx: JobContext, job: jobs.VerifyWorkspace) -> WorkspaceVerification:
+    """Check both files, then read every file of the caller's tree again, whatever its stat data says."""
+    target = access.find_target(ctx, job)
+    with access.use_workspace(ctx, target.record) as workspace:
+        kept, problems = verification.check_work_file(workspace.work_db, ctx.progress)
+        if repairs := verification.check_index(workspace.index.db, ctx.progress):
+            workspace.index.reset()
+            workspace.check_index()
+        tree = workspace.tree(start=target.root)
+        if not problems:  # a refresh writes to the work file
+            workspace.refresh(tree, ctx.progress)
+            if isinstance(tree, DiskTree):
+                tree.distrust_stat_data()
+            workspace.view(tree, ctx.progress)
+        return WorkspaceVerification(
+            workspace=target.record.name,
+            ok=not problems,
+            files=len(tree.files),
+            kept_contents=kept,
+            problems=problems,
+            repairs=repairs,
+        )
+
+
+def _lift_quarantine(workspace: Workspace) -> None:
+    with transaction(workspace.index.db) as tx:
+        blob_rows.delete_blobs(tx, blob_rows.list_quarantined(tx))
+
+
+def _describe_workspace(workspace: Workspace) -> WorkspaceDetails:
+    return WorkspaceDetails(
+        **asdict(workspace.record),
+        worktrees=workspace.retry(workspace.worktrees),
+        index_bytes=measure_database(workspace.index.path),
+        work_bytes=measure_database(workspace.folder / work_file.WORK_FILE_NAME),
+    )
+
+
+def _index_target(
+    ctx: JobContext, workspace: Workspace, target: access.JobTarget, deadline: float | None
+) -> IndexStatus:
+    started, parsed_before = time.monotonic(), workspace.indexer.parsed_count
+
+    def index_and_describe() -> IndexStatus:
+        view = workspace.view(workspace.tree(target.tree_name, target.root), ctx.progress, deadline)
+        lines, units = blob_rows.count_lines_and_units(view.db, view.sources.values())
+        skipped = sorted(view.skipped(), key=lambda file: file.reason != "quarantined")
+        return IndexStatus(
+            tree=view.info,
+            source_files=len(view.sources),
+            lines=lines,
+            units=units,
+            languages=dict(Counter(sorted(filter(None, map(view.language, view.sources)))).most_common()),
+            parsed=workspace.indexer.parsed_count - parsed_before,
+            seconds=round(time.monotonic() - started, 3),
+            skipped=skipped[:LISTED_FILES_MAX],
+            skipped_count=len(skipped),
+            syntax_errors=dict(sorted(view.syntax_errors.items())[:LISTED_FILES_MAX]),
+            syntax_error_count=len(view.syntax_errors),
+            worktrees=len(workspace.worktrees()),
+            index_bytes=measure_database(workspace.index.path),
+            in_worker=ctx.in_worker,
+            scan_reason=view.tree.walker.feed.failure if isinstance(view.tree, DiskTree) else None,
+        )
+
+    return workspace.retry(index_and_describe)
+
+
+HANDLERS = (
+    index_code,
+    show_index_status,
+    create_workspace,
+    list_workspaces,
+    show_workspace,
+    delete_workspace,
+    verify_workspace,
+)

@@ -1,0 +1,93 @@
+"""Which repository or plain folder a folder belongs to."""
+
+import os
+import tempfile
+from collections.abc import Sequence
+from itertools import islice, takewhile
+from pathlib import Path
+from typing import NamedTuple
+
+from cortex.code.trees.git_layout import find_git_folders, real_path, repository_root
+from cortex.code.workspaces.model import WorkspaceRecord, WorkspaceType
+from cortex.settings.project_detection import user_home
+from cortex.syntax.detection import detect_language
+
+_MANIFESTS: dict[str, WorkspaceType] = {
+    "pyproject.toml": "python",
+    "setup.py": "python",
+    "Cargo.toml": "rust_cargo",
+    "package.json": "typescript",
+    "go.mod": "go_modules",
+    "pom.xml": "mixed",
+    "settings.gradle": "mixed",
+    "settings.gradle.kts": "mixed",
+    "composer.json": "mixed",
+    "Gemfile": "mixed",
+}
+_SAMPLED_FOLDERS_MAX = 200
+
+
+class TreeLocation(NamedTuple):
+    """The root of a tree, the root of its workspace, and the git common directory if there is one."""
+
+    tree_root: Path
+    workspace_root: Path
+    git_folder: Path | None = None
+
+    def belongs_to(self, record: WorkspaceRecord) -> bool:
+        """Whether this is a tree of the workspace."""
+        same_repository = self.git_folder is not None and str(self.git_folder) == record.git_folder
+        return same_repository or str(self.workspace_root) == record.root
+
+
+def locate_root(root: Path) -> TreeLocation:
+    """The location of the tree whose root is exactly this folder."""
+    folders = find_git_folders(root)
+    if folders is None:
+        return TreeLocation(root, root)
+    workspace_root = repository_root(root, folders)
+    return TreeLocation(workspace_root if root == folders.private else root, workspace_root, folders.common)
+
+
+def locate_folder(folder: Path, records: Sequence[WorkspaceRecord]) -> TreeLocation:
+    """The tree that holds a folder.
+
+    That is the nearest repository or workspace that a person created; else the nearest folder that was adopted before
+    or has a manifest; else the folder itself. A repository of dotfiles in the home folder does not claim all below it.
+    """
+    created = {record.root for record in records if not record.adopted}
+    upwards = (folder, *folder.parents)
+    for root in upwards:
+        if str(root) in created or (find_git_folders(root) and not is_too_wide(root)):
+            return locate_root(root)
+    adopted = {record.root for record in records}
+    for root in takewhile(lambda above: not is_too_wide(above), upwards):
+        if str(root) in adopted or _list_manifest_types(root):
+            return locate_root(root)
+    return locate_root(folder)
+
+
+def is_too_wide(folder: Path) -> bool:
+    """Whether a folder is the home folder, the temporary folder or above them. Nobody indexes those by accident."""
+    shared = (user_home() or folder.anchor, tempfile.gettempdir(), folder.anchor)
+    return any(real_path(Path(path)).is_relative_to(folder) for path in shared)
+
+
+def may_hold_source(folder: Path) -> bool:
+    """False if a quick look proves that a folder has no source file outside hidden folders."""
+    walk = os.walk(folder)
+    for _, folders, files in islice(walk, _SAMPLED_FOLDERS_MAX):
+        if any(map(detect_language, files)):
+            return True
+        folders[:] = [name for name in folders if not name.startswith(".")]
+    return next(walk, None) is not None
+
+
+def detect_type(root: Path) -> WorkspaceType:
+    """The type that the manifests in a root agree on."""
+    types = _list_manifest_types(root)
+    return types.pop() if len(types) == 1 else "mixed"
+
+
+def _list_manifest_types(folder: Path) -> set[WorkspaceType]:
+    return {kind for name, kind in _MANIFESTS.items() if os.access(folder / name, os.F_OK)}

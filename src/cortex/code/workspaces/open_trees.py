@@ -1,0 +1,123 @@
+"""Finding the trees of one workspace by folder or name, and keeping the recently used ones open."""
+
+import os
+from collections.abc import Iterable
+from pathlib import Path
+
+from cortex.code.trees import git_layout, paths
+from cortex.code.trees.disk_tree import DiskTree
+from cortex.code.trees.git import Git, GitHead
+from cortex.code.trees.git_layout import MAIN_TREE_ID, GitFolders, find_git_folders
+from cortex.code.trees.tree import ReadBlob, Tree
+from cortex.code.trees.walker import FolderWalker
+from cortex.code.workspaces.model import Worktree
+from cortex.errors import Invalid, NotFound, Unavailable
+
+OPEN_TREES_MAX = 24
+OPEN_FILES_MAX = 100_000
+
+
+class OpenTrees:
+    """The open trees, by root, commit or id; the most recently used is last."""
+
+    def __init__(self, root: Path, own_folder: Path, read_kept: ReadBlob, *, watch: bool) -> None:
+        self.root = root
+        self.git_folders = folders = find_git_folders(root)
+        self.git = Git(root, folders) if folders else None
+        self.algorithm = git_layout.hash_algorithm(folders.common) if folders else "sha1"
+        self.by_key: dict[Path | str, Tree] = {}
+        self._own_folder = git_layout.real_path(own_folder)
+        self._read_kept = read_kept
+        self._watch = watch
+
+    def read_blob(self, blob: str) -> bytes | None:
+        """The content of a blob from the work file or from git; None if neither has it."""
+        content = self._read_kept(blob)
+        try:
+            return self.git.read_blob(blob) if content is None and self.git else content
+        except Unavailable:  # git is not installed, as every answer says
+            return None
+
+    def list_worktrees(self, seen_roots: Iterable[Path]) -> list[Worktree]:
+        """The folders of the workspace that exist now. `seen_roots` adds those that were moved behind git's back."""
+        if self.git_folders is None:
+            return [Worktree(MAIN_TREE_ID, self.root.name, str(self.root))]
+        common, worktrees = self.git_folders.common, []
+        for root in dict.fromkeys([self.root, *git_layout.list_linked_roots(common), *seen_roots]):
+            folders = find_git_folders(root)
+            if folders and folders.common == common and _is_worktree(root, folders):
+                worktrees.append(Worktree(folders.tree_id, root.name, str(root), git_layout.read_branch(folders)))
+        return worktrees
+
+    def open_root(self, root: Path) -> Tree:
+        """The tree of a worktree's root. For a bare repository, that is its HEAD."""
+        folders = find_git_folders(root)
+        if folders and not _is_worktree(root, folders):
+            return self.open_revision("HEAD", self.git)
+        tree = self.by_key.get(root)
+        if not isinstance(tree, DiskTree) or tree.git_folders != folders:
+            self.close_tree(root)
+            tree = DiskTree(FolderWalker(root, self._own_folder, watch=self._watch), self.algorithm, self.read_blob)
+        return self.keep_open(root, tree)
+
+    def open_named(self, name: str, worktrees: list[Worktree], start: Path) -> Tree:
+        """The worktree with this root, branch or folder name; else a revision, as the worktree `start` reads it."""
+        for field in ("root", "branch", "name"):
+            roots = [worktree.root for worktree in worktrees if getattr(worktree, field) == name]
+            if len(roots) > 1:
+                raise Invalid(f"{len(roots)} worktrees are called {name}", f"give a folder, such as {roots[0]}")
+            if roots:
+                return self.open_root(Path(roots[0]))
+        folders = find_git_folders(start)
+        return self.open_revision(name, Git(start, folders) if folders else None)
+
+    def open_revision(self, revision: str, git: Git | None) -> Tree:
+        """The tree of a branch, tag or commit."""
+        try:
+            commit = git.find_commit(revision) if git else None
+        except Unavailable as error:
+            raise NotFound(f"the revision {revision} cannot be read: {error.message}", error.hint) from None
+        if commit is None:
+            raise NotFound(
+                f"there is no worktree or revision {revision}", "`cortex workspace show` lists the worktrees"
+            )
+        return self.open_commit(commit)
+
+    def open_commit(self, commit: str | None) -> Tree:
+        """The tree of a commit; an empty one for None."""
+        key = f"commits/{commit or 'none'}"
+        tree = self.by_key.get(key)
+        if tree is None:
+            tree = Tree(key, "commit", "commit", self.read_blob)
+            tree.head = GitHead(None, commit)
+            tree.replace_files(self.git.list_commit(commit) if self.git and commit else {})
+        return self.keep_open(key, tree)
+
+    def keep_open(self, key: Path | str, tree: Tree) -> Tree:
+        """Note that a tree was used. A virtual tree is added in this way, with its id as the key."""
+        self.by_key.pop(key, None)
+        self.by_key[key] = tree
+        return tree
+
+    def is_full(self) -> bool:
+        """Whether more trees or files are open than the limits allow."""
+        files = sum(len(tree.files) for tree in self.by_key.values())
+        return len(self.by_key) > OPEN_TREES_MAX or (files > OPEN_FILES_MAX and len(self.by_key) > 2)
+
+    def close_tree(self, key: Path | str) -> None:
+        """Close a tree if it is open."""
+        if tree := self.by_key.pop(key, None):
+            tree.close()
+
+    def close_surplus(self) -> None:
+        """Close the trees whose folder is gone, and the least recently used ones beyond the limits."""
+        for key in list(self.by_key):
+            if self.is_full() or (isinstance(key, Path) and not os.access(key, os.F_OK)):
+                self.close_tree(key)
+        if self.git:
+            self.git.close()
+
+
+def _is_worktree(root: Path, folders: GitFolders) -> bool:
+    is_bare = root == folders.common or (folders.private == folders.common and git_layout.is_bare(folders.common))
+    return not is_bare and paths.printable(str(root)) == str(root)

@@ -1,0 +1,157 @@
+"""The workspaces of one Cortex home. Each is a folder in `code/`, and its work file says what it stands for."""
+
+import hashlib
+import re
+import shutil
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from functools import lru_cache
+from itertools import chain, count
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from cortex.code.storage import hold_lock
+from cortex.code.trees import paths
+from cortex.code.trees.blobs import stamp_file
+from cortex.code.workspaces import work_file
+from cortex.code.workspaces.locating import TreeLocation, detect_type
+from cortex.code.workspaces.model import WorkspaceList, WorkspaceRecord, WorkspaceType
+from cortex.code.workspaces.work_file import WORK_FILE_NAME
+from cortex.db.connect import create_file
+from cortex.errors import Conflict, CortexError, Invalid, Unavailable
+from cortex.system.files import sync_folder
+from cortex.system.folder_identity import identify_folder
+from cortex.times import now
+
+# A workspace is built and removed under this name, so that it appears and disappears in one step.
+_SCRATCH_NAME = ".unfinished"
+_ADOPTED_NAME_CHARACTERS_MAX = 40
+
+
+def list_workspaces(folder: Path) -> WorkspaceList:
+    """All workspaces, the oldest first. One unreadable work file does not hide the others."""
+    records, unreadable = [], []
+    for path in sorted(folder.glob(f"[!.]*/{WORK_FILE_NAME}")):
+        try:
+            records.append(_read_record(path, (stamp_file(path), stamp_file(Path(f"{path}-wal")))))
+        except CortexError as error:
+            unreadable.append(str(error))
+    return WorkspaceList(sorted(records, key=lambda record: record.created_at), unreadable)
+
+
+def adopt_workspace(folder: Path, location: TreeLocation, project: str) -> WorkspaceRecord:
+    """The workspace of a location, registered under its folder's name if it is new."""
+    with _lock_registry(folder) as records:
+        if existing := _find_or_follow(folder, records, location):
+            return existing
+        names = {record.name for record in records}
+        name = next(name for name in _number(_suggest_name(location.workspace_root)) if name not in names)
+        return _insert(folder, _make_record(name, location, project))
+
+
+def create_workspace(
+    folder: Path, name: str, location: TreeLocation, project: str, workspace_type: WorkspaceType | None
+) -> WorkspaceRecord:
+    """Register a location by name. A workspace that was adopted there takes the name and keeps its work."""
+    with _lock_registry(folder) as records:
+        existing = _find_or_follow(folder, records, location)
+        if any(other.name == name and not (existing and existing.id == other.id) for other in records):
+            raise Conflict(f"a workspace named {name} exists already", "choose another name")
+        if existing and not existing.adopted and existing.name != name:
+            raise Conflict(f"{existing.root} is the workspace {existing.name} already", "use that one, or delete it")
+        record = existing or _make_record(name, location, project)
+        workspace_type = workspace_type or record.workspace_type
+        record = replace(record, name=name, project=project, workspace_type=workspace_type, adopted=False)
+        return _update(folder, record) if existing else _insert(folder, record)
+
+
+def delete_workspace(folder: Path, record: WorkspaceRecord) -> None:
+    """Remove the index and the work file of a workspace."""
+    with _lock_registry(folder):
+        shutil.rmtree((folder / record.id).rename(folder / _SCRATCH_NAME))
+
+
+@contextmanager
+def _lock_registry(folder: Path) -> Iterator[list[WorkspaceRecord]]:
+    with hold_lock(folder / "registry.lock"):
+        shutil.rmtree(folder / _SCRATCH_NAME, ignore_errors=True)
+        try:
+            yield list_workspaces(folder).workspaces
+        except OSError as error:
+            raise Unavailable(f"{folder} cannot be changed ({error.strerror})", "try again") from None
+
+
+@lru_cache(maxsize=1_024)
+def _read_record(path: Path, _stamps: object) -> WorkspaceRecord:
+    with closing(work_file.open_work_file(path)) as db, work_file.translate_errors(path):
+        return work_file.read_record(db, path.parent.name)
+
+
+def _find_or_follow(folder: Path, records: list[WorkspaceRecord], location: TreeLocation) -> WorkspaceRecord | None:
+    """The workspace at a location. If its root was renamed to there, the record is updated."""
+    if existing := next(filter(location.belongs_to, records), None):
+        return existing
+    identity = _identify(location.workspace_root)
+    for record in records:
+        if identity and record.root_identity == identity != _identify(Path(record.root)):
+            moved = _make_record(record.name, location, record.project)
+            return _update(folder, replace(record, root=moved.root, git_folder=moved.git_folder))
+    return None
+
+
+def _make_record(name: str, location: TreeLocation, project: str) -> WorkspaceRecord:
+    root = location.workspace_root
+    for path in map(str, location):
+        if paths.printable(path) != path:
+            raise Invalid(f"the path {paths.printable(path)} is not UTF-8", "rename the folder")
+    return WorkspaceRecord(
+        id=f"{_suggest_name(root)}-{hashlib.sha256(bytes(root)).hexdigest()[:8]}",
+        name=name,
+        root=str(root),
+        git_folder=str(location.git_folder) if location.git_folder else None,
+        project=project,
+        workspace_type=detect_type(location.tree_root),
+        adopted=True,
+        created_at=now(),
+        root_identity=_identify(root),
+    )
+
+
+def _insert(folder: Path, record: WorkspaceRecord) -> WorkspaceRecord:
+    for workspace_id in _number(record.id):
+        path = folder / workspace_id / WORK_FILE_NAME
+        if not path.exists():
+            break
+        # Either a workspace that moved away, or this root's own, unreadable one: starting anew would hide its work.
+        try:
+            _read_record(path, object())
+        except CortexError as error:
+            raise type(error)(error.message, f"restore or upgrade, or move {path.parent} away to start anew") from None
+    create_file(folder / _SCRATCH_NAME / WORK_FILE_NAME)
+    _update(folder, replace(record, id=_SCRATCH_NAME))
+    shutil.rmtree(path.parent, ignore_errors=True)  # an index without a work file
+    (folder / _SCRATCH_NAME).rename(path.parent)
+    sync_folder(folder)
+    return replace(record, id=workspace_id)
+
+
+def _update(folder: Path, record: WorkspaceRecord) -> WorkspaceRecord:
+    path = folder / record.id / WORK_FILE_NAME
+    with closing(work_file.open_work_file(path)) as db, work_file.translate_errors(path):
+        work_file.write_record(db, record)
+    return record
+
+
+def _identify(root: Path) -> str | None:
+    identity = identify_folder(root)
+    return f"{identity.inode}:{identity.created_ns}" if identity and identity.created_ns else None
+
+
+def _suggest_name(root: Path) -> str:
+    name = root.parent.name if root.name in {".git", ".bare"} else root.name.removesuffix(".git")
+    return re.sub(r"[^\w.-]+", "-", name).strip(".-")[:_ADOPTED_NAME_CHARACTERS_MAX] or "workspace"
+
+
+def _number(name: str) -> Iterator[str]:
+    return chain([name], (f"{name}-{number}" for number in count(2)))

@@ -1,0 +1,87 @@
+"""Refreshing a tree on disk together with what the index file remembers of it."""
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+
+from cortex.code.index import tree_rows
+from cortex.code.index.index_file import IndexFile
+from cortex.code.index.tree_rows import TreeRow
+from cortex.code.storage import hold_lock, transaction
+from cortex.code.trees.disk_tree import DiskTree
+from cortex.code.trees.git import Git
+from cortex.code.trees.model import SeenChange, compare_files
+from cortex.code.trees.tree import Tree
+from cortex.code.workspaces.open_trees import OpenTrees
+from cortex.db.connect import Tx
+from cortex.errors import Unavailable
+from cortex.progress import Progress
+
+# With more differences than this, a tree is stored against its new HEAD.
+_DIFFERENCES_MAX = 500
+
+
+def refresh_tree(
+    index: IndexFile,
+    trees: OpenTrees,
+    tree: DiskTree,
+    announce: Callable[[Sequence[SeenChange]], None],
+    progress: Progress,
+) -> None:
+    """Bring a tree up to date with its folder.
+
+    Changes are announced before they are recorded, so a crash repeats an announcement and never drops one. The lock
+    lets processes announce them in the order in which they happened.
+    """
+
+    def record(changes: Sequence[SeenChange]) -> None:
+        announce([change for change in changes if change.new or not tree.is_hidden(change.path)])
+        tree.apply(changes)
+        tree.note_previous(changes)
+        with transaction(index.db) as tx:
+            tree_rows.save_changes(tx, tree.root, changes, tree.revision)
+
+    with hold_lock(index.path.with_name("scan.lock"), progress):
+        row = tree_rows.find_tree(index.db, tree.root)
+        if row is None or row.revision != tree.revision:
+            _load(index.db, trees, tree, row)
+        head, fingerprints = tree.head, tree.fingerprints
+        tree.refresh(record, progress)
+        if tree.fingerprints != fingerprints:
+            tree_rows.save_fingerprints(index.db, tree.root, tree.fingerprints)
+        has_left_base = row is not None and tree.head.commit not in {head.commit, row.base}
+        if has_left_base and len(tree.previous) > _DIFFERENCES_MAX:
+            _store(index.db, tree, trees.open_commit(tree.head.commit))
+
+
+def _load(db: Tx, trees: OpenTrees, tree: DiskTree, row: TreeRow | None) -> None:
+    """Take over what any process last saw. A folder that was never seen starts as its HEAD."""
+    tree.suspect()
+    if row is not None:
+        with suppress(Unavailable):  # git has pruned the base, or is gone
+            tree.copy_files(trees.open_commit(row.base))
+            differences = tree_rows.read_differences(db, row.id)
+            tree.apply(differences)
+            tree.note_previous(differences)
+            tree.fingerprints = tree_rows.read_fingerprints(db, row.id)
+        if tree.revision == row.revision:
+            return
+    base = _open_head(trees, tree)
+    if row is not None or not tree.files:
+        tree.copy_files(base)
+    _store(db, tree, base)
+
+
+def _open_head(trees: OpenTrees, tree: DiskTree) -> Tree:
+    if tree.git_folders:
+        with suppress(Unavailable):  # the tree is then read as a plain folder, and says so
+            return trees.open_commit(Git(tree.root, tree.git_folders).read_head().commit)
+    return trees.open_commit(None)
+
+
+def _store(db: Tx, tree: DiskTree, base: Tree) -> None:
+    differences = compare_files(base.files, tree.files)
+    tree.previous.clear()
+    tree.note_previous(differences)
+    with transaction(db):
+        tree_rows.start_tree(db, tree.root, base.head.commit)
+        tree_rows.save_changes(db, tree.root, differences, tree.revision)

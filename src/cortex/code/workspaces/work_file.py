@@ -1,0 +1,116 @@
+"""The work file of a workspace: what cannot be derived again. It is migrated, and never thrown away."""
+
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from functools import cache
+from pathlib import Path
+
+import apsw
+import msgspec
+
+from cortex.code.compression import compress, decompress
+from cortex.code.storage import BUSY_TIMEOUT_MS, transaction
+from cortex.code.trees.blobs import hash_blob
+from cortex.code.workspaces.model import WorkspaceRecord
+from cortex.db.connect import Tx, connect, enable_wal, integer
+from cortex.db.sqlite_errors import translate
+from cortex.errors import Corrupt, Unavailable
+
+WORK_FILE_NAME = "work.db"
+APPLICATION_ID = 0x43747857  # "CtxW"
+
+_CACHE_KIB = 512
+_LOG_PAGES = 100
+_COLUMNS = [name for name in WorkspaceRecord.__struct_fields__ if name != "id"]
+_RESTORE_HINT = "restore a backup with `cortex restore FROM`"
+
+
+@cache
+def load_migrations() -> tuple[str, ...]:
+    """The SQL of the files in `migrations/`, in order. A file that was released never changes."""
+    files = sorted(Path(__file__).with_name("migrations").glob("*.sql"))
+    assert [int(file.name[:4]) for file in files] == list(range(1, len(files) + 1)), "numbered without gaps"
+    return tuple(file.read_text(encoding="utf-8") for file in files)
+
+
+@contextmanager
+def translate_errors(path: Path | str) -> Iterator[None]:
+    """Raise SQLite's errors on a file as Cortex's."""
+    try:
+        yield
+    except apsw.Error as error:
+        raise translate(error, str(path)) from error
+
+
+def open_work_file(path: Path) -> Tx:
+    """Connect to an existing work file and apply the migrations that it lacks."""
+    with ExitStack() as on_failure, translate_errors(path):
+        db = connect(path, busy_timeout_ms=BUSY_TIMEOUT_MS, pages_kib=_CACHE_KIB)
+        on_failure.callback(db.close)
+        is_outdated = bool(_list_pending(db))
+        enable_wal(db, BUSY_TIMEOUT_MS)
+        db.execute(f"PRAGMA wal_autocheckpoint = {_LOG_PAGES}; PRAGMA journal_size_limit = 0").fetchall()
+        if is_outdated:
+            with transaction(db):
+                for sql in _list_pending(db):
+                    db.execute(sql).fetchall()
+                db.execute(f"PRAGMA user_version = {len(load_migrations())}; PRAGMA application_id = {APPLICATION_ID}")
+        on_failure.pop_all()
+    return db
+
+
+def _list_pending(db: Tx) -> tuple[str, ...]:
+    version = integer(db, "PRAGMA user_version")
+    if integer(db, "PRAGMA application_id") != APPLICATION_ID and integer(db, "SELECT count(*) FROM sqlite_schema"):
+        raise Corrupt(f"{db.filename} is not a work file of Cortex", _RESTORE_HINT)
+    if version > len(load_migrations()):
+        raise Unavailable(f"{db.filename} was written by a newer Cortex (schema {version})", "upgrade cortex-memory")
+    return load_migrations()[version:]
+
+
+def read_record(db: Tx, workspace_id: str) -> WorkspaceRecord:
+    """The workspace that a work file belongs to."""
+    try:
+        (row,) = db.execute(f"SELECT {', '.join(_COLUMNS)} FROM workspace")
+        return msgspec.convert(dict(zip(_COLUMNS, row, strict=True), id=workspace_id), WorkspaceRecord, strict=False)
+    except (ValueError, msgspec.ValidationError):
+        raise Corrupt(f"{db.filename} does not say which workspace it belongs to", _RESTORE_HINT) from None
+
+
+def write_record(db: Tx, record: WorkspaceRecord) -> None:
+    """Replace the record of a work file. Its revision never goes back."""
+    with transaction(db):
+        revision = integer(db, "SELECT coalesce(max(revision), 0) FROM workspace")
+        db.execute("DELETE FROM workspace")
+        db.execute(
+            f"INSERT INTO workspace ({', '.join(_COLUMNS)}) VALUES ({', '.join(f':{name}' for name in _COLUMNS)})",
+            msgspec.structs.asdict(record) | {"revision": revision},
+        )
+
+
+def count_revision(tx: Tx) -> None:
+    """Note that a tree of the workspace changed."""
+    tx.execute("UPDATE workspace SET revision = revision + 1")
+
+
+def keep_content(tx: Tx, blob: str, content: bytes) -> None:
+    """Store the content of a blob, once."""
+    if not tx.execute("SELECT 1 FROM content WHERE oid = ?", (blob,)).get:
+        tx.execute("INSERT INTO content (oid, size, data) VALUES (?, ?, ?)", (blob, len(content), compress(content)))
+
+
+def read_content(db: Tx, blob: str) -> bytes | None:
+    """The kept content of a blob, checked against its id; None if it is not kept. Raises Corrupt."""
+    with translate_errors(db.filename):
+        data = db.execute("SELECT data FROM content WHERE oid = ?", (blob,)).get
+    if data is None:
+        return None
+    content = decompress(data)
+    if content is None or hash_blob(content, "sha1" if len(blob) == 40 else "sha256") != blob:
+        raise Corrupt(f"the content {blob} in {db.filename} is damaged", _RESTORE_HINT)
+    return content
+
+
+def list_contents(db: Tx) -> list[str]:
+    """The blobs whose content is kept."""
+    return [blob for (blob,) in db.execute("SELECT oid FROM content")]

@@ -1,0 +1,224 @@
+"""An open workspace: its two files, its trees and their views. One job uses it at a time."""
+
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
+from pathlib import Path
+from typing import TypeAlias, TypeVar
+
+from cortex.code.index import blob_rows, garbage, tree_rows
+from cortex.code.index.index_file import DAMAGE, IndexFile
+from cortex.code.index.indexer import BlobIndexer, make_key
+from cortex.code.index.parsers import PARSERS
+from cortex.code.index.view import IndexedTree
+from cortex.code.jobs import CodeSettings
+from cortex.code.storage import identify_file, transaction
+from cortex.code.trees.comparison import compare_trees
+from cortex.code.trees.disk_tree import ChangedMeanwhile, DiskTree
+from cortex.code.trees.git_layout import find_git_folders
+from cortex.code.trees.model import FileEntry, PathChange, SeenChange
+from cortex.code.trees.tree import Tree
+from cortex.code.units import Unit
+from cortex.code.worker.residents import Resident
+from cortex.code.workspaces import background, work_file
+from cortex.code.workspaces.model import WorkspaceRecord, Worktree
+from cortex.code.workspaces.open_trees import OpenTrees
+from cortex.code.workspaces.tree_state import refresh_tree
+from cortex.errors import NotFound
+from cortex.progress import Progress, silent
+
+T = TypeVar("T")
+
+# Is given each batch of changes on disk at least once, inside a transaction of the work file. For a worktree that is
+# seen for the first time, those are its differences from HEAD. A listener must not refresh a tree.
+ChangeListener: TypeAlias = Callable[["Workspace", DiskTree, Sequence[SeenChange]], None]
+
+# How often a question is asked again when files or the index change under it.
+RETRIES_MAX = 3
+# How many trees keep their resolver and other caches.
+WARM_TREES_MAX = 4
+
+
+class Workspace(Resident):
+    """`work_db` is the connection to the work file, `index.db` that to the index."""
+
+    def __init__(
+        self, record: WorkspaceRecord, settings: CodeSettings, *, watch: bool, listeners: Sequence[ChangeListener] = ()
+    ) -> None:
+        self.record = record
+        self.settings = settings
+        self.folder = settings.folder / record.id
+        self.listeners = listeners
+        with ExitStack() as on_failure:
+            self.work_db = work_file.open_work_file(self.folder / work_file.WORK_FILE_NAME)
+            on_failure.callback(self.work_db.close)
+            self.index = IndexFile(self.folder)
+            on_failure.pop_all()
+        self.indexer = BlobIndexer(self.index, settings.file_kb << 10)
+        read_kept = partial(work_file.read_content, self.work_db)
+        self.trees = OpenTrees(Path(record.root), settings.folder, read_kept, watch=watch)
+        # The most recently used is last.
+        self._views: dict[Tree, IndexedTree] = {}
+        self._work_identity = identify_file(self.folder / work_file.WORK_FILE_NAME)
+        self._chores: Iterator[None] | None = None
+        self._jobs = 0
+
+    def is_outdated(self, record: WorkspaceRecord) -> bool:
+        """Whether it must be opened again: it was renamed, moved or restored, or became a repository."""
+        return (
+            (record.name, record.root) != (self.record.name, self.record.root)
+            or identify_file(self.folder / work_file.WORK_FILE_NAME) != self._work_identity
+            or find_git_folders(self.trees.root) != self.trees.git_folders
+        )
+
+    @contextmanager
+    def serve_job(self, record: WorkspaceRecord, settings: CodeSettings) -> Iterator[None]:
+        """Surrounds each job. Trees stay open until the outermost one ends."""
+        self.record, self.settings = record, settings
+        if not self._jobs:
+            self.check_index()
+        self._jobs += 1
+        try:
+            yield
+        finally:
+            self._jobs -= 1
+            if not self._jobs:
+                self._release_surplus()
+
+    def check_index(self) -> None:
+        """Drop the views if the index was emptied or collected, or the size cap changed."""
+        if not self.index.check() or self.indexer.source_bytes_max != self.settings.file_kb << 10:
+            self.indexer.source_bytes_max = self.settings.file_kb << 10
+            self._views.clear()
+
+    def retry(self, question: Callable[[], T]) -> T:
+        """Run a question that changes nothing but the index, and rebuild the index if it turns out to be damaged."""
+        for _ in range(RETRIES_MAX):
+            try:
+                answer = question()
+                if self.index.is_current():
+                    return answer
+            except ChangedMeanwhile:
+                pass
+            except DAMAGE:
+                if self.index.is_current():
+                    self.index.reset()
+            self.check_index()
+        return question()
+
+    def worktrees(self) -> list[Worktree]:
+        """The folders of the workspace, the main one first."""
+        return self.trees.list_worktrees(sorted(Path(row.root) for row in tree_rows.list_trees(self.index.db)))
+
+    def tree(self, name: str | None = None, start: Path | None = None) -> Tree:
+        """A worktree or revision by name; without one, the worktree whose root is `start`, or the main one."""
+        start = start or self.trees.root
+        return self.trees.open_root(start) if name is None else self.trees.open_named(name, self.worktrees(), start)
+
+    def refresh(self, tree: Tree, progress: Progress = silent) -> None:
+        """Learn what changed in a tree, without parsing anything."""
+        if isinstance(tree, DiskTree):
+            refresh_tree(self.index, self.trees, tree, partial(self._announce, tree), progress)
+
+    def view(self, tree: Tree, progress: Progress = silent, deadline: float | None = None) -> IndexedTree:
+        """Refresh and index a tree. Past the deadline, a `time.monotonic()`, the view says that it is partial."""
+        view = self._views[tree] = self._views.pop(tree, None) or IndexedTree(self.record.name, tree, self.indexer)
+        for _ in range(RETRIES_MAX):  # a file may change between being hashed and being parsed
+            self.refresh(tree, progress)
+            view.catch_up(progress, deadline)
+            if not tree.unindexed or (deadline is not None and time.monotonic() > deadline):
+                break
+        return view
+
+    def siblings(self, tree: Tree, progress: Progress = silent) -> Iterator[Tree]:
+        """The other worktrees, refreshed, the most recently changed first. Each stays open until the next is taken."""
+        seen_at = {row.root: row.seen_at for row in tree_rows.list_trees(self.index.db)}
+        for worktree in sorted(self.worktrees(), key=lambda worktree: -seen_at.get(worktree.root, 0)):
+            if Path(worktree.root) == tree.root:
+                continue
+            open_before = set(self.trees.by_key)
+            sibling = self.trees.open_root(Path(worktree.root))
+            self.refresh(sibling, progress)
+            yield sibling
+            if self.trees.is_full():
+                for key in self.trees.by_key.keys() - open_before:
+                    self._views.pop(self.trees.by_key[key], None)
+                    self.trees.close_tree(key)
+
+    def changes(self, tree: Tree, against: Tree | None = None) -> list[PathChange]:
+        """What a refreshed tree changed against another; by default against its HEAD."""
+        return compare_trees(against or self.trees.open_commit(tree.head.commit), tree)
+
+    def merge_base(self, tree: Tree, other: Tree) -> Tree | None:
+        """The last commit that two refreshed trees share."""
+        ours, theirs = tree.head.commit, other.head.commit
+        if not (self.trees.git and ours and theirs):
+            return None
+        base = ours if ours == theirs else self.trees.git.find_merge_base(ours, theirs)
+        return self.trees.open_commit(base) if base else None
+
+    def units_of(self, tree: Tree, path: str, blob: str) -> list[Unit]:
+        """The units of a current or earlier blob of a path; none if it is no source or its content is gone."""
+
+        def read(path: str) -> bytes:
+            is_current = path in tree.files and tree.files[path].blob == blob
+            content = tree.read(path) if is_current else tree.read_blob(blob)
+            if content is None:
+                raise NotFound(f"the content {blob} of {path} is not kept")
+            return content
+
+        key = make_key(path, FileEntry(blob))
+        if key and self.indexer.find(key) is None:
+            self.indexer.add({key: path}, read, silent, None)
+        row = self.indexer.find(key) if key else None
+        is_parsed = row and row.summary.language and not row.summary.skip_reason
+        return blob_rows.read_units(self.index.db, row.id) if row and is_parsed else []
+
+    def tick(self) -> None:
+        PARSERS.close_if_idle()
+
+    def work(self) -> bool:
+        if self.is_outdated(self.record) or not self.index.is_current():
+            return False
+        self._chores = self._chores or self._do_chores()
+        return any(True for _ in self._chores)
+
+    def trim(self) -> None:
+        self._chores = iter(())  # warming up would fill the memory again
+        for view in self._views.values():
+            view.drop_caches()
+        self.index.db.release_memory()
+
+    def close(self) -> None:
+        for key in list(self.trees.by_key):
+            self.trees.close_tree(key)
+        self._release_surplus()
+        self.index.close()
+        self.work_db.close(force=True)
+
+    def _announce(self, tree: DiskTree, changes: Sequence[SeenChange]) -> None:
+        if changes:
+            with work_file.translate_errors(self.work_db.filename), transaction(self.work_db) as tx:
+                work_file.count_revision(tx)
+                for listener in self.listeners:
+                    listener(self, tree, changes)
+
+    def _release_surplus(self) -> None:
+        self.trees.close_surplus()
+        still_open = set(self.trees.by_key.values())
+        self._views = {tree: view for tree, view in self._views.items() if tree in still_open}
+        for view in list(self._views.values())[:-WARM_TREES_MAX]:
+            view.drop_caches()
+        self._chores = None
+
+    def _do_chores(self) -> Iterator[None]:
+        """Background work in short steps. Any job starts it over."""
+        for view in self._views.values():
+            yield from background.finish_indexing(view)
+        PARSERS.warm_up()
+        if garbage.is_collection_due(self.index, int(time.time())):
+            yield from background.collect_garbage(self.index, self.trees, int(time.time()))
+        if self._views and self.index.is_current():
+            with suppress(ChangedMeanwhile):  # the next question starts with a new resolver anyway
+                yield from background.warm_resolver(next(reversed(self._views.values())))
