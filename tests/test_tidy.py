@@ -27,6 +27,7 @@ FILE_LINES_MAX_OF = {
     "src/cortex/verify.py": 1_420,
     # Made by a script: nobody writes a line of it.
     "src/cortex/methods.py": 10_000,
+    "src/cortex/requests.py": 10_000,
 }
 FUNCTION_LINES_MAX = 60
 FORBIDDEN_MODULES = {"utils", "helpers", "common", "core", "engine", "manager", "misc"}

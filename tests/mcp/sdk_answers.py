@@ -9,7 +9,7 @@ from cortex.mcp import jsonrpc
 from cortex.mcp.server import build
 from cortex.mcp.session import ClientSession
 from cortex.mcp.transports.sdk_stream import Channel
-from cortex.settings import Settings
+from cortex.settings import Settings, load
 
 
 def sdk_answers(*lines: bytes, settings: Settings | None = None) -> list[bytes]:
@@ -21,7 +21,7 @@ def sdk_answers(*lines: bytes, settings: Settings | None = None) -> list[bytes]:
         async def deliver(item: SessionMessage) -> None:
             found.append(jsonrpc.encode(item.message) + b"\n")
 
-        client = ClientSession(settings, None, None, None)  # type: ignore[arg-type]
+        client = ClientSession(settings or load(), None, None, None)  # type: ignore[arg-type]
         channel = Channel(deliver)
         serving = asyncio.create_task(channel.run(build(lambda _calling: client)))
         for line in lines:

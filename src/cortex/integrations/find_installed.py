@@ -13,7 +13,7 @@ from cortex.integrations import config_paths, file_backup, hooks_entry, mcp_entr
 from cortex.integrations.clients import HOSTS, ClientProgram
 from cortex.integrations.config_paths import MachinePaths, Scope
 from cortex.integrations.hooks import events
-from cortex.integrations.hooks.command import NO_KEEP, split_options
+from cortex.integrations.hooks.command import CODE, NO_KEEP, split_options
 from cortex.integrations.json_edit import elements_of, members_of
 from cortex.settings import project_detection
 
@@ -143,7 +143,10 @@ def _hooks(link: InstalledEntry, text: str, ground: MachinePaths) -> TestableCom
     if not lines and not link.remembered:
         return None
     link = link._replace(keeps=not any(NO_KEEP in hooks_entry.split_words(line) for line in lines.values()))
-    missing = [event for event in hooks_entry.wanted_events(link.host, keep=link.keeps) if event not in lines]
+    code = any(CODE in hooks_entry.split_words(line) for line in lines.values())
+    missing = [
+        event for event in hooks_entry.wanted_events(link.host, keep=link.keeps, code=code) if event not in lines
+    ]
     # Earlier versions installed no prompt hook, and with --no-keep none for compactions.
     newer = {"prompt"} if link.keeps else {"prompt", "compact"}
     if any(events.action_for(event) not in newer for event in missing):

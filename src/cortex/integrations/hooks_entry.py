@@ -12,10 +12,12 @@ from cortex.errors import Conflict
 from cortex.integrations import json_edit
 from cortex.integrations.clients import ClientProgram, Hooks
 from cortex.integrations.hooks import events
-from cortex.integrations.hooks.command import NO_KEEP
+from cortex.integrations.hooks.command import CODE, NO_KEEP
 from cortex.integrations.json_edit import Json, Step, elements_of, members_of
 from cortex.integrations.mcp_entry import LaunchCommand
 from cortex.integrations.reversible_edit import FileEdit
+
+EDIT_HOOK_SECONDS = 10
 
 _HOOK = re.compile(r"\bcortex(?:\.exe)?[\"']? hook ")
 
@@ -27,7 +29,7 @@ def hooks_edit(host: ClientProgram, path: Path, launch: LaunchCommand) -> FileEd
     top = _top(kept, path)
     entries = {
         event: _entry(kept, _line(launch, host.name, event), seconds)
-        for event, seconds in wanted_events(host, keep=launch.keep).items()
+        for event, seconds in wanted_events(host, keep=launch.keep, code=launch.code).items()
     }
 
     def put(text: str) -> str:
@@ -35,7 +37,8 @@ def hooks_edit(host: ClientProgram, path: Path, launch: LaunchCommand) -> FileEd
             text = json_edit.set_value(text, ("version",), kept.version)
         text = _without_others(text, top, entries)  # where sessions were kept until now
         for event, entry in entries.items():
-            text = _put(text, (*top, event), entry, grouped=kept.grouped)
+            matcher = host.edit_hook.matcher if host.edit_hook and host.edit_hook.event == event else None
+            text = _put(text, (*top, event), entry, matcher, grouped=kept.grouped)
         return text
 
     def take(text: str, before: str) -> str:
@@ -53,9 +56,12 @@ def hooks_edit(host: ClientProgram, path: Path, launch: LaunchCommand) -> FileEd
     return FileEdit(path, put, take, partial(json_edit.parse, form=kept.form), marked=host.marked)
 
 
-def wanted_events(host: ClientProgram, *, keep: bool) -> dict[str, int]:
+def wanted_events(host: ClientProgram, *, keep: bool, code: bool = False) -> dict[str, int]:
     """The events that a host is asked for, with their seconds; unless `keep`, only those at which something is told."""
-    return {event: seconds for event, seconds in host.events.items() if keep or events.is_for_recall(host.name, event)}
+    wanted = {
+        event: seconds for event, seconds in host.events.items() if keep or events.is_for_recall(host.name, event)
+    }
+    return wanted | {host.edit_hook.event: EDIT_HOOK_SECONDS} if code and host.edit_hook else wanted
 
 
 def installed_commands(host: ClientProgram, path: Path, text: str) -> dict[str, str]:
@@ -87,12 +93,16 @@ def _entry(kept: Hooks, line: str, seconds: int) -> dict[str, Json]:
     return entry | {"command": line, "timeout": seconds * kept.per_second}
 
 
-def _put(text: str, place: json_edit.Place, entry: dict[str, Json], *, grouped: bool) -> str:
+def _put(text: str, place: json_edit.Place, entry: dict[str, Json], matcher: str | None, *, grouped: bool) -> str:
     """The text with our hook behind one event: where it stood before, or after those of others."""
     there = json_edit.get_value(json_edit.parse(text), place)
     found = next(_ours(there), None)
+    tools: dict[str, Json] = {"matcher": matcher} if matcher else {}
+    entry = entry if grouped else entry | tools
     if found is None:
-        return json_edit.set_value(text, (*place, len(elements_of(there))), {"hooks": [entry]} if grouped else entry)
+        return json_edit.set_value(
+            text, (*place, len(elements_of(there))), {**tools, "hooks": [entry]} if grouped else entry
+        )
     return text if json_edit.get_value(there, found) == entry else json_edit.set_value(text, (*place, *found), entry)
 
 
@@ -136,6 +146,7 @@ def _line(launch: LaunchCommand, host: str, event: str) -> str:
     """A command line as shells read it. Those of Windows take slashes in a path, and Git Bash takes nothing else."""
     options = [word for name, value in launch.given.items() for word in (f"--{name}", value)]
     words = [*launch.words, "hook", host, event, *options, *([] if launch.keep else [NO_KEEP])]
+    words += [CODE] if launch.code else []
     if "\\" in launch.words[0]:
         return subprocess.list2cmdline([word.replace("\\", "/") for word in words])
     return shlex.join(words)

@@ -1,16 +1,24 @@
 """All that Cortex writes for one host: which files, and what into each."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from functools import reduce
 from pathlib import Path
 from typing import NamedTuple
 
 from cortex.errors import CortexError, Forbidden, Invalid
-from cortex.integrations import file_backup, hooks_entry, mcp_entry, reversible_edit, rules_text
+from cortex.integrations import (
+    clients,
+    file_backup,
+    hooks_entry,
+    mcp_entry,
+    reversible_edit,
+    rules_text,
+    worktree_setup,
+)
 from cortex.integrations.clients import ClientProgram, Files
 from cortex.integrations.config_paths import MachinePaths, Scope, all_files, files_to_write
-from cortex.integrations.hooks.command import NO_KEEP
+from cortex.integrations.hooks.command import CODE, NO_KEEP
 from cortex.integrations.json_edit import elements_of, members_of
 from cortex.integrations.mcp_entry import LaunchCommand
 from cortex.integrations.reversible_edit import FileEdit
@@ -31,7 +39,7 @@ def install_edits(
     if skill and host.skills == Files():
         raise Invalid(f"{host.title} reads no skills from files", "leave out --skill")
     # Rules go with hooks: they are for where what a hook says may get lost.
-    wanted = {"server": True, "hooks": hooks, "rules": hooks, "skill": skill}
+    wanted = {"server": True, "hooks": hooks, "rules": hooks, "skill": skill, "worktrees": launch.code}
     parts = _parts(host, files_to_write, scope, ground, launch)
     paths = dict.fromkeys(edit.path for part, edit in parts if wanted[part])
     if scope == "project":
@@ -46,13 +54,14 @@ class InstalledState(NamedTuple):
     """What a host has of Cortex: the settings that it gives to it, whether it runs our hooks, and who wrote that.
 
     It is `strange` where nobody remembers writing it: then it came with the code of the project. `keeps` says whether
-    the hooks keep what happens in sessions.
+    the hooks keep what happens in sessions, `code` whether they speak of the code.
     """
 
     given: dict[str, str]
     hooked: bool
     strange: bool
     keeps: bool
+    code: bool
 
 
 def installed_state(host: ClientProgram, scope: Scope, ground: MachinePaths, home: Path) -> InstalledState:
@@ -71,7 +80,8 @@ def installed_state(host: ClientProgram, scope: Scope, ground: MachinePaths, hom
             given |= mcp_entry.entry_settings(map(str, elements_of(entry.get("args"))), members_of(entry.get("env")))
     strange = not any(_is_ours(path, scope, home) for path in all_files(host.servers.files, scope, ground))
     keeps = not any(NO_KEEP in hooks_entry.split_words(command) for command in commands)
-    return InstalledState(given, bool(commands), strange, keeps)
+    code = any(CODE in hooks_entry.split_words(command) for command in commands)
+    return InstalledState(given, bool(commands), strange, keeps, code)
 
 
 def _texts(
@@ -95,21 +105,32 @@ def _is_inside(path: Path, project: Path) -> bool:
 
 
 def uninstall_edits(
-    host: ClientProgram, scope: Scope | None, ground: MachinePaths, home: Path, launch: LaunchCommand
+    host: ClientProgram,
+    scope: Scope | None,
+    ground: MachinePaths,
+    home: Path,
+    launch: LaunchCommand,
+    staying: Collection[str] = (),
 ) -> list[FileEdit]:
     """What to take out, the last thing first, so that folders are empty when their turn comes.
 
     Where a project's file leads out of it, nothing was put in for the project. Without a scope it is what the person
-    has, and what was written for any project.
+    has, and what was written for any project. What the hosts named in `staying` still need is left.
     """
     if scope is None:
         edits = uninstall_edits(host, "user", ground, home, launch)
         remembered = file_backup.files_in_projects(home)
         for folder in dict.fromkeys(folder for path in remembered for folder in path.parents):
-            there = uninstall_edits(host, "project", ground._replace(project=folder), home, launch)
+            there = uninstall_edits(host, "project", ground._replace(project=folder), home, launch, staying)
             edits += [edit for edit in there if project_detection.resolve_path(edit.path) in remembered]
         return edits
-    parts = [edit for _, edit in _parts(host, all_files, scope, ground, launch)]
+    sharing = worktree_setup.COPYING_HOSTS if host.name in worktree_setup.COPYING_HOSTS else ()
+    is_shared = any(
+        installed_state(clients.BY_NAME[name], scope, ground, home).code for name in sharing if name in staying
+    )
+    parts = [
+        edit for part, edit in _parts(host, all_files, scope, ground, launch) if part != "worktrees" or not is_shared
+    ]
     if scope == "project":
         parts = [edit for edit in parts if _is_inside(edit.path, ground.project)]
     paths = dict.fromkeys(edit.path for edit in reversed(parts))
@@ -130,8 +151,10 @@ def _parts(
         parts += [
             ("hooks", hooks_entry.hooks_edit(host, path, launch)) for path in find(host.hooks.files, scope, ground)
         ]
-    parts += [("rules", rules_text.rules(path)) for path in find(host.rules, scope, ground)]
-    parts += [("skill", rules_text.skill(path)) for path in find(host.skills, scope, ground)]
+    parts += [("rules", rules_text.rules(path, code=launch.code)) for path in find(host.rules, scope, ground)]
+    parts += [("skill", rules_text.skill(path, code=launch.code)) for path in find(host.skills, scope, ground)]
+    if scope == "project":
+        parts += [("worktrees", edit) for edit in worktree_setup.list_edits(host, ground.project)]
     return parts
 
 

@@ -24,7 +24,7 @@ class LaunchCommand(NamedTuple):
 
     Servers are `given` these in their environment, hooks in their options, since no host gives those an environment.
     What somebody added to an entry of ours stays there, unless the entry is `strange`: one that came with cloned code.
-    Hooks `keep` what happened in sessions, or only tell what is known.
+    Hooks `keep` what happened in sessions, or only tell what is known. `code` adds the tools and hooks of code memory.
     """
 
     words: tuple[str, ...]
@@ -32,6 +32,9 @@ class LaunchCommand(NamedTuple):
     given: Mapping[str, str] = {}
     strange: bool = False
     keep: bool = True
+    code: bool = False
+    # The sets of tools that the settings choose, to which `code` is added.
+    tool_sets: tuple[str, ...] = ("memory",)
 
 
 def server_edit(host: ClientProgram, path: Path, launch: LaunchCommand) -> FileEdit:
@@ -85,6 +88,10 @@ def _entry(old: Json, launch: LaunchCommand, *, typed: bool) -> dict[str, Json]:
     kept = {} if launch.strange else members_of(old)
     arguments = elements_of(kept.get("args"))
     own = arguments[arguments.index("start") + 1 :] if arguments else []
+    if launch.code:
+        own = _add_code_tools(
+            own, str(members_of(kept.get("env")).get("CORTEX_MCP_TOOLS") or ",".join(launch.tool_sets))
+        )
     entry: dict[str, Json] = {"type": "stdio"} if typed else {}
     entry |= kept
     entry["command"] = launch.words[0]
@@ -92,6 +99,15 @@ def _entry(old: Json, launch: LaunchCommand, *, typed: bool) -> dict[str, Json]:
     variables: dict[str, Json] = {_VARIABLES[name]: value for name, value in launch.given.items()}
     entry["env"] = {**members_of(kept.get("env")), _AGENT: launch.agent, **variables}
     return entry
+
+
+def _add_code_tools(options: list[Json], otherwise: str) -> list[Json]:
+    """The server's options with `code` among the sets of `--tools`. Without that option it offers `otherwise`."""
+    for at, word in enumerate(map(str, options)):
+        if word.startswith("--tools=") or options[at - 1 : at] == ["--tools"]:
+            offered = {name.strip() for name in word.removeprefix("--tools=").split(",")}
+            return options if offered & {"code", "all"} else [*options[:at], f"{word},code", *options[at + 1 :]]
+    return _add_code_tools([*options, "--tools", otherwise], otherwise)
 
 
 def is_server(entry: Json) -> bool:

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from cortex.integrations.json_edit import line_end
 from cortex.integrations.reversible_edit import FileEdit
-from cortex.mcp.initialize import INSTRUCTIONS
+from cortex.mcp.initialize import compose_instructions
 
 _BEGIN, _END = "<!-- cortex: begin", "<!-- cortex: end -->"
 _WARNING = " (each `cortex install` writes this anew: add yours outside) -->"
@@ -38,17 +38,21 @@ person in every repository. `cortex --help` has the rest.
 """
 
 
-def rules(path: Path) -> FileEdit:
+def rules(path: Path, *, code: bool = False) -> FileEdit:
     """The instructions as rules that are read at every start."""
     if path.name == "AGENTS.md":
-        return _section(path, "", f"## Project memory\n\n{INSTRUCTIONS}")
+        return _section(path, "", f"## Project memory\n\n{_instructions(code)}")
     head = next(head for end, head in _HEADS.items() if path.name.endswith(end))
-    return _section(path, f"---\n{head}\n---\n\n", f"# Project memory\n\n{INSTRUCTIONS}")
+    return _section(path, f"---\n{head}\n---\n\n", f"# Project memory\n\n{_instructions(code)}")
 
 
-def skill(path: Path) -> FileEdit:
+def skill(path: Path, *, code: bool = False) -> FileEdit:
     """The instructions as a skill, which a model reads when it fits."""
-    return _section(path, _SKILL_HEAD, _SKILL.format(INSTRUCTIONS))
+    return _section(path, _SKILL_HEAD, _SKILL.format(_instructions(code)))
+
+
+def _instructions(code: bool) -> str:
+    return compose_instructions(("memory", "code") if code else ("memory",))
 
 
 def _section(path: Path, head: str, content: str) -> FileEdit:

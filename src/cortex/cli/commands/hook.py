@@ -11,8 +11,9 @@ from cortex.integrations.hooks import command
 @click.command(cls=CommandLine, remote=True)
 @click.argument("host")
 @click.argument("event")
+@click.option(command.CODE, is_flag=True, help="Also give a map of the code at the start of a session.")
 @click.pass_context
-def hook(ctx: click.Context, host: str, event: str) -> NoReturn:
+def hook(ctx: click.Context, host: str, event: str, *, code: bool) -> NoReturn:
     """Answer an event of the program in which an agent works.
 
     `cortex install --hooks` has that program run this: it tells on standard input what happened, and is told what the
@@ -21,4 +22,4 @@ def hook(ctx: click.Context, host: str, event: str) -> NoReturn:
     `cortex hook --waiting` saves what earlier hooks left to be saved, now.
     """
     options = [f"--{name}={value}" for name, value in globals_of(ctx).flags.items()]
-    command.run([host, event, *options])
+    command.run([host, event, *options, *([command.CODE] if code else [])])

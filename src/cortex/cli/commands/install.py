@@ -64,6 +64,7 @@ class _Parts(NamedTuple):
     hooks: bool
     no_keep: bool
     skill: bool
+    code: bool
 
 
 class _Plan(NamedTuple):
@@ -96,6 +97,7 @@ class UninstallResult(Struct, frozen=True, kw_only=True):
 @click.option("--hooks", is_flag=True, help="Add what matters to sessions and prompts, and keep what happened.")
 @click.option("--no-keep", is_flag=True, help="With --hooks: tell sessions what matters, and keep nothing of them.")
 @click.option("--skill", is_flag=True, help="Write a skill, which tells the model when to use the memory.")
+@click.option("--code", is_flag=True, help="Add code memory: its tools, a map at the start, and notes after edits.")
 @click.option("--yes", is_flag=True, help="Without --client: connect the programs that are found, without asking.")
 @_DRY_RUN
 @click.pass_context
@@ -107,6 +109,7 @@ def install(
     hooks: bool,
     no_keep: bool,
     skill: bool,
+    code: bool,
     yes: bool,
     dry_run: bool,
 ) -> int:
@@ -115,8 +118,10 @@ def install(
     Writes Cortex into that program's configuration and leaves all else there as it is. `cortex uninstall` puts every
     file back as it was. Without --client it finds the programs on this machine and asks once.
     """
-    given, parts = globals_of(ctx), _Parts(hooks, no_keep, skill)
+    given, parts = globals_of(ctx), _Parts(hooks, no_keep, skill, code)
     loaded = load(given)
+    if code and loaded.settings.code_enabled == "off":
+        raise Invalid("code memory is turned off", "set code.enabled to on, or leave out --code")
     hosts = [clients.BY_NAME[name] for name in dict.fromkeys(client)] or _find_hosts(scope)
     # One client that is named is refused a part that it lacks; of several, each gets the parts that it has.
     plans = [_plan(host, scope, loaded, parts if len(client) == 1 else _supported(host, parts)) for host in hosts]
@@ -147,12 +152,16 @@ def _confirm(hosts: list[ClientProgram], parts: _Parts, given: Globals) -> bool:
         raise Invalid(
             f"found {titles}, and cannot ask here", "add --yes to connect what was found, or choose with --client"
         )
-    return terminal.confirm(f"Connect Cortex to {titles}{', with hooks' * (parts.hooks or parts.no_keep)}?")
+    return terminal.confirm(
+        f"Connect Cortex to {titles}{', with hooks' * (parts.hooks or parts.no_keep or parts.code)}?"
+    )
 
 
 def _supported(host: ClientProgram, parts: _Parts) -> _Parts:
     has_hooks = host.hooks is not None
-    supported = _Parts(parts.hooks and has_hooks, parts.no_keep and has_hooks, parts.skill and host.skills != Files())
+    supported = _Parts(
+        parts.hooks and has_hooks, parts.no_keep and has_hooks, parts.skill and host.skills != Files(), parts.code
+    )
     if supported != parts:
         terminal.note([f"note: {host.title} takes only the server"])
     return supported
@@ -163,12 +172,13 @@ def _plan(host: ClientProgram, scope: config_paths.Scope, loaded: Loaded, parts:
     home = loaded.settings.home
     # What an earlier install was told holds on, and hooks that are there go where the server goes.
     before = installation.installed_state(host, scope, ground, home)
-    keep = not parts.no_keep and (parts.hooks or before.keeps)
-    hooks = parts.hooks or parts.no_keep or before.hooked
+    keep = not parts.no_keep and (parts.hooks or (before.hooked and before.keeps))
+    code = parts.code or before.code
+    hooks = parts.hooks or parts.no_keep or before.hooked or (code and host.hooks is not None)
     chosen = before.given | _named(loaded)
     own = settings.load(flags=chosen)
     agent = (own.agent if own.url is not None else None) or clients.agent_name(host.name)
-    launch = LaunchCommand(_program(), agent, chosen, before.strange, keep)
+    launch = LaunchCommand(_program(), agent, chosen, before.strange, keep, code, own.mcp_tools)
     edits = installation.install_edits(host, scope, ground, launch, hooks=hooks, skill=parts.skill)
     return _Plan(host, agent, own, edits, hooks)
 
@@ -241,8 +251,9 @@ def _undoing(
     ground, launch = config_paths.this_machine(), LaunchCommand((sys.executable,), "")
     found: dict[Path, tuple[ClientProgram, FileChange]] = {}
     damaged: list[CortexError] = []
+    staying = clients.BY_NAME.keys() - set(client or clients.BY_NAME)
     for host in [clients.BY_NAME[name] for name in client] or clients.HOSTS:
-        for edit in installation.uninstall_edits(host, scope, ground, home, launch):
+        for edit in installation.uninstall_edits(host, scope, ground, home, launch, staying):
             target = project_detection.resolve_path(edit.path)
             try:
                 found.setdefault(target, (host, reversible_edit.remove_part(home, edit)))

@@ -8,6 +8,7 @@ import gc
 import os
 import sys
 import threading
+import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -16,7 +17,7 @@ from typing import NoReturn
 from cortex import limits, settings
 from cortex.errors import CortexError, Invalid
 from cortex.integrations import clients
-from cortex.integrations.hooks import error_log, events, hub_sync, save_queue, sessions
+from cortex.integrations.hooks import error_log, events, hub_sync, output, save_queue, sessions
 
 # What is read of what a host says.
 HOOK_EVENT_BYTES_MAX = 4 << 20
@@ -24,6 +25,10 @@ HOOK_EVENT_BYTES_MAX = 4 << 20
 _OPTIONS = ("--home", "--db", "--url", "--project")
 # In the command of hooks that only tell what is known.
 NO_KEEP = "--no-keep"
+# In the command of hooks that also speak of the code.
+CODE = "--code"
+# What code memory has not answered by then is left out, so that the rest is still in time.
+CODE_SECONDS = 0.75 * limits.HOOK_SECONDS
 
 
 def run(words: list[str]) -> NoReturn:
@@ -88,16 +93,23 @@ def _save_waiting(*, patient: bool) -> None:
 
 def _answer(words: list[str]) -> list[str]:
     """Do what an event asks for, and return what is to be printed, if anything."""
+    deadline = time.monotonic() + CODE_SECONDS
     plain, flags = split_options(words)
     host, name = plain if len(plain) == 2 else ("", "")
     deed = events.action_for(name)
     if host not in clients.BY_NAME or deed is None:
         raise Invalid("no such host or event", "`cortex install --hooks` writes those that there are")
     event = events.read(host, name, _standard_input(), os.environ)
-    said = _act(event, deed, flags, keep=NO_KEEP not in words)
+    texts: list[str] = []
+    if deed != "edit":
+        _try(words, lambda: texts.extend(_act(event, deed, flags, keep=NO_KEEP not in words)))
+    if deed == "edit" or CODE in words:
+        from cortex.integrations.hooks import code_notes  # without code memory no hook pays for it
+
+        _try(words, lambda: texts.extend(code_notes.answer_event(event, flags, deadline)))
     # Afterwards, so that the new process does not compete with the answer.
-    _try(words, lambda: hub_sync.start_for_event(flags, event.folder, always=deed not in {"prompt", "turn"}))
-    return said
+    _try(words, lambda: hub_sync.start_for_event(flags, event.folder, always=deed not in {"prompt", "turn", "edit"}))
+    return [output.format_reply(event, "\n\n".join(texts))] if texts else []
 
 
 def _act(event: events.Event, deed: str, flags: dict[str, str], *, keep: bool) -> list[str]:
@@ -123,7 +135,7 @@ def split_options(words: Iterable[str]) -> tuple[list[str], dict[str, str]]:
         option, given, value = word.partition("=")
         if option in _OPTIONS:
             flags[option[2:]] = value if given else next(rest, "")
-        elif word != NO_KEEP:
+        elif word not in (NO_KEEP, CODE):
             plain.append(word)
     return plain, flags
 

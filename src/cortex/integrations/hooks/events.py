@@ -11,8 +11,8 @@ from cortex.errors import Invalid
 from cortex.system.files import BOM
 
 # recall tells the model what is known, prompt what fits a prompt; save keeps what happened; compact does so too, and
-# notes that the model loses what it was told; turn saves, but not after every turn.
-Deed: TypeAlias = Literal["recall", "prompt", "save", "compact", "turn"]
+# notes that the model loses what it was told; turn saves, but not after every turn; edit follows a tool.
+Deed: TypeAlias = Literal["recall", "prompt", "save", "compact", "turn", "edit"]
 
 # By the names of events in small letters, since hosts that run each other's hooks write them in their own way.
 _DEEDS: Mapping[str, Deed] = {
@@ -25,6 +25,8 @@ _DEEDS: Mapping[str, Deed] = {
     "sessionend": "save",
     "stop": "turn",
     "afteragent": "turn",
+    "posttooluse": "edit",
+    "aftertool": "edit",
 }
 # These report no start of a session after a compaction.
 _SILENT_AFTER_COMPACTION = ("cursor", "vscode")
@@ -42,6 +44,10 @@ class Event(NamedTuple):
     transcript: str
     prompt: str
     answer: str
+    tool: str = ""
+    tool_input: object = None
+    # A subagent has the session of its parent, but a context of its own.
+    subagent: str = ""
 
 
 def action_for(event: str) -> Deed | None:
@@ -74,6 +80,9 @@ def read(named: str, event: str, said: bytes, environ: Mapping[str, str]) -> Eve
         transcript=text_of(told, "transcript_path", "transcriptPath"),
         prompt=text_of(told, "prompt"),
         answer=text_of(told, "last_assistant_message", "prompt_response"),
+        tool=text_of(told, "tool_name", "toolName"),
+        tool_input=told.get("tool_input") or told.get("toolArgs"),
+        subagent=text_of(told, "agent_id"),
     )
 
 

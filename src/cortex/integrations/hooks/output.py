@@ -6,8 +6,8 @@ from cortex.integrations.hooks.events import Event, action_for
 
 
 def format_reply(event: Event, text: str) -> str:
-    """What to print so that `text` reaches the model, at the start of a session or with a prompt."""
-    if event.host == "codex":
+    """What to print so that `text` reaches the model, at the start of a session, with a prompt or after a tool."""
+    if event.host == "codex" and action_for(event.name) != "edit":
         return text  # some of its versions refuse the JSON that others take
     if event.host == "cursor":
         proceed = {"continue": True} if action_for(event.name) == "prompt" else {}

@@ -9,7 +9,7 @@ from msgspec import structs
 
 from cortex import ids, limits, settings, times
 from cortex.errors import CortexError
-from cortex.integrations.hooks import error_log, output, recall_from_file, save_queue, sessions
+from cortex.integrations.hooks import error_log, recall_from_file, save_queue, sessions
 from cortex.integrations.hooks.events import Event
 from cortex.integrations.hooks.instruction_files import InstructionFiles
 from cortex.integrations.hooks.recall_from_file import HookQuery
@@ -28,7 +28,7 @@ TRANSCRIPT_TAIL_BYTES = 1 << 20
 
 
 def answer_start(event: Event, flags: dict[str, str]) -> list[str]:
-    """What to print when a session starts, or goes on after it was compacted; nothing where there is no news."""
+    """What to tell when a session starts, or goes on after it was compacted; nothing where there is no news."""
     chosen = settings.load(flags=flags, cwd=event.folder)
     if not _has_memory(chosen):
         return []
@@ -57,11 +57,11 @@ def answer_start(event: Event, flags: dict[str, str]) -> list[str]:
     shown = [_checksum(by_id[fact.id], "…" if fact.abridged else None) for fact in briefing.facts]
     with sessions.session_state(home, event.session) as remembered:
         has_news = sessions.add_told(remembered, [*shown, *(zlib.crc32(note.encode()) for note in found.notes)])
-    return [output.format_reply(event, briefing.text)] if has_news else []
+    return [briefing.text] if has_news else []
 
 
 def answer_prompt(event: Event, flags: dict[str, str]) -> list[str]:
-    """What to print for a prompt: the relevant facts that the session does not know yet, mostly none."""
+    """What to tell for a prompt: the relevant facts that the session does not know yet, mostly none."""
     chosen = settings.load(flags=flags, cwd=event.folder)
     prompt = terms.shorten_prompt(_strip_markup(event.prompt))
     if not (chosen.recall_prompt_tokens and _has_memory(chosen) and terms.extract_request(prompt)):
@@ -85,7 +85,7 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> list[str]:
             news[:PROMPT_FACTS_MAX], max_tokens=chosen.recall_prompt_tokens, now=times.now()
         )
         sessions.add_told(remembered, [checksums[fact.id] for fact in briefing.facts])
-    return [output.format_reply(event, briefing.text)] if briefing.facts else []
+    return [briefing.text] if briefing.facts else []
 
 
 def _has_memory(chosen: Settings) -> bool:

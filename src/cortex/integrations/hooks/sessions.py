@@ -35,6 +35,8 @@ class Session(Struct):
     saved: float = 0.0
     place: str = ""
     episode: str | None = None
+    # Whether the map of the code is still to be told, because the index was not ready.
+    lacks_map: bool = False
 
 
 @contextmanager

@@ -12,6 +12,7 @@ from typing import Any, TypeAlias
 
 import msgspec
 
+from cortex.integrations.hooks.edits import PATCHED_FILE, PATH_ARGUMENTS, WRITING_TOOL
 from cortex.integrations.hooks.events import text_of
 from cortex.transcripts.messages import INTERRUPTED, find_message, list_objects
 from cortex.transcripts.private_text import split_private, strip_client_text
@@ -21,9 +22,6 @@ HOOK_TRANSCRIPT_BYTES_MAX = 16 << 20
 HOOK_TRANSCRIPT_HEAD_BYTES = 256 << 10
 HOOK_TEXT_CHARS = 16 << 10
 
-_WRITING = re.compile("write|edit|replace|patch|create", re.IGNORECASE)
-_PATHS = ("file_path", "notebook_path", "path", "filePath", "target_file")
-_PATCHED = re.compile(r"^\*\*\* (?:Add|Update|Delete) File: (.{1,1000})$", re.MULTILINE)
 # What git says of a commit: branch, digest and the first line of its message. Files and hooks of a repository can say
 # that too, so it counts only behind a command that commits: where that gives this message, or else where it shows
 # nothing but what git says, which says this last.
@@ -91,7 +89,7 @@ class SessionLog:
             self.looked = self._working = True
         if not isinstance(given, Mapping):
             given = {"": given}
-        if _WRITING.search(tool) and (path := text_of(given, *_PATHS)):
+        if WRITING_TOOL.search(tool) and (path := text_of(given, *PATH_ARGUMENTS)):
             if path not in self.files:
                 self._writing[call] = path
             else:  # this call may succeed where the first one fails
@@ -99,7 +97,7 @@ class SessionLog:
             self.files[path] = None
         for text in given.values():
             if isinstance(text, str):
-                self.files |= dict.fromkeys(_PATCHED.findall(text))
+                self.files |= dict.fromkeys(PATCHED_FILE.findall(text))
         command = text_of(given, "command")
         self.committing[call] = command if "git" in command and _COMMITTING.search(command) else ""
 

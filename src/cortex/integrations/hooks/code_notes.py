@@ -1,0 +1,67 @@
+"""What hooks tell a model about the code: a map once per context, and what an edit touches, each line once."""
+
+import zlib
+from contextlib import AbstractContextManager
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from cortex import settings
+from cortex.integrations.hooks import edits, events, sessions
+from cortex.integrations.hooks.events import Event
+from cortex.settings import project_detection
+
+if TYPE_CHECKING:
+    from cortex.integrations.hooks.code_questions import HookQuestions
+
+
+def answer_event(event: Event, flags: dict[str, str], deadline: float) -> list[str]:
+    """The texts for an event, as far as they are there by `deadline`, a time of the monotonic clock."""
+    action = events.action_for(event.name)
+    edit = edits.read_edit(event) if action == "edit" else None
+    wants_map = _update_session(event, action) and (action in ("recall", "prompt") or edit is not None)
+    texts = []
+    if edit is not None and (questions := _open_questions(event, edit.folder, flags, deadline)):
+        lines = questions.describe_edit(edit.paths)
+        with _session_state(event) as session:
+            texts.append("\n".join(line for line in lines if sessions.add_told(session, [zlib.crc32(line.encode())])))
+    if wants_map:
+        texts.append(_fetch_map(event, flags, deadline))
+    return [text for text in texts if text]
+
+
+def _update_session(event: Event, action: str | None) -> bool:
+    """Note where the model begins with an empty context. Returns whether it lacks the map."""
+    with _session_state(event) as session:
+        # Gemini CLI resumes a session without what hooks added to it.
+        is_resumed = event.source == "resume" and event.host != "gemini" and session.asked
+        starts = action == "recall" and not is_resumed and not sessions.is_second(session, f"start {event.source}")
+        if starts or action == "compact":
+            session.told, session.lacks_map = [], True
+        return session.lacks_map
+
+
+def _fetch_map(event: Event, flags: dict[str, str], deadline: float) -> str:
+    questions = _open_questions(event, event.folder, flags, deadline)
+    text = "" if questions is None else questions.draw_map(start_index=events.action_for(event.name) == "recall")
+    if text is None:
+        return ""
+    sessions.forget_old(settings.home())
+    with _session_state(event) as session:
+        session.lacks_map = False
+        # A host that also runs the hooks of another asks twice at the same time.
+        return text if sessions.add_told(session, [zlib.crc32(b"map")]) else ""
+
+
+def _session_state(event: Event) -> AbstractContextManager[sessions.Session]:
+    return sessions.session_state(settings.home(), event.session and f"code {event.session} {event.subagent}")
+
+
+def _open_questions(event: Event, folder: Path, flags: dict[str, str], deadline: float) -> "HookQuestions | None":
+    """None where there is nothing to ask. Outside git a hook indexes only folders that are workspaces already."""
+    chosen = settings.load(flags=flags, cwd=folder)
+    root = project_detection.repository_root(folder, home=project_detection.user_home() or Path(folder.anchor))
+    if chosen.code_enabled == "off" or (root is None and not chosen.code_folder.is_dir()):
+        return None
+    from cortex.integrations.hooks.code_questions import HookQuestions  # most prompts and tools need no worker
+
+    return HookQuestions(chosen, event.host, folder, deadline, may_register=root is not None)

@@ -1,0 +1,81 @@
+"""The questions that hooks put to code memory, without ever waiting for an index."""
+
+import queue
+import threading
+import time
+from pathlib import Path
+from typing import TypeVar
+
+from msgspec import Struct
+
+from cortex.code.answers.questions import EDITED_FILES_MAX, DescribeEdit, DrawCodeMap
+from cortex.code.jobs import Job, JobCaller
+from cortex.code.worker.client import CodeClient
+from cortex.errors import Forbidden, Invalid, NotFound
+from cortex.integrations import clients
+from cortex.integrations.hooks import background
+from cortex.settings import Settings, default_project
+
+R = TypeVar("R", bound=Struct)
+
+# With more files than this left to index, a hook leaves at once instead of waiting for its deadline.
+AWAITED_FILES_MAX = 150
+
+
+class HookQuestions:
+    """Asks about the tree of a folder, as the host's agent: that is the author of what a question finds changed."""
+
+    def __init__(self, settings: Settings, host: str, folder: Path, deadline: float, *, may_register: bool) -> None:
+        self._settings, self._folder, self._deadline = settings, folder, deadline
+        self._client = CodeClient(settings)
+        self._caller = JobCaller(
+            actor=settings.agent or clients.agent_name(host),
+            project=default_project(settings, folder),
+            folder=str(folder.absolute()),
+            may_register=may_register,
+        )
+
+    def draw_map(self, *, start_index: bool) -> str | None:
+        """The map, empty where there is none; None where the index is not ready."""
+        try:
+            answer = self._ask(DrawCodeMap())
+        except TimeoutError:
+            if start_index and self._caller.may_register:
+                # The job may not have reached a worker that was still starting, or there is none.
+                options = f"--db={self._settings.db}", f"--project={self._caller.project}"
+                background.start_command(self._folder, *options, "code", "index")
+            return None
+        return answer.text if answer else ""
+
+    def describe_edit(self, paths: list[Path]) -> list[str]:
+        """What the edit of these files touches; without any, that of the files that changed last."""
+        try:
+            answer = self._ask(DescribeEdit(paths=[str(path) for path in paths[:EDITED_FILES_MAX]]))
+        except TimeoutError:
+            return []
+        return answer.lines if answer else []
+
+    def _ask(self, job: Job[R]) -> R | None:
+        """The result; None in a plain folder that is no workspace. Raises TimeoutError, and the worker goes on."""
+        outcomes: queue.SimpleQueue[R | Exception] = queue.SimpleQueue()
+
+        def leave_if_long(done: int, total: int, _label: str) -> None:
+            if total - done > AWAITED_FILES_MAX:
+                outcomes.put(TimeoutError())
+
+        def run() -> None:
+            try:
+                outcomes.put(self._client.run(job, self._caller, leave_if_long, detached=True))
+            except Exception as error:  # noqa: BLE001 - raised again in the thread that waits
+                outcomes.put(error)
+
+        threading.Thread(target=run, daemon=True).start()
+        try:
+            outcome = outcomes.get(timeout=max(0, self._deadline - time.monotonic()))
+        except queue.Empty:
+            raise TimeoutError from None
+        if isinstance(outcome, NotFound | Forbidden | Invalid) and not self._caller.may_register:
+            return None
+        if isinstance(outcome, Exception):
+            raise outcome
+        return outcome

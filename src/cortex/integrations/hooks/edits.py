@@ -1,0 +1,54 @@
+"""Which files a host's tool has changed, as far as its name and arguments tell."""
+
+import os
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import msgspec
+
+from cortex.integrations.hooks.events import Event, text_of
+
+WRITING_TOOL = re.compile("write|edit|replace|patch|create", re.IGNORECASE)
+PATH_ARGUMENTS = ("file_path", "notebook_path", "path", "filePath", "target_file")
+PATCHED_FILE = re.compile(r"^\*\*\* (?:(?:Add|Update|Delete) File|Move to): (.{1,1000})$", re.MULTILINE)
+
+_SHELL_TOOL = re.compile("bash|shell|terminal|exec", re.IGNORECASE)
+
+
+class ToolEdit(NamedTuple):
+    """Where a tool worked, and the absolute paths that it names: none for a shell command, which may change any."""
+
+    folder: Path
+    paths: list[Path]
+
+
+def read_edit(event: Event) -> ToolEdit | None:
+    """The edit that an event reports; None after a tool that changes no files."""
+    arguments = _read_arguments(event.tool_input)
+    folder = event.folder / text_of(arguments, "workdir", "cwd", "working_directory", "dir_path")
+    if _SHELL_TOOL.search(event.tool):
+        return ToolEdit(folder, [])
+    if not WRITING_TOOL.search(event.tool) and "delete" not in event.tool.lower():
+        return None
+    paths = [Path(os.path.normpath(folder / name)) for name in dict.fromkeys(_list_paths(arguments)) if name]
+    # An agent also edits in other worktrees than the one that its session began in.
+    return ToolEdit(next(filter(Path.is_dir, paths[0].parents), folder), paths) if paths else None
+
+
+def _read_arguments(given: object) -> dict[str, Any]:
+    if isinstance(given, str):
+        with suppress(msgspec.DecodeError):
+            return msgspec.json.decode(given, type=dict[str, Any])
+        return {"patch": given}
+    return given if isinstance(given, dict) else {}
+
+
+def _list_paths(arguments: dict[str, Any]) -> Iterator[str]:
+    yield text_of(arguments, *PATH_ARGUMENTS)
+    yield from map(str.strip, PATCHED_FILE.findall(text_of(arguments, "command", "patch", "input")))
+    for name in ("files", "replacements", "edits"):
+        for item in items if isinstance(items := arguments.get(name), list) else ():
+            yield text_of(item, *PATH_ARGUMENTS) if isinstance(item, dict) else str(item)

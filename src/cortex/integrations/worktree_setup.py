@@ -1,0 +1,74 @@
+"""What carries an installation for one project into the worktrees that hosts make: they get only committed files.
+
+An installation for the user needs none of this.
+"""
+
+import re
+from functools import partial
+from pathlib import Path
+
+from cortex.integrations import clients, json_edit
+from cortex.integrations.clients import ClientProgram
+from cortex.integrations.json_edit import elements_of, members_of
+from cortex.integrations.reversible_edit import FileEdit
+
+# These copy the files that `.worktreeinclude` names, if git ignores them. They share one section there.
+COPYING_HOSTS = ("claude-code", "codex")
+
+_BEGIN, _END = "# cortex: begin", "# cortex: end"
+_SECTION = re.compile(rf"^{_BEGIN}\r?\n(?:/.*\n)*{_END}\r?\n?", re.MULTILINE)
+
+_CURSOR_UNIX, _CURSOR_ANY = "setup-worktree-unix", "setup-worktree"
+_CURSOR_COPY = (
+    'mkdir -p .cursor; cp "$ROOT_WORKTREE_PATH/.cursor/mcp.json" "$ROOT_WORKTREE_PATH/.cursor/hooks.json" .cursor/'
+    " || true"
+)
+
+
+def list_edits(host: ClientProgram, project: Path) -> list[FileEdit]:
+    """The edits for a host, if `project` is the main checkout of a repository."""
+    if not (project / ".git").is_dir():
+        return []
+    if host.name in COPYING_HOSTS:
+        return [_list_files(project / ".worktreeinclude"), _list_files(project / ".git" / "info" / "exclude")]
+    return [_add_cursor_setup(project / ".cursor" / "worktrees.json")] if host.name == "cursor" else []
+
+
+def _list_files(path: Path) -> FileEdit:
+    names: list[str] = []
+    for host in map(clients.BY_NAME.__getitem__, COPYING_HOSTS):
+        names += [*host.servers.files.project, *(host.hooks.files.project if host.hooks else ())]
+
+    def put(text: str) -> str:
+        if _SECTION.search(text):
+            return text
+        gap = [""] if text and not text.endswith("\n") else []
+        return text + json_edit.line_end(text).join([*gap, _BEGIN, *(f"/{name}" for name in names), _END, ""])
+
+    def take(text: str, _before: str) -> str:
+        return _SECTION.sub("", text)
+
+    return FileEdit(path, put, take, lambda text: take(text, "").strip())
+
+
+def _add_cursor_setup(path: Path) -> FileEdit:
+    """One more command for a new worktree. Where the project names a script instead of commands, it is left alone."""
+
+    def put(text: str) -> str:
+        setup = members_of(json_edit.parse(text))
+        # The key for one system hides the general one, so it is not added beside that.
+        key = _CURSOR_ANY if _CURSOR_ANY in setup and _CURSOR_UNIX not in setup else _CURSOR_UNIX
+        commands = setup.get(key, [])
+        if not isinstance(commands, list) or _CURSOR_COPY in commands:
+            return text
+        return json_edit.set_value(text, (key, len(commands)), _CURSOR_COPY)
+
+    def take(text: str, before: str) -> str:
+        for key in (_CURSOR_UNIX, _CURSOR_ANY):
+            commands = elements_of(members_of(json_edit.parse(text)).get(key))
+            if _CURSOR_COPY in commands:
+                text = json_edit.remove_value(text, (key, commands.index(_CURSOR_COPY)))
+                text = json_edit.remove_empty(text, before, (key,))
+        return text
+
+    return FileEdit(path, put, take, partial(json_edit.parse, form="commas"))
