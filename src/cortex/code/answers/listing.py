@@ -1,0 +1,129 @@
+"""Definitions, outlines, and source within a token budget."""
+
+from bisect import bisect_left
+from collections.abc import Callable, Iterator, Sequence
+from itertools import islice
+
+from msgspec.structs import asdict, replace
+
+from cortex import token_count
+from cortex.code.answers.inquiry import Inquiry, is_anonymous
+from cortex.code.answers.lookup import find_units
+from cortex.code.answers.questions import ListUnits, OutlineCode, ShowCode
+from cortex.code.answers.results import UnitDetails, UnitListing
+from cortex.code.answers.text import format_uncut
+from cortex.code.units import MODULE_UNIT, UnitId
+from cortex.errors import Invalid
+from cortex.quoting import abridge
+
+# The least that the heading of a unit takes, and the most characters that one token stands for.
+_HEADING_TOKENS_MIN = 4
+_TOKEN_CHARS_MAX = 5
+_SUMMARY_CHARS_MAX = 200
+
+
+def show_code(inquiry: Inquiry, question: ShowCode) -> UnitListing:
+    """Show every match. The budget goes first to naming them all, then in equal shares to their text."""
+    units = find_units(inquiry, question.name)
+    inquiry.check_files(unit.path for unit in units)
+    first_line, most = question.from_line or 1, question.max_tokens // _HEADING_TOKENS_MIN
+    units = [unit for unit in units if inquiry.get_unit(unit).end_line >= first_line]
+    if not units:
+        raise Invalid(f"{question.name} ends before line {first_line}", "lines count from the top of the file")
+    if question.mode == "outline":
+        details = _outline_units(inquiry, units, most, first_line)
+    else:
+        details = [_describe_unit(inquiry, unit) for unit in inquiry.cut(units, most)]
+    if question.mode == "source":
+        details = [_add_source(inquiry, unit, first_line) for unit in details]
+    return _fit_budget(
+        inquiry.answer(UnitListing, mode=question.mode, units=details, max_tokens=question.max_tokens),
+        question.max_tokens,
+    )
+
+
+def outline_code(inquiry: Inquiry, question: OutlineCode) -> UnitListing:
+    """Outline files or classes. A folder is outlined without its data and documents, unless it has nothing else."""
+    units = find_units(inquiry, question.name)
+    inquiry.check_files(unit.path for unit in units)
+    return inquiry.answer(UnitListing, mode="outline", units=_outline_units(inquiry, units, question.limit))
+
+
+def list_units(inquiry: Inquiry, question: ListUnits) -> UnitListing:
+    """The outline of a path."""
+    return outline_code(inquiry, OutlineCode(name=question.path, limit=question.limit))
+
+
+def _outline_units(inquiry: Inquiry, roots: Sequence[UnitId], limit: int, first_line: int = 1) -> list[UnitDetails]:
+    roots = [root for root in roots if inquiry.has_edges(root.path)] or roots
+    members = (member for root in inquiry.until_deadline(roots) for member in _walk_members(inquiry, root))
+    wanted = ((unit, depth) for unit, depth in members if inquiry.get_unit(unit).line >= first_line)
+    details = [_describe_unit(inquiry, unit, depth) for unit, depth in islice(wanted, limit)]
+    inquiry.omitted += sum(1 for _ in wanted)
+    return [replace(unit, docstring=abridge(unit.docstring.partition("\n")[0], _SUMMARY_CHARS_MAX)) for unit in details]
+
+
+def _walk_members(inquiry: Inquiry, root: UnitId) -> Iterator[tuple[UnitId, int]]:
+    """The named units in and including `root`, each with its depth."""
+    inner_depths: dict[UnitId, int] = {}
+    for member in inquiry.list_members(root):
+        unit = inquiry.get_unit(member)
+        depth = inner_depths.get(UnitId(member.path, unit.parent or MODULE_UNIT), int(member != root))
+        is_listed = member.ordinal != MODULE_UNIT and not is_anonymous(unit)
+        inner_depths[member] = depth + is_listed
+        if is_listed:
+            yield member, depth
+
+
+def _describe_unit(inquiry: Inquiry, unit_id: UnitId, depth: int = 0) -> UnitDetails:
+    unit = inquiry.get_unit(unit_id)
+    return UnitDetails(
+        **asdict(inquiry.locate(unit_id)),
+        signature=unit.signature,
+        parameters=[parameter.name for parameter in unit.parameters],
+        return_type=unit.return_type,
+        docstring=unit.docstring,
+        decorators=list(unit.decorators),
+        complexity=unit.complexity,
+        lines=unit.end_line - unit.line + 1,
+        depth=depth,
+    )
+
+
+def _add_source(inquiry: Inquiry, unit: UnitDetails, first_line: int) -> UnitDetails:
+    first_line = max(first_line, unit.line)
+    lines = inquiry.read_lines(unit.path)[first_line - 1 : unit.end_line]
+    return replace(unit, source="\n".join(lines), source_line=first_line) if lines else unit
+
+
+def _fit_budget(listing: UnitListing, max_tokens: int) -> UnitListing:
+    chars_max = max_tokens * _TOKEN_CHARS_MAX
+
+    def shorten(count: int, chars: int) -> UnitListing:
+        units = [_shorten_unit(unit, chars) for unit in listing.units[:count]]
+        return replace(listing, units=units, omitted=listing.omitted + len(listing.units) - len(units))
+
+    def fits(count: int, chars: int) -> bool:
+        text = "\n".join(format_uncut(shorten(count, chars)))
+        return len(text) <= chars_max and token_count.count(text) < max_tokens
+
+    if fits(len(listing.units), chars_max):
+        return shorten(len(listing.units), chars_max)
+    count = max(1, _find_largest(len(listing.units), lambda count: fits(count, 0)))
+    return shorten(count, _find_largest(chars_max, lambda chars: fits(count, chars)))
+
+
+def _find_largest(most: int, fits: Callable[[int], bool]) -> int:
+    """The largest number up to `most` that fits, or 0."""
+    return bisect_left(range(1, most + 1), 1, key=lambda number: not fits(number))
+
+
+def _shorten_unit(unit: UnitDetails, chars: int) -> UnitDetails:
+    """The unit with at most `chars` characters of docstring and of source, the latter in whole lines."""
+    unit = replace(unit, docstring=abridge(unit.docstring, chars))
+    if unit.source is None or unit.source_line is None or len(unit.source) <= chars:
+        return unit
+    end = unit.source.rfind("\n", 0, chars + 1)
+    if end < 0:
+        return replace(unit, source=None, source_line=None, next_line=unit.source_line)
+    return replace(unit, source=unit.source[:end], next_line=unit.source_line + unit.source.count("\n", 0, end + 1))

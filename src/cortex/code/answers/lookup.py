@@ -1,0 +1,198 @@
+"""From the name that a user gives to the units that it may mean. Every match is returned; none is guessed."""
+
+import difflib
+import posixpath
+import re
+from collections.abc import Iterable, Sequence
+
+from cortex.code.answers.inquiry import Inquiry, file_unit
+from cortex.code.answers.text import join_some
+from cortex.code.units import TYPE_KINDS, UnitId
+from cortex.errors import CortexError, NotFound, TimedOut
+
+SUGGESTIONS_MAX = 5
+_PARTS_MAX = 32
+
+_SEPARATOR = re.compile(r"::|->|[.#/\\:]")
+_AFTER_PATH = re.compile(r"::?|#")
+# `12`, and what editors and compilers add to it: `12:5`, `12-30`, `12,15`, `L12`.
+_LINE = re.compile(r"L?([0-9]{1,9})(?:[-:,]L?[0-9]*)*")
+_RELATIVE_PREFIXES = {"crate", "self", "this", "super"}
+
+
+def find_units(inquiry: Inquiry, name: str) -> list[UnitId]:
+    """The units that `name` stands for. Files, and those of a folder, are their module units. Raises NotFound."""
+    name = name.strip().removesuffix("()")
+    units = _find_in_files(inquiry, name)
+    if units is None:
+        units = _find_anywhere(inquiry, name) if name else []
+    if not units:
+        raise _explain_miss(inquiry, name)
+    return units
+
+
+def find_code_units(inquiry: Inquiry, name: str) -> list[UnitId]:
+    """As `find_units`, for a question about edges: files that could hide a use are recorded in the answer."""
+    units = find_units(inquiry, name)
+    units = [unit for unit in units if inquiry.has_edges(unit.path)] or units
+    inquiry.check_users(units)
+    return units
+
+
+def find_code_files(inquiry: Inquiry, name: str | None) -> list[str]:
+    """The files with edges that a path, module or unit stands for; all of them for None."""
+    if name is None:
+        paths: Iterable[str] = inquiry.view.sources
+    else:
+        paths = _find_path(inquiry, name) or {unit.path for unit in find_code_units(inquiry, name)}
+    return sorted(filter(inquiry.has_edges, paths))
+
+
+def _find_anywhere(inquiry: Inquiry, name: str) -> list[UnitId]:
+    is_word = _SEPARATOR.search(name) is None
+    if not is_word and (paths := _find_path(inquiry, name)):
+        return [file_unit(path) for path in paths]
+    parts = _split_name(name)
+    candidates = inquiry.find_named(parts[-1]) if parts else []
+    exact = [unit for unit in candidates if _ends_with(_list_qualifiers(inquiry, unit), parts)]
+    # Code comes before a heading or a key of the same name.
+    return (
+        [unit for unit in exact if inquiry.has_edges(unit.path)]
+        or [file_unit(path) for path in _find_files(inquiry, name) if not exact or inquiry.has_edges(path)]
+        or exact
+        or inquiry.find_named(name)
+        or [unit for unit in candidates if _is_subsequence(parts, _list_qualifiers(inquiry, unit))]
+        or _find_inherited(inquiry, parts, candidates)
+    )
+
+
+def _find_in_files(inquiry: Inquiry, name: str) -> list[UnitId] | None:
+    """The units for `path:name` or `path:line`; None if the name does not begin with a path."""
+    separator = _AFTER_PATH.search(name, 2 if re.match(r"\w:[\\/]", name) else 1)
+    if separator is None or name in inquiry.view.files:
+        return None
+    path, rest = name[: separator.start()], name[separator.end() :]
+    is_qualifier = separator[0] != ":" and not re.search(r"[./]", path)
+    paths = [] if is_qualifier else _find_files(inquiry, path)
+    if not paths:
+        return None
+    if line := _LINE.fullmatch(rest):
+        return _find_at_line(inquiry, paths, int(line[1]))
+    units = [UnitId(path, ordinal) for path in paths for ordinal in range(len(inquiry.list_units(path)))]
+    names, parts = {unit: inquiry.get_unit(unit).qualified_name for unit in units}, _split_name(rest)
+    return [unit for unit in units if names[unit] == rest] or [
+        unit for unit in units if _ends_with(_split_name(names[unit]), parts)
+    ]
+
+
+def _find_at_line(inquiry: Inquiry, paths: Sequence[str], line: int) -> list[UnitId]:
+    found = []
+    for path in paths:
+        units = inquiry.list_units(path)
+        if around := [ordinal for ordinal, unit in enumerate(units) if unit.line <= line <= unit.end_line]:
+            found.append(inquiry.find_owner(UnitId(path, around[-1]), line))
+    if not found:
+        raise NotFound(f"{paths[0]} has no line {line}", f"its last line is {inquiry.list_units(paths[0])[0].end_line}")
+    return found
+
+
+def _find_path(inquiry: Inquiry, name: str) -> list[str]:
+    """A file, or the source files of a folder: from the caller's folder, or else from the root."""
+    view = inquiry.view
+    for start in (inquiry.folder,) if name.startswith("..") else (inquiry.folder, ""):
+        path = view.tree.locate(name, start)
+        if path in view.files:
+            return [path]
+        if view.has_folder(path):
+            return sorted(source for source in view.sources if not path or source.startswith(f"{path}/"))
+    return []
+
+
+def _find_files(inquiry: Inquiry, name: str) -> list[str]:
+    """Files by their path, by the end of their path, or by the name of their module."""
+    if paths := _find_path(inquiry, name):
+        return paths
+    if paths := [path for path in inquiry.view.files_named(posixpath.basename(name)) if path.endswith(f"/{name}")]:
+        return sorted(paths)
+    parts = _split_name(name)
+    similar = [path for path in inquiry.view.sources if parts and parts[-1] in path]
+    return sorted(path for path in similar if _ends_with(_split_module(path), parts))
+
+
+def _find_inherited(inquiry: Inquiry, parts: Sequence[str], members: Sequence[UnitId]) -> list[UnitId]:
+    """For `Child.method`, the member of that name in the nearest bases that define it."""
+    if len(parts) < 2 or not members:
+        return []
+    types = {unit for unit in inquiry.find_named(parts[-2]) if inquiry.get_unit(unit).kind in TYPE_KINDS}
+    types = {unit for unit in types if _is_subsequence(parts[:-1], _list_qualifiers(inquiry, unit))}
+    seen = set(types)
+    while types:
+        types = {edge.target for unit in types for edge in inquiry.ask(inquiry.resolver.bases, unit) if edge.target}
+        types -= seen
+        seen |= types
+        inherited = {member for base in types for member in inquiry.list_members(base)}
+        if found := [member for member in members if member in inherited]:
+            inquiry.notes.append(f"{parts[-2]} inherits {parts[-1]}.")
+            return found
+    return []
+
+
+def _split_name(name: str) -> list[str]:
+    parts = [part.strip("(*) ") or part for part in _SEPARATOR.split(name)[-_PARTS_MAX:] if part]
+    return parts[1:] if len(parts) > 1 and parts[0] in _RELATIVE_PREFIXES else parts
+
+
+def _split_module(path: str) -> list[str]:
+    parts = _SEPARATOR.split(posixpath.splitext(path)[0])
+    return parts[:-1] if parts[-1] in ("__init__", "mod") else parts
+
+
+def _list_qualifiers(inquiry: Inquiry, unit: UnitId) -> list[str]:
+    return [*_split_module(unit.path), *_split_name(inquiry.get_unit(unit).qualified_name)]
+
+
+def _ends_with(whole: list[str], parts: list[str]) -> bool:
+    return bool(parts) and whole[-len(parts) :] == parts
+
+
+def _is_subsequence(parts: Sequence[str], whole: Sequence[str]) -> bool:
+    """Whether a name fits with parts left out, as `flask.Flask` fits `flask/app.py:Flask`."""
+    remaining = iter(whole)
+    return all(part in remaining for part in parts)
+
+
+def _explain_miss(inquiry: Inquiry, name: str) -> CortexError:
+    tree = inquiry.view.info
+    if tree.pending:
+        return TimedOut(f"{name[:200]!r} was not found yet in {tree.describe()}", "ask again: indexing continues")
+    word = (_split_name(name) or [name])[-1]
+    near = _suggest_names(inquiry, name, word)
+    hints = [f"did you mean {', '.join(near)}?" if near else "`cortex code search` finds code by its words"]
+    inquiry.check_words({word})
+    if inquiry.unparsed:
+        hints.insert(0, f"it may be in {join_some(list(inquiry.unparsed))}, which could not be parsed")
+    return NotFound(f"no unit or file is named {name[:200]!r} in {tree.describe()}", "; ".join(hints))
+
+
+def _suggest_names(inquiry: Inquiry, name: str, word: str) -> list[str]:
+    view = inquiry.view
+    if ":" not in name and ("/" in name or any(path.endswith(f".{word}") for path in view.sources)):
+        names = _pick_similar(posixpath.basename(name), {posixpath.basename(path) for path in view.sources})
+        return [path for near in names for path in sorted(view.files_named(near))][:SUGGESTIONS_MAX]
+    if same := inquiry.find_named(word):
+        return [inquiry.locate(unit).address for unit in same[:SUGGESTIONS_MAX]]
+    return _pick_similar(word, view.unit_names())
+
+
+def _pick_similar(word: str, names: Iterable[str]) -> list[str]:
+    """Misspellings first, then names that contain the word."""
+    word = word.lower()
+    # A typo leaves one end intact, and this filter is far cheaper than comparing every name.
+    spellings = {
+        lower: name
+        for name in sorted(names)
+        if " " not in name and ((lower := name.lower())[:2] == word[:2] or lower[-2:] == word[-2:] or word in lower)
+    }
+    close = difflib.get_close_matches(word, spellings, SUGGESTIONS_MAX, cutoff=0.75)
+    containing = sorted((lower for lower in spellings if len(word) > 2 and word in lower), key=len)
+    return [spellings[lower] for lower in dict.fromkeys([*close, *containing])][:SUGGESTIONS_MAX]
