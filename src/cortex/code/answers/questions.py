@@ -28,7 +28,8 @@ Depth = Annotated[int, Meta(description="How many edges to follow.", ge=1, le=DE
 Limit = Annotated[int, Meta(description="The most items in a list.", ge=1, le=ITEMS_MAX)]
 Deadline = Annotated[int, Meta(description="Milliseconds after which the answer is partial.", ge=0, le=DEADLINE_MS_MAX)]
 TokenBudget = Annotated[
-    int, Meta(description="The most that the answer may take.", ge=limits.RECALL_TOKENS_MIN, le=limits.RECALL_TOKENS_MAX)
+    int,
+    Meta(description="The most that the answer may take.", ge=limits.RECALL_TOKENS_MIN, le=limits.RECALL_TOKENS_MAX),
 ]
 
 
@@ -150,13 +151,12 @@ class FindCycles(CodeQuestion[results.CycleReport], frozen=True, kw_only=True):
 class FindUnused(CodeQuestion[results.UnusedReport], frozen=True, kw_only=True):
     """Find functions and classes that nothing uses, not even possibly.
 
-    Entry points, tests, overrides, decorated units and exports are not reported.
+    Entry points, tests, overrides and decorated units are not reported. Exports are listed apart.
     """
 
     deadline_factor: ClassVar[int] = 10
 
     path: TreePath | None = None
-    exported: Annotated[bool, Meta(description="Report unused exports too.")] = False
     limit: Limit = ITEMS_DEFAULT
 
 

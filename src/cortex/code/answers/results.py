@@ -190,6 +190,8 @@ class UnusedReport(CodeAnswer, frozen=True, kw_only=True):
     """Units that nothing in the tree uses. `exempt` counts, by reason, those that may be used from outside."""
 
     units: list[UnitLocation]
+    # Unused here, but other projects can import them.
+    exported: list[UnitLocation]
     total: int
     checked: int
     exempt: dict[str, int]

@@ -174,13 +174,17 @@ def _format_calls(report: CallReport) -> Iterator[str]:
         yield from _format_impact(report)
         return
     # The counts decide, since a face may have shortened the lists.
-    if not report.edges.total:
+    if not report.edges.total and report.mode == "callers" and report.notes:
+        yield f"Nothing in this tree is known to call {_name_units(report.units)}."
+    elif not report.edges.total:
         yield _say_none(report, f"{report.mode} of {_name_units(report.units)}")
     elif len(report.units) > 1:
         yield f"{len(report.units):,} matches: {_name_units(report.units)}"
     yield from _format_groups("Callers of", report.callers)
     yield from _format_groups("Called by", report.callees, defined=True)
-    yield from _format_groups("Uses, other than calls, of" if report.mode == "callers" else "Uses of", report.references)
+    yield from _format_groups(
+        "Uses, other than calls, of" if report.mode == "callers" else "Uses of", report.references
+    )
     yield from _format_outside(report.outside)
 
 
@@ -232,7 +236,9 @@ def _format_dependencies(report: results.DependencyReport) -> Iterator[str]:
         if links:
             yield f"{heading} of {report.path}:"
         for link in links:
-            ends = [f"{link.path}:{link.line}"] * (link.path != report.path) + [link.target] * (link.target != report.path)
+            ends = [f"{link.path}:{link.line}"] * (link.path != report.path) + [link.target] * (
+                link.target != report.path
+            )
             yield f"  {' -> '.join(ends)}{_remark(f'depth {link.depth}' * (link.depth > 1))}"
     yield from _format_outside(report.outside)
 
@@ -243,7 +249,7 @@ def _format_cycles(report: results.CycleReport) -> Iterator[str]:
     else:
         yield _say_none(report, f"cycles of {report.relation}")
     for cycle in report.cycles:
-        yield f"  {' -> '.join([*cycle.loop, *cycle.loop[:1]])}{_remark('only inside functions' * cycle.deferred)}"
+        yield f"  {' -> '.join([*cycle.loop, *cycle.loop[:1]])}{_remark('not at load time' * cycle.deferred)}"
         if others := sorted({*cycle.members} - {*cycle.loop}):
             yield f"    also involves {join_some(others)}"
 
@@ -253,7 +259,8 @@ def _format_unused(report: results.UnusedReport) -> Iterator[str]:
         yield f"Not used in this tree ({report.total:,} of {counted(report.checked, 'unit')}):"
     else:
         yield _say_none(report, "unused functions or classes")
-    yield from (f"  {unit.path}:{_format_span(unit)} {unit.kind} {format_name(unit)}" for unit in report.units)
+    for units, remark in ((report.units, ""), (report.exported, " (exported: other projects may use it)")):
+        yield from (f"  {unit.path}:{_format_span(unit)} {unit.kind} {format_name(unit)}{remark}" for unit in units)
     if report.exempt:
         yield f"Exempt: {', '.join(f'{reason} ({count:,})' for reason, count in report.exempt.items())}."
 

@@ -1,0 +1,142 @@
+"""Callers, callees, references and the class hierarchy."""
+
+from collections.abc import Sequence
+
+from cortex.code.answers import questions
+from cortex.code.answers.impact import assess_impact, find_tests
+from cortex.code.answers.inquiry import Inquiry
+from cortex.code.answers.lookup import find_code_units
+from cortex.code.answers.results import CallReport, OutsideName, TypeHierarchy, UnitLocation
+from cortex.code.answers.steps import (
+    UnitStep,
+    expand_containers,
+    list_calls_from,
+    report_outside,
+    report_steps,
+    step_back,
+    step_forward,
+    walk_steps,
+)
+from cortex.code.answers.unused import find_exemption
+from cortex.code.units import MODULE_UNIT, TYPE_KINDS, UnitId
+
+
+def find_callers(inquiry: Inquiry, question: questions.FindCallers) -> CallReport:
+    """Answer in the question's mode."""
+    name, depth, limit = question.name, question.depth, question.limit
+    if question.mode == "impact":
+        depth = depth or questions.IMPACT_DEPTH
+        return assess_impact(inquiry, questions.AssessImpact(name=name, depth=depth, limit=limit))
+    if question.mode == "tests":
+        return find_tests(inquiry, questions.FindTests(name=name, depth=depth or questions.TESTS_DEPTH, limit=limit))
+    assert name is not None, "the question's check requires it"
+    if question.mode == "callees":
+        return find_callees(inquiry, questions.FindCallees(name=name, depth=depth or 1, limit=limit))
+    if question.mode == "references":
+        return find_references(inquiry, questions.FindReferences(name=name, limit=limit))
+    return _report_callers(inquiry, find_code_units(inquiry, name), depth or 1, limit)
+
+
+def find_callees(inquiry: Inquiry, question: questions.FindCallees) -> CallReport:
+    """What the units call, in the tree and outside it."""
+    units = find_code_units(inquiry, question.name)
+    first: list[UnitStep] = []
+    outside: list[OutsideName] = []
+    for unit in inquiry.until_deadline(units):
+        edges = list_calls_from(inquiry, unit, whole=True)
+        first += step_forward(inquiry, unit, edges)
+        outside += report_outside(inquiry, inquiry.locate(unit).address, edges)
+    inquiry.check_words({one.name.rpartition(".")[2] for one in outside if not one.resolved})
+    steps = walk_steps(
+        inquiry, first, lambda unit: step_forward(inquiry, unit, list_calls_from(inquiry, unit)), question.depth
+    )
+    return inquiry.answer(
+        CallReport,
+        mode="callees",
+        units=_locate_all(inquiry, units),
+        callees=report_steps(inquiry, steps, question.limit),
+        outside=inquiry.cut(outside, question.limit),
+    )
+
+
+def find_references(inquiry: Inquiry, question: questions.FindReferences) -> CallReport:
+    """Every use of the units."""
+    units = find_code_units(inquiry, question.name)
+    calls, uses = _list_uses(inquiry, units)
+    references = report_steps(inquiry, calls + uses, question.limit, code=True)
+    return inquiry.answer(CallReport, mode="references", units=_locate_all(inquiry, units), references=references)
+
+
+def show_hierarchy(inquiry: Inquiry, question: questions.ShowHierarchy) -> TypeHierarchy:
+    """Bases and subtypes, or overridden and overriding methods. A file stands for its types."""
+    resolver, units = inquiry.resolver, find_code_units(inquiry, question.name)
+    outside: dict[UnitId, list[OutsideName]] = {}
+
+    def is_type(unit: UnitId) -> bool:
+        return inquiry.get_unit(unit).kind in TYPE_KINDS
+
+    def go_up(unit: UnitId) -> list[UnitStep]:
+        edges = inquiry.ask(resolver.bases if is_type(unit) else resolver.overrides, unit)
+        if unit not in outside:
+            outside[unit] = report_outside(inquiry, inquiry.locate(unit).address, edges)
+        return step_forward(inquiry, unit, edges)
+
+    def go_down(unit: UnitId) -> list[UnitStep]:
+        return step_back(
+            inquiry, unit, inquiry.ask(resolver.subclasses if is_type(unit) else resolver.overriders, unit)
+        )
+
+    members = expand_containers(inquiry, (unit for unit in units if unit.ordinal == MODULE_UNIT))
+    units = list(filter(is_type, [*units, *members])) or units
+    bases, subtypes = (
+        walk_steps(inquiry, [step for unit in units for step in follow(unit)], follow, question.depth)
+        for follow in (go_up, go_down)
+    )
+    return inquiry.answer(
+        TypeHierarchy,
+        units=_locate_all(inquiry, units),
+        bases=report_steps(inquiry, bases, question.limit),
+        subtypes=report_steps(inquiry, subtypes, question.limit),
+        outside=inquiry.cut([name for names in outside.values() for name in names], question.limit),
+    )
+
+
+def _report_callers(inquiry: Inquiry, units: list[UnitId], depth: int, limit: int) -> CallReport:
+    calls, uses = _list_uses(inquiry, units)
+    if calls:
+        uses = [step for step in uses if step.relation != "import"]
+    elif not uses:
+        for unit in units[:limit]:
+            if unit.ordinal != MODULE_UNIT and (reason := find_exemption(inquiry, unit)):
+                inquiry.notes.append(f"{inquiry.locate(unit).address} may be called from outside: {reason}.")
+    steps = walk_steps(
+        inquiry, calls, lambda unit: step_back(inquiry, unit, inquiry.ask(inquiry.resolver.callers, unit)), depth
+    )
+    return inquiry.answer(
+        CallReport,
+        mode="callers",
+        units=_locate_all(inquiry, units),
+        callers=report_steps(inquiry, steps, limit, code=True),
+        references=report_steps(inquiry, uses, limit, code=True),
+    )
+
+
+def _list_uses(inquiry: Inquiry, units: Sequence[UnitId]) -> tuple[list[UnitStep], list[UnitStep]]:
+    """The calls of the units, and their other uses. Those of files are the uses of their content by other files."""
+    resolver, files = inquiry.resolver, {unit.path for unit in units if unit.ordinal == MODULE_UNIT}
+    calls: list[UnitStep] = []
+    uses: list[UnitStep] = []
+    for unit in inquiry.until_deadline(expand_containers(inquiry, units) if files else units):
+        if unit.ordinal == MODULE_UNIT:
+            uses += step_back(inquiry, unit, inquiry.ask(resolver.importers, unit.path))
+            continue
+        edges = inquiry.ask(resolver.callers, unit)
+        sites = {(edge.source.path, edge.line) for edge in edges}
+        others = [edge for edge in inquiry.ask(resolver.references, unit) if (edge.source.path, edge.line) not in sites]
+        calls += step_back(inquiry, unit, edges)
+        uses += step_back(inquiry, unit, others)
+    return [step for step in calls if step.site not in files], [step for step in uses if step.site not in files]
+
+
+def _locate_all(inquiry: Inquiry, units: Sequence[UnitId]) -> list[UnitLocation]:
+    return [inquiry.locate(unit) for unit in units]

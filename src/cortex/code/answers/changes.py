@@ -1,0 +1,167 @@
+"""Which units differ between two versions of a file, and who still uses those that were removed."""
+
+import posixpath
+import re
+from collections import defaultdict
+from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from msgspec.structs import asdict, replace
+
+from cortex.code.answers.inquiry import Inquiry, is_anonymous, locate_unit
+from cortex.code.answers.results import ChangedUnit, ChangeKind
+from cortex.code.answers.steps import UnitStep, merge_edges
+from cortex.code.resolve.edges import CodeEdge
+from cortex.code.resolve.resolver import Resolver
+from cortex.code.trees import paths
+from cortex.code.trees.tree import Tree
+from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, TYPE_KINDS, VARIABLE_KINDS, Unit, UnitId
+
+
+class UnitChange(NamedTuple):
+    """A unit that differs. `id` and `unit` are those of the new version, or of the old one if it was removed."""
+
+    id: UnitId
+    unit: Unit
+    kind: ChangeKind
+
+    def describe(self) -> ChangedUnit:
+        """The change as answers show it."""
+        return ChangedUnit(**asdict(locate_unit(self.id.path, self.unit)), change=self.kind)
+
+
+def compare_units(path: str, old: Sequence[Unit], new: Sequence[Unit]) -> list[UnitChange]:
+    """The named units that differ between two versions of a file, matched by qualified name.
+
+    A class or file is not listed for its body if a change of one of its members explains the difference.
+    """
+    before, after = _group_by_name(old), _group_by_name(new)
+    changes = []
+    for name in {**after, **before}:
+        # Overloads share a name. Identical ones pair up first, the rest in their order.
+        same = {old[ordinal].body_hash for ordinal in before[name]} & {new[one].body_hash for one in after[name]}
+        gone = [ordinal for ordinal in before[name] if old[ordinal].body_hash not in same]
+        for ordinal in after[name]:
+            if new[ordinal].body_hash not in same:
+                kind = _classify_change(old[gone.pop(0)], new[ordinal]) if gone else "added"
+                changes.append(UnitChange(UnitId(path, ordinal), new[ordinal], kind))
+        changes += [UnitChange(UnitId(path, ordinal), old[ordinal], "removed") for ordinal in gone]
+    explained = {name for one in changes for name in _name_containers(old if one.kind == "removed" else new, one.unit)}
+    return [change for change in changes if change.kind != "body" or change.unit.qualified_name not in explained]
+
+
+def list_unit_changes(inquiry: Inquiry, tree: Tree, path: str, old_blob: str | None) -> list[UnitChange]:
+    """What a file of any tree of the workspace changed since it had `old_blob`."""
+    blobs = old_blob, tree.files[path].blob if path in tree.files else None
+    old, new = (inquiry.workspace.units_of(tree, path, blob) if blob else [] for blob in blobs)
+    if path in tree.files and not new:
+        return []  # it could not be parsed, which does not remove its units
+    return compare_units(path, old, new)
+
+
+def find_dangling_uses(
+    inquiry: Inquiry, changes: Sequence[UnitChange], old_blobs: Mapping[str, str | None]
+) -> list[UnitStep]:
+    """The code that still uses removed units: what would resolve to them if their files were as before."""
+    removed = [change for change in changes if change.kind == "removed"]
+    if not removed:
+        return []
+    former = _FormerTree(inquiry, {one.id.path: blob for one in removed if (blob := old_blobs[one.id.path])})
+    resolver, steps = Resolver(former), []
+    for change in inquiry.until_deadline(removed):
+        name = change.unit.name
+        # The unit may have moved, or a base class may now supply it.
+        repaired = {
+            (edge.source.path, edge.line)
+            for namesake in (inquiry.find_named(name) if name else ())
+            for edge in list_use_edges(inquiry, inquiry.resolver, namesake)
+        }
+        edges = [now for edge in list_use_edges(inquiry, resolver, change.id) for now in former.relocate(edge, name)]
+        dangling = [edge for edge in edges if (edge.source.path, edge.line) not in repaired]
+        steps += merge_edges(
+            change.describe().address, ((inquiry.find_owner(edge.source, edge.line), edge) for edge in dangling)
+        )
+    return steps
+
+
+def list_use_edges(inquiry: Inquiry, resolver: Resolver, unit: UnitId) -> list[CodeEdge]:
+    """The calls and other uses of a unit, or the imports of a file."""
+    if unit.ordinal == MODULE_UNIT:
+        return list(inquiry.ask(resolver.importers, unit.path))
+    return [*inquiry.ask(resolver.callers, unit), *inquiry.ask(resolver.references, unit)]
+
+
+def _group_by_name(units: Sequence[Unit]) -> defaultdict[str, list[int]]:
+    groups = defaultdict(list)
+    for ordinal, unit in enumerate(units):
+        if not is_anonymous(unit):
+            # The numbers of lambdas shift when one is added above.
+            groups[re.sub(r"<lambda\d+>", "", unit.qualified_name)].append(ordinal)
+    return groups
+
+
+def _classify_change(old: Unit, new: Unit) -> ChangeKind:
+    before, after = (re.sub(r"\s|,(?=\s*\))", "", unit.signature) for unit in (old, new))
+    return "signature" if before != after and new.kind in CALLABLE_KINDS | TYPE_KINDS else "body"
+
+
+def _name_containers(units: Sequence[Unit], unit: Unit) -> Iterator[str]:
+    while unit.parent is not None:
+        unit = units[unit.parent]
+        if unit.kind not in CALLABLE_KINDS:
+            yield unit.qualified_name
+
+
+class _FormerTree:
+    """The resolver's view of the tree with some files put back to older blobs."""
+
+    def __init__(self, inquiry: Inquiry, blobs: Mapping[str, str]) -> None:
+        self._inquiry, self._view, self._blobs = inquiry, inquiry.view, blobs
+        self._folders = {folder for path in blobs for folder in paths.ancestors(path)}
+
+    def relocate(self, edge: CodeEdge, name: str) -> Iterator[CodeEdge]:
+        """An edge to `name` as it is in the current tree: none if its source no longer has the name."""
+        path, inquiry = edge.source.path, self._inquiry
+        if path not in self._blobs:
+            yield edge
+        elif name and path in self._view.files_mentioning(name):
+            source = inquiry.workspace.units_of(self._view.tree, path, self._blobs[path])[edge.source.ordinal]
+            units, word = self._view.units(path), re.compile(rf"(?<!\w){re.escape(name)}(?!\w)")
+            for line in (number for number, text in enumerate(inquiry.read_lines(path), 1) if word.search(text)):
+                around = [n for n, unit in enumerate(units) if unit.line <= line <= unit.end_line]
+                ordinal = max(n for n in around if units[n].kind not in VARIABLE_KINDS)
+                if units[ordinal].qualified_name == source.qualified_name:
+                    yield replace(edge, source=UnitId(path, ordinal), line=line)
+
+    def paths(self) -> Iterable[str]:
+        return {*self._view.paths(), *self._blobs}
+
+    def has_file(self, path: str) -> bool:
+        return path in self._blobs or self._view.has_file(path)
+
+    def has_folder(self, folder: str) -> bool:
+        return folder in self._folders or self._view.has_folder(folder)
+
+    def files_in(self, folder: str) -> Collection[str]:
+        return {*self._view.files_in(folder), *(path for path in self._blobs if paths.parent(path) == folder)}
+
+    def files_named(self, name: str) -> Collection[str]:
+        return {*self._view.files_named(name), *(path for path in self._blobs if posixpath.basename(path) == name)}
+
+    def folders_named(self, name: str) -> Collection[str]:
+        return {*self._view.folders_named(name), *(one for one in self._folders if posixpath.basename(one) == name)}
+
+    def files_mentioning(self, key: str) -> Collection[str]:
+        # Too many files do no harm: the resolver looks the key up in each form.
+        return {*self._view.files_mentioning(key), *self._blobs}
+
+    def form_key(self, path: str) -> Hashable | None:
+        return (self._blobs[path], self._view.language(path)) if path in self._blobs else self._view.form_key(path)
+
+    def read_form(self, path: str) -> bytes:
+        if path in self._blobs:
+            return self._inquiry.workspace.form_of(self._view.tree, path, self._blobs[path])
+        return self._view.read_form(path)
+
+    def read_file(self, path: str) -> bytes | None:
+        return self._view.read_file(path)

@@ -1,0 +1,137 @@
+"""Dependencies between files, and cycles of imports or calls."""
+
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Sequence
+
+from cortex.code.answers.graph_search import find_components, find_shortest_loop
+from cortex.code.answers.inquiry import Inquiry
+from cortex.code.answers.lookup import find_code_files, find_code_units
+from cortex.code.answers.questions import FindCycles, ListDependencies
+from cortex.code.answers.results import CycleReport, DependencyCycle, DependencyReport, FileDependency
+from cortex.code.answers.steps import report_outside
+from cortex.code.resolve.edges import CodeEdge
+from cortex.code.units import CALLABLE_KINDS, UnitId
+
+# In these languages a file uses the others of its package without importing them.
+_SHARED_PACKAGES = {"go", "java", "kotlin", "csharp", "php", "ruby"}
+_TYPE_IMPORTS = ("import type ", "export type ", "if TYPE_CHECKING", "if typing.TYPE_CHECKING", "if t.TYPE_CHECKING")
+
+
+def list_dependencies(inquiry: Inquiry, question: ListDependencies) -> DependencyReport:
+    """The imports that cross the border of a file or folder. For the whole tree: all of its imports."""
+    files = sorted({unit.path for unit in find_code_units(inquiry, question.path)})
+    name = files[0] if len(files) == 1 else question.path
+    direct = [edge for path in inquiry.until_deadline(files) for edge in list_imports(inquiry, path)]
+    if len(files) > 1 and files == find_code_files(inquiry, None):
+        needed, needing = _describe_edges(inquiry, direct, 1), []
+    else:
+        needed = _walk_files(inquiry, files, list_imports, question.depth)
+        needing = _walk_files(inquiry, files, list_importers, question.depth)
+    return inquiry.answer(
+        DependencyReport,
+        path=name,
+        dependencies=inquiry.cut(needed, question.limit),
+        dependents=inquiry.cut(needing, question.limit),
+        outside=inquiry.cut(report_outside(inquiry, name, direct), question.limit),
+    )
+
+
+def list_imports(inquiry: Inquiry, path: str) -> list[CodeEdge]:
+    """The imports of a file, and its certain calls into files that need no import."""
+    edges = list(inquiry.ask(inquiry.resolver.imports, path))
+    if inquiry.view.language(path) in _SHARED_PACKAGES:
+        calls = inquiry.ask(inquiry.resolver.calls_in, path, level=0)
+        edges += [edge for edge in calls if edge.target and edge.certainty == "certain"]
+    return [edge for edge in edges if edge.target is None or edge.target.path != path]
+
+
+def list_importers(inquiry: Inquiry, path: str) -> list[CodeEdge]:
+    """The reverse of `list_imports`."""
+    edges = list(inquiry.ask(inquiry.resolver.importers, path))
+    if inquiry.view.language(path) in _SHARED_PACKAGES:
+        for ordinal in range(1, len(inquiry.view.units(path))):
+            calls = inquiry.ask(inquiry.resolver.callers, UnitId(path, ordinal), level=0)
+            edges += [edge for edge in calls if edge.certainty == "certain"]
+    return [edge for edge in edges if edge.source.path != path]
+
+
+def find_cycles(inquiry: Inquiry, question: FindCycles) -> CycleReport:
+    """The cycles that pass through the files. Possible edges close none."""
+    files = set(find_code_files(inquiry, question.path))
+    edges = _collect_edges(inquiry, files, calls=question.calls)
+    graph = _build_graph(edges)
+    cycles = []
+    for members in find_components(graph):
+        if files.isdisjoint(unit.path for unit in members):
+            continue
+        inner = {(a, b): edges[a, b] for a in sorted(members) for b in graph[a] if b in members}
+        inquiry.edges.update(sites[0].certainty for sites in inner.values())
+        eager = _build_graph(
+            pair for pair, sites in inner.items() if question.calls or not all(_is_deferred(inquiry, e) for e in sites)
+        )
+        at_load = find_components(eager)
+        loop = find_shortest_loop(eager, min(at_load[0])) if at_load else find_shortest_loop(graph, min(members))
+        cycles.append(
+            DependencyCycle(
+                members=[inquiry.locate(unit).address for unit in sorted(members)],
+                loop=[inquiry.locate(unit).address for unit in loop],
+                deferred=not at_load,
+            )
+        )
+    cycles.sort(key=lambda cycle: (cycle.deferred, -len(cycle.members), cycle.members))
+    relation = "calls" if question.calls else "imports"
+    return inquiry.answer(CycleReport, relation=relation, total=len(cycles), cycles=inquiry.cut(cycles, question.limit))
+
+
+def _walk_files(
+    inquiry: Inquiry, files: Sequence[str], follow: Callable[[Inquiry, str], list[CodeEdge]], depth: int
+) -> list[FileDependency]:
+    links: list[FileDependency] = []
+    seen = set(files)
+    for level in range(1, depth + 1):
+        edges = (edge for path in inquiry.until_deadline(files) for edge in follow(inquiry, path))
+        leaving = [edge for edge in edges if edge.target and not {edge.source.path, edge.target.path} <= seen]
+        links += (found := _describe_edges(inquiry, leaving, level))
+        files = sorted({path for link in found for path in (link.path, link.target)} - seen)
+        seen.update(files)
+    return links
+
+
+def _describe_edges(inquiry: Inquiry, edges: Sequence[CodeEdge], depth: int) -> list[FileDependency]:
+    first = {(edge.source.path, edge.target.path): edge for edge in reversed(edges) if edge.target}
+    inquiry.edges.update(edge.certainty for edge in first.values())
+    return [FileDependency(path=a, target=b, line=first[a, b].line, depth=depth) for a, b in sorted(first)]
+
+
+def _collect_edges(
+    inquiry: Inquiry, files: Collection[str], *, calls: bool
+) -> dict[tuple[UnitId, UnitId], list[CodeEdge]]:
+    """The sure edges of the files and of all that they reach, by their two ends."""
+    edges = defaultdict(list)
+    waiting, seen = sorted(files), set(files)
+    while waiting and not inquiry.is_overdue():
+        for edge in inquiry.ask(inquiry.resolver.calls_in if calls else inquiry.resolver.imports, waiting.pop()):
+            if edge.target is None or edge.certainty == "possible" or (not calls and edge.source == edge.target):
+                continue
+            edges[edge.source, edge.target].append(edge)
+            if edge.target.path not in seen:
+                seen.add(edge.target.path)
+                waiting.append(edge.target.path)
+    inquiry.check_files(seen)
+    return edges
+
+
+def _build_graph(pairs: Iterable[tuple[UnitId, UnitId]]) -> dict[UnitId, list[UnitId]]:
+    graph: dict[UnitId, list[UnitId]] = {}
+    for source, target in sorted(pairs):
+        graph.setdefault(source, []).append(target)
+    return graph
+
+
+def _is_deferred(inquiry: Inquiry, edge: CodeEdge) -> bool:
+    """Whether an import does not run when its file is loaded."""
+    units = inquiry.view.units(edge.source.path)
+    if any(unit.kind in CALLABLE_KINDS and unit.line <= edge.line <= unit.end_line for unit in units):
+        return True
+    above = reversed(inquiry.read_lines(edge.source.path)[: edge.line])
+    return next((line for line in above if line[:1].isalpha()), "").startswith(_TYPE_IMPORTS)

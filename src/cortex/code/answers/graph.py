@@ -1,0 +1,164 @@
+"""The graph of calls or imports, and chains of calls through it."""
+
+from collections import Counter, defaultdict, deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cache
+
+from msgspec.structs import replace
+
+from cortex.code.answers.dependencies import list_importers, list_imports
+from cortex.code.answers.graph_formats import format_dot, format_mermaid
+from cortex.code.answers.inquiry import Inquiry, file_unit
+from cortex.code.answers.lookup import find_code_files, find_code_units
+from cortex.code.answers.questions import DrawCodeGraph, FindCallPaths
+from cortex.code.answers.results import CallPath, CodeGraph, CodeLink, CodeNode, PathReport
+from cortex.code.answers.steps import UnitStep, describe_step, expand_containers, list_calls_from, step_forward
+from cortex.code.resolve.edges import CERTAINTIES, CodeEdge
+from cortex.code.units import MODULE_UNIT, UnitId
+
+_NOTATIONS = {"dot": format_dot, "mermaid": format_mermaid}
+
+_Chain = tuple[UnitId, tuple[UnitStep, ...]]
+
+
+def draw_graph(inquiry: Inquiry, question: DrawCodeGraph) -> CodeGraph:
+    """The graph of the whole tree, or of what leads to and from some units."""
+    wants_calls = question.calls and question.format not in _NOTATIONS
+    if question.name is None:
+        edges = _list_all_edges(inquiry, question)
+    else:
+        edges = _list_edges_around(inquiry, question, find_code_units(inquiry, question.name))
+    nodes, links = _join_edges(inquiry, edges, files=question.imports)
+    inquiry.edges.update(link.certainty for link in links)
+    hidden = {"possible": not question.possible, "outside": not (question.outside or wants_calls)}
+    if left_out := [certainty for certainty in hidden if hidden[certainty] and inquiry.edges[certainty]]:
+        inquiry.notes.append(f"Left out unless asked for: {' and '.join(left_out)} edges.")
+    links = inquiry.cut([link for link in links if not hidden.get(link.certainty)], question.limit or len(links))
+    if wants_calls:
+        calls = _list_calls(inquiry, question, links)
+        return inquiry.answer(CodeGraph, format=question.format, nodes=[], links=[], calls=calls)
+    linked = [nodes[name] for name in sorted({name for link in links for name in (link.source, link.target)})]
+    text = _NOTATIONS[question.format](linked, links) if question.format in _NOTATIONS else None
+    return inquiry.answer(CodeGraph, format=question.format, nodes=linked, links=links, text=text)
+
+
+def find_call_paths(inquiry: Inquiry, question: FindCallPaths) -> PathReport:
+    """The shortest chains of sure calls. Only if there are none, those that need a possible call."""
+    sources = expand_containers(inquiry, find_code_units(inquiry, question.source))
+    targets = set(expand_containers(inquiry, find_code_units(inquiry, question.target)))
+
+    @cache
+    def follow_all(unit: UnitId) -> list[UnitStep]:
+        return step_forward(inquiry, unit, list_calls_from(inquiry, unit))
+
+    def follow_sure(unit: UnitId) -> list[UnitStep]:
+        return [step for step in follow_all(unit) if step.certainty != "possible"]
+
+    chains = _search_chains(inquiry, question, sources, targets, follow_sure)
+    chains = chains or _search_chains(inquiry, question, sources, targets, follow_all)
+    if len(chains) > question.limit:
+        inquiry.notes.append("There are more paths: raise the limit.")
+        del chains[question.limit :]
+    inquiry.edges.update({(step.via, step.unit): step.certainty for _, steps in chains for step in steps}.values())
+    paths = [
+        CallPath(
+            start=inquiry.locate(start),
+            steps=[describe_step(inquiry, step._replace(depth=n), code=True) for n, step in enumerate(steps, 1)],
+            certainty=max(steps, key=lambda step: step.doubt).certainty,
+        )
+        for start, steps in chains
+    ]
+    return inquiry.answer(PathReport, paths=paths, depth=question.depth)
+
+
+def _search_chains(
+    inquiry: Inquiry,
+    question: FindCallPaths,
+    sources: Sequence[UnitId],
+    targets: set[UnitId],
+    follow: Callable[[UnitId], list[UnitStep]],
+) -> list[_Chain]:
+    """Breadth first, until there is one chain more than asked for. No unit need be passed more often than that."""
+    chains: list[_Chain] = []
+    waiting: deque[_Chain] = deque((source, ()) for source in sources)
+    visits: Counter[UnitId] = Counter()
+    while waiting and len(chains) <= question.limit and not inquiry.is_overdue():
+        start, steps = waiting.popleft()
+        passed = [start, *(step.unit for step in steps)]
+        for step in follow(passed[-1]):
+            if step.unit in targets:
+                chains.append((start, (*steps, step)))
+            elif len(passed) < question.depth and step.unit not in passed and visits[step.unit] <= question.limit:
+                visits[step.unit] += 1
+                waiting.append((start, (*steps, step)))
+    return chains
+
+
+def _list_all_edges(inquiry: Inquiry, question: DrawCodeGraph) -> Iterator[CodeEdge]:
+    inquiry.check_files(filter(inquiry.has_edges, inquiry.list_broken()))
+    for path in inquiry.until_deadline(find_code_files(inquiry, None)):
+        yield from list_imports(inquiry, path) if question.imports else inquiry.ask(inquiry.resolver.calls_in, path)
+
+
+def _list_edges_around(inquiry: Inquiry, question: DrawCodeGraph, units: Sequence[UnitId]) -> Iterator[CodeEdge]:
+    """The edges that lead to and from the units, the nearest first."""
+
+    def follow(unit: UnitId, *, forward: bool) -> Sequence[CodeEdge]:
+        if question.imports:
+            return (list_imports if forward else list_importers)(inquiry, unit.path)
+        if forward:
+            return [replace(edge, source=unit) for edge in list_calls_from(inquiry, unit)]
+        edges = inquiry.ask(inquiry.resolver.callers, unit) if unit.ordinal != MODULE_UNIT else ()
+        return [replace(edge, source=inquiry.find_owner(edge.source, edge.line)) for edge in edges]
+
+    centre = [file_unit(unit.path) for unit in units] if question.imports else expand_containers(inquiry, units)
+    frontier = {(unit, forward) for unit in centre for forward in (False, True)}
+    seen = set(frontier)
+    for _ in range(question.depth):
+        reached = set()
+        for unit, forward in inquiry.until_deadline(sorted(frontier)):
+            edges = follow(unit, forward=forward)
+            yield from edges
+            drawn = (edge for edge in edges if question.possible or edge.certainty != "possible")
+            ends = filter(None, (edge.target if forward else edge.source for edge in drawn))
+            reached |= {(file_unit(end.path) if question.imports else end, forward) for end in ends}
+        frontier = reached - seen
+        seen |= reached
+
+
+def _join_edges(
+    inquiry: Inquiry, edges: Iterable[CodeEdge], *, files: bool
+) -> tuple[dict[str, CodeNode], list[CodeLink]]:
+    """The nodes by their ids, and the surest link for each pair of them."""
+    nodes: dict[str, CodeNode] = {}
+    links: dict[tuple[str, str], CodeLink] = {}
+
+    @cache
+    def add_node(end: UnitId | str) -> str:
+        if isinstance(end, str):
+            node = CodeNode(id=end, kind="outside")
+        elif files:
+            node = CodeNode(id=end.path, kind="module", path=end.path, line=1)
+        else:
+            unit = inquiry.get_unit(end)
+            node = CodeNode(id=inquiry.resolver.qualified_name(end), kind=unit.kind, path=end.path, line=unit.line)
+        return nodes.setdefault(node.id, node).id
+
+    for edge in edges:
+        if edge.target is not None or edge.certainty == "outside":
+            pair = add_node(edge.source), add_node(edge.target or edge.name)
+            if pair not in links or CERTAINTIES.index(edge.certainty) < CERTAINTIES.index(links[pair].certainty):
+                links[pair] = CodeLink(*pair, edge.certainty)
+    return nodes, list(links.values())
+
+
+def _list_calls(inquiry: Inquiry, question: DrawCodeGraph, links: Sequence[CodeLink]) -> dict[str, list[str]]:
+    if question.name is None and question.limit is None and not inquiry.partial:
+        # The resolver's own graph follows the conventions by which call graphs are scored.
+        graph = inquiry.resolver.call_graph(possible=question.possible, deadline=inquiry.deadline)
+        inquiry.partial |= graph.partial
+        return graph.calls
+    calls = defaultdict(list)
+    for link in links:
+        calls[link.source].append(link.target)
+    return {caller: sorted(calls[caller]) for caller in sorted(calls)}

@@ -1,0 +1,52 @@
+"""The handlers of questions: each opens the tree, starts the clock and calls the function that answers."""
+
+import time
+import typing
+from collections.abc import Callable
+from typing import Any
+
+from cortex.code.answers import calls, dependencies, edit_notes, graph, impact, listing, overview, unused
+from cortex.code.answers.inquiry import Inquiry
+from cortex.code.answers.questions import CodeQuestion
+from cortex.code.answers.results import CodeAnswer
+from cortex.code.worker.context import JobContext
+from cortex.code.workspaces.access import OpenedTree, ask_tree
+
+
+def make_handler(answer: Callable[[Inquiry, Any], CodeAnswer]) -> Callable[[JobContext, Any], CodeAnswer]:
+    """The handler for the job that `answer` takes as its `question`.
+
+    A deadline in the question includes indexing. The default one starts after it, so a first answer is complete.
+    """
+
+    def handle(ctx: JobContext, job: CodeQuestion[Any]) -> CodeAnswer:
+        deadline = None if job.deadline_ms is None else time.monotonic() + job.deadline_ms / 1000
+
+        def inquire(opened: OpenedTree) -> CodeAnswer:
+            default = time.monotonic() + ctx.settings.deadline_ms * job.deadline_factor / 1000
+            return answer(Inquiry(opened, deadline or default, ctx.check_cancelled), job)
+
+        return ask_tree(ctx, job, inquire, deadline)
+
+    handle.__annotations__["job"] = typing.get_type_hints(answer)["question"]
+    return handle
+
+
+HANDLERS = (
+    make_handler(listing.show_code),
+    make_handler(listing.outline_code),
+    make_handler(listing.list_units),
+    make_handler(calls.find_callers),
+    make_handler(calls.find_callees),
+    make_handler(calls.find_references),
+    make_handler(calls.show_hierarchy),
+    make_handler(impact.assess_impact),
+    make_handler(impact.find_tests),
+    make_handler(dependencies.list_dependencies),
+    make_handler(dependencies.find_cycles),
+    make_handler(unused.find_unused),
+    make_handler(graph.find_call_paths),
+    make_handler(graph.draw_graph),
+    make_handler(overview.draw_map),
+    make_handler(edit_notes.describe_edit),
+)

@@ -1,0 +1,240 @@
+"""What a change may break: the units that depend on it, its risk, and the tests that reach it."""
+
+import posixpath
+import sys
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from cortex.code.answers.changes import UnitChange, find_dangling_uses, list_unit_changes, list_use_edges
+from cortex.code.answers.inquiry import Inquiry, file_unit
+from cortex.code.answers.lookup import find_code_units
+from cortex.code.answers.questions import AssessImpact, FindTests
+from cortex.code.answers.results import CallReport, ChangeRisk, RelatedUnit, RiskLevel
+from cortex.code.answers.steps import UnitStep, expand_containers, report_steps, step_back, walk_steps
+from cortex.code.answers.testing import build_commands, is_fixture, is_test_case, is_test_code, is_test_file
+from cortex.code.answers.text import join_some
+from cortex.code.trees import paths
+from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, UnitId
+from cortex.errors import Invalid
+from cortex.plurals import counted
+
+# Each threshold that is reached adds a point of risk.
+_AFFECTED_UNITS = (5, 20, 100)
+_AFFECTED_FILES = (10,)
+_COMPLEXITY = 15
+_HIGH_RISK_POINTS = 3
+
+
+class _Spread(NamedTuple):
+    """What was named or changed, and the steps to all that depends on it."""
+
+    units: list[UnitId]
+    origins: list[UnitId]
+    changes: list[UnitChange] | None
+    dangling: list[UnitStep]
+    steps: list[UnitStep]
+
+
+def assess_impact(inquiry: Inquiry, question: AssessImpact) -> CallReport:
+    """The affected units by depth, the risk, and the tests."""
+    spread = _trace_spread(inquiry, question.name, question.depth)
+    tests = _select_tests(inquiry, spread)
+    origins = set(spread.origins) - {step.unit for step in spread.dangling}
+    affected = _keep_surest(
+        step
+        for step in spread.steps
+        if step.unit not in origins and not is_test_case(step.unit.path, inquiry.get_unit(step.unit))
+    )
+    return replace(
+        _report_tests(inquiry, question, spread, tests, report_steps(inquiry, affected, question.limit)),
+        mode="impact",
+        risk=_judge_risk(inquiry, spread, affected, tests),
+    )
+
+
+def find_tests(inquiry: Inquiry, question: FindTests) -> CallReport:
+    """The tests that reach the units, and the commands that run them."""
+    spread = _trace_spread(inquiry, question.name, question.depth)
+    return _report_tests(inquiry, question, spread, _select_tests(inquiry, spread), None)
+
+
+def list_direct_users(inquiry: Inquiry, unit: UnitId) -> list[UnitStep]:
+    """What calls, reads, extends or overrides a unit. An import alone does not depend on the unit's behaviour."""
+    edges = [edge for edge in list_use_edges(inquiry, inquiry.resolver, unit) if edge.kind != "import"]
+    if inquiry.get_unit(unit).kind == "method":
+        edges += inquiry.ask(inquiry.resolver.overriders, unit)
+    return step_back(inquiry, unit, edges) + _list_fixture_users(inquiry, unit)
+
+
+def _report_tests(
+    inquiry: Inquiry,
+    question: AssessImpact | FindTests,
+    spread: _Spread,
+    tests: list[UnitStep],
+    affected: list[RelatedUnit] | None,
+) -> CallReport:
+    if not tests and spread.changes != []:
+        inquiry.notes.append(f"Found no test that reaches it within depth {question.depth}.")
+    changes = [change.describe() for change in inquiry.cut(spread.changes or [], question.limit)]
+    return inquiry.answer(
+        CallReport,
+        mode="tests",
+        units=[inquiry.locate(unit) for unit in spread.units],
+        changes=None if spread.changes is None else changes,
+        depth=question.depth,
+        affected=affected,
+        tests=report_steps(inquiry, tests, question.limit),
+        commands=build_commands(inquiry.view, [inquiry.locate(test.unit) for test in tests]),
+    )
+
+
+def _trace_spread(inquiry: Inquiry, name: str | None, depth: int) -> _Spread:
+    if name is None:
+        changes, dangling = _list_uncommitted(inquiry)
+        # A class or file that changed outside of its members, such as in an import, may change any of them.
+        origins = expand_containers(inquiry, (change.id for change in changes if change.kind != "removed"))
+        inquiry.check_users(origins)
+        spread = _Spread([], origins, changes, dangling, [])
+    else:
+        units = find_code_units(inquiry, name)
+        spread = _Spread(units, expand_containers(inquiry, units), None, [], [])
+    first = [step for unit in inquiry.until_deadline(spread.origins) for step in list_direct_users(inquiry, unit)]
+    seen = {step.site for step in first}
+    for unit in spread.origins:
+        if unit.ordinal == MODULE_UNIT:
+            importers = step_back(inquiry, unit, inquiry.ask(inquiry.resolver.importers, unit.path))
+            first += [step for step in importers if step.site not in seen]
+    steps = walk_steps(inquiry, spread.dangling + first, lambda unit: _list_further_users(inquiry, unit), depth)
+    return spread._replace(steps=steps)
+
+
+def _list_uncommitted(inquiry: Inquiry) -> tuple[list[UnitChange], list[UnitStep]]:
+    tree = inquiry.view.tree
+    if tree.kind == "folder":
+        raise Invalid(f"{tree.root} is not in git, so it has no uncommitted changes", "name a unit or a file")
+    old_blobs = {file.path: file.old.blob if file.old else None for file in inquiry.workspace.changes(tree)}
+    if others := [path for path in old_blobs if not inquiry.has_edges(path)]:
+        inquiry.notes.append(f"Also changed, and not followed: {join_some(others)}.")
+    inquiry.check_files(old_blobs)
+    changes = [
+        change
+        for path in inquiry.until_deadline(filter(inquiry.has_edges, old_blobs))
+        for change in list_unit_changes(inquiry, tree, path, old_blobs[path])
+    ]
+    return changes, find_dangling_uses(inquiry, changes, old_blobs)
+
+
+def _list_further_users(inquiry: Inquiry, unit_id: UnitId) -> list[UnitStep]:
+    """As `list_direct_users`, at less cost: arguments are not traced, and callers spare the search for other uses."""
+    unit = inquiry.get_unit(unit_id)
+    if unit_id.ordinal == MODULE_UNIT or is_test_case(unit_id.path, unit):
+        return []
+    edges = list(inquiry.ask(inquiry.resolver.callers, unit_id, level=0))
+    if not edges or unit.kind not in CALLABLE_KINDS:
+        edges += [edge for edge in inquiry.ask(inquiry.resolver.references, unit_id) if edge.kind != "import"]
+    return step_back(inquiry, unit_id, edges) + _list_fixture_users(inquiry, unit_id)
+
+
+def _list_fixture_users(inquiry: Inquiry, fixture_id: UnitId) -> list[UnitStep]:
+    fixture = inquiry.get_unit(fixture_id)
+    if not is_fixture(fixture):
+        return []
+    files = [fixture_id.path]
+    if posixpath.basename(fixture_id.path) == "conftest.py":
+        folder = paths.join(paths.parent(fixture_id.path), "")
+        files = [path for path in inquiry.view.sources if path.startswith(folder) and path.endswith(".py")]
+    via = inquiry.locate(fixture_id).address
+    is_automatic = any(
+        "autouse=True" in line for line in inquiry.read_lines(fixture_id.path)[fixture.line - 1 : fixture.name_line]
+    )
+    return [
+        UnitStep(UnitId(path, ordinal), via, "certain", "fixture", path, [line])
+        for path in inquiry.until_deadline(sorted(files))
+        for ordinal, line, requested in _list_fixture_requests(inquiry, path)
+        if is_automatic or fixture.name in requested
+    ]
+
+
+def _list_fixture_requests(inquiry: Inquiry, path: str) -> list[tuple[int, int, list[str]]]:
+    """The ordinal, line and parameter names of each test and fixture of a file."""
+    requests: dict[str, list[tuple[int, int, list[str]]]] = inquiry.view.memo.setdefault("fixture requests", {})
+    if path not in requests:
+        requests[path] = [
+            (ordinal, unit.name_line, [sys.intern(parameter.name) for parameter in unit.parameters])
+            for ordinal, unit in enumerate(inquiry.view.units(path) if is_test_code(path) else ())
+            if is_fixture(unit) or is_test_case(path, unit)
+        ]
+    return requests[path]
+
+
+def _select_tests(inquiry: Inquiry, spread: _Spread) -> list[UnitStep]:
+    followed = {step.via for step in spread.steps}
+    changed = [UnitStep(unit, "", "certain", "changed", unit.path, [], depth=0) for unit in spread.origins]
+    tests = []
+    for step in (*changed, *spread.steps):
+        if is_test_case(step.unit.path, inquiry.get_unit(step.unit)):
+            tests.append(step)
+        elif is_test_file(step.unit.path) and inquiry.locate(step.unit).address not in followed:
+            # Set-up or top-level code, which any test of the file may depend on.
+            tests.append(step._replace(unit=file_unit(step.unit.path)))
+    return _keep_surest(tests or _guess_tests(inquiry, {unit.path for unit in spread.origins}))
+
+
+def _guess_tests(inquiry: Inquiry, files: Iterable[str]) -> list[UnitStep]:
+    """Test files that are named after a file or import it: they may reach it through a route or a command line."""
+    guesses = []
+    for path in inquiry.until_deadline(sorted(files)):
+        stem, suffix = posixpath.splitext(posixpath.basename(path))
+        names = (f"test_{stem}", *(stem + ending for ending in ("_test", ".test", ".spec", "_spec", "Test", "Tests")))
+        shared = {
+            test: len({*test.split("/")} & {*path.split("/")})
+            for name in names
+            for test in inquiry.view.files_named(name + suffix)
+        }
+        tests = [test for test, folders in shared.items() if folders == max(shared.values())]
+        tests += [edge.source.path for edge in inquiry.ask(inquiry.resolver.importers, path)]
+        guesses += [
+            UnitStep(file_unit(test), path, "possible", "file", test, []) for test in filter(is_test_file, tests)
+        ]
+    if guesses:
+        inquiry.notes.append("Found no test that calls it. These test files import its file or are named after it.")
+    return guesses
+
+
+def _keep_surest(steps: Iterable[UnitStep]) -> list[UnitStep]:
+    """One step for each unit: the nearest, unless that is only possible and another is not."""
+    best: dict[UnitId, UnitStep] = {}
+    for step in sorted(steps, key=lambda step: (step.certainty == "possible", step.depth, step.doubt)):
+        best.setdefault(step.unit, step)
+    return list(best.values())
+
+
+def _judge_risk(
+    inquiry: Inquiry, spread: _Spread, affected: Sequence[UnitStep], tests: Sequence[UnitStep]
+) -> ChangeRisk:
+    product = [step for step in affected if not is_test_code(step.unit.path)]
+    sure = [step for step in product if step.certainty != "possible"]
+    files, possible = len({step.unit.path for step in sure}), len(product) - len(sure)
+    reach = f"affects {counted(len(sure), 'unit')} in {counted(files, 'file')}"
+    reach_points = sum(len(sure) >= n for n in _AFFECTED_UNITS) + sum(files >= n for n in _AFFECTED_FILES)
+    new_signatures = {change.describe().address for change in spread.changes or () if change.kind == "signature"}
+    unadapted = len({step.unit for step in spread.steps if step.via in new_signatures} - set(spread.origins))
+    dangling = sum(step.certainty != "possible" for step in spread.dangling)
+    complexity = max((inquiry.get_unit(unit).complexity for unit in spread.origins), default=0)
+    tested = sum(step.relation != "file" for step in tests)
+    # Whether it applies, its points, and its wording.
+    findings = [
+        (dangling, _HIGH_RISK_POINTS, f"removed code is still used in {counted(dangling, 'place')}"),
+        (unadapted, 2, f"a signature changed, but not {counted(unadapted, 'caller')}"),
+        (True, reach_points, reach),
+        (possible, int(possible >= _AFFECTED_UNITS[0]), f"possibly {possible:,} more"),
+        (complexity >= _COMPLEXITY, 1, f"complexity {complexity}"),
+        (tested, 0, f"reached by {counted(tested, 'test')}"),
+        (not tested and spread.changes != [], int(bool(product)), "no test is known to reach it"),
+        (inquiry.partial or bool(inquiry.unparsed), 1, "not all code could be followed"),
+    ]
+    points = sum(weight for applies, weight, _ in findings if applies)
+    level: RiskLevel = "high" if points >= _HIGH_RISK_POINTS else "medium" if points else "low"
+    return ChangeRisk(level, [reason for applies, _, reason in findings if applies])

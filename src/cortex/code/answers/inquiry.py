@@ -1,0 +1,185 @@
+"""One question about one tree: its deadline, what its answer must disclose, and access to units and edges."""
+
+import posixpath
+import time
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from functools import lru_cache, partial
+from typing import Any, TypeVar
+
+from cortex.code.answers.results import CodeAnswer, EdgeCounts, UnitLocation, UnparsedFile
+from cortex.code.index.view import IndexedTree
+from cortex.code.languages.registry import WITH_EDGES
+from cortex.code.resolve.edges import CodeEdge, EdgeList
+from cortex.code.units import MODULE_UNIT, TYPE_KINDS, VARIABLE_KINDS, Unit, UnitId
+from cortex.code.workspaces.access import OpenedTree
+from cortex.errors import Invalid
+from cortex.syntax.decoding import decode_source, is_binary
+
+A = TypeVar("A", bound=CodeAnswer)
+T = TypeVar("T")
+
+UNPARSED_FILES_MAX = 20
+# Broken files beyond this number are judged by what the index has of them, without being read.
+_SEARCHED_FILES_MAX = 50
+_CACHED_FILES_MAX = 8
+
+
+class Inquiry:
+    """The state of a question while it is answered. `deadline` is a value of `time.monotonic`."""
+
+    def __init__(self, opened: OpenedTree, deadline: float, check_cancelled: Callable[[], None]) -> None:
+        self.workspace = opened.workspace
+        self.view = opened.view
+        self.folder = opened.folder
+        self.resolver = opened.view.resolver
+        self.deadline = deadline
+        self.partial = False
+        self.omitted = 0
+        self.edges: Counter[str] = Counter()
+        self.unparsed: dict[str, str] = {}
+        self.notes: list[str] = []
+        self.read_lines = lru_cache(_CACHED_FILES_MAX)(partial(_read_lines, opened.view))
+        self._check_cancelled = check_cancelled
+
+    def answer(self, kind: type[A], **fields: Any) -> A:
+        """An answer with these fields and with all that was recorded on the way."""
+        tree, unparsed = self.view.info, [UnparsedFile(*file) for file in sorted(self.unparsed.items())]
+        if len(unparsed) > UNPARSED_FILES_MAX:
+            self.notes.append(f"In all, {len(unparsed):,} files that matter here are not fully parsed.")
+        return kind(
+            tree=tree,
+            edges=EdgeCounts(**self.edges),
+            partial=self.partial or tree.pending > 0,
+            omitted=self.omitted,
+            unparsed=unparsed[:UNPARSED_FILES_MAX],
+            notes=list(dict.fromkeys(self.notes)),
+            **fields,
+        )
+
+    def cut(self, items: Sequence[T], limit: int) -> list[T]:
+        """The first items. The rest are counted as omitted."""
+        self.omitted += max(0, len(items) - limit)
+        return list(items[:limit])
+
+    def is_overdue(self) -> bool:
+        """Whether work must stop, which makes the answer partial."""
+        self._check_cancelled()
+        self.partial |= time.monotonic() >= self.deadline
+        return self.partial
+
+    def until_deadline(self, items: Iterable[T]) -> Iterator[T]:
+        """The items, for as long as there is time."""
+        for item in items:
+            if self.is_overdue():
+                return
+            yield item
+
+    def ask(self, query: Callable[..., EdgeList], subject: UnitId | str, **options: int) -> Sequence[CodeEdge]:
+        """The edges that a method of a resolver finds before the deadline."""
+        if not self.has_edges(subject if isinstance(subject, str) else subject.path) or self.is_overdue():
+            return ()
+        found = query(subject, deadline=self.deadline, **options)
+        self.partial |= found.partial
+        return found.edges
+
+    def has_edges(self, path: str) -> bool:
+        """Whether calls are followed in the file's language."""
+        return self.view.language(path) in WITH_EDGES
+
+    def list_units(self, path: str) -> list[Unit]:
+        """The units of a file. One that is not parsed has only its module unit."""
+        return self.view.units(path) or [Unit("module", "", "", 1, len(self.read_lines(path)) or 1, 0, 0)]
+
+    def get_unit(self, unit: UnitId) -> Unit:
+        return self.list_units(unit.path)[unit.ordinal]
+
+    def locate(self, unit: UnitId) -> UnitLocation:
+        return locate_unit(unit.path, self.get_unit(unit))
+
+    def find_named(self, name: str) -> list[UnitId]:
+        """The units with exactly this name."""
+        files = ((path, self.view.units(path)) for path in self.view.files_defining(name))
+        return [
+            UnitId(path, ordinal) for path, units in files for ordinal, unit in enumerate(units) if unit.name == name
+        ]
+
+    def find_owner(self, source: UnitId, line: int) -> UnitId:
+        """The named unit that code at this line of `source` belongs to: never a lambda, but maybe a variable."""
+        units, ordinal = self.list_units(source.path), source.ordinal
+        while is_anonymous(units[ordinal]):
+            ordinal = units[ordinal].parent or MODULE_UNIT
+        if ordinal == MODULE_UNIT or units[ordinal].kind in TYPE_KINDS:
+            for number, unit in enumerate(units):
+                if unit.line <= line <= unit.end_line and unit.parent == ordinal and unit.kind in VARIABLE_KINDS:
+                    return UnitId(source.path, number)
+        return UnitId(source.path, ordinal)
+
+    def list_members(self, root: UnitId) -> list[UnitId]:
+        """A unit and all in it. A type includes the methods that its file defines beside it, as in Go and Rust."""
+        units, inside = self.list_units(root.path), {root.ordinal}
+        prefix = f"{units[root.ordinal].qualified_name}." if units[root.ordinal].kind in TYPE_KINDS else None
+        for ordinal, unit in enumerate(units):
+            if unit.parent in inside or (prefix and unit.qualified_name.startswith(prefix)):
+                inside.add(ordinal)
+        return [UnitId(root.path, ordinal) for ordinal in sorted(inside)]
+
+    def list_broken(self) -> dict[str, str]:
+        """The files with code that the index lacks, each with the reason."""
+        broken = {file.path: file.reason.replace("_", " ") for file in self.view.skipped()}
+        return broken | {path: f"syntax error at line {line}" for path, line in self.view.syntax_errors.items()}
+
+    def check_files(self, paths: Iterable[str]) -> None:
+        """Record those of the files that are not fully parsed."""
+        broken = self.list_broken()
+        self.unparsed |= {path: broken[path] for path in paths if path in broken}
+
+    def check_words(self, words: Collection[str]) -> None:
+        """Record the files with code that are not fully parsed and may contain one of the words."""
+        broken = sorted(filter(self.has_edges, self.list_broken()), key=lambda path: (path in self.view.sources, path))
+        patterns = [word.encode(errors="replace") for word in words if word]
+        contents = ((path, self.view.read_file(path)) for path in broken[:_SEARCHED_FILES_MAX])
+        self.check_files(path for path, data in contents if data is None or any(word in data for word in patterns))
+        if len(broken) > _SEARCHED_FILES_MAX:
+            self.check_files(path for word in words for path in self.view.files_mentioning(word))
+
+    def check_users(self, units: Collection[UnitId]) -> None:
+        """Record the files in which an edge of these units could be missed."""
+        self.check_files(unit.path for unit in units)
+        self.check_words({self.get_unit(unit).name if unit.ordinal else _get_stem(unit.path) for unit in units})
+        for unit in units:
+            if not self.has_edges(unit.path):
+                self.unparsed[unit.path] = f"calls are not followed in {self.view.language(unit.path) or 'this format'}"
+
+
+def file_unit(path: str) -> UnitId:
+    """The unit that stands for a file and its top-level code."""
+    return UnitId(path, MODULE_UNIT)
+
+
+def is_anonymous(unit: Unit) -> bool:
+    """Whether the unit has only a generated name, such as `<lambda1>`."""
+    return unit.name.startswith("<") and unit.name[1:2].isalpha() and unit.name.endswith(">")
+
+
+def locate_unit(path: str, unit: Unit) -> UnitLocation:
+    """A unit as answers name it."""
+    return UnitLocation(
+        name=unit.name or posixpath.basename(path),
+        qualified_name=unit.qualified_name,
+        kind=unit.kind,
+        path=path,
+        line=unit.line,
+        end_line=unit.end_line,
+    )
+
+
+def _get_stem(path: str) -> str:
+    return posixpath.basename(path).partition(".")[0]
+
+
+def _read_lines(view: IndexedTree, path: str) -> list[str]:
+    content = view.read(path)
+    if is_binary(content):
+        raise Invalid(f"{path} is a binary file", "name a source file")
+    return decode_source(content).removesuffix("\n").split("\n") if content else []

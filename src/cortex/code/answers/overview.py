@@ -1,0 +1,133 @@
+"""The map of the code: its folders, and the definitions that most files use, within a token budget.
+
+Nothing is resolved, so that it is quick on a cold index of any size. A file counts as a user of a definition if it
+mentions its name and either imports something named like the definition's file or folder, or lies beside it.
+"""
+
+import posixpath
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+from functools import cache
+from typing import NamedTuple
+
+from cortex import token_count
+from cortex.code.answers.inquiry import Inquiry
+from cortex.code.answers.lookup import find_code_files
+from cortex.code.answers.questions import DrawCodeMap
+from cortex.code.answers.results import CodeMap
+from cortex.code.answers.testing import is_test_code
+from cortex.code.answers.text import escape_line
+from cortex.code.form import keys
+from cortex.code.trees import paths
+from cortex.code.units import MODULE_UNIT, TYPE_KINDS, Unit
+from cortex.quoting import label
+
+# Up to this many files are all read. Of more, those that define the most mentioned names.
+_READ_FILES_MAX = 300
+_RANKED_NAMES_MAX = 1_500
+# A name that more files define says nothing about any of them.
+_DEFINING_FILES_MAX = 4
+_NAMES_PER_FILE_MAX = 6
+_SUBFOLDERS_MAX = 14
+_NAME_CHARS_MAX = 80
+_SECONDARY_FOLDERS = {"vendor", "third_party", "node_modules", "examples", "docs", "migrations", "dist", "generated"}
+
+
+class _Landmark(NamedTuple):
+    score: float
+    path: str
+    name: str
+
+
+def draw_map(inquiry: Inquiry, question: DrawCodeMap) -> CodeMap:
+    """A third of the budget goes to folders and the rest to definitions."""
+    files = find_code_files(inquiry, question.path)
+    if not files:
+        return inquiry.answer(CodeMap, text="")
+    primary = [path for path in files if not is_test_code(path) and _SECONDARY_FOLDERS.isdisjoint(path.split("/"))]
+    landmarks = _rank_definitions(inquiry, primary or files)
+    languages = Counter(map(inquiry.view.language, files)).most_common(4)
+    lines = [
+        escape_line(f"Code map of {inquiry.view.info.describe()}{'; partial' * inquiry.partial}"),
+        f"Files: {', '.join(f'{count:,} {language}' for language, count in languages)}",
+    ]
+    room = question.max_tokens // 3
+    for line in _describe_folders(files, primary or files):
+        if (tokens := token_count.count(line) + 1) <= room:
+            lines.append(line)
+            room -= tokens
+    lines += _describe_landmarks(landmarks, question.max_tokens - token_count.count("\n".join(lines)) - 1)
+    return inquiry.answer(CodeMap, text=token_count.cut("\n".join(lines), question.max_tokens - 1))
+
+
+def _describe_folders(files: Sequence[str], primary: Sequence[str]) -> Iterator[str]:
+    """A line for the root and for each large folder, with the number of files in its subfolders."""
+    sizes = Counter(folder for path in files for folder in paths.ancestors(path))
+    weights = Counter(folder for path in primary for folder in paths.ancestors(path))
+    children = defaultdict(list)
+    for folder in sorted(filter(None, sizes), key=lambda folder: (-sizes[folder], folder)):
+        children[paths.parent(folder)].append(folder)
+    for parent in sorted(weights, key=lambda folder: (-weights[folder], folder)):
+        inner = children[parent]
+        if len(inner) > 1 and weights[parent] * 10 >= len(primary):
+            named = [f"{label(posixpath.basename(one), _NAME_CHARS_MAX)} {sizes[one]}" for one in inner]
+            yield f"{label(parent or '.')}/: {', '.join(named[:_SUBFOLDERS_MAX])}{', …' * (len(inner) > _SUBFOLDERS_MAX)}"
+
+
+def _choose_files(inquiry: Inquiry, files: Sequence[str]) -> Sequence[str]:
+    if len(files) <= _READ_FILES_MAX:
+        return files
+    weights = Counter(dict.fromkeys(files, 0))
+    for name, mentions in inquiry.view.most_mentioned(_RANKED_NAMES_MAX):
+        defining = [path for path in inquiry.view.files_defining(name) if path in weights]
+        if len(defining) <= _DEFINING_FILES_MAX:
+            weights.update(dict.fromkeys(defining, mentions // len(defining or [name])))
+    return [path for path, _ in weights.most_common(_READ_FILES_MAX)]
+
+
+def _rank_definitions(inquiry: Inquiry, files: Sequence[str]) -> list[_Landmark]:
+    view, primary = inquiry.view, set(files)
+
+    @cache
+    def find_importers(word: str) -> list[str]:
+        return view.files_mentioning(keys.IMPORT + word)
+
+    landmarks = []
+    for path in inquiry.until_deadline(_choose_files(inquiry, files)):
+        near = set(view.files_in(paths.parent(path)))
+        near.update(*map(find_importers, keys.import_words(posixpath.splitext(path)[0])))
+        scores = {}
+        for unit in _list_top_level(view.units(path)):
+            users = near.intersection(view.files_mentioning(unit.name)) - set(view.files_defining(unit.name))
+            # Tests count less than the product, and a large class says more about the code than a one-line helper.
+            use = 0.2 * (1 + len(users)) + len(users & primary)
+            name = label(unit.name, _NAME_CHARS_MAX)
+            scores[name] = use * min(unit.end_line - unit.line + 1, 200) ** 0.3 * (1 if unit.exported else 0.3)
+        best = sorted(scores, key=lambda name: -scores[name])[:_NAMES_PER_FILE_MAX]
+        landmarks += [_Landmark(scores[name], path, name) for name in best]
+    return sorted(landmarks, key=lambda landmark: (-landmark.score, landmark.path))
+
+
+def _list_top_level(units: Sequence[Unit]) -> Iterator[Unit]:
+    for unit in units:
+        is_top_level = units[unit.parent or MODULE_UNIT].kind in ("module", "namespace")
+        if is_top_level and unit.kind in (*TYPE_KINDS, "function") and not unit.name.startswith(("_", "<")):
+            yield unit
+
+
+def _describe_landmarks(landmarks: Sequence[_Landmark], room: int) -> list[str]:
+    """As many of the best definitions as fit, by folder and file."""
+    heading = "Most used definitions:"
+    room -= token_count.count(heading) + 1
+    folders: dict[str, dict[str, list[str]]] = {}
+    for landmark in landmarks:
+        folder, file = label(paths.parent(landmark.path) or "."), label(posixpath.basename(landmark.path))
+        added = f"\n{folder}/" * (folder not in folders) + f"\n {file}" * (file not in folders.get(folder, ()))
+        room -= token_count.count(f"{added}, {landmark.name}")
+        if room < 0:
+            break
+        folders.setdefault(folder, {}).setdefault(file, []).append(landmark.name)
+    lines = [heading] if folders else []
+    for folder, files in sorted(folders.items()):
+        lines += [f"{folder}/", *(f" {file}: {', '.join(names)}" for file, names in files.items())]
+    return lines

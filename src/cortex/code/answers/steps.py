@@ -1,0 +1,159 @@
+"""Steps between named units, made from the resolver's edges, and walks along them."""
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Sequence
+from typing import NamedTuple, cast
+
+from msgspec.structs import asdict
+
+from cortex.code.answers.inquiry import Inquiry, is_anonymous
+from cortex.code.answers.results import OutsideName, RelatedUnit, Sureness
+from cortex.code.resolve.edges import CERTAINTIES, CodeEdge
+from cortex.code.units import MODULE_UNIT, TYPE_KINDS, VARIABLE_KINDS, UnitId
+from cortex.quoting import abridge
+
+WALKED_UNITS_MAX = 2_000
+# A name such as `get` has hundreds of possible callers. Following them all would reach the whole tree.
+GUESSES_FOLLOWED_MAX = 10
+_CODE_CHARS_MAX = 100
+
+
+class UnitStep(NamedTuple):
+    """`unit` is reached from the unit at the address `via`, by code at `lines` of the file `site`."""
+
+    unit: UnitId
+    via: str
+    certainty: Sureness
+    relation: str
+    site: str
+    lines: list[int]
+    depth: int = 1
+
+    @property
+    def doubt(self) -> int:
+        """0 for a certain step, and more for less sure ones."""
+        return CERTAINTIES.index(self.certainty)
+
+    @property
+    def is_guess(self) -> bool:
+        """Whether nothing but the name connects the two units."""
+        return self.certainty == "possible" and self.relation not in ("dispatch", "callback", "override", "decorated")
+
+
+def step_back(inquiry: Inquiry, origin: UnitId, edges: Iterable[CodeEdge]) -> list[UnitStep]:
+    """The steps from `origin` to the sources of edges."""
+    return merge_edges(inquiry.locate(origin).address, ((_find_source(inquiry, edge), edge) for edge in edges))
+
+
+def step_forward(inquiry: Inquiry, origin: UnitId, edges: Iterable[CodeEdge]) -> list[UnitStep]:
+    """The steps from `origin` to those targets of edges that are in the tree."""
+    return merge_edges(inquiry.locate(origin).address, ((edge.target, edge) for edge in edges if edge.target))
+
+
+def merge_edges(via: str, ends: Iterable[tuple[UnitId, CodeEdge]]) -> list[UnitStep]:
+    """One step for each unit, as sure as its surest edge, whose line comes first."""
+    groups: dict[UnitId, list[CodeEdge]] = defaultdict(list)
+    for unit, edge in ends:
+        groups[unit].append(edge)
+    steps = []
+    for unit, edges in sorted(groups.items()):
+        edges.sort(key=lambda edge: (CERTAINTIES.index(edge.certainty), edge.kind == "import", edge.line))
+        best, lines = edges[0], list(dict.fromkeys(edge.line for edge in edges))
+        steps.append(UnitStep(unit, via, cast("Sureness", best.certainty), best.kind, best.source.path, lines))
+    return steps
+
+
+def list_calls_from(inquiry: Inquiry, origin: UnitId, *, whole: bool = False) -> list[CodeEdge]:
+    """The calls in a unit and its lambdas. With `whole`, also those in the members of a class or file."""
+    unit = inquiry.get_unit(origin)
+    if unit.kind in VARIABLE_KINDS:
+        outer = list_calls_from(inquiry, UnitId(origin.path, unit.parent or MODULE_UNIT))
+        return [edge for edge in outer if unit.line <= edge.line <= unit.end_line]
+    members, parts = inquiry.list_members(origin), {origin}
+    for member in members:
+        inner = inquiry.get_unit(member)
+        if is_anonymous(inner) and UnitId(member.path, inner.parent or MODULE_UNIT) in parts:
+            parts.add(member)
+    sources = members if whole and is_container(inquiry, origin) else sorted(parts)
+    edges = [edge for source in sources for edge in inquiry.ask(inquiry.resolver.callees, source)]
+    lambdas = {source for source in sources if is_anonymous(inquiry.get_unit(source))}
+    return [edge for edge in edges if edge.target not in lambdas]
+
+
+def is_container(inquiry: Inquiry, unit: UnitId) -> bool:
+    """Whether a question about the unit is also about its members."""
+    return inquiry.get_unit(unit).kind in (*TYPE_KINDS, "module", "namespace")
+
+
+def expand_containers(inquiry: Inquiry, units: Iterable[UnitId]) -> list[UnitId]:
+    """The units, with the named members of classes and files."""
+    expanded: dict[UnitId, None] = {}
+    for unit in units:
+        members = inquiry.list_members(unit) if is_container(inquiry, unit) else []
+        expanded |= dict.fromkeys([unit, *(member for member in members if not is_anonymous(inquiry.get_unit(member)))])
+    return list(expanded)
+
+
+def walk_steps(
+    inquiry: Inquiry, first: list[UnitStep], follow: Callable[[UnitId], list[UnitStep]], depth: int
+) -> list[UnitStep]:
+    """`first` and the steps beyond them, breadth first. Each is as sure as the weakest step that leads to it."""
+    steps = {(step.unit, step.via): step for step in first}
+    doubts: dict[UnitId, int] = {}
+    frontier = _drop_many_guesses(inquiry, first) if depth > 1 else []
+    for level in range(2, depth + 1):
+        reached: list[UnitStep] = []
+        for origin in inquiry.until_deadline(sorted(frontier, key=lambda step: step.doubt)):
+            if doubts.get(origin.unit, len(CERTAINTIES)) <= origin.doubt:
+                continue
+            if len(doubts) == WALKED_UNITS_MAX:
+                inquiry.notes.append(f"Cut at depth {level}, after following {WALKED_UNITS_MAX:,} units.")
+                return list(steps.values())
+            doubts[origin.unit] = origin.doubt
+            for step in _drop_many_guesses(inquiry, follow(origin.unit)):
+                weakest = step if step.doubt > origin.doubt else origin
+                reached.append(step._replace(depth=level, certainty=weakest.certainty))
+                if steps.setdefault((step.unit, step.via), reached[-1]).doubt > weakest.doubt:
+                    steps[step.unit, step.via] = reached[-1]
+        frontier = reached
+    return list(steps.values())
+
+
+def report_steps(inquiry: Inquiry, steps: Sequence[UnitStep], limit: int, *, code: bool = False) -> list[RelatedUnit]:
+    """Count the steps as edges of the answer, and describe the nearest and surest."""
+    inquiry.edges.update(step.certainty for step in steps)
+    ordered = sorted(steps, key=lambda step: (step.depth, step.doubt, step.relation == "import", step.unit))
+    return [describe_step(inquiry, step, code=code) for step in inquiry.cut(ordered, limit)]
+
+
+def describe_step(inquiry: Inquiry, step: UnitStep, *, code: bool = False) -> RelatedUnit:
+    """A step as answers show it; with `code`, including the text of its first line."""
+    line = "".join(inquiry.read_lines(step.site)[step.lines[0] - 1 : step.lines[0]]) if code else ""
+    return RelatedUnit(
+        **asdict(inquiry.locate(step.unit)),
+        certainty=step.certainty,
+        relation=step.relation,
+        via=step.via,
+        depth=step.depth,
+        at_lines=step.lines,
+        code=abridge(line.strip(), _CODE_CHARS_MAX),
+    )
+
+
+def report_outside(inquiry: Inquiry, via: str, edges: Iterable[CodeEdge]) -> list[OutsideName]:
+    """Count and name the edges that lead to no unit of the tree."""
+    names = sorted({(edge.name, edge.certainty) for edge in edges if edge.target is None})
+    inquiry.edges.update(certainty for _, certainty in names)
+    return [OutsideName(name=name or "(computed)", via=via, resolved=sure == "outside") for name, sure in names]
+
+
+def _find_source(inquiry: Inquiry, edge: CodeEdge) -> UnitId:
+    return edge.source if edge.kind in ("import", "inherit", "override") else inquiry.find_owner(edge.source, edge.line)
+
+
+def _drop_many_guesses(inquiry: Inquiry, steps: list[UnitStep]) -> list[UnitStep]:
+    guesses = Counter(step.via for step in steps if step.is_guess)
+    followed = [step for step in steps if not step.is_guess or guesses[step.via] <= GUESSES_FOLLOWED_MAX]
+    if len(followed) < len(steps):
+        inquiry.notes.append("Possible edges of very common names were not followed further.")
+    return followed

@@ -1,0 +1,154 @@
+"""Which code is a test, and the commands that run some tests. The commands are only shown, never run."""
+
+import posixpath
+import re
+import shlex
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Sequence
+
+from msgspec.structs import replace
+
+from cortex.code.answers.results import UnitLocation
+from cortex.code.index.view import IndexedTree
+from cortex.code.trees import paths
+from cortex.code.units import CALLABLE_KINDS, Unit
+
+# With more tests a command names their files, and with more files it runs the whole suite.
+NAMED_TESTS_MAX = 6
+NAMED_FILES_MAX = 25
+
+_TEST_FILE = re.compile(r"(^|/)(test_[^/]*|tests?|[^/]*([._-](test|spec)s?|Tests?|Spec|[a-z]IT))\.\w+$")
+_TEST_FOLDER = re.compile(r"(^|/)(tests?|spec|__tests__|testdata|[\w.]*\.Tests)/|(^|/)conftest\.py$")
+_TEST_NAME = re.compile(r"test|Test|TEST|Benchmark|Example|Fuzz")
+_TEST_MARKER = re.compile(r"[@#\[]*([\w.]+(::|\.))?(test|rstest|\w*Test|TestMethod|TestCase|Fact|Theory)\b(?!\.)")
+_SCRIPT_RUNNERS = {
+    b'"vitest': "npx vitest run",
+    b'"jest': "npx jest",
+    b'"mocha': "npx mocha",
+    b"bun test": "bun test",
+    b"node --test": "node --test",
+    b'"test"': "npm test --",
+}
+
+# From tests, with paths relative to their project, and the name and content of its manifest, to a command.
+_Runner = Callable[[Sequence[UnitLocation], str, bytes], list[str]]
+
+
+def is_test_file(path: str) -> bool:
+    """Whether a test runner would collect the file by its name."""
+    return _TEST_FILE.search(path) is not None
+
+
+def is_test_code(path: str) -> bool:
+    """Whether the file holds tests or supports them."""
+    return is_test_file(path) or _TEST_FOLDER.search(path) is not None
+
+
+def is_fixture(unit: Unit) -> bool:
+    """Whether pytest passes the unit's result to the tests that have a parameter of its name."""
+    return any("fixture" in name and "usefixtures" not in name for name in unit.decorators)
+
+
+def is_test_case(path: str, unit: Unit) -> bool:
+    """Whether a test runner calls the unit as a test."""
+    if unit.kind not in CALLABLE_KINDS or is_fixture(unit):
+        return False
+    is_named = _TEST_NAME.match(unit.name) is not None and is_test_code(path)
+    return is_named or unit.kind == "test" or any(map(_TEST_MARKER.match, unit.decorators))
+
+
+def build_commands(view: IndexedTree, tests: Iterable[UnitLocation]) -> list[str]:
+    """One command for each project that has some of the tests, to be run from the root of the tree."""
+    projects: dict[tuple[_Runner, str], list[UnitLocation]] = defaultdict(list)
+    for test in tests:
+        if known := _RUNNERS.get(view.language(test.path) or ""):
+            runner, names = known
+            manifests = (paths.join(folder, name) for folder in paths.ancestors(test.path) for name in names)
+            manifest = next(filter(view.has_file, manifests), "")
+            path = test.path.removeprefix(f"{paths.parent(manifest)}/")
+            projects[runner, manifest].append(replace(test, path=_protect_path(path)))
+    commands = []
+    for (runner, manifest), members in projects.items():
+        folder, name = posixpath.split(manifest)
+        if command := shlex.join(runner(members, name, view.read_file(manifest) or b"")):
+            commands.append(f"(cd {shlex.quote(_protect_path(folder))} && {command})" if folder else command)
+    return sorted(commands)
+
+
+def _protect_path(path: str) -> str:
+    """A path that no program takes for an option."""
+    return f"./{path}" if path.startswith(("-", "@")) else path
+
+
+def _list_files(tests: Sequence[UnitLocation]) -> list[str]:
+    files = sorted({test.path for test in tests})
+    return files if len(files) <= NAMED_FILES_MAX else []
+
+
+def _list_names(tests: Sequence[UnitLocation]) -> list[str]:
+    are_few = len(tests) <= NAMED_TESTS_MAX and all(test.qualified_name for test in tests)
+    return sorted({test.name for test in tests}) if are_few else []
+
+
+def _list_classes(tests: Sequence[UnitLocation]) -> list[str]:
+    classes = {test.qualified_name.rpartition(".")[0] or posixpath.basename(test.path).split(".")[0] for test in tests}
+    return sorted(classes) if len(classes) <= NAMED_FILES_MAX else []
+
+
+def _run_python(tests: Sequence[UnitLocation], manifest: str, content: bytes) -> list[str]:
+    # pytest refuses the id of a nested function, or of a method of a mixin.
+    have_ids = all(re.fullmatch(r"(Test\w*\.)*test\w*", test.qualified_name) for test in tests)
+    ids = sorted({f"{test.path}::{test.qualified_name.replace('.', '::')}" for test in tests})
+    return ["python", "-m", "pytest", *(ids if have_ids and _list_names(tests) else _list_files(tests))]
+
+
+def _run_script(tests: Sequence[UnitLocation], manifest: str, content: bytes) -> list[str]:
+    runner = next((command for sign, command in _SCRIPT_RUNNERS.items() if sign in content), "node --test")
+    return [*runner.split(), *_list_files(tests)]
+
+
+def _run_go(tests: Sequence[UnitLocation], manifest: str, content: bytes) -> list[str]:
+    packages, names = sorted({f"./{paths.parent(path)}" for path in _list_files(tests)}), _list_names(tests)
+    return ["go", "test", *(packages or ["./..."]), *(["-run", f"^({'|'.join(names)})$"] if names else [])]
+
+
+def _run_rust(tests: Sequence[UnitLocation], manifest: str, content: bytes) -> list[str]:
+    names = _list_names(tests)
+    return ["cargo", "test", *(["--", *names] if names else [])]
+
+
+def _run_jvm(tests: Sequence[UnitLocation], manifest: str, content: bytes) -> list[str]:
+    classes = [name.replace(".", "$") for name in _list_classes(tests)]
+    if "gradle" in manifest:
+        return ["gradle", "test", *(word for name in classes for word in ("--tests", name))]
+    return ["mvn", "test", *([f"-Dtest={','.join(classes)}"] if classes else [])]
+
+
+def _run_dotnet(tests: Sequence[UnitLocation], manifest: str, content: bytes) -> list[str]:
+    chosen = "|".join(f"FullyQualifiedName~{name.rpartition('.')[2]}" for name in _list_classes(tests))
+    return ["dotnet", "test", *(["--filter", chosen] if chosen else [])]
+
+
+def _run_ruby(tests: Sequence[UnitLocation], manifest: str, content: bytes) -> list[str]:
+    bundler, files = ["bundle", "exec"] if manifest else [], _list_files(tests)
+    if any(test.path.endswith("_spec.rb") for test in tests):
+        return [*bundler, "rspec", *files]
+    return [*bundler, *(["ruby", "-Ilib", "-Itest", *files] if len(files) == 1 else ["rake", "test"])]
+
+
+def _run_php(tests: Sequence[UnitLocation], manifest: str, content: bytes) -> list[str]:
+    chosen = "|".join(name.rpartition(".")[2] for name in _list_classes(tests))
+    return ["vendor/bin/phpunit", *(["--filter", chosen] if chosen else [])]
+
+
+# By language: its runner, and the files that mark the folder to run it in.
+_RUNNERS: dict[str, tuple[_Runner, tuple[str, ...]]] = {
+    "python": (_run_python, ("pyproject.toml", "setup.py", "pytest.ini")),
+    **dict.fromkeys(("javascript", "typescript", "tsx"), (_run_script, ("package.json",))),
+    "go": (_run_go, ("go.mod",)),
+    "rust": (_run_rust, ("Cargo.toml",)),
+    **dict.fromkeys(("java", "kotlin"), (_run_jvm, ("pom.xml", "build.gradle", "build.gradle.kts"))),
+    "csharp": (_run_dotnet, ()),
+    "ruby": (_run_ruby, ("Gemfile",)),
+    "php": (_run_php, ("composer.json",)),
+}

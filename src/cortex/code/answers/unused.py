@@ -1,0 +1,168 @@
+"""Functions and classes that nothing uses. In doubt a unit counts as used, since the reader may delete what is listed."""
+
+import re
+from collections import Counter
+from collections.abc import Iterator
+
+from cortex.code.answers.inquiry import Inquiry, is_anonymous
+from cortex.code.answers.lookup import find_code_files
+from cortex.code.answers.questions import FindUnused
+from cortex.code.answers.results import UnusedReport
+from cortex.code.answers.testing import is_test_case, is_test_code
+from cortex.code.units import CALLABLE_KINDS, TYPE_KINDS, UnitId
+from cortex.syntax.decoding import decode_source
+
+# A name that this many files mention for each file that defines it is taken as used, without resolving them all.
+_MENTIONS_PER_DEFINITION = 4
+
+_ENTRY_POINTS = {"main", "Main", "init", "lambda_handler"}
+_RUNTIME_METHODS = re.compile(
+    r"__\w+__|__(destruct|get|set|call|invoke|toString)|operator\b.*|[^\w#$].*|constructor|initialize|method_missing"
+    r"|to_s|[tT]oString|toJSON|valueOf|[eE]quals|hashCode|GetHashCode|Dispose|finalize|(read|write)(Object|Resolve|Replace)"
+)
+# Decorators and bases that do not hand a unit to other code.
+_INERT_DECORATOR = re.compile(
+    r"[@#\[]*(\w+\.)*(staticmethod|classmethod|property|setter|cached_property|cache|lru_cache|dataclass|final"
+    r"|(async)?contextmanager|derive|inline|must_use|Deprecated|SuppressWarnings)\b"
+)
+_INERT_BASE = re.compile(r"\b(object|ABC|Generic|Protocol|NamedTuple|TypedDict|\w*Enum|\w*Exception|Clone|Copy)$")
+# Where any name can be imported, being public says nothing about use from outside.
+_WITHOUT_EXPORTS = {"python", "ruby"}
+_CONFIGURATION = re.compile(
+    r"\.(toml|cfg|ini|ya?ml|xml|xaml|html|vue|svelte|astro|erb|jinja2?|j2|sh)$|(Proc|Docker)file$"
+)
+_WORD = re.compile(r"\w+")
+# "charge", "billing.charge", "name = billing:charge" and Ruby's :charge; not a sentence.
+_QUOTED_NAME = re.compile(r"""["'](?:[\w-]+ ?= ?)?(?:\w+[.:#@/]+)*(\w+)["']|[ (\[]:(\w+)""")
+# The constant start of a computed name: "visit_" + kind, f"on_{event}".
+_NAME_PREFIX = re.compile(r"""["'`](_*[^\W_]\w{0,40}_)(?:["'] ?\+|[$#]?\{|%s)""")
+
+
+def find_unused(inquiry: Inquiry, question: FindUnused) -> UnusedReport:
+    """Unused units, without the members of unused classes. Exports are listed apart."""
+    files = [path for path in find_code_files(inquiry, question.path) if not is_test_code(path)]
+    named, prefixes = _scan_texts(inquiry)
+    unused: list[UnitId] = []
+    covered: set[UnitId] = set()
+    exempt: Counter[str] = Counter()
+    checked = 0
+    # A file that is not indexed yet may use anything.
+    for unit in inquiry.until_deadline(_list_candidates(inquiry, [] if inquiry.view.info.pending else files)):
+        checked += 1
+        if unit in covered:
+            continue
+        name = inquiry.get_unit(unit).name
+        if reason := find_exemption(inquiry, unit):
+            exempt[reason] += 1
+        elif _is_used(inquiry, unit) or inquiry.partial:
+            continue
+        elif name in named or name.startswith(prefixes):
+            exempt["named in a string, configuration or unparsed file"] += 1
+        else:
+            unused.append(unit)
+            covered.update(inquiry.list_members(unit))
+    exports = {unit for unit in unused if _is_exported(inquiry, unit)}
+    private = [unit for unit in unused if unit not in exports]
+    inquiry.check_files(filter(inquiry.has_edges, inquiry.list_broken()))
+    return inquiry.answer(
+        UnusedReport,
+        units=[inquiry.locate(unit) for unit in inquiry.cut(private, question.limit)],
+        exported=[inquiry.locate(unit) for unit in inquiry.cut(sorted(exports), question.limit)],
+        total=len(unused),
+        checked=checked,
+        exempt=dict(exempt.most_common()),
+    )
+
+
+def find_exemption(inquiry: Inquiry, unit_id: UnitId) -> str | None:
+    """Why code outside the tree may call a unit without naming it; None if there is no such reason."""
+    unit = inquiry.get_unit(unit_id)
+    members = inquiry.list_members(unit_id) if unit.kind in TYPE_KINDS else [unit_id]
+    if any(is_test_case(unit_id.path, inquiry.get_unit(member)) for member in members):
+        return "test"
+    if any(inquiry.get_unit(member).name in _ENTRY_POINTS for member in members):
+        return "entry point"
+    if unit.kind == "constructor" or _RUNTIME_METHODS.fullmatch(unit.name):
+        return "called by the language"
+    if not all(map(_INERT_DECORATOR.match, unit.decorators)):
+        return "decorated"
+    is_method = unit.kind in ("method", "property")
+    if is_method and inquiry.ask(inquiry.resolver.overrides, unit_id):
+        return "override"
+    owners = _find_owning_types(inquiry, unit_id)
+    if is_method and not owners:
+        return "member of an object"
+    is_private = unit.name.startswith("#") or "private " in unit.signature
+    types = owners + [unit_id] * (unit.kind in TYPE_KINDS)
+    return "extends outside code" if not is_private and _has_outside_base(inquiry, types) else None
+
+
+def _list_candidates(inquiry: Inquiry, files: list[str]) -> Iterator[UnitId]:
+    for path in files:
+        for ordinal, unit in enumerate(() if path.endswith((".pyi", ".d.ts")) else inquiry.view.units(path)):
+            if unit.kind in CALLABLE_KINDS | TYPE_KINDS and not is_anonymous(unit):
+                yield UnitId(path, ordinal)
+
+
+def _is_exported(inquiry: Inquiry, unit: UnitId) -> bool:
+    return inquiry.get_unit(unit).exported and inquiry.view.language(unit.path) not in _WITHOUT_EXPORTS
+
+
+def _is_used(inquiry: Inquiry, unit: UnitId) -> bool:
+    view, resolver, definition = inquiry.view, inquiry.resolver, inquiry.get_unit(unit)
+    if len(view.files_mentioning(definition.name)) >= _MENTIONS_PER_DEFINITION * len(
+        view.files_defining(definition.name)
+    ):
+        return True
+    # Overloads, and the getter and setter of a property, stand or fall together.
+    units = enumerate(view.units(unit.path))
+    variants = [UnitId(unit.path, ordinal) for ordinal, one in units if one.qualified_name == definition.qualified_name]
+    inside = set(inquiry.list_members(unit))
+    for query in (resolver.references, resolver.callers):
+        for edge in (edge for variant in variants for edge in inquiry.ask(query, variant)):
+            if edge.source not in inside:
+                inquiry.edges[edge.certainty] += 1
+                return True
+    return definition.kind == "method" and bool(inquiry.ask(resolver.overriders, unit))
+
+
+def _find_owning_types(inquiry: Inquiry, member: UnitId) -> list[UnitId]:
+    owner = inquiry.get_unit(member).qualified_name.rpartition(".")[0]
+    if not owner:
+        return []
+    units = enumerate(inquiry.view.units(member.path))
+    nearby = [UnitId(member.path, ordinal) for ordinal, unit in units if unit.qualified_name == owner]
+    owners = nearby or inquiry.find_named(owner.rpartition(".")[2])
+    return [unit for unit in owners if inquiry.get_unit(unit).kind in TYPE_KINDS]
+
+
+def _has_outside_base(inquiry: Inquiry, types: list[UnitId]) -> bool:
+    """Whether the types have an ancestor outside the tree, or are mixed into a class that has."""
+    waiting = types + [edge.source for unit in types for edge in inquiry.ask(inquiry.resolver.subclasses, unit)]
+    seen = set(waiting)
+    while waiting:
+        for edge in inquiry.ask(inquiry.resolver.bases, waiting.pop()):
+            if edge.target is None:
+                if not _INERT_BASE.search(edge.name):
+                    return True
+            elif edge.target not in seen:
+                seen.add(edge.target)
+                waiting.append(edge.target)
+    return False
+
+
+def _scan_texts(inquiry: Inquiry) -> tuple[set[str], tuple[str, ...]]:
+    """The unit names that occur where the resolver does not look, and the prefixes of computed names."""
+    view, broken = inquiry.view, inquiry.list_broken()
+    defined, named, prefixes = set(view.unit_names()), set[str](), set[str]()
+    for path in inquiry.until_deadline(view.files):
+        is_code = inquiry.has_edges(path)
+        if not is_code and not _CONFIGURATION.search(path):
+            continue
+        text = decode_source(view.read_file(path) or b"")
+        if is_code and path not in broken:
+            named |= defined.intersection(map("".join, _QUOTED_NAME.findall(text)))
+            prefixes.update(_NAME_PREFIX.findall(text) if re.search(r"getattr\(|globals\(|send\(|this\[", text) else ())
+        else:
+            named |= defined.intersection(_WORD.findall(text))
+    return named, tuple(prefixes)

@@ -1,0 +1,49 @@
+"""The operations that answer questions about code."""
+
+from typing import Any, Literal
+
+from cortex.code.answers import questions
+from cortex.code.answers.text import format_answer, format_footer, format_graph, select_graph_json
+from cortex.ops.code.declare import declare
+from cortex.ops.operation import Operation, Output, Tool
+
+_TEXT = Output(text=format_answer)
+_GRAPH = Output(text=format_graph, notes=format_footer, json=select_graph_json)
+
+
+def _declare_question(
+    usage: str,
+    question: type[questions.CodeQuestion[Any]],
+    title: str,
+    tool_set: Literal["code", "all"] = "all",
+    output: Output = _TEXT,
+) -> Operation:
+    word = usage.partition(" ")[0]
+    tool = Tool(tool_set, title)
+    return declare(f"code.{word}", question, cli=f"code {usage}", http=f"GET /v1/code/{word}", mcp=tool, output=output)
+
+
+OPERATIONS = (
+    _declare_question("map [PATH]", questions.DrawCodeMap, "Map the code"),
+    _declare_question("show NAME", questions.ShowCode, "Show code", "code"),
+    _declare_question("outline [NAME]", questions.OutlineCode, "Outline code"),
+    _declare_question("callers [NAME]", questions.FindCallers, "Callers, callees and impact", "code"),
+    _declare_question("callees NAME", questions.FindCallees, "List callees"),
+    _declare_question("references NAME", questions.FindReferences, "List references"),
+    _declare_question("hierarchy NAME", questions.ShowHierarchy, "Show a class hierarchy"),
+    _declare_question("impact [NAME]", questions.AssessImpact, "Assess the impact of a change"),
+    _declare_question("tests [NAME]", questions.FindTests, "Find the tests to run"),
+    _declare_question("dependencies [PATH]", questions.ListDependencies, "List dependencies"),
+    _declare_question("cycles [PATH]", questions.FindCycles, "Find cycles"),
+    _declare_question("unused [PATH]", questions.FindUnused, "Find unused code"),
+    _declare_question("paths SOURCE TARGET", questions.FindCallPaths, "Find chains of calls"),
+    _declare_question("graph [NAME]", questions.DrawCodeGraph, "Export the code graph", output=_GRAPH),
+    declare(
+        "code.list_units",
+        questions.ListUnits,
+        http="GET /v1/code/units",
+        positional=("path",),
+        mcp=Tool("all", "List units"),
+        output=_TEXT,
+    ),
+)
