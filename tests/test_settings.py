@@ -242,6 +242,13 @@ def test_every_setting_can_be_given_in_the_config_file_by_its_key(person: Path, 
         key = "key"
         [sync]
         seconds = 11
+        [code]
+        enabled = "off"
+        worker = "off"
+        idle_seconds = 12
+        memory_mb = 53
+        file_kb = 14
+        deadline_ms = 15
         """,
     )
 
@@ -260,7 +267,8 @@ def test_every_setting_can_be_given_in_the_config_file_by_its_key(person: Path, 
     node = ("https://node.example", "ctx_1", home / "ca.pem", *serve, *rest)
     figures = (1, 2, 0, 4, 5, 66, 0, "refuse", ("trust", "memory"), "dotted", 777, "on")
     cluster = (None, "127.0.0.1", home / "etcd", ("http://host:2379",), home / "ca", home / "cert", home / "key", 11)
-    expected = (*paths_and_names, *figures, *embedder, 999, "rrf", *votes, *node, *cluster)
+    code = ("off", "off", 12, 53, 14, 15)
+    expected = (*paths_and_names, *figures, *embedder, 999, "rrf", *votes, *node, *cluster, *code)
     assert expected == msgspec.structs.astuple(loaded.settings)
     assert {"home", "admin_passphrase", "backup_passphrase", "cluster_token"} == {
         name for name, origin in loaded.origins.items() if origin == "default"
@@ -287,6 +295,9 @@ def test_every_setting_can_be_given_by_its_variable(person: Path, repo: Path) ->
         "serve_origins": "https://host",
         "serve_proxies": "10.0.0.0/8, ::1",
         "edge_mode": "on",
+        "code_enabled": "off",
+        "code_worker": "off",
+        "code_memory_mb": "70",
         "redis_url": "unix:///run/redis.sock",
         "log_format": "json",
         "log_level": "debug",
@@ -387,7 +398,7 @@ def test_an_unknown_key_names_file_line_and_nearest_name(person: Path, repo: Pat
         (f"readers = {'1' * 5000}", "not TOML"),
         ("project = ' x'", "line 1: project: the project name ' x' begins or ends with a space"),
         ("agent = 'a b'", "line 1: agent is 'a b'; give 1 to 64"),
-        ("mcp.tools = 'memory,code'", "line 1: mcp_tools is 'memory,code'; give a list"),
+        ("mcp.tools = 'memory,cake'", "line 1: mcp_tools is 'memory,cake'; give a list"),
         ("mcp.tools = []", "line 1: mcp_tools is a list"),
         ("mcp.tools = [{}]", "line 1: mcp_tools is a list"),
         ("mcp.tool_names = 'camel'", "line 1: mcp_tool_names is 'camel'; give one of underscore, dotted"),

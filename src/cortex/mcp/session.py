@@ -88,8 +88,9 @@ class ClientSession:
         if fields.get("workspace", "") is None and fields.get("tree") is None:
             request = structs.replace(request, workspace=self._workspace)
         response = await _call_with_progress(app, context, calling, request)
-        if BY_REQUEST[type(request)].name == "workspace.create":
-            self._workspace = structs.asdict(response)["name"]
+        name = BY_REQUEST[type(request)].name
+        if name in ("workspace.create", "workspace.delete"):
+            self._workspace = fields["name"] if name == "workspace.create" else None
         return response
 
     def gets_structured(self, calling: Calling) -> bool:
