@@ -88,10 +88,11 @@ class BlobIndexer:
 
     def _commit(self, batch: Mapping[BlobKey, DerivedBlob]) -> None:
         with transaction(self.file.db) as tx:
-            if self.file.is_current():  # otherwise it may belong to another version of Cortex by now
-                for key, blob in batch.items():
-                    blob_rows.insert_blob(tx, key, blob)
-                    self.parsed_count += bool(blob.units)
+            if not self.file.is_current():  # it may belong to another version of Cortex by now
+                raise ChangedMeanwhile("another process rebuilt the index", "ask again", retry_after_ms=100)
+            for key, blob in batch.items():
+                blob_rows.insert_blob(tx, key, blob)
+                self.parsed_count += bool(blob.units)
 
     def _derive_all(
         self, missing: Mapping[BlobKey, str], read: Callable[[str], bytes], deadline: float | None

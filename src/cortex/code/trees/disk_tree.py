@@ -1,6 +1,7 @@
 """A worktree or plain folder. The files on disk are the truth, and a refresh learns exactly how they changed."""
 
 import os
+import shutil
 import sys
 from array import array
 from collections.abc import Callable, Iterator, Sequence
@@ -25,7 +26,7 @@ _PROGRESS_FILES = 2_000
 
 
 class ChangedMeanwhile(Unavailable):
-    """A file no longer holds the blob that the last refresh saw. Refreshing and asking again helps."""
+    """A file or the index is no longer what the last refresh saw. Refreshing and asking again helps."""
 
 
 class DiskTree(Tree):
@@ -81,7 +82,7 @@ class DiskTree(Tree):
         if batch:
             record(batch)
         self.head = self.git.read_head() if self.git else GitHead()
-        self._suspects = {""} if self.walker.git_failure else set()
+        self._suspects = set()
 
     def read(self, path: str) -> bytes:
         """The bytes that the last refresh saw. Raises NotFound, TooLarge and ChangedMeanwhile."""
@@ -99,10 +100,11 @@ class DiskTree(Tree):
         return content
 
     def is_hidden(self, path: str) -> bool:
-        """Whether a missing path is unreadable or outside a sparse checkout, and therefore not deleted."""
-        rules = self.walker.find_repository(path)
-        if rules is not None and rules.relative(path) in rules.tracked.skip_worktree:
-            return True
+        """Whether a missing path is unreadable or not checked out (sparse, or in a submodule), and therefore not deleted."""
+        if rules := self.walker.find_repository(path):
+            inner = rules.relative(path)
+            if inner in rules.tracked.skip_worktree or paths.is_below(inner, rules.tracked.submodules):
+                return True
         return path in self.walker.skipped or paths.is_below(path, self.walker.skipped)
 
     def list_skipped(self) -> list[SkippedPath]:
@@ -128,6 +130,8 @@ class DiskTree(Tree):
     def _poll(self) -> set[str]:
         changed = self.walker.poll()
         changed |= {path for path, stamp in self._hard_links.items() if blobs.stamp_file(self.root / path) != stamp}
+        if self.walker.git_failure and shutil.which("git"):  # try git again
+            changed.add("")
         # Renaming a folder above the root causes no event.
         before, self._root_identity = self._root_identity, None
         with suppress(OSError):

@@ -55,7 +55,8 @@ class Git:
         self.root = root
         self.folders = folders
         self._object_reader: subprocess.Popen[bytes] | None = None
-        self._submodules: dict[str, Git] = {}
+        # Where the objects of each submodule are read: in this worktree, or in a sibling that has checked it out.
+        self.submodules: dict[str, Git] = {}
 
     def run(self, *arguments: str, stdin: bytes = b"") -> str:
         """The output of a git command. Exit code 1, git's "nothing found", is no failure."""
@@ -99,7 +100,7 @@ class Git:
         return self.run("merge-base", one, other).strip() or None
 
     def list_commit(self, commit: str) -> dict[str, FileEntry]:
-        """The files of a commit, with those of its submodules that are checked out here."""
+        """The files of a commit, with those of its submodules that are checked out."""
         files = {}
         for line in self.run("ls-tree", "-r", "-z", "--full-tree", commit).split("\0")[:-1]:
             details, _, path = line.partition("\t")
@@ -108,7 +109,7 @@ class Git:
                 continue
             if int(mode, 8) != SUBMODULE:
                 files[sys.intern(path)] = FileEntry(sys.intern(blob), int(mode, 8))
-            elif (submodule := self.open_submodule(path)) and submodule.find_commit(blob):
+            elif (submodule := self._find_submodule(path)) and submodule.find_commit(blob):
                 files.update({f"{path}/{inner}": entry for inner, entry in submodule.list_commit(blob).items()})
         return files
 
@@ -116,11 +117,7 @@ class Git:
         """The submodule at `path`, if it is checked out."""
         root = self.root / path
         folders = find_git_folders(root) if real_path(root) == root != self.root else None
-        if folders is None:
-            return None
-        submodule = self._submodules.setdefault(path, Git(root, folders))
-        submodule.folders = folders
-        return submodule
+        return Git(root, folders) if folders else None
 
     def list_tracked(self) -> TrackedPaths:
         """The content of git's index, without the blob ids: the files on disk decide those."""
@@ -159,7 +156,7 @@ class Git:
     def read_blob(self, blob: str) -> bytes | None:
         """The content of a blob of this repository or a submodule; None if git does not have it. Raises TooLarge."""
         content = self._read_object(blob) if _OBJECT_ID.fullmatch(blob) else None
-        for submodule in self._submodules.values():
+        for submodule in self.submodules.values():
             if content is None:
                 content = submodule.read_blob(blob)
         return content
@@ -170,8 +167,15 @@ class Git:
         if reader is not None:
             with suppress(OSError), reader:
                 reader.kill()
-        for submodule in self._submodules.values():
+        for submodule in self.submodules.values():
             submodule.close()
+
+    def _find_submodule(self, path: str) -> "Git | None":
+        if (known := self.submodules.get(path)) and find_git_folders(known.root) != known.folders:
+            self.submodules.pop(path).close()
+        if path not in self.submodules and (opened := self.open_submodule(path)):
+            self.submodules[path] = opened
+        return self.submodules.get(path)
 
     def _read_object(self, blob: str) -> bytes | None:
         reader = self._object_reader = self._object_reader or subprocess.Popen(  # noqa: S603

@@ -93,6 +93,13 @@ class OpenTrees:
             tree.replace_files(self.git.list_commit(commit) if self.git and commit else {})
         return self.keep_open(key, tree)
 
+    def learn_submodules(self, tree: DiskTree) -> None:
+        """Have commits listed with the submodules that a worktree has checked out."""
+        for top, rules in tree.walker.repositories.items():
+            if top and self.git and top not in self.git.submodules:
+                self.git.submodules[top] = rules.git
+                self.by_key = {key: other for key, other in self.by_key.items() if other.kind != "commit"}
+
     def keep_open(self, key: Path | str, tree: Tree) -> Tree:
         """Note that a tree was used. A virtual tree is added in this way, with its id as the key."""
         self.by_key.pop(key, None)

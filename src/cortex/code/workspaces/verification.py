@@ -43,7 +43,7 @@ def check_index(db: Tx, progress: Progress) -> list[str]:
                 blob_rows.read_form(db, blob)
                 if blob not in named:
                     return [f"{db.filename} has lost the names of a file"]
-            return _check_structure(db)
+        return _check_structure(db)
     except Corrupt as error:
         return [error.message]
     except DAMAGE as error:

@@ -94,6 +94,7 @@ class Workspace(Resident):
 
     def retry(self, question: Callable[[], T]) -> T:
         """Run a question that changes nothing but the index, and rebuild the index if it turns out to be damaged."""
+        was_rebuilt = False
         for _ in range(RETRIES_MAX):
             try:
                 answer = question()
@@ -103,7 +104,10 @@ class Workspace(Resident):
                 pass
             except DAMAGE:
                 if self.index.is_current():
+                    if was_rebuilt:
+                        raise
                     self.index.reset()
+                    was_rebuilt = True
             self.check_index()
         return question()
 
@@ -120,10 +124,12 @@ class Workspace(Resident):
         """Learn what changed in a tree, without parsing anything."""
         if isinstance(tree, DiskTree):
             refresh_tree(self.index, self.trees, tree, partial(self._announce, tree), progress)
+            self.trees.learn_submodules(tree)
 
     def view(self, tree: Tree, progress: Progress = silent, deadline: float | None = None) -> IndexedTree:
         """Refresh and index a tree. Past the deadline, a `time.monotonic()`, the view says that it is partial."""
-        view = self._views[tree] = self._views.pop(tree, None) or IndexedTree(self.record.name, tree, self.indexer)
+        view = self._views.pop(tree) if tree in self._views else IndexedTree(self.record.name, tree, self.indexer)
+        self._views[tree] = view
         for _ in range(RETRIES_MAX):  # a file may change between being hashed and being parsed
             self.refresh(tree, progress)
             view.catch_up(progress, deadline)
@@ -185,7 +191,8 @@ class Workspace(Resident):
         return any(True for _ in self._chores)
 
     def trim(self) -> None:
-        self._chores = iter(())  # warming up would fill the memory again
+        self._chores = None
+        self._views = dict(list(self._views.items())[-WARM_TREES_MAX:])
         for view in self._views.values():
             view.drop_caches()
         self.index.db.release_memory()
