@@ -100,7 +100,7 @@ class DiskTree(Tree):
         return content
 
     def is_hidden(self, path: str) -> bool:
-        """Whether a missing path is unreadable or not checked out (sparse, or in a submodule), and therefore not deleted."""
+        """Whether a missing path is not deleted, but unreadable or not checked out (sparse, or in a submodule)."""
         if rules := self.walker.find_repository(path):
             inner = rules.relative(path)
             if inner in rules.tracked.skip_worktree or paths.is_below(inner, rules.tracked.submodules):

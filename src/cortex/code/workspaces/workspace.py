@@ -166,6 +166,16 @@ class Workspace(Resident):
 
     def units_of(self, tree: Tree, path: str, blob: str) -> list[Unit]:
         """The units of a current or earlier blob of a path; none if it is no source or its content is gone."""
+        row = self.index_blob(tree, path, blob)
+        return blob_rows.read_units(self.index.db, row) if row else []
+
+    def form_of(self, tree: Tree, path: str, blob: str) -> bytes:
+        """Like `units_of`, the intermediate form."""
+        row = self.index_blob(tree, path, blob)
+        return blob_rows.read_form(self.index.db, row) if row else b""
+
+    def index_blob(self, tree: Tree, path: str, blob: str) -> int | None:
+        """The row id of a current or earlier blob of a path, parsed now if need be; None if it cannot be parsed."""
 
         def read(path: str) -> bytes:
             is_current = path in tree.files and tree.files[path].blob == blob
@@ -178,8 +188,7 @@ class Workspace(Resident):
         if key and self.indexer.find(key) is None:
             self.indexer.add({key: path}, read, silent, None)
         row = self.indexer.find(key) if key else None
-        is_parsed = row and row.summary.language and not row.summary.skip_reason
-        return blob_rows.read_units(self.index.db, row.id) if row and is_parsed else []
+        return row.id if row and row.summary.language and not row.summary.skip_reason else None
 
     def tick(self) -> None:
         PARSERS.close_if_idle()
