@@ -126,6 +126,8 @@ class FormBuilder(ExpressionBuilder):
     ) -> Unit:
         """Bind a name and make it a unit: a `variable`, `constant`, `field` or `type` alias outside of functions."""
         ordinal = self._add_unit(kind, name, node, name_node, None)
+        if self.scope.kind == "module":
+            self._lists[keys.DEFINITION + name].append(len(self.expressions))
         self._bind(ex.AssignExpr(name, self.scope_index, value, ordinal), self.block_index, visibility)
         return self.units[ordinal]
 
@@ -238,8 +240,7 @@ class FormBuilder(ExpressionBuilder):
     def finish(self, error_lines: Sequence[int] = ()) -> ParsedFile:
         """Encode the form."""
         for scope in self.scopes:
-            if scope.namespace is not None:
-                self._list_members(scope, scope.namespace)
+            self._list_scope(scope)
         units = []
         for unit, declaration in zip(self.units, self._declarations, strict=True):
             unit.docstring = unit.docstring[:DOCSTRING_LENGTH_MAX]
@@ -247,6 +248,14 @@ class FormBuilder(ExpressionBuilder):
         form = encode_form(self.expressions, self.scopes, self._blocks, units, self._lists, self._links)
         mentions = sorted([key for key in self._lists if not key.startswith(keys.PRIVATE)])
         return ParsedFile(self.units, mentions, form, list(error_lines))
+
+    def _list_scope(self, scope: FormScope) -> None:
+        if scope.namespace is not None:
+            self._list_members(scope, scope.namespace)
+        if "property" in scope.flags or "setter" in scope.flags:
+            self._lists[keys.ACCESSOR + scope.name].append(scope.start)
+        if scope.kind == "function" and "structural" in self.scopes[scope.parent or 0].flags:
+            self._lists[keys.REQUIREMENT + scope.name].append(scope.start)
 
     def _list_members(self, scope: FormScope, namespace: str) -> None:
         for name, bindings in scope.bindings.items():
@@ -315,6 +324,8 @@ class FormBuilder(ExpressionBuilder):
                 original = last_name(self.expressions.__getitem__, assignment.value)
             if original and original != assignment.name:
                 self._lists[keys.ALIAS + original].append(index)
+            if is_import:
+                self._lists.setdefault(assignment.name, [])
 
     def _bind_access_path(self, owner: int, step: str, store: int) -> None:
         """Bind `a.b` like a variable, so that a later read in the same scope sees this value alone."""

@@ -6,18 +6,17 @@ and an expression is decoded each time that it is needed.
 
 from array import array
 from bisect import bisect_left
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate
 from typing import Generic, TypeVar
 from zlib import crc32
 
 from msgspec import Struct, msgpack
 
+from cortex.code.form import keys
 from cortex.code.form.expressions import AnyExpression, Expression
 from cortex.code.form.scopes import FormBlock, FormScope, FormUnit
 
-# Part of the index's version: raise it when the same source would give another form, other units or other mentions.
-FORM_VERSION = 1
 # A link packs an operand and the distance to an expression that uses it into one number, so that links sort by operand.
 LINK_SHIFT = 32
 _DECODED_SCOPE_FACTOR = 9
@@ -101,6 +100,7 @@ class Form:
         # What the form takes once all its scopes are decoded.
         self.size_bytes = _FORM_OVERHEAD_BYTES + len(encoded) + _DECODED_SCOPE_FACTOR * len(stored.scopes.records)
         self._scopes = _TableReader(stored.scopes, _SCOPE)
+        self.scope_count = self._scopes.count
         self._decoded_scopes: dict[int, FormScope] = {}
         self._lists = _TableReader(stored.lists, _LIST)
         self._list_hashes = array("I", stored.list_hashes)
@@ -123,6 +123,15 @@ class Form:
                 return expressions
             position += 1
         return []
+
+    def uses(self, name: str) -> list[int]:
+        """All expressions that spell a name, reads of local variables included."""
+        return self.listed(name) + self.listed(keys.LOCAL + name)
+
+    def read_scope(self, index: int) -> Iterator[tuple[int, Expression]]:
+        """The expressions of a scope and of those inside it, with their indexes."""
+        scope = self.scope(index)
+        return enumerate(map(self.expression, range(scope.start, min(scope.end, self.expression_count))), scope.start)
 
     def consumers(self, operand: int) -> list[int]:
         """The expressions into which the value of `operand` goes."""

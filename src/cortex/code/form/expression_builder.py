@@ -56,19 +56,25 @@ class ExpressionBuilder:
         self._lists[keys.LOCAL + name if is_local else name].append(index)
         return index
 
+    def type_name(self, name: str, node: Node) -> int:
+        """A name in an annotation. It may be defined further down, and no parameter, field or method hides it."""
+        index = self._add(ex.NameExpr(name, self.scope_index, node.start_point[0] + 1, self.block_index, is_type=True))
+        self._lists[name].append(index)
+        return index
+
     def attribute(self, owner: int, name: str, node: Node) -> int:
         """A member of an instance, class, module or namespace: `owner.name`, `owner::name`, `owner->name`."""
         index = self._add(ex.AttributeExpr(name, self.scope_index, node.start_point[0] + 1, owner), owner)
         self._lists[name].append(index)
         return index
 
-    def import_module(self, specifier: str, node: Node, name: str = "") -> int:
+    def import_module(self, specifier: str, node: Node, name: str = "", *, types_only: bool = False) -> int:
         """The module that `LanguageRules.find_module` finds, or its member `name`. The file now depends on it.
 
         With `LanguageRules.shared_namespaces`, a specifier that names no module is a dotted path from the root
         namespace. The result is bound to no name: pass it to `bind` or `import_all`.
         """
-        index = self._add(ex.ImportExpr(name, self.scope_index, node.start_point[0] + 1, specifier))
+        index = self._add(ex.ImportExpr(name, self.scope_index, node.start_point[0] + 1, specifier, types_only))
         self._lists[keys.IMPORTS].append(index)
         for word in keys.import_words(specifier):
             self._lists[keys.IMPORT + word].append(index)
@@ -136,15 +142,19 @@ class ExpressionBuilder:
         return self._add(ex.InstanceExpr(type_expression, tuple(arguments))) if type_expression else OPAQUE
 
     def type_of(self, instance: int) -> int:
-        """The type of a value: what a type alias is bound to. Calling it gives the value, as a function type does."""
+        """The type of a value: what a type alias is bound to. Calling it gives the value."""
         return self._add(ex.TypeExpr(instance)) if instance else OPAQUE
 
+    def function_type(self, parameters: Sequence[int], result: int) -> int:
+        """Some function that takes and returns these values. A lambda that is passed for it gets these parameters."""
+        return self._add(ex.SignatureExpr(tuple(parameters), result))
+
     def declared(self, declared: int, value: int) -> int:
-        """A value with a declared type: `declared` where that is of a class in the tree, otherwise both."""
+        """A value with a declared type: both count, except that with static types a class of the tree is final."""
         return self._add(ex.DeclaredExpr(declared, value), value) if declared and value else declared or value
 
     def receiver(self, kind: Literal["instance", "class", "super"] = "instance") -> int:
-        """`this`, `Self` or `super` of the enclosing class or extension."""
+        """The `this`, `Self` or `super` of the enclosing class or extension."""
         owner = self.enclosing_type()
         return OPAQUE if owner is None else self._add(ex.ReceiverExpr(owner, kind))
 

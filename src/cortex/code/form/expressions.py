@@ -32,6 +32,7 @@ class NameExpr(Expression, tag=2):
     scope: int
     line: int
     block: int
+    is_type: bool = False
 
 
 class AttributeExpr(Expression, tag=3):
@@ -46,6 +47,7 @@ class ImportExpr(Expression, tag=4):
     scope: int
     line: int
     specifier: str
+    types_only: bool = False
 
 
 class CallExpr(Expression, tag=5):
@@ -166,9 +168,14 @@ class ReturnExpr(Expression, tag=25):
     value: int
 
 
+class SignatureExpr(Expression, tag=26):
+    parameters: tuple[int, ...]
+    result: int
+
+
 AnyExpression = (
     OpaqueExpr | ConstantExpr | NameExpr | AttributeExpr | ImportExpr | CallExpr | SubscriptExpr | SliceExpr
     | SequenceExpr | MappingExpr | CollectionExpr | UnionExpr | ElementExpr | SpreadExpr | DefinitionExpr
     | ParameterExpr | InstanceExpr | TypeExpr | TypeParameterExpr | ReceiverExpr | NamespaceExpr | DeclaredExpr
-    | AssignExpr | StoreExpr | StoreItemExpr | ReturnExpr
+    | AssignExpr | StoreExpr | StoreItemExpr | ReturnExpr | SignatureExpr
 )  # fmt: skip

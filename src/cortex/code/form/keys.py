@@ -5,13 +5,15 @@ A bare name lists the places that read or import it. Each prefix below, followed
 
 import re
 
+ACCESSOR = "@"  # properties and setters of the name
 ALIAS = "="  # top-level assignments and imports that give the name another name
 BASE = "^"  # classes and extensions with a base of the name
-DEFINITION = "!"  # functions and classes of the name
+DEFINITION = "!"  # functions, classes and top-level variables of the name
 EXTENSION = "+"  # extensions of a type of the name
 IMPORT = "<"  # imports whose specifier ends in the word
 MEMBER = ":"  # definitions of a shared namespace, by their full dotted name
 NAMESPACE = "{"  # declarations of the shared namespace, or of one inside it
+REQUIREMENT = "?"  # methods of the name in structural interfaces
 
 # Keys that begin with a space are only looked up within a file, and are not mentions.
 PRIVATE = " "

@@ -11,6 +11,8 @@ from cortex.code.languages.outlines.markdown import read_markdown
 from cortex.code.languages.outlines.outline import OutlineFormat, outline_file
 from cortex.code.languages.outlines.sql import read_sql
 from cortex.code.languages.outlines.syntax_trees import read_css, read_html, read_keys, read_shell
+from cortex.code.languages.python.lowering import PythonLowering
+from cortex.code.languages.python.rules import PythonRules
 from cortex.code.resolve.rules import LanguageRules
 from cortex.code.units import ParsedFile
 from cortex.errors import ParseError
@@ -32,6 +34,7 @@ class LanguageSupport(NamedTuple):
 
 
 WITH_EDGES: dict[str, LanguageSupport] = {
+    "python": LanguageSupport(PythonLowering, PythonRules),
 }
 
 UNITS_ONLY = {

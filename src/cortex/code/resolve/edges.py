@@ -24,6 +24,7 @@ EdgeKind = Literal[
     "read",
     "write",
     "import",
+    "type_import",  # an import that only a type checker runs
     "inherit",
     "override",
 ]
@@ -33,7 +34,7 @@ class CodeEdge(Struct, frozen=True, gc=False):
     """An edge from `line` of the unit `source`.
 
     `target` is None where it is outside the tree or unknown; `name` then says what the code calls it. An edge between
-    files joins their module units.
+    files ends at a module unit.
     """
 
     source: UnitId

@@ -22,7 +22,10 @@ LibraryResult = Literal[
     "mapped",  # a list of the results of the function among the arguments: `map`
     "attribute",  # the subject's member that the next argument names: `getattr`
     "type",  # the class of the subject
+    "super",  # the receiver, seen from the bases of the subject
+    "dictionary",  # a mapping of the subject's items and the keyword arguments
     "string",
+    "number",
 ]
 
 
@@ -36,6 +39,10 @@ class LanguageRules:
     family: ClassVar[str] = ""
     # The names under which a class binds its constructors.
     constructors: ClassVar[tuple[str, ...]] = ("constructor",)
+    # The names by which a method reaches the class of its receiver.
+    own_class_names: ClassVar[frozenset[str]] = frozenset()
+    # Any function that a class holds takes the instance as its first argument, wherever it was defined.
+    binds_functions: ClassVar[bool] = False
     # A bare name in a method may be a member of the enclosing classes or of their bases.
     implicit_receiver: ClassVar[bool] = False
     # Functions of one name coexist, and a call picks among them by the number and types of its arguments.
@@ -93,6 +100,14 @@ class LanguageRules:
     def literal_type_name(self, type_name: str) -> str:
         """The outside name for the type of a constant or container."""
         return type_name
+
+    def is_outside_class(self, name: str) -> bool:
+        """Whether calling an outside name gives an instance that goes by the same name."""
+        return name.rpartition(".")[2][:1].isupper() and not name.startswith("<")
+
+    def is_called_implicitly(self, name: str) -> bool:
+        """Whether the language runs methods of this name without a call, wherever an instance goes."""
+        return False
 
     def accepts_type(self, declared: str, passed: str) -> bool:
         """For overloads: whether a parameter of one outside type may take an argument of a different one."""

@@ -36,7 +36,7 @@ class TreeView(Protocol):
         """The files with this key among their `ParsedFile.mentions`."""
 
     def form_key(self, path: str) -> Hashable | None:
-        """What identifies a file's form among all trees of the process, such as blob id and language; None if absent."""
+        """What identifies a file's form in all trees of the process, such as blob id and language; None if absent."""
 
     def read_form(self, path: str) -> bytes:
         """A file's `ParsedFile.form`; empty if it has none."""

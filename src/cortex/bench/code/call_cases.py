@@ -1,0 +1,133 @@
+"""Scores call graphs on small model-labelled programs, one file of them for each language.
+
+    === category/name
+    --- main.py
+    def f(): ...
+    f()
+    --- calls
+    main -> main.f
+
+`a -> b, c` lists all that `a` calls. `a ~> b` asks for an edge that is at least possible. `name#2` is the second unit
+of that name in its file. Callees outside the tree are scored for Python only.
+"""
+
+import re
+from collections.abc import Iterable, Mapping
+from importlib.resources import files
+
+from msgspec import Struct
+
+from cortex.code.languages.registry import WITH_EDGES, lower_file
+from cortex.code.resolve.resolver import Resolver
+from cortex.code.resolve.tree_view import MemoryTree
+from cortex.code.units import UnitId
+from cortex.syntax.detection import detect_language
+
+_FOLDER = files("cortex.bench") / "data" / "code"
+
+Calls = frozenset[tuple[str, str]]
+
+
+class CallCase(Struct, frozen=True):
+    """A program with its labels."""
+
+    language: str
+    name: str
+    files: dict[str, bytes]
+    calls: Calls
+    possible_calls: Calls
+
+
+class CaseOutcome(Struct, frozen=True):
+    """How the edges that were found differ from the labels."""
+
+    name: str
+    right: int
+    missing: Calls
+    extra: Calls
+
+
+class CallScore(Struct, frozen=True):
+    """Precision and recall over the edges of all cases of a language."""
+
+    precision: float
+    recall: float
+    outcomes: list[CaseOutcome]
+
+
+def list_languages() -> list[str]:
+    """The languages that have cases."""
+    return sorted(file.name.removesuffix(".txt") for file in _FOLDER.iterdir() if file.name.endswith(".txt"))
+
+
+def read_cases(language: str) -> list[CallCase]:
+    """The cases of a language."""
+    cases = []
+    for name, text in _split_sections("===", (_FOLDER / f"{language}.txt").read_text(encoding="utf-8")):
+        sections = dict(_split_sections("---", text))
+        labels = sections.pop("calls")
+        contents = {path: source.encode() for path, source in sections.items()}
+        cases.append(CallCase(language, name, contents, _read_labels(labels, " -> "), _read_labels(labels, " ~> ")))
+    return cases
+
+
+def _split_sections(marker: str, text: str) -> Iterable[tuple[str, str]]:
+    parts = re.split(rf"(?m)^{marker} (.+)\n", text)
+    return zip(parts[1::2], parts[2::2], strict=True)
+
+
+def _read_labels(text: str, arrow: str) -> Calls:
+    lines = [line.split(arrow) for line in text.splitlines() if arrow in line]
+    return frozenset((caller, callee.strip()) for caller, callees in lines for callee in callees.split(", "))
+
+
+def build_tree(contents: Mapping[str, bytes]) -> MemoryTree:
+    """Parse files into a tree in memory."""
+    languages = {path: detect_language(path, data) or "" for path, data in contents.items()}
+    return MemoryTree(
+        contents, {path: lower_file(contents[path], one) for path, one in languages.items() if one in WITH_EDGES}
+    )
+
+
+class _NumberingResolver(Resolver):
+    """Tells overloads apart by numbering the units that share a name."""
+
+    def __init__(self, tree: MemoryTree) -> None:
+        super().__init__(tree)
+        self._parsed = tree.parsed
+
+    def qualified_name(self, unit: UnitId) -> str:
+        names = [one.qualified_name for one in self._parsed[unit.path].units[: unit.ordinal + 1]]
+        number = names.count(names[-1])
+        return super().qualified_name(unit) + (f"#{number}" if number > 1 else "")
+
+
+def score_case(case: CallCase) -> CaseOutcome:
+    """Compare a case's call graph with its labels."""
+    tree = build_tree(case.files)
+    is_numbered = any(re.search(r"#\d+$", name) for call in case.calls | case.possible_calls for name in call)
+    resolver = _NumberingResolver(tree) if is_numbered else Resolver(tree)
+    found = _list_calls(resolver.call_graph().calls) - case.possible_calls
+    if case.language != "python":
+        inside = {
+            resolver.qualified_name(UnitId(path, ordinal))
+            for path, file in tree.parsed.items()
+            for ordinal in range(len(file.units))
+        }
+        found = frozenset(call for call in found if call[1] in inside)
+    if case.possible_calls:
+        found |= _list_calls(resolver.call_graph(possible=True).calls) & case.possible_calls
+    expected = case.calls | case.possible_calls
+    return CaseOutcome(case.name, len(found & expected), expected - found, found - expected)
+
+
+def _list_calls(graph: Mapping[str, list[str]]) -> Calls:
+    return frozenset((caller, callee) for caller, callees in graph.items() for callee in callees)
+
+
+def score_language(language: str) -> CallScore:
+    """Score all cases of a language."""
+    outcomes = [score_case(case) for case in read_cases(language)]
+    right = sum(one.right for one in outcomes)
+    extra, missing = sum(len(one.extra) for one in outcomes), sum(len(one.missing) for one in outcomes)
+    return CallScore(right / max(1, right + extra), right / max(1, right + missing), outcomes)

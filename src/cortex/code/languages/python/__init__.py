@@ -1,0 +1,1 @@
+"""Python: its lowering into the intermediate form, and its rules for the resolver."""

@@ -1,0 +1,306 @@
+"""Lowers Python's expressions and the targets of its assignments."""
+
+from tree_sitter import Node
+
+from cortex.code.form import expressions as ex
+from cortex.code.form.expression_builder import CONSTANT_LENGTH_MAX
+from cortex.code.form.expressions import OPAQUE
+from cortex.code.form.lowering import Lowering, code_children
+from cortex.code.form.scopes import Visibility
+from cortex.code.languages.python.annotations import AnnotationLowering
+
+_UNPACKING = frozenset({"pattern_list", "tuple_pattern", "list_pattern", "tuple", "list"})
+_STARRED = frozenset({"list_splat_pattern", "list_splat"})
+_MUTATORS = frozenset({"append", "appendleft", "add", "insert", "extend", "update", "setdefault"})
+_DIGITS_MAX = 9
+
+
+class PythonExpressions(Lowering):
+    """The part of Python's lowering that opens no unit."""
+
+    on_identifier = Lowering.lower_name
+    on_parenthesized_expression = on_await = on_type = Lowering.lower_last
+    on_comment = Lowering.skip
+
+    def __init__(self, source: bytes) -> None:
+        super().__init__(source)
+        # By scope and name: where `global` and `nonlocal` send an assignment, and the annotation of a variable.
+        self.outer_scopes: dict[tuple[int, str], int] = {}
+        self.declared_types: dict[tuple[int, str], int] = {}
+
+    def lower_annotation(self, node: Node | None) -> int:
+        """The value that an annotation describes. Calls in it, as in `Annotated[int, Depends(f)]`, are lowered too."""
+        if node is None:
+            return OPAQUE
+        text = self.text(node)
+        if "(" in text[1:]:
+            self.lower(node)
+        return AnnotationLowering(self.builder, node).lower_text(text)
+
+    def on_none(self, node: Node) -> int:
+        return self.builder.constant("null")
+
+    def on_true(self, node: Node) -> int:
+        return self.builder.constant("bool", 1)
+
+    def on_false(self, node: Node) -> int:
+        return self.builder.constant("bool", 0)
+
+    def on_float(self, node: Node) -> int:
+        return self.builder.constant("float")
+
+    def on_integer(self, node: Node) -> int:
+        return self.builder.constant("int", self._read_integer(node))
+
+    def on_unary_operator(self, node: Node) -> int | None:
+        return self.lower_children(node) if self._read_integer(node) is None else self.on_integer(node)
+
+    def _read_integer(self, node: Node) -> int | None:
+        text = self.source[node.start_byte : min(node.end_byte, node.start_byte + _DIGITS_MAX + 1)]
+        return int(text) if len(text) <= _DIGITS_MAX and text.removeprefix(b"-").isdigit() else None
+
+    def on_string(self, node: Node) -> int:
+        text = self.source[node.start_byte : node.end_byte]
+        quoted = text.lstrip(b"rbfutRBFUT")
+        prefix = text[: len(text) - len(quoted)].lower()
+        if prefix.strip(b"ru"):
+            self.lower_children(node)
+            return self.builder.constant("bytes" if b"b" in prefix else "str")
+        is_short = len(quoted) <= CONSTANT_LENGTH_MAX
+        return self.builder.constant("str", quoted.strip(quoted[:1]).decode(errors="replace") if is_short else None)
+
+    def on_concatenated_string(self, node: Node) -> int:
+        self.lower_children(node)
+        return self.builder.constant("str")
+
+    def on_attribute(self, node: Node) -> int:
+        owner, name = node.child_by_field_name("object"), node.child_by_field_name("attribute")
+        return self.builder.attribute(self._lower_operand(owner), self.text(name), name or node)
+
+    def _lower_operand(self, node: Node | None) -> int:
+        # The grammar reads `[*a.b()]` as `[(*a).b()]`.
+        value = self.lower(node)
+        expression = self.builder.expressions[value]
+        return expression.owner if isinstance(expression, ex.SpreadExpr) else value
+
+    def _lower_item(self, node: Node) -> int:
+        if self.source.startswith(b"*", node.start_byte):
+            return self.builder.spread(self._lower_operand(node))
+        return self.lower(node)
+
+    def on_list_splat(self, node: Node) -> int:
+        return self.builder.spread(self.lower_last(node))
+
+    def on_subscript(self, node: Node) -> int:
+        owner = self._lower_operand(node.child_by_field_name("value"))
+        keys = node.children_by_field_name("subscript")
+        values = [self.lower(key) for key in keys]
+        if len(keys) == 1 and keys[0].type == "slice":
+            return self.builder.slice(owner, *self._read_bounds(keys[0]))
+        return self.builder.subscript(owner, values[0] if len(values) == 1 else OPAQUE)
+
+    def _read_bounds(self, node: Node) -> tuple[int | None, int | None]:
+        bounds: list[int | None] = [0]
+        for child in node.children:
+            if child.type == ":":
+                bounds.append(None)
+            elif len(bounds) > 2 or (number := self._read_integer(child)) is None:
+                return None, None
+            else:
+                bounds[-1] = number
+        return bounds[0], bounds[1] if len(bounds) > 1 else None
+
+    def on_list(self, node: Node) -> int:
+        type_name = "tuple" if node.type == "expression_list" else node.type
+        return self.builder.sequence(type_name, [self._lower_item(child) for child in code_children(node)])
+
+    on_tuple = on_set = on_expression_list = on_list
+
+    def on_dictionary(self, node: Node) -> int:
+        pairs = [
+            (self.lower_field(child, "key"), self.lower_field(child, "value"))
+            if child.type == "pair"
+            else (None, self.lower_last(child))
+            for child in code_children(node)
+        ]
+        return self.builder.mapping("dict", pairs)
+
+    def on_list_comprehension(self, node: Node) -> int:
+        builder, body = self.builder, node.child_by_field_name("body")
+        with builder.block():
+            for clause in node.named_children:
+                if clause != body:
+                    self.lower(clause)
+            if body is not None and body.type == "pair":
+                return builder.mapping("dict", [(self.lower_field(body, "key"), self.lower_field(body, "value"))])
+            type_name = "set" if node.type == "set_comprehension" else "list"
+            return builder.sequence(type_name, [builder.spread(builder.collection(type_name, self.lower(body)))])
+
+    on_set_comprehension = on_dictionary_comprehension = on_generator_expression = on_list_comprehension
+
+    def on_for_in_clause(self, node: Node) -> None:
+        self.assign_target(node.child_by_field_name("left"), self.lower_iteration(node), "block")
+
+    def on_if_clause(self, node: Node) -> None:
+        self.lower_children(node)
+        for condition in node.named_children:
+            self.narrow(condition)
+
+    def lower_iteration(self, loop: Node) -> int:
+        """The elements over which a `for` goes."""
+        iterable = self.lower_field(loop, "right")
+        self.builder.call(iterable, (), loop, kind="iterate")
+        return self.builder.element(iterable)
+
+    def on_conditional_expression(self, node: Node) -> int:
+        children = code_children(node)
+        if len(children) != 3:
+            return self.lower_last(node)
+        self.lower(children[1])
+        with self.builder.block():
+            self.narrow(children[1])
+            chosen = self.lower(children[0])
+        return self.builder.union([chosen, self.lower(children[2])])
+
+    def on_boolean_operator(self, node: Node) -> int:
+        left = self.lower_field(node, "left")
+        with self.builder.block():
+            if self.field_text(node, "operator") == "and":
+                self.narrow(node.child_by_field_name("left"))
+            return self.builder.union([left, self.lower_field(node, "right")])
+
+    def on_binary_operator(self, node: Node) -> int:
+        builder = self.builder
+        operands = [self.lower_field(node, "left"), self.lower_field(node, "right")]
+        operator = self.field_text(node, "operator")
+        if operator == "+" and any(isinstance(builder.expressions[one], ex.SequenceExpr) for one in operands):
+            return builder.sequence("list", [builder.spread(one) for one in operands])
+        return builder.union(operands) if operator == "|" else OPAQUE
+
+    def narrow(self, condition: Node | None) -> None:
+        """Give a local variable the class that `isinstance` has found, for the rest of the open block."""
+        while (
+            condition is not None
+            and condition.type == "boolean_operator"
+            and self.field_text(condition, "operator") == "and"
+        ):
+            self.narrow(condition.child_by_field_name("right"))
+            condition = condition.child_by_field_name("left")
+        if condition is not None and self.source.startswith(b"isinstance(", condition.start_byte):
+            arguments = code_children(condition.child_by_field_name("arguments"))
+            if len(arguments) == 2:
+                self.narrow_variable(self.text(arguments[0]), arguments[1])
+
+    def narrow_variable(self, name: str, classes: Node) -> None:
+        """Built-in types are left out: what is known of a list says more than that it is one."""
+        scope = self.builder.scope
+        if (
+            scope.kind == "function"
+            and name in scope.bindings
+            and name.isidentifier()
+            and not self.text(classes).islower()
+        ):
+            self.builder.bind(name, AnnotationLowering(self.builder, classes).lower_text(self.text(classes)), "block")
+
+    def on_named_expression(self, node: Node) -> int:
+        value = self.lower_field(node, "value")
+        self.assign_target(node.child_by_field_name("name"), value)
+        return value
+
+    def on_yield(self, node: Node) -> None:
+        value = self.lower_last(node)
+        delegates = any(child.type == "from" for child in node.children)
+        self.builder.add_yield(self.builder.element(value) if delegates else value)
+
+    def on_call(self, node: Node) -> int:
+        callee = self._lower_operand(node.child_by_field_name("function"))
+        argument_list = node.child_by_field_name("arguments") or node
+        arguments, keywords = self._lower_arguments(argument_list)
+        call = self.builder.call(callee, arguments, argument_list, keywords)
+        function = self.builder.expressions[callee]
+        if isinstance(function, ex.AttributeExpr) and function.name in _MUTATORS:
+            self._lower_mutation(function, arguments, keywords)
+        elif isinstance(function, ex.NameExpr | ex.AttributeExpr) and function.name == "cast" and len(arguments) == 2:
+            return self.builder.declared(self.lower_annotation(code_children(argument_list)[0]), call)
+        elif isinstance(function, ex.NameExpr) and not keywords:
+            return self._lower_builtin(function.name, arguments, node) or call
+        return call
+
+    def _lower_arguments(self, node: Node) -> tuple[list[int], list[tuple[str, int]]]:
+        if node.type == "generator_expression":
+            return [self.lower(node)], []
+        arguments, keywords = [], []
+        for child in node.named_children:
+            child_type = child.type
+            if child_type == "keyword_argument":
+                keywords.append((self.field_text(child, "name"), self.lower_field(child, "value")))
+            elif child_type == "dictionary_splat":
+                keywords.append(("", self.lower_last(child)))
+            elif child_type not in ("comment", "line_continuation"):
+                arguments.append(self._lower_item(child))
+        return arguments, keywords
+
+    def _lower_builtin(self, name: str, arguments: list[int], node: Node) -> int:
+        """The value of a built-in function that amounts to syntax; OPAQUE for any other."""
+        builder = self.builder
+        if name == "super" and not arguments:
+            return builder.receiver("super")
+        if name in ("dict", "list", "set") and not arguments and name not in builder.scopes[0].bindings:
+            return builder.mapping(name, ()) if name == "dict" else builder.sequence(name, ())
+        if name in ("getattr", "setattr") and len(arguments) >= 2:
+            key = builder.expressions[arguments[1]]
+            if isinstance(key, ex.ConstantExpr) and isinstance(key.value, str) and key.value.isidentifier():
+                if name == "getattr":
+                    return builder.union([builder.attribute(arguments[0], key.value, node), *arguments[2:]])
+                builder.store(arguments[0], key.value, arguments[-1], node)
+        return OPAQUE
+
+    def _lower_mutation(self, method: ex.AttributeExpr, arguments: list[int], keywords: list[tuple[str, int]]) -> None:
+        builder = self.builder
+        items: list[tuple[int | None, int]] = []
+        if method.name == "update":
+            items += [(builder.constant("str", name), value) for name, value in keywords if name]
+            for argument in arguments:
+                literal = builder.expressions[argument]
+                items += literal.pairs if isinstance(literal, ex.MappingExpr) else [(None, argument)]
+        elif arguments:
+            items.append((OPAQUE, builder.element(arguments[-1]) if method.name == "extend" else arguments[-1]))
+        for key, value in items:
+            builder.store_item(method.owner, key or OPAQUE, builder.subscript(value) if key is None else value)
+
+    def assign_target(self, target: Node | None, value: int, visibility: Visibility = "scope") -> None:
+        """Assign to a name, an attribute, an item, or a pattern of those."""
+        if target is None:
+            return
+        target_type = target.type
+        if target_type == "identifier":
+            self.assign_name(self.text(target), value, visibility)
+        elif target_type == "attribute":
+            self.builder.store(self.lower_field(target, "object"), self.field_text(target, "attribute"), value, target)
+        elif target_type == "subscript":
+            owner = self.lower_field(target, "value")
+            keys = [self.lower(key) for key in target.children_by_field_name("subscript")]
+            self.builder.store_item(owner, keys[0] if len(keys) == 1 else OPAQUE, value)
+        elif target_type in _UNPACKING:
+            self._unpack(code_children(target), value, visibility)
+        else:
+            for inner in code_children(target)[:1]:
+                self.assign_target(inner, value, visibility)
+
+    def _unpack(self, targets: list[Node], value: int, visibility: Visibility) -> None:
+        offset = 0
+        for position, target in enumerate(targets):
+            if target.type in _STARRED:
+                offset = len(targets)
+                part = self.builder.slice(value, position, position + 1 - offset or None)
+            else:
+                part = self.builder.element(value, position - offset)
+            self.assign_target(target, part, visibility)
+
+    def assign_name(self, name: str, value: int, visibility: Visibility = "scope") -> None:
+        """Assign a variable, minding its annotation and `global` or `nonlocal`."""
+        variable = (self.builder.scope_index, name)
+        if variable in self.outer_scopes:
+            self.builder.bind_in(self.outer_scopes[variable], name, value)
+        else:
+            self.builder.bind(name, self.builder.declared(self.declared_types.get(variable, OPAQUE), value), visibility)

@@ -1,0 +1,70 @@
+"""Bounds the memory that the resolvers of a process use together. Eviction costs time and never changes an answer."""
+
+import threading
+from collections import OrderedDict
+from collections.abc import Hashable
+from typing import Any
+from weakref import WeakKeyDictionary
+
+from cortex.code.form.encoding import Form
+
+FORM_BYTES_MAX = 32 * 1024 * 1024
+MEMO_BYTES_MAX = 28 * 1024 * 1024
+_ENTRY_BYTES = 200
+_RESULT_BYTES = 260
+_ITEM_BYTES = 90
+
+
+class MemoTable:
+    """The results that one resolver has computed, with an estimate of their size. Equal results are stored once."""
+
+    def __init__(self) -> None:
+        self.results: dict[Hashable, Any] = {}
+        self.size_bytes = 0
+        self._distinct: dict[Hashable, Any] = {}
+
+    def put(self, key: Hashable, result: frozenset[Any] | tuple[Any, ...]) -> None:
+        shared = self._distinct.get(result)
+        if shared is None:
+            shared = self._distinct[result] = result
+            self.size_bytes += _RESULT_BYTES + _ITEM_BYTES * len(result)
+        self.results[key] = shared
+        self.size_bytes += _ENTRY_BYTES
+
+    def clear(self) -> None:
+        self.results, self._distinct, self.size_bytes = {}, {}, 0
+
+
+class ResolverCache:
+    """Loaded forms, which all trees share, and the budget of the trees' memo tables."""
+
+    def __init__(self, form_bytes_max: int = FORM_BYTES_MAX, memo_bytes_max: int = MEMO_BYTES_MAX) -> None:
+        self.forms: OrderedDict[Hashable, Form] = OrderedDict()
+        self.form_bytes = 0
+        self.form_bytes_max = form_bytes_max
+        self.memo_bytes_max = memo_bytes_max
+        self._tables: WeakKeyDictionary[MemoTable, None] = WeakKeyDictionary()
+        self._lock = threading.Lock()
+
+    def add_form(self, key: Hashable, form: Form) -> None:
+        """Keep a form, and drop the oldest others until the rest fit."""
+        with self._lock:
+            if self.forms.setdefault(key, form) is form:
+                self.form_bytes += form.size_bytes
+            while self.form_bytes > self.form_bytes_max and len(self.forms) > 1:
+                self.form_bytes -= self.forms.popitem(last=False)[1].size_bytes
+
+    def trim_memos(self, current: MemoTable) -> None:
+        """Empty memo tables until the rest fit: the least recently grown first, `current` last."""
+        with self._lock:
+            self._tables.pop(current, None)
+            self._tables[current] = None
+            tables = list(self._tables)
+            excess = sum(table.size_bytes for table in tables) - self.memo_bytes_max
+            for table in tables:
+                if excess > 0:
+                    excess -= table.size_bytes
+                    table.clear()
+
+
+PROCESS_CACHE = ResolverCache()

@@ -1,0 +1,182 @@
+"""Turns the targets of calls into edges, in both directions, and says how sure each is."""
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from cortex.code.form import expressions as ex
+from cortex.code.form import keys
+from cortex.code.form.access_paths import last_name
+from cortex.code.resolve.edges import Certainty, CodeEdge, EdgeKind
+from cortex.code.resolve.evaluate import values as v
+from cortex.code.resolve.evaluate.call_sites import (
+    CallSearch,
+    Definition,
+    is_local,
+    list_declaring_classes,
+    select_definition,
+)
+from cortex.code.resolve.evaluate.classes import list_ancestors, listed_scopes
+from cortex.code.resolve.evaluate.solver import Site, Solver
+from cortex.code.resolve.evaluate.targets import find_targets
+from cortex.code.resolve.evaluate.values import UNKNOWNS
+from cortex.code.resolve.hierarchy import list_overriders, may_dispatch
+
+# A call on an unknown receiver whose name more files define gets one edge without a target, not one to each.
+NAMESAKES_MAX = 12
+
+_Access = ex.CallExpr | ex.NameExpr | ex.AttributeExpr | ex.StoreExpr
+_ROLE_KINDS: dict[str, EdgeKind] = {"wrapped": "decorated", "callback": "callback", "passed": "callback"}
+
+
+class _CallSite:
+    """A call, or an access that may run a property."""
+
+    def __init__(self, solver: Solver, site: Site) -> None:
+        self.solver, (self.path, self.index) = solver, site
+        access = solver.form(self.path).expression(self.index)
+        assert isinstance(access, _Access)
+        self.access = access
+        self.callee = solver.form(self.path).expression(access.callee) if isinstance(access, ex.CallExpr) else access
+        self.name = self.callee.name if isinstance(self.callee, ex.NameExpr | ex.AttributeExpr | ex.StoreExpr) else ""
+
+    def link(
+        self, target: Definition | None, certainty: Certainty, kind: EdgeKind = "call", name: str = ""
+    ) -> CodeEdge:
+        unit = target and self.solver.unit_id(target.path, target.scope)
+        if kind == "call" and isinstance(target, v.ClassValue):
+            kind = "instantiate"
+        elif kind == "call" and not isinstance(self.access, ex.CallExpr):
+            kind = "property"
+        return CodeEdge(
+            self.solver.unit_id(self.path, self.access.scope), unit, self.access.line, certainty, kind, name
+        )
+
+    def link_entered(self, target: Definition) -> CodeEdge:
+        role = target.role if isinstance(target, v.FunctionValue) else "direct"
+        certainty: Certainty = "certain"
+        if role == "passed":
+            certainty = "possible"
+        elif self.solver.level and not select_definition(
+            self.solver.at_level(0, find_targets, self.path, self.index), target
+        ):
+            certainty = "argument"
+        return self.link(target, certainty, _ROLE_KINDS.get(role, "call"))
+
+    def is_unresolved(self, targets: v.Values) -> bool:
+        is_spelled = not isinstance(self.access, ex.CallExpr) or self.access.kind in ("call", "decorate")
+        return is_spelled and not targets.isdisjoint(UNKNOWNS)
+
+    def may_name(self, definition: Definition) -> bool:
+        """Whether this call, which could not be resolved, may be one of a definition, going by its name."""
+        solver, scope = self.solver, self.solver.scope(definition)
+        if self.name != scope.name or ("setter" in scope.flags) != isinstance(self.access, ex.StoreExpr):
+            return False
+        if is_local(solver, definition):
+            return self.path == definition.path and isinstance(self.callee, ex.NameExpr)
+        needs_receiver = list_declaring_classes(solver, definition) and not solver.rules(self.path).implicit_receiver
+        return not (needs_receiver and isinstance(self.callee, ex.NameExpr))
+
+
+def find_caller_edges(solver: Solver, definition: Definition) -> Iterator[CodeEdge]:
+    """The calls of a function, or the instantiations of a class."""
+    search = CallSearch(solver, definition)
+    has_callers = is_followed = False
+    for site in search.find_calls():
+        for edge in _link_candidate(_CallSite(solver, site), search):
+            has_callers = True
+            is_followed |= site in search.indirect and edge.certainty != "possible"
+            yield edge
+    if not search.flow.is_complete or not (
+        is_followed if search.named == [definition] and isinstance(definition, v.FunctionValue) else has_callers
+    ):
+        # The value went where it could not be followed, so the places that hand it on stand for the calls.
+        for site in search.escapes:
+            yield _CallSite(solver, site).link(definition, "possible", "callback")
+    if not has_callers and solver.rules(definition.path).is_called_implicitly(solver.scope(definition).name):
+        for cls in list_declaring_classes(solver, definition):
+            for edge in find_caller_edges(solver, cls):
+                yield replace(
+                    edge, target=solver.unit_id(definition.path, definition.scope), certainty="possible", kind="call"
+                )
+
+
+def _link_candidate(call: _CallSite, search: CallSearch) -> list[CodeEdge]:
+    solver, definition = call.solver, search.definition
+    targets = find_targets(solver, call.path, call.index)
+    if entered := select_definition(targets, definition):
+        return [call.link_entered(target) for target in entered]
+    if any(_may_run_instead(solver, target, definition) for target in targets):
+        return [call.link(definition, "possible", "dispatch")]
+    if call.is_unresolved(targets) and any(map(call.may_name, search.named)):
+        return [call.link(definition, "possible")]
+    return []
+
+
+def _may_run_instead(solver: Solver, target: v.AbstractValue, method: Definition) -> bool:
+    if isinstance(target, v.OutsideValue):
+        base, _, name = target.name.rpartition(".")
+        owners = list_declaring_classes(solver, method) if name == solver.scope(method).name else ()
+        return name not in solver.rules(method.path).constructors and any(
+            v.OutsideValue(base) in list_ancestors(solver, cls) for cls in owners
+        )
+    return isinstance(target, v.FunctionValue) and may_dispatch(solver, target, method)
+
+
+def find_callee_edges(
+    solver: Solver, path: str, scope: int, *, nested: bool, possible: bool = True
+) -> Iterator[CodeEdge]:
+    """The calls that a scope and its lambdas make; with `nested`, those of all definitions inside it too."""
+    form = solver.form(path)
+    for index, expression in form.read_scope(scope):
+        if (
+            isinstance(expression, _Access)
+            and (nested or _runs_in(solver, path, expression.scope, scope))
+            and _may_call(solver, path, expression)
+        ):
+            solver.check_deadline()
+            call, targets = _CallSite(solver, (path, index)), find_targets(solver, path, index)
+            yield from (call.link_entered(one) for one in targets if isinstance(one, Definition))
+            yield from (call.link(None, "outside", name=one.name) for one in targets if isinstance(one, v.OutsideValue))
+            if possible:
+                yield from _link_possible_callees(call, targets)
+
+
+def _runs_in(solver: Solver, path: str, inner: int, outer: int) -> bool:
+    while inner != outer and (scope := solver.form(path).scope(inner)).name.startswith("<lambda"):
+        inner = scope.parent or 0
+    return inner == outer
+
+
+def _may_call(solver: Solver, path: str, access: _Access) -> bool:
+    if isinstance(access, ex.CallExpr):
+        return True
+    if isinstance(access, ex.NameExpr) and not solver.rules(path).implicit_receiver:
+        return False
+    return bool(solver.files_mentioning(keys.ACCESSOR + access.name, path))
+
+
+def _link_possible_callees(call: _CallSite, targets: v.Values) -> Iterator[CodeEdge]:
+    solver = call.solver
+    for target in targets:
+        if isinstance(target, v.FunctionValue) and target.receiver is not None:
+            overriders = list_overriders(solver, v.FunctionValue(target.path, target.scope))
+            yield from (
+                call.link(one, "possible", "dispatch") for one in overriders if may_dispatch(solver, target, one)
+            )
+    if isinstance(call.access, ex.CallExpr) and call.is_unresolved(targets):
+        namesakes = _list_namesakes(call)
+        yield from (call.link(one, "possible") for one in namesakes)
+        if not namesakes:
+            yield call.link(
+                None, "possible", name=last_name(solver.form(call.path).expression, call.access.callee) or "?"
+            )
+
+
+def _list_namesakes(call: _CallSite) -> list[Definition]:
+    solver, key = call.solver, keys.DEFINITION + call.name
+    if len(solver.files_mentioning(key, call.path)) > NAMESAKES_MAX:
+        return []
+    scopes = listed_scopes(solver, key, call.path)
+    definitions = [one for scope in scopes for one in solver.evaluate(scope.path, solver.scope(scope).start)]
+    return [one for one in definitions if isinstance(one, Definition) and call.may_name(one)]

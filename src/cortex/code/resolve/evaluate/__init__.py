@@ -1,0 +1,1 @@
+"""Evaluates expressions of the intermediate form to the sets of values that they may have."""

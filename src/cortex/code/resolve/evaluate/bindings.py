@@ -1,0 +1,79 @@
+"""Which assignments to a name are in force at a place of a file."""
+
+from collections.abc import Sequence
+
+from cortex.code.form import expressions as ex
+from cortex.code.form.access_paths import access_path
+from cortex.code.form.encoding import Form
+from cortex.code.form.scopes import END_OF_FILE, FormBlock, FormScope, NameBinding
+
+
+def enclosing_blocks(form: Form, block: int) -> dict[int, FormBlock]:
+    """A block and those around it, without the scope's body."""
+    blocks = {}
+    while block:
+        blocks[block] = form.block(block)
+        block = blocks[block].parent
+    return blocks
+
+
+def reaching_bindings(
+    form: Form, bindings: Sequence[NameBinding], position: int = END_OF_FILE, block: int = 0
+) -> list[int]:
+    """The assignments that reach a position: back to the last that cannot be skipped, and later ones of its loops."""
+    blocks = enclosing_blocks(form, block)
+    earlier, later, last_certain = [], [], -1
+    for binding in reversed(bindings):
+        encloses = not binding.block or binding.block in blocks
+        if binding.expression > position:
+            if binding.visibility != "block":
+                later.append(binding.expression)
+        elif encloses or binding.visibility != "block":
+            earlier.append(binding.expression)
+            if encloses:
+                last_certain = binding.expression
+                break
+    if not later:
+        return earlier
+    loop_end = max([one.end for one in blocks.values() if one.loop and one.start > last_certain], default=0)
+    return earlier + [index for index in later if index < loop_end]
+
+
+def final_bindings(form: Form, scope: FormScope, name: str, *, overloads: bool) -> list[int]:
+    """The assignments that give a member its value once the scope's body has run."""
+    bindings = [binding for binding in scope.bindings.get(name, ()) if binding.visibility == "scope"]
+    if overloads or len(bindings) < 2:
+        return [binding.expression for binding in bindings]
+    # A setter stands beside the getter of its name and does not replace it.
+    setters = [binding for binding in bindings if "setter" in defined_flags(form, binding.expression)]
+    others = [binding for binding in bindings if binding not in setters]
+    return reaching_bindings(form, others) + [binding.expression for binding in setters]
+
+
+def assigned_expression(form: Form, binding: int) -> ex.Expression:
+    """The right side of an assignment."""
+    assignment = form.expression(binding)
+    return form.expression(assignment.value) if isinstance(assignment, ex.AssignExpr | ex.StoreExpr) else assignment
+
+
+def defined_flags(form: Form, binding: int) -> tuple[str, ...]:
+    """The flags of the function or class that an assignment defines, if it defines one."""
+    value = assigned_expression(form, binding)
+    return form.scope(value.scope).flags if isinstance(value, ex.DefinitionExpr) else ()
+
+
+def find_latest_store(form: Form, owner: int, step: str) -> int | None:
+    """The store into `owner.a` or `owner["a"]` that has certainly run in this scope since `owner` was assigned."""
+    path = access_path(form.expression, owner)
+    if path is None:
+        return None
+    variable, steps = path
+    bindings = form.scope(variable.scope).bindings
+    stores = [store for store in bindings.get("".join(steps) + step, ()) if store.expression < owner]
+    if not stores or (stores[-1].block and stores[-1].block not in enclosing_blocks(form, variable.block)):
+        return None
+    latest = stores[-1].expression
+    for length in range(1, len(steps) + 1):
+        if any(latest < binding.expression < owner for binding in bindings.get("".join(steps[:length]), ())):
+            return None
+    return latest

@@ -1,0 +1,199 @@
+"""Finds the calls that may enter a function or instantiate a class, without reading the whole tree."""
+
+from collections.abc import Iterator
+from itertools import chain
+
+from cortex.code.form import expressions as ex
+from cortex.code.form.access_paths import last_name
+from cortex.code.resolve.evaluate import values as v
+from cortex.code.resolve.evaluate.calls import names_own_class
+from cortex.code.resolve.evaluate.classes import find_owners, list_descendants, list_parts
+from cortex.code.resolve.evaluate.flow import ValueFlow
+from cortex.code.resolve.evaluate.modules import list_aliases
+from cortex.code.resolve.evaluate.solver import FOLLOWED_FILES_MAX, Site, Solver, structure_query
+from cortex.code.resolve.evaluate.targets import find_constructors
+from cortex.code.resolve.evaluate.values import Values
+
+Definition = v.FunctionValue | v.ClassValue
+
+_PROTOCOL_CALL_KINDS = {
+    "call": ("call", "decorate"),
+    "iterate": ("iterate",),
+    "next": ("iterate",),
+    "enter": ("enter",),
+    "exit": ("enter",),
+}
+
+
+def select_definition(values: Values, definition: Definition) -> list[Definition]:
+    """The values that are this function or class, with whatever receiver and role."""
+    return [
+        one
+        for one in values
+        if isinstance(one, Definition) and one.scope == definition.scope and one.path == definition.path
+    ]
+
+
+def list_declaring_classes(solver: Solver, definition: Definition) -> tuple[v.ClassValue, ...]:
+    """The classes of which a definition is a member."""
+    return find_owners(solver, definition.path, solver.scope(definition).parent or 0)
+
+
+def is_constructor(solver: Solver, definition: Definition) -> bool:
+    """Whether a definition is a constructor of its class."""
+    form, scope = solver.form(definition.path), solver.scope(definition)
+    names = [
+        scope.name,
+        *[one.name for one in map(form.expression, form.consumers(scope.start)) if isinstance(one, ex.AssignExpr)],
+    ]
+    return any(name in solver.rules(definition.path).constructors for name in names) and bool(
+        list_declaring_classes(solver, definition)
+    )
+
+
+def is_local(solver: Solver, definition: Definition) -> bool:
+    """Whether a definition has no name outside the function that contains it."""
+    scope = solver.scope(definition)
+    parent = solver.form(definition.path).scope(scope.parent or 0)
+    return scope.name.startswith("<lambda") or (parent.kind == "function" and scope.name in parent.bindings)
+
+
+def find_uses(solver: Solver, path: str, name: str) -> Iterator[Site]:
+    """The expressions of the tree that spell a name or one of its aliases, those of the file `path` first."""
+    for alias in list_aliases(solver, path, name):
+        for file in dict.fromkeys([path, *solver.files_mentioning(alias, path)]):
+            solver.check_deadline()
+            for index in solver.form(file).uses(alias):
+                yield file, index
+
+
+def find_definition_uses(solver: Solver, definition: Definition) -> Iterator[Site]:
+    """The expressions that may name a function or class."""
+    scope, form = solver.scope(definition), solver.form(definition.path)
+    if not is_local(solver, definition):
+        return find_uses(solver, definition.path, scope.name)
+    parent = form.scope(scope.parent or 0)
+    return ((definition.path, use) for use in form.uses(scope.name) if parent.start <= use < parent.end)
+
+
+class CallSearch:
+    """The candidates for the calls of one definition.
+
+    After `find_calls`, `escapes` holds the places that use it as a value, and `indirect` the candidates that were
+    found by following those.
+    """
+
+    def __init__(self, solver: Solver, definition: Definition) -> None:
+        self.solver = solver
+        self.definition = definition
+        self.escapes: list[Site] = []
+        self.indirect: set[Site] = set()
+        self.named = _list_named_definitions(solver, definition)
+        self.flow = ValueFlow(solver, [solver.scope(one).name for one in self.named if not is_local(solver, one)])
+
+    def find_calls(self) -> Iterator[Site]:
+        """Each candidate once, the likeliest first."""
+        seen = set()
+        for site in chain(*map(self._find_named_calls, self.named), self._find_unnamed_calls()):
+            if site not in seen:
+                seen.add(site)
+                yield site
+        for site in self.flow.find_calls():
+            if site not in seen:
+                seen.add(site)
+                self.indirect.add(site)
+                yield site
+
+    def _find_named_calls(self, definition: Definition) -> Iterator[Site]:
+        solver = self.solver
+        scope = solver.scope(definition)
+        is_accessor = "property" in scope.flags or "setter" in scope.flags
+        self.flow.add(definition.path, scope.start)
+        for path, use in find_definition_uses(solver, definition):
+            form = solver.form(path)
+            if isinstance(form.expression(use), ex.ImportExpr):
+                continue
+            consumers = [(index, form.expression(index)) for index in form.consumers(use)]
+            calls = [index for index, one in consumers if isinstance(one, ex.CallExpr) and one.callee == use]
+            yield from ((path, index) for index in ([use] if is_accessor else calls))
+            if consumers and not calls and not is_accessor and self._escapes(definition, path, use, consumers[0][1]):
+                self.escapes.append((path, use))
+                self.flow.add(path, use)
+
+    def _escapes(self, definition: Definition, path: str, use: int, consumer: ex.Expression) -> bool:
+        if isinstance(consumer, ex.AttributeExpr) and isinstance(definition, v.ClassValue):
+            return False
+        expression = self.solver.form(path).expression(use)
+        is_attribute = isinstance(expression, ex.AttributeExpr)
+        values = self.solver.evaluate(path, use) if is_attribute else self.solver.evaluate_directly(path, use)
+        return bool(select_definition(values, definition))
+
+    def _find_unnamed_calls(self) -> Iterator[Site]:
+        solver, definition = self.solver, self.definition
+        if isinstance(definition, v.ClassValue):
+            yield from _list_own_constructor_calls(solver, definition)
+            return
+        protocols = solver.rules(definition.path).protocols
+        kinds = [
+            kind
+            for key, names in protocols.items()
+            if solver.scope(definition).name in names
+            for kind in _PROTOCOL_CALL_KINDS.get(key, ())
+        ]
+        if kinds or is_constructor(solver, definition):
+            for cls in _list_family(solver, definition):
+                yield from self._find_protocol_calls(cls, kinds) if kinds else _list_own_constructor_calls(solver, cls)
+
+    def _find_protocol_calls(self, cls: v.ClassValue, kinds: list[str]) -> Iterator[Site]:
+        """Syntax names no method, so the candidates are wherever the class is mentioned or its instances go."""
+        uses = list(find_definition_uses(self.solver, cls))
+        for path, use in uses:
+            self.flow.add(path, use, calls_ahead=1)
+        files = list(dict.fromkeys([cls.path, *[path for path, _ in uses]]))
+        if len(files) > FOLLOWED_FILES_MAX:
+            self.flow.is_complete = False
+        for path in files[:FOLLOWED_FILES_MAX]:
+            for kind in kinds:
+                yield from ((path, index) for index in _list_object_calls(self.solver, path, kind))
+
+
+def _list_family(solver: Solver, method: Definition) -> list[v.ClassValue]:
+    return [one for cls in list_declaring_classes(solver, method) for one in (cls, *list_descendants(solver, cls))]
+
+
+def _list_named_definitions(solver: Solver, definition: Definition) -> list[Definition]:
+    """What callers name: the definition itself, or for a constructor the classes that have or inherit it."""
+    if not is_constructor(solver, definition):
+        return [definition]
+    return [
+        cls
+        for cls in _list_family(solver, definition)
+        if select_definition(find_constructors(solver, v.InstanceValue(cls, "constructed")), definition)
+    ]
+
+
+@structure_query
+def _list_own_constructor_calls(solver: Solver, cls: v.ClassValue) -> tuple[Site, ...]:
+    """The calls in a class that reach a constructor through `super`, `this`, `cls` or the constructor's name."""
+    return tuple(
+        (part.path, index)
+        for part in list_parts(solver, cls)
+        for index, call in solver.form(part.path).read_scope(part.scope)
+        if isinstance(call, ex.CallExpr)
+        and (
+            names_own_class(solver, part.path, call)
+            or last_name(solver.form(part.path).expression, call.callee) in solver.rules(part.path).constructors
+        )
+    )
+
+
+@structure_query
+def _list_object_calls(solver: Solver, path: str, kind: str) -> tuple[int, ...]:
+    """The calls of a kind in a file that are made on an instance."""
+    return tuple(
+        index
+        for index, call in solver.form(path).read_scope(0)
+        if isinstance(call, ex.CallExpr)
+        and call.kind == kind
+        and any(isinstance(one, v.InstanceValue) for one in solver.evaluate(path, call.callee))
+    )

@@ -1,0 +1,169 @@
+"""The class hierarchy: the parts of a class, its bases and subclasses, and where it defines a member."""
+
+from collections.abc import Iterator
+
+from cortex.code.form import expressions as ex
+from cortex.code.form import keys
+from cortex.code.resolve.evaluate.bindings import assigned_expression, defined_flags, final_bindings
+from cortex.code.resolve.evaluate.modules import list_aliases
+from cortex.code.resolve.evaluate.solver import Site, Solver, structure_query
+from cortex.code.resolve.evaluate.values import (
+    ANYTHING,
+    CONTAINERS,
+    AbstractValue,
+    AliasValue,
+    ClassValue,
+    InstanceValue,
+    OutsideValue,
+    ScopeValue,
+    Values,
+)
+
+ANCESTORS_MAX = 100
+
+
+def list_types(values: Values) -> list[AbstractValue]:
+    """The classes, outside types and unknowns that some types or instances stand for, in a fixed order."""
+    types: set[AbstractValue] = set()
+    for value in values:
+        for one in value.instances if isinstance(value, AliasValue) else [value]:
+            if isinstance(one, InstanceValue):
+                types.add(one.type)
+            elif isinstance(one, CONTAINERS):
+                types.add(OutsideValue(one.type))
+            else:
+                types.add(one if isinstance(one, ClassValue | OutsideValue) else ANYTHING)
+    return sorted(types, key=repr)
+
+
+def listed_scopes(solver: Solver, key: str, asking_path: str) -> Iterator[ScopeValue]:
+    """The scopes that the definitions under a key open."""
+    for path, index in solver.listed(key, asking_path):
+        definition = assigned_expression(solver.form(path), index)
+        if isinstance(definition, ex.DefinitionExpr):
+            yield ScopeValue(path, definition.scope)
+
+
+def _list_partial_definitions(solver: Solver, part: ScopeValue) -> list[ScopeValue]:
+    scope = solver.scope(part)
+    namespace = solver.form(part.path).scope(scope.parent or 0).namespace
+    if "partial" not in scope.flags or namespace is None:
+        return [part]
+    parts = listed_scopes(solver, keys.MEMBER + keys.join_names(namespace, scope.name), part.path)
+    return [one for one in parts if "partial" in solver.scope(one).flags] or [part]
+
+
+@structure_query
+def find_owners(solver: Solver, path: str, scope_index: int) -> tuple[ClassValue, ...]:
+    """The classes of which a scope is a part. A partial class is represented by its first part."""
+    scope = solver.form(path).scope(scope_index)
+    if scope.kind == "class":
+        first = _list_partial_definitions(solver, ScopeValue(path, scope_index))[0]
+        return (ClassValue(first.path, first.scope),)
+    return tuple(one for one in list_types(solver.evaluate(path, scope.extends)) if isinstance(one, ClassValue))
+
+
+@structure_query
+def list_parts(solver: Solver, cls: ClassValue) -> tuple[ScopeValue, ...]:
+    """The scopes that give a class its members: its bodies and its extensions."""
+    extensions = listed_scopes(solver, keys.EXTENSION + solver.scope(cls).name, cls.path)
+    return (
+        *_list_partial_definitions(solver, ScopeValue(cls.path, cls.scope)),
+        *[one for one in extensions if cls in find_owners(solver, one.path, one.scope)],
+    )
+
+
+@structure_query
+def list_bases(solver: Solver, cls: ClassValue) -> tuple[AbstractValue, ...]:
+    """The direct bases of a class: classes, outside types, and an unknown for those that cannot be found."""
+    bases = [
+        base
+        for part in list_parts(solver, cls)
+        for expression in solver.scope(part).bases
+        for base in list_types(solver.evaluate(part.path, expression))
+    ]
+    return tuple(dict.fromkeys(base for base in bases if base != cls))
+
+
+@structure_query
+def list_ancestors(solver: Solver, cls: ClassValue) -> tuple[AbstractValue, ...]:
+    """A class and all its bases in the order of method resolution (C3; where that fails, the first base wins)."""
+    vague = solver.rules(cls.path).vague_types
+    bases = [base for base in list_bases(solver, cls) if not (isinstance(base, OutsideValue) and base.name in vague)]
+    lines = [list(list_ancestors(solver, base)) if isinstance(base, ClassValue) else [base] for base in bases]
+    order: list[AbstractValue] = [cls]
+    if len(lines) == 1:
+        order += [one for one in lines[0] if one != cls]
+    else:
+        lines.append(bases)
+        while lines := [rest for line in lines if (rest := [one for one in line if one != order[-1]])]:
+            tails = {one for line in lines for one in line[1:]}
+            order.append(next((line[0] for line in lines if line[0] not in tails), lines[0][0]))
+    return tuple(order) if len(order) <= ANCESTORS_MAX else (*order[:ANCESTORS_MAX], ANYTHING)
+
+
+@structure_query
+def list_subclasses(solver: Solver, cls: ClassValue) -> tuple[ClassValue, ...]:
+    """The classes that name a class as their base."""
+    candidates = {
+        owner
+        for name in list_aliases(solver, cls.path, solver.scope(cls).name)
+        for part in listed_scopes(solver, keys.BASE + name, cls.path)
+        for owner in find_owners(solver, part.path, part.scope)
+    }
+    return tuple(one for one in sorted(candidates) if cls in list_bases(solver, one))
+
+
+@structure_query
+def list_descendants(solver: Solver, cls: ClassValue) -> tuple[ClassValue, ...]:
+    """The subclasses of a class at any depth."""
+    family, seen = [cls], {cls}
+    for member in family:
+        fresh = [one for one in list_subclasses(solver, member) if one not in seen]
+        seen.update(fresh)
+        family.extend(fresh)
+    return tuple(family[1:])
+
+
+def find_own_bindings(solver: Solver, cls: ClassValue, name: str) -> list[Site]:
+    """Where a class itself binds a name, or its methods store it on the receiver."""
+    sites: list[Site] = []
+    overloads = solver.rules(cls.path).overloads
+    for part in list_parts(solver, cls):
+        form, scope = solver.form(part.path), solver.scope(part)
+        if name in scope.bindings:
+            sites += [(part.path, index) for index in final_bindings(form, scope, name, overloads=overloads)]
+        if name in scope.stores and not solver.rules(cls.path).static_types:
+            sites += [(part.path, index) for index in scope.stores[name]]
+    if len(sites) < 2:
+        return sites
+    return [site for site in sites if "declaration" not in defined_flags(solver.form(site[0]), site[1])] or sites
+
+
+@structure_query
+def find_class_bindings(solver: Solver, cls: ClassValue, name: str, skip: int) -> tuple[Site, ...]:
+    """The bindings of a name in the first ancestor that has any, after `skip` ancestors.
+
+    Later ancestors add their overloads, and the declaration of what the earlier ones only store.
+    """
+    found: list[Site] = []
+    rules = solver.rules(cls.path)
+    for ancestor in list_ancestors(solver, cls)[skip:]:
+        sites = find_own_bindings(solver, ancestor, name) if isinstance(ancestor, ClassValue) else []
+        if rules.overloads and name not in rules.constructors:
+            hidden = [_describe_overload(solver, site) for site in found] if sites else []
+            found += [site for site in sites if not hidden or _describe_overload(solver, site) not in hidden]
+            continue
+        declared = [site for site in sites if isinstance(solver.form(site[0]).expression(site[1]), ex.AssignExpr)]
+        found += declared if found else sites
+        if declared:
+            break
+    return tuple(found)
+
+
+def _describe_overload(solver: Solver, binding: Site) -> list[Values] | None:
+    path, index = binding
+    value = assigned_expression(solver.form(path), index)
+    if not isinstance(value, ex.DefinitionExpr):
+        return None
+    return [solver.evaluate(path, parameter.declared) for parameter in solver.form(path).scope(value.scope).parameters]

@@ -1,0 +1,126 @@
+"""The evaluator of each kind of expression."""
+
+from cortex.code.form import expressions as ex
+from cortex.code.resolve.evaluate import values as v
+from cortex.code.resolve.evaluate.bindings import find_latest_store
+from cortex.code.resolve.evaluate.calls import evaluate_call
+from cortex.code.resolve.evaluate.classes import find_owners
+from cortex.code.resolve.evaluate.containers import read_elements, read_items, read_slice
+from cortex.code.resolve.evaluate.functions import is_final, read_bindings
+from cortex.code.resolve.evaluate.generics import find_receivers, instantiate
+from cortex.code.resolve.evaluate.literals import list_keys
+from cortex.code.resolve.evaluate.names import NamedExpression, look_up
+from cortex.code.resolve.evaluate.parameters import evaluate_parameter
+from cortex.code.resolve.evaluate.solver import Evaluators, Solver
+from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWNS, Values, only, unite
+
+
+def _evaluate_name(solver: Solver, path: str, index: int, expression: NamedExpression) -> Values:
+    return read_bindings(solver, look_up(solver, path, index, expression))
+
+
+def _read_latest_store(solver: Solver, path: str, owner: int, step: str) -> Values:
+    store = None if solver.rules(path).static_types else find_latest_store(solver.form(path), owner, step)
+    return NOTHING if store is None else solver.evaluate(path, store) - {v.NULL}
+
+
+def _evaluate_attribute(solver: Solver, path: str, index: int, attribute: ex.AttributeExpr) -> Values:
+    stored = _read_latest_store(solver, path, attribute.owner, "." + attribute.name)
+    return stored if stored - UNKNOWNS else stored | _evaluate_name(solver, path, index, attribute)
+
+
+def _evaluate_subscript(solver: Solver, path: str, _index: int, subscript: ex.SubscriptExpr) -> Values:
+    owners, key_values = solver.evaluate(path, subscript.owner), solver.evaluate(path, subscript.key)
+    keys = list_keys(key_values)
+    if len(keys) == 1 and (stored := _read_latest_store(solver, path, subscript.owner, f"[{keys[0]!r}]")):
+        return stored
+    items = unite([read_items(solver, owners, key) for key in keys])
+    key_matters = any(isinstance(owner, v.LiteralValue) for owner in owners)
+    return items | (key_values & only(v.PARAMETER)) if key_matters else items
+
+
+def _evaluate_slice(solver: Solver, path: str, _index: int, part: ex.SliceExpr) -> Values:
+    return unite([read_slice(solver, owner, part.start, part.stop) for owner in solver.evaluate(path, part.owner)])
+
+
+def _evaluate_literal(_solver: Solver, path: str, index: int, literal: ex.SequenceExpr | ex.MappingExpr) -> Values:
+    return only(v.LiteralValue(literal.type, path, index))
+
+
+def _evaluate_collection(solver: Solver, path: str, _index: int, collection: ex.CollectionExpr) -> Values:
+    keys = None if collection.key is None else solver.evaluate(path, collection.key)
+    return v.collect(collection.type, solver.evaluate(path, collection.element), keys)
+
+
+def _evaluate_element(solver: Solver, path: str, _index: int, element: ex.ElementExpr | ex.SpreadExpr) -> Values:
+    position = element.position if isinstance(element, ex.ElementExpr) else None
+    return read_elements(solver, solver.evaluate(path, element.owner), position)
+
+
+def _evaluate_definition(solver: Solver, path: str, _index: int, definition: ex.DefinitionExpr) -> Values:
+    scope = solver.form(path).scope(definition.scope)
+    if scope.kind == "function":
+        return only(v.FunctionValue(path, definition.scope))
+    if scope.kind == "namespace":
+        return only(
+            v.ScopeValue(path, definition.scope) if scope.namespace is None else v.NamespaceValue(scope.namespace)
+        )
+    return frozenset(find_owners(solver, path, definition.scope))
+
+
+def _evaluate_instance(solver: Solver, path: str, _index: int, instance: ex.InstanceExpr) -> Values:
+    types = solver.evaluate(path, instance.type)
+    is_generic = any(isinstance(one, v.ClassValue) and solver.scope(one).type_parameters for one in types)
+    arguments = tuple(solver.evaluate(path, one) for one in instance.arguments) if is_generic else ()
+    return instantiate(solver, path, types, arguments)
+
+
+def _evaluate_signature(solver: Solver, path: str, _index: int, signature: ex.SignatureExpr) -> Values:
+    parameters = tuple(solver.evaluate(path, one) for one in signature.parameters)
+    return only(v.SignatureValue(parameters, solver.evaluate(path, signature.result)))
+
+
+def _evaluate_declared(solver: Solver, path: str, _index: int, expression: ex.DeclaredExpr) -> Values:
+    declared = solver.evaluate(path, expression.declared)
+    if not is_final(solver, path, declared):
+        return (declared - UNKNOWNS) | solver.evaluate(path, expression.value)
+    if solver.rules(path).static_types and any(isinstance(one, v.InstanceValue) for one in declared):
+        return declared
+    return declared | (solver.evaluate(path, expression.value) - UNKNOWNS)
+
+
+def _evaluate_assignment(
+    solver: Solver, path: str, _index: int, assignment: ex.AssignExpr | ex.StoreExpr | ex.StoreItemExpr
+) -> Values:
+    return solver.evaluate(path, assignment.value)
+
+
+EVALUATORS: Evaluators = {
+    ex.NameExpr: _evaluate_name,
+    ex.ImportExpr: _evaluate_name,
+    ex.AttributeExpr: _evaluate_attribute,
+    ex.CallExpr: evaluate_call,
+    ex.ParameterExpr: evaluate_parameter,
+    ex.SubscriptExpr: _evaluate_subscript,
+    ex.SliceExpr: _evaluate_slice,
+    ex.SequenceExpr: _evaluate_literal,
+    ex.MappingExpr: _evaluate_literal,
+    ex.CollectionExpr: _evaluate_collection,
+    ex.ElementExpr: _evaluate_element,
+    ex.SpreadExpr: _evaluate_element,
+    ex.DefinitionExpr: _evaluate_definition,
+    ex.InstanceExpr: _evaluate_instance,
+    ex.SignatureExpr: _evaluate_signature,
+    ex.DeclaredExpr: _evaluate_declared,
+    ex.AssignExpr: _evaluate_assignment,
+    ex.StoreExpr: _evaluate_assignment,
+    ex.StoreItemExpr: _evaluate_assignment,
+    ex.ConstantExpr: lambda _solver, _path, _index, one: only(v.ConstantValue(one.type, one.value)),
+    ex.NamespaceExpr: lambda _solver, _path, _index, one: only(v.NamespaceValue(one.name)),
+    ex.UnionExpr: lambda solver, path, _index, one: solver.evaluate_all(path, one.options),
+    ex.ReceiverExpr: lambda solver, path, _index, one: find_receivers(solver, path, one.scope, one.kind),
+    ex.TypeExpr: lambda solver, path, _index, one: only(v.AliasValue(solver.evaluate(path, one.instance))),
+    ex.TypeParameterExpr: lambda _solver, path, _index, one: only(
+        v.TypeVariableValue(path, one.scope, one.position, one.bound)
+    ),
+}

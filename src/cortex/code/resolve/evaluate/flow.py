@@ -1,0 +1,138 @@
+"""Follows a function or class forwards, from the places that mention it to the calls that may receive it.
+
+The walk goes by names and errs on the side of too many calls. Evaluating each call decides.
+"""
+
+from collections import deque
+from collections.abc import Iterable, Iterator
+
+from cortex.code.form import expressions as ex
+from cortex.code.form.access_paths import last_name
+from cortex.code.resolve.evaluate.arguments import list_arguments, match_arguments
+from cortex.code.resolve.evaluate.solver import FOLLOWED_FILES_MAX, Site, Solver
+from cortex.code.resolve.evaluate.targets import find_targets
+from cortex.code.resolve.evaluate.values import FunctionValue, OutsideValue, Values
+
+FLOW_STEPS_MAX = 600
+_CALLS_AHEAD_MAX = 3
+
+
+class ValueFlow:
+    """One walk. Each step counts the calls ahead: how often its expression must be called to give the value."""
+
+    def __init__(self, solver: Solver, searched_names: Iterable[str]) -> None:
+        self.solver = solver
+        self.is_complete = True
+        self._pending: deque[tuple[str, int, int]] = deque()
+        self._seen: set[tuple[str, int, int]] = set()
+        self._searched = {(name, 0) for name in searched_names}
+
+    def add(self, path: str, index: int, calls_ahead: int = 0) -> None:
+        """Note an expression that may hold the value."""
+        step = (path, index, calls_ahead)
+        if len(self._seen) >= FLOW_STEPS_MAX or calls_ahead > _CALLS_AHEAD_MAX:
+            self.is_complete = False
+        elif step not in self._seen:
+            self._seen.add(step)
+            self._pending.append(step)
+
+    def find_calls(self) -> Iterator[Site]:
+        """The calls that the value may reach."""
+        while self._pending:
+            self.solver.check_deadline()
+            path, index, ahead = self._pending.popleft()
+            form = self.solver.form(path)
+            for consumer in form.consumers(index):
+                expression = form.expression(consumer)
+                if not isinstance(expression, ex.CallExpr):
+                    self._follow(path, index, consumer, ahead)
+                    continue
+                if not ahead:
+                    yield path, consumer
+                if index in list_arguments(expression):
+                    self._follow_argument(path, index, consumer, ahead)
+                elif expression.kind in ("enter", "iterate"):
+                    self.add(path, consumer, ahead)
+                elif ahead:
+                    self.add(path, consumer, ahead - 1)
+
+    def _follow(self, path: str, index: int, consumer: int, ahead: int) -> None:
+        form = self.solver.form(path)
+        match expression := form.expression(consumer):
+            case ex.AssignExpr():
+                self._follow_name(path, expression.name, expression.scope, ahead)
+            case ex.StoreExpr():
+                self._follow_name(path, expression.name, 0, ahead)
+            case ex.StoreItemExpr():
+                owner = form.expression(expression.owner)
+                is_local = isinstance(owner, ex.NameExpr) and owner.name in form.scope(owner.scope).bindings
+                scope = owner.scope if isinstance(owner, ex.NameExpr) and is_local else 0
+                self._follow_name(path, last_name(form.expression, expression.owner), scope, ahead)
+            case ex.ParameterExpr():
+                self._follow_name(
+                    path, form.scope(expression.scope).parameters[expression.position].name, expression.scope, ahead
+                )
+            case ex.ReturnExpr():
+                function = form.scope(expression.scope)
+                self.add(path, function.start, ahead + ("property" not in function.flags))
+            case _:
+                self._follow_container(path, index, consumer, ahead)
+
+    def _follow_container(self, path: str, index: int, consumer: int, ahead: int) -> None:
+        form, rules = self.solver.form(path), self.solver.rules(path)
+        expression = form.expression(consumer)
+        if not isinstance(expression, ex.AttributeExpr):
+            self.add(path, consumer, ahead)
+        elif "." + expression.name in rules.library_results:
+            self.add(path, consumer, ahead + 1)
+        if isinstance(expression, ex.MappingExpr) and rules.items_are_attributes:
+            for key in [form.expression(key) for key, value in expression.pairs if key and value == index]:
+                if isinstance(key, ex.ConstantExpr) and isinstance(key.value, str):
+                    self._follow_name(path, key.value, 0, ahead)
+
+    def _follow_argument(self, path: str, argument: int, call_index: int, ahead: int) -> None:
+        solver = self.solver
+        call = solver.call(path, call_index)
+        targets = find_targets(solver, path, call_index)
+        functions = [
+            one for one in targets if isinstance(one, FunctionValue) and one.role not in ("callback", "passed")
+        ]
+        if call.kind == "decorate" or _is_library_call(solver, path, call, targets):
+            self.add(path, call_index, ahead)
+            # `map` calls its argument and hands on the results.
+            self.add(path, call_index, max(0, ahead - 1))
+        is_spread = ("", argument) in call.keywords or isinstance(solver.form(path).expression(argument), ex.SpreadExpr)
+        receiving = {
+            (function.path, parameter.name, function.scope)
+            for function in functions
+            for position, parameter in enumerate(solver.scope(function).parameters)
+            if parameter.kind != "receiver"
+            and (is_spread or (argument, position) in match_arguments(solver, call, function))
+        }
+        for function_path, name, scope in sorted(receiving):
+            self._follow_name(function_path, name, scope, ahead)
+
+    def _follow_name(self, path: str, name: str, scope_index: int, ahead: int) -> None:
+        form = self.solver.form(path)
+        scope = form.scope(scope_index)
+        if scope.kind == "function":
+            uses = [(path, use) for use in form.uses(name) if scope.start <= use < scope.end]
+        elif (name, ahead) in self._searched:
+            return
+        else:
+            files = self.solver.files_mentioning(name, path)
+            if len(files) > FOLLOWED_FILES_MAX:
+                files, self.is_complete = (), False
+            else:
+                self._searched.add((name, ahead))
+            uses = [
+                (file, use) for file in dict.fromkeys([path, *files]) for use in self.solver.form(file).listed(name)
+            ]
+        for file, use in uses:
+            self.add(file, use, ahead)
+
+
+def _is_library_call(solver: Solver, path: str, call: ex.CallExpr, targets: Values) -> bool:
+    names = [one.name for one in targets if isinstance(one, OutsideValue)]
+    names.append("." + last_name(solver.form(path).expression, call.callee))
+    return any(name in solver.rules(path).library_results for name in names)

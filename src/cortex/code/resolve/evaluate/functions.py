@@ -1,0 +1,102 @@
+"""What functions return, and what reading a member gives: a bound method, or the result of a property."""
+
+from cortex.code.form import expressions as ex
+from cortex.code.resolve.evaluate import values as v
+from cortex.code.resolve.evaluate.bindings import reaching_bindings
+from cortex.code.resolve.evaluate.generics import specialise
+from cortex.code.resolve.evaluate.members import find_defined_member
+from cortex.code.resolve.evaluate.solver import Solver, structure_query, value_query
+from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, Values, is_specific, only, unite, widen
+
+
+def evaluate_bindings(solver: Solver, found: Values) -> Values:
+    """Evaluate the bindings that a look-up has found. A property stays a function."""
+    return unite([_evaluate_binding(solver, one) if isinstance(one, v.BindingValue) else only(one) for one in found])
+
+
+def _evaluate_binding(solver: Solver, binding: v.BindingValue) -> Values:
+    assignment = solver.form(binding.path).expression(binding.expression)
+    if not isinstance(assignment, ex.AssignExpr | ex.StoreExpr):
+        return solver.evaluate(binding.path, binding.expression)
+    values = solver.evaluate(binding.path, assignment.value)
+    if binding.receiver is None:
+        return values
+    functions = {one for one in values if isinstance(one, v.FunctionValue) and one.receiver is None}
+    if not functions or isinstance(assignment, ex.StoreExpr):
+        return specialise(solver, values, binding.receiver, {})
+    return values - functions | {v.FunctionValue(one.path, one.scope, binding.receiver, one.role) for one in functions}
+
+
+def read_bindings(solver: Solver, found: Values) -> Values:
+    """Evaluate the bindings that a look-up has found, and run the properties among them."""
+    values = evaluate_bindings(solver, found)
+    members = [one for one in values if isinstance(one, v.FunctionValue) and one.receiver is not None]
+    getters = [one for one in members if "property" in solver.scope(one).flags]
+    setters = [one for one in members if "setter" in solver.scope(one).flags]
+    if not getters and not setters:
+        return values
+    return values.difference(getters, setters) | unite([find_result(solver, getter) for getter in getters])
+
+
+def find_protocol_methods(solver: Solver, owner: v.AbstractValue, protocol: str) -> list[v.FunctionValue]:
+    """The methods of an instance behind a piece of syntax, by a key of `LanguageRules.protocols`."""
+    if not isinstance(owner, v.InstanceValue):
+        return []
+    path = owner.type.path
+    found = unite(
+        [find_defined_member(solver, owner, name, path) for name in solver.rules(path).protocols.get(protocol, ())]
+    )
+    return [one for one in evaluate_bindings(solver, found) if isinstance(one, v.FunctionValue)]
+
+
+def run_protocol(solver: Solver, owner: v.AbstractValue, protocol: str) -> Values:
+    """What those methods return."""
+    return unite([find_result(solver, method) for method in find_protocol_methods(solver, owner, protocol)])
+
+
+def find_result(solver: Solver, function: v.FunctionValue) -> Values:
+    """What a function returns where the arguments of the call are not at hand."""
+    returned = [expression for expression, _ in list_returned_parameters(solver, function.path, function.scope)]
+    result = find_own_result(solver, function.path, function.scope) | solver.evaluate_all(function.path, returned)
+    return specialise(solver, result, function.receiver, {})
+
+
+@value_query
+def find_own_result(solver: Solver, path: str, scope_index: int) -> Values:
+    """What a function returns, apart from the parameters that it hands back unchanged."""
+    scope = solver.form(path).scope(scope_index)
+    declared = solver.evaluate(path, scope.declared_result) if scope.declared_result else NOTHING
+    if is_final(solver, path, declared):
+        return declared
+    if scope.yields:
+        return v.collect("generator", solver.evaluate_all(path, scope.yields))
+    if not scope.returns:
+        return declared or UNKNOWN
+    handed_back = dict(list_returned_parameters(solver, path, scope_index))
+    returned = solver.evaluate_all(path, [one for one in scope.returns if one not in handed_back])
+    return widen(returned | (declared - UNKNOWN))
+
+
+def is_final(solver: Solver, path: str, declared: Values) -> bool:
+    """Whether a declared type is taken as it is."""
+    if solver.rules(path).static_types:
+        return bool(declared) and not any(isinstance(one, v.UnknownValue | v.SignatureValue) for one in declared)
+    return is_specific(declared)
+
+
+@structure_query
+def list_returned_parameters(solver: Solver, path: str, scope_index: int) -> tuple[tuple[int, int], ...]:
+    """The returned expressions that are just a parameter, with its position. Each call gets its own argument back."""
+    form = solver.form(path)
+    scope = form.scope(scope_index)
+    if scope.yields or is_final(solver, path, solver.evaluate(path, scope.declared_result)):
+        return ()
+    returned = []
+    for index in scope.returns:
+        use = form.expression(index)
+        if isinstance(use, ex.NameExpr):
+            reaching = reaching_bindings(form, scope.bindings.get(use.name, ()), index, use.block)
+            parameter = form.expression(reaching[0]) if len(reaching) == 1 else None
+            if isinstance(parameter, ex.ParameterExpr) and scope.parameters[parameter.position].kind == "positional":
+                returned.append((index, parameter.position))
+    return tuple(returned)

@@ -1,0 +1,118 @@
+"""Turns types into instances, and fills type parameters with the types that a receiver or a call gives them."""
+
+from msgspec.structs import replace
+
+from cortex.code.form import expressions as ex
+from cortex.code.resolve.evaluate import values as v
+from cortex.code.resolve.evaluate.classes import find_owners, list_ancestors, list_parts
+from cortex.code.resolve.evaluate.solver import Solver
+from cortex.code.resolve.evaluate.values import NOTHING, TYPE_DEPTH_MAX, UNKNOWN, Values, only, unite
+
+Inferred = dict[v.TypeVariableValue, Values]
+
+
+def instantiate(solver: Solver, path: str, types: Values, arguments: tuple[Values, ...] = ()) -> Values:
+    """The values that have one of these declared types."""
+    instances: set[v.AbstractValue] = set()
+    for value in types:
+        match value:
+            case v.ClassValue():
+                instances.add(v.InstanceValue(value, "declared", arguments))
+            case v.AliasValue():
+                instances |= value.instances
+            case v.OutsideValue() if value.name not in solver.rules(path).vague_types:
+                instances.add(value)
+            case v.TypeVariableValue() | v.UnknownValue() | v.ConstantValue(type="null"):
+                instances.add(value)
+            case _:
+                instances.add(v.ANYTHING)
+    return frozenset(instances) or UNKNOWN
+
+
+def find_receivers(solver: Solver, path: str, scope: int, kind: str = "instance") -> Values:
+    """What `this`, `Self` or `super` is in a class or an extension."""
+    owners = find_owners(solver, path, scope)
+    if not owners:
+        extended = solver.evaluate(path, solver.form(path).scope(scope).extends)
+        containers = frozenset(one for one in extended if isinstance(one, v.CONTAINERS))
+        return containers or instantiate(solver, path, extended)
+    if kind == "class":
+        return frozenset(owners)
+    return frozenset(v.SuperValue(cls) if kind == "super" else v.InstanceValue(cls, "receiver") for cls in owners)
+
+
+def specialise(
+    solver: Solver, values: Values, receiver: v.AbstractValue | None, inferred: Inferred, depth: int = 0
+) -> Values:
+    """Rewrite the type of a member for the receiver from which it is read."""
+    if depth > TYPE_DEPTH_MAX or (receiver is None and not inferred):
+        return values
+    return unite([_specialise_value(solver, value, receiver, inferred, depth) for value in values])
+
+
+def _specialise_value(
+    solver: Solver, value: v.AbstractValue, receiver: v.AbstractValue | None, inferred: Inferred, depth: int
+) -> Values:
+    def fill(inner: Values) -> Values:
+        return specialise(solver, inner, receiver, inferred, depth + 1)
+
+    match value:
+        case v.TypeVariableValue():
+            return (
+                inferred.get(value)
+                or fill(_find_base_argument(solver, value, receiver))
+                or _find_own_argument(solver, value, receiver)
+            )
+        case v.InstanceValue(origin="receiver"):
+            value = _narrow_to_receiver(solver, value, receiver)
+        case v.InstanceValue() if value.arguments:
+            value = replace(value, arguments=tuple(map(fill, value.arguments)))
+        case v.CollectionValue():
+            value = v.CollectionValue(value.type, fill(value.elements), value.keys and fill(value.keys))
+        case v.SignatureValue():
+            value = v.SignatureValue(tuple(map(fill, value.parameters)), fill(value.result))
+        case v.LiteralValue(type="tuple") if solver.rules(value.path).static_types:
+            literal = solver.form(value.path).expression(value.expression)
+            items = literal.items if isinstance(literal, ex.SequenceExpr) else ()
+            value = v.TupleValue(value.type, tuple(fill(solver.evaluate(value.path, item)) for item in items))
+    return only(value)
+
+
+def _narrow_to_receiver(solver: Solver, value: v.InstanceValue, receiver: v.AbstractValue | None) -> v.InstanceValue:
+    """A method that returns its receiver returns the subclass on which it is called."""
+    if isinstance(receiver, v.ClassValue):
+        receiver = v.InstanceValue(receiver, "declared")
+    elif isinstance(receiver, v.SuperValue):
+        receiver = v.InstanceValue(receiver.type, "receiver")
+    if isinstance(receiver, v.InstanceValue) and value.type in list_ancestors(solver, receiver.type):
+        return receiver
+    return value
+
+
+def _find_own_argument(solver: Solver, variable: v.TypeVariableValue, receiver: v.AbstractValue | None) -> Values:
+    return _read_argument(solver, variable, receiver) or only(variable)
+
+
+def _find_base_argument(solver: Solver, variable: v.TypeVariableValue, receiver: v.AbstractValue | None) -> Values:
+    """The argument that some ancestor of the receiver gives to its generic base."""
+    if not isinstance(receiver, v.InstanceValue | v.SuperValue):
+        return NOTHING
+    return unite(
+        [
+            _read_argument(solver, variable, base)
+            for ancestor in list_ancestors(solver, receiver.type)
+            if isinstance(ancestor, v.ClassValue)
+            for part in list_parts(solver, ancestor)
+            for base in solver.evaluate_all(part.path, solver.scope(part).bases)
+        ]
+    )
+
+
+def _read_argument(solver: Solver, variable: v.TypeVariableValue, instance: v.AbstractValue | None) -> Values:
+    if (
+        isinstance(instance, v.InstanceValue)
+        and variable.position < len(instance.arguments)
+        and instance.type in find_owners(solver, variable.path, variable.scope)
+    ):
+        return instance.arguments[variable.position]
+    return NOTHING

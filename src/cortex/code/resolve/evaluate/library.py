@@ -1,0 +1,100 @@
+"""What well-known functions outside the tree return, as `LanguageRules.library_results` describes them."""
+
+from collections.abc import Callable
+
+from cortex.code.form import expressions as ex
+from cortex.code.resolve.evaluate import values as v
+from cortex.code.resolve.evaluate.containers import read_elements, read_items
+from cortex.code.resolve.evaluate.functions import find_result, read_bindings
+from cortex.code.resolve.evaluate.literals import list_keys
+from cortex.code.resolve.evaluate.members import find_members
+from cortex.code.resolve.evaluate.solver import Solver
+from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, Values, collect, only, unite
+from cortex.code.resolve.rules import LibraryResult
+
+
+def find_library_result(
+    solver: Solver, path: str, call: ex.CallExpr, callee: v.OutsideValue | v.UnknownValue
+) -> Values:
+    """The result of a call whose callee is outside the tree or unknown."""
+    results = solver.rules(path).library_results
+    name = callee.name if isinstance(callee, v.OutsideValue) else ""
+    if name in results:
+        return _RESULTS[results[name]](_LibraryCall(solver, path, call, call.arguments)) or UNKNOWN
+    method = solver.form(path).expression(call.callee)
+    if isinstance(method, ex.AttributeExpr) and (result := results.get("." + method.name)):
+        return _RESULTS[result](_LibraryCall(solver, path, call, (method.owner, *call.arguments))) or UNKNOWN
+    return only(callee) if not name or solver.rules(path).is_outside_class(name) else UNKNOWN
+
+
+class _LibraryCall:
+    """A call with its operands: the subject, and then the other arguments."""
+
+    def __init__(self, solver: Solver, path: str, call: ex.CallExpr, operands: tuple[int, ...]) -> None:
+        self.solver, self.path, self.call, self.operands = solver, path, call, operands
+
+    def operand(self, position: int) -> Values:
+        return self.solver.evaluate_all(self.path, self.operands[position : position + 1 or None])
+
+    def elements(self, position: int = 0) -> Values:
+        return read_elements(self.solver, self.operand(position))
+
+    def values(self) -> Values:
+        return read_items(self.solver, self.operand(0))
+
+    def item(self) -> Values:
+        keys = self.operand(1)
+        items = [read_items(self.solver, self.operand(0), key) for key in list_keys(keys)]
+        return unite([*items, self.operand(2), keys & only(v.PARAMETER)])
+
+    def attribute(self) -> Values:
+        names = self.operand(1)
+        members = [
+            find_members(self.solver, self.operand(0), name, self.path) if isinstance(name, str) else UNKNOWN
+            for name in list_keys(names)
+        ]
+        return read_bindings(self.solver, unite(members)) | self.operand(2) | (names & only(v.PARAMETER))
+
+    def mapped(self) -> Values:
+        functions = self.solver.evaluate_all(self.path, self.call.arguments)
+        results = unite([find_result(self.solver, one) for one in functions if isinstance(one, v.FunctionValue)])
+        results |= {v.InstanceValue(one, "constructed") for one in functions if isinstance(one, v.ClassValue)}
+        return collect("list", results or UNKNOWN | (functions & only(v.PARAMETER)))
+
+    def dictionary(self) -> Values:
+        entries = [
+            collect("dict", self.solver.evaluate(self.path, value), only(v.ConstantValue("str", name)))
+            for name, value in self.call.keywords
+            if name
+        ]
+        copies = frozenset(one for one in self.operand(0) if isinstance(one, v.CONTAINERS) and one.type == "dict")
+        return copies.union(*entries) or collect("dict", UNKNOWN, UNKNOWN)
+
+
+def _collect_tuples(*columns: Values) -> Values:
+    return collect("list", only(v.TupleValue("tuple", columns)) | (unite(columns) & only(v.PARAMETER)))
+
+
+def _find_classes(instances: Values) -> Values:
+    return frozenset(one.type if isinstance(one, v.InstanceValue) else v.ANYTHING for one in instances)
+
+
+_RESULTS: dict[LibraryResult, Callable[[_LibraryCall], Values]] = {
+    "subject": lambda call: call.operand(0),
+    "last_argument": lambda call: call.operand(-1),
+    "element": lambda call: call.elements() | call.operand(1),
+    "item": _LibraryCall.item,
+    "elements": lambda call: collect("list", call.elements() or UNKNOWN),
+    "values": lambda call: collect("list", call.values()),
+    "pairs": lambda call: _collect_tuples(call.elements(), call.values()),
+    "numbered": lambda call: _collect_tuples(only(v.ConstantValue("int")), call.elements()),
+    "zipped": lambda call: _collect_tuples(*map(call.elements, range(len(call.operands)))),
+    "arguments": lambda call: collect("list", call.solver.evaluate_all(call.path, call.call.arguments) or UNKNOWN),
+    "mapped": _LibraryCall.mapped,
+    "dictionary": _LibraryCall.dictionary,
+    "attribute": _LibraryCall.attribute,
+    "type": lambda call: _find_classes(call.operand(0)) if len(call.operands) == 1 else NOTHING,
+    "super": lambda call: frozenset(v.SuperValue(one) for one in call.operand(0) if isinstance(one, v.ClassValue)),
+    "string": lambda _: only(v.ConstantValue("str")),
+    "number": lambda _: only(v.ConstantValue("int")),
+}

@@ -1,0 +1,129 @@
+"""Reads the items of a list or dictionary that the code spells out, with those that its file stores in it later."""
+
+from cortex.code.form import expressions as ex
+from cortex.code.form import keys
+from cortex.code.resolve.evaluate.solver import Solver, structure_query, value_query
+from cortex.code.resolve.evaluate.values import (
+    NOTHING,
+    PARAMETER,
+    UNKNOWN,
+    CollectionValue,
+    ConstantValue,
+    LiteralValue,
+    Values,
+    only,
+    unite,
+    widen,
+)
+
+ITEMS_MAX = 400
+_HOLDERS_MAX = 200
+
+# None stands for any key.
+ItemKey = str | int | None
+
+
+def list_keys(values: Values) -> list[ItemKey]:
+    """The constants among some values, or only None if there is anything else."""
+    constants = [value.value if isinstance(value, ConstantValue) else None for value in values]
+    return [None] if None in constants or not constants else constants
+
+
+def may_match(key: ItemKey, stored_keys: Values) -> bool:
+    """Whether reading `key` may find what was stored under one of these keys."""
+    return key is None or any(stored is None or stored == key for stored in list_keys(stored_keys))
+
+
+@value_query
+def read_literal(solver: Solver, literal: LiteralValue, key: ItemKey) -> Values:
+    """The item under a key, or all items."""
+    path = literal.path
+    expression = solver.form(path).expression(literal.expression)
+    if isinstance(expression, ex.MappingExpr):
+        found = _read_mapping(solver, path, expression, key)
+    else:
+        assert isinstance(expression, ex.SequenceExpr)
+        items = expression.items[literal.start : literal.stop] if expression.ordered else expression.items
+        if expression.ordered and isinstance(key, int):
+            items = items[key : key + 1 or None]
+        found = solver.evaluate_all(path, items) if len(items) <= ITEMS_MAX else UNKNOWN
+    whole = LiteralValue(literal.type, path, literal.expression)
+    return widen(found | _read_stored_items(solver, whole, key if literal == whole else None))
+
+
+def _read_mapping(solver: Solver, path: str, mapping: ex.MappingExpr, key: ItemKey) -> Values:
+    if len(mapping.pairs) > ITEMS_MAX:
+        return UNKNOWN
+    found = []
+    for key_expression, value in reversed(mapping.pairs):
+        if key_expression is None:
+            found.append(_read_spread(solver, solver.evaluate(path, value), key))
+            continue
+        stored_keys = NOTHING if key is None else solver.evaluate(path, key_expression)
+        if may_match(key, stored_keys):
+            found += [solver.evaluate(path, value), stored_keys & only(PARAMETER)]
+            if key is not None and list_keys(stored_keys) == [key]:
+                break
+    return unite(found)
+
+
+def _read_spread(solver: Solver, mappings: Values, key: ItemKey) -> Values:
+    found = [mappings & only(PARAMETER)]
+    for mapping in mappings:
+        if isinstance(mapping, LiteralValue):
+            found.append(read_literal(solver, mapping, key))
+        else:
+            found.append(mapping.elements if isinstance(mapping, CollectionValue) else UNKNOWN)
+    return unite(found)
+
+
+def _read_stored_items(solver: Solver, literal: LiteralValue, key: ItemKey) -> Values:
+    path, found = literal.path, []
+    for index in _list_item_stores(solver, path, literal.expression):
+        store = solver.form(path).expression(index)
+        assert isinstance(store, ex.StoreItemExpr)
+        owners = solver.evaluate(path, store.owner)
+        found.append(owners & only(PARAMETER))
+        if literal in owners:
+            stored_keys = NOTHING if key is None else solver.evaluate(path, store.key)
+            if may_match(key, stored_keys):
+                found += [solver.evaluate(path, store.value), stored_keys & only(PARAMETER)]
+    return unite(found)
+
+
+@structure_query
+def _list_item_stores(solver: Solver, path: str, literal: int) -> tuple[int, ...]:
+    """The stores into containers that have one of the names which a literal gets in its file."""
+    form = solver.form(path)
+    holders, stores = [literal], set()
+    for holder in holders:
+        for index in form.consumers(holder):
+            following = [index] if isinstance(form.expression(index), _ENCLOSING) else []
+            for name, extent in _list_given_names(solver, path, holder, index):
+                stores.update([one for one in form.listed(keys.ITEM_STORE + name) if one in extent])
+                following += [one for one in form.uses(name) if one in extent]
+            holders.extend([one for one in following[: _HOLDERS_MAX - len(holders)] if one not in holders])
+    return tuple(sorted(stores))
+
+
+_ENCLOSING = (ex.UnionExpr, ex.DeclaredExpr, ex.MappingExpr, ex.SequenceExpr)
+
+
+def _list_given_names(solver: Solver, path: str, value: int, consumer: int) -> list[tuple[str, range]]:
+    """The names that an assignment, or a call of a function of the same file, gives a value, and where they apply."""
+    form = solver.form(path)
+    expression = form.expression(consumer)
+    if isinstance(expression, ex.AssignExpr | ex.StoreExpr):
+        scope = form.scope(expression.scope)
+        is_local = isinstance(expression, ex.AssignExpr) and scope.kind == "function"
+        return [(expression.name, range(scope.start, scope.end) if is_local else range(form.expression_count))]
+    if not isinstance(expression, ex.CallExpr) or value not in expression.arguments:
+        return []
+    callee, position = form.expression(expression.callee), expression.arguments.index(value)
+    definitions = form.listed(keys.DEFINITION + callee.name) if isinstance(callee, ex.NameExpr) else []
+    scopes = [form.scope(one.scope) for one in map(form.expression, definitions) if isinstance(one, ex.DefinitionExpr)]
+    return [
+        (one.name, range(scope.start, scope.end))
+        for scope in scopes
+        for one in scope.parameters[position : position + 1]
+    ]

@@ -1,0 +1,173 @@
+"""Looks up `owner.name`. The result may hold bindings, which `functions.read_bindings` evaluates."""
+
+import re
+
+from cortex.code.form import expressions as ex
+from cortex.code.form import keys
+from cortex.code.resolve.evaluate import values as v
+from cortex.code.resolve.evaluate.bindings import assigned_expression
+from cortex.code.resolve.evaluate.classes import (
+    find_class_bindings,
+    find_owners,
+    list_ancestors,
+    list_descendants,
+    list_types,
+    listed_scopes,
+)
+from cortex.code.resolve.evaluate.literals import read_literal
+from cortex.code.resolve.evaluate.modules import find_module_member, find_namespace_member
+from cortex.code.resolve.evaluate.solver import Site, Solver, structure_query
+from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, Values, only, unite
+
+_OUTSIDE_NAME_PARTS_MAX = 8
+_SEARCHED_SUBCLASSES_MAX = 60
+_NAME_SEPARATOR = re.compile(r"[.:/\\]")
+
+_Object = v.ClassValue | v.InstanceValue | v.SuperValue
+
+
+def find_members(solver: Solver, owners: Values, name: str, path: str) -> Values:
+    """The member `name` of any of the owners, as the file `path` sees it."""
+    return unite([_find_member(solver, one, name, path) for owner in owners for one in _expand_type(solver, owner)])
+
+
+def find_defined_member(solver: Solver, owner: v.AbstractValue, name: str, path: str) -> Values:
+    """A member that the tree defines for a module, namespace, class or instance; otherwise nothing."""
+    match owner:
+        case v.ModuleValue() | v.ScopeValue():
+            return find_module_member(solver, owner, name)
+        case v.NamespaceValue():
+            return find_namespace_member(solver, owner.name, name, path)
+        case v.ClassValue() | v.InstanceValue() | v.SuperValue():
+            sites = find_class_bindings(solver, _class_of(owner), name, int(isinstance(owner, v.SuperValue)))
+            return frozenset([v.BindingValue(*site, owner) for site in sites])
+    return NOTHING
+
+
+def _expand_type(solver: Solver, owner: v.AbstractValue) -> Values | list[v.AbstractValue]:
+    if isinstance(owner, v.TypeVariableValue):
+        return solver.evaluate(owner.path, owner.bound)
+    return list_types(owner.instances) if isinstance(owner, v.AliasValue) else [owner]
+
+
+def _class_of(owner: _Object) -> v.ClassValue:
+    return owner if isinstance(owner, v.ClassValue) else owner.type
+
+
+def _find_member(solver: Solver, owner: v.AbstractValue, name: str, path: str) -> Values:
+    match owner:
+        case v.InstanceValue() | v.ClassValue() | v.SuperValue():
+            return _find_object_member(solver, owner, name, path)
+        case v.UnknownValue():
+            return only(owner)
+        case v.OutsideValue():
+            return _find_outside_member(solver, owner, owner.name, name, path)
+        case v.ConstantValue() | v.LiteralValue() | v.CollectionValue() | v.TupleValue():
+            return _find_builtin_member(solver, owner, name, path)
+        case v.NamespaceValue():
+            return find_defined_member(solver, owner, name, path) or only(
+                v.OutsideValue(keys.join_names(owner.name, name))
+            )
+        case v.FunctionValue():
+            return frozenset(v.BindingValue(*site) for site in _find_stores(solver, owner, name, path)) or UNKNOWN
+    return find_defined_member(solver, owner, name, path) or _name_missing_member(owner, name)
+
+
+def _name_missing_member(owner: v.AbstractValue, name: str) -> Values:
+    """A folder without a file of its own may only share its name with a package outside the tree."""
+    if isinstance(owner, v.ModuleValue) and not owner.rules.module_files(owner.module):
+        return only(v.OutsideValue(owner.module.replace("/", ".").lstrip(".") + name))
+    return UNKNOWN
+
+
+def _find_builtin_member(
+    solver: Solver, owner: v.ConstantValue | v.LiteralValue | v.CollectionValue | v.TupleValue, name: str, path: str
+) -> Values:
+    rules = solver.rules(path)
+    if owner == v.NULL:
+        return NOTHING
+    if (
+        rules.items_are_attributes
+        and isinstance(owner, v.LiteralValue)
+        and isinstance(solver.form(owner.path).expression(owner.expression), ex.MappingExpr)
+    ):
+        stored = frozenset(v.BindingValue(*site) for site in _find_stores(solver, owner, name, path))
+        return read_literal(solver, owner, name) | stored or UNKNOWN
+    return _find_outside_member(solver, owner, rules.literal_type_name(owner.type), name, path)
+
+
+def _find_outside_member(solver: Solver, owner: v.AbstractValue, type_name: str, name: str, path: str) -> Values:
+    """The tree's extensions of an outside type come before the type's own members."""
+    if solver.rules(path).static_types:
+        extensions = [
+            v.BindingValue(part.path, binding.expression, owner)
+            for part in listed_scopes(solver, keys.EXTENSION + _NAME_SEPARATOR.split(type_name)[-1], path)
+            for binding in solver.scope(part).bindings.get(name, ())
+            if not find_owners(solver, part.path, part.scope)
+        ]
+        if extensions:
+            return frozenset(extensions)
+    parts = type_name.split(".")
+    # A loop such as `node = node.parent` would make ever longer names.
+    if len(parts) >= _OUTSIDE_NAME_PARTS_MAX or name in parts[2:]:
+        return UNKNOWN
+    return only(v.OutsideValue(f"{type_name}.{name}"))
+
+
+def _find_object_member(solver: Solver, owner: _Object, name: str, path: str) -> Values:
+    cls = _class_of(owner)
+    sites = find_class_bindings(solver, cls, name, int(isinstance(owner, v.SuperValue)))
+    is_open = not solver.rules(path).static_types and not isinstance(owner, v.SuperValue)
+    if is_open and all(_assigns_null(solver, site) for site in sites):
+        sites += _find_stores(solver, cls, name, path) or _find_in_subclasses(
+            solver, owner, name, is_declared=bool(sites)
+        )
+    if sites:
+        return frozenset([v.BindingValue(*site, owner) for site in sites])
+    if name in solver.rules(path).own_class_names:
+        return only(cls)
+    base = find_foreign_base(solver, cls)
+    return _find_outside_member(solver, owner, base.name, name, path) if isinstance(base, v.OutsideValue) else UNKNOWN
+
+
+def find_foreign_base(solver: Solver, cls: v.ClassValue) -> v.AbstractValue | None:
+    """The first ancestor that is outside the tree or unknown."""
+    return next((one for one in list_ancestors(solver, cls) if not isinstance(one, v.ClassValue)), None)
+
+
+def _assigns_null(solver: Solver, binding: Site) -> bool:
+    value = assigned_expression(solver.form(binding[0]), binding[1])
+    return isinstance(value, ex.ConstantExpr) and value.type == "null"
+
+
+def _find_stores(
+    solver: Solver, owner: v.ClassValue | v.LiteralValue | v.FunctionValue, name: str, asking_path: str
+) -> tuple[Site, ...]:
+    """Assignments to `owner.name` from outside, in the owner's file or in the one that asks."""
+    sites = []
+    for path in sorted({owner.path, asking_path}):
+        for index in solver.form(path).listed(keys.STORE + name):
+            store = solver.form(path).expression(index)
+            assert isinstance(store, ex.StoreExpr)
+            if owner in [
+                one.type if isinstance(one, v.InstanceValue) else one for one in solver.evaluate(path, store.owner)
+            ]:
+                sites.append((path, index))
+    return tuple(sites)
+
+
+def _find_in_subclasses(solver: Solver, owner: _Object, name: str, *, is_declared: bool) -> tuple[Site, ...]:
+    """A base class may use a member that only its subclasses provide."""
+    if not isinstance(owner, v.InstanceValue) or owner.origin == "constructed":
+        return ()
+    if not is_declared and find_foreign_base(solver, owner.type) is not None:
+        return ()
+    return _list_subclass_bindings(solver, owner.type, name)
+
+
+@structure_query
+def _list_subclass_bindings(solver: Solver, cls: v.ClassValue, name: str) -> tuple[Site, ...]:
+    descendants = list_descendants(solver, cls)
+    if len(descendants) > _SEARCHED_SUBCLASSES_MAX:
+        return ()
+    return tuple(sorted({site for one in descendants for site in find_class_bindings(solver, one, name, 0)}))

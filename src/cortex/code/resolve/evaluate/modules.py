@@ -1,0 +1,159 @@
+"""Looks up the members of modules and namespaces, and what imports refer to."""
+
+from collections import deque
+from collections.abc import Iterator, Sequence
+from itertools import takewhile
+
+from cortex.code.form import expressions as ex
+from cortex.code.form import keys
+from cortex.code.resolve.evaluate.bindings import assigned_expression, defined_flags, final_bindings
+from cortex.code.resolve.evaluate.solver import Site, Solver, structure_query, value_query
+from cortex.code.resolve.evaluate.values import (
+    NOTHING,
+    BindingValue,
+    ModuleValue,
+    NamespaceValue,
+    ScopeValue,
+    Values,
+    only,
+)
+
+_FILES_READ_DIRECTLY_MAX = 3
+_ALIASES_MAX = 64
+
+
+@value_query
+def find_module_member(solver: Solver, module: ModuleValue | ScopeValue, name: str) -> Values:
+    """A module's own binding of a name, or one that it imports by wildcard, or its submodule."""
+    pending, seen = deque([module]), {module}
+    while pending:
+        current = pending.popleft()
+        if found := _find_own_member(solver, current, name):
+            return found
+        for exported in _find_wildcard_exports(solver, current):
+            if exported not in seen:
+                seen.add(exported)
+                pending.append(exported)
+    if isinstance(module, ModuleValue) and (submodule := module.rules.find_submodule(module.module, name)) is not None:
+        return only(ModuleValue(module.rules, submodule))
+    return NOTHING
+
+
+@structure_query
+def _list_scopes(solver: Solver, module: ModuleValue | ScopeValue) -> tuple[ScopeValue, ...]:
+    if isinstance(module, ScopeValue):
+        return (module,)
+    files = module.rules.module_files(module.module)
+    return tuple(ScopeValue(path, 0) for path in files if solver.rules(path).family == module.rules.family)
+
+
+def _find_own_member(solver: Solver, module: ModuleValue | ScopeValue, name: str) -> Values:
+    scopes: Sequence[ScopeValue] = _list_scopes(solver, module)
+    if len(scopes) > _FILES_READ_DIRECTLY_MAX:
+        defining = set(solver.files_mentioning(keys.DEFINITION + name, scopes[0].path))
+        scopes = [scope for scope in scopes if scope.path in defining]
+    return frozenset(
+        BindingValue(scope.path, binding)
+        for scope in scopes
+        for binding in final_bindings(
+            solver.form(scope.path), solver.scope(scope), name, overloads=solver.rules(scope.path).overloads
+        )
+        if not _imports_itself(solver, module, (scope.path, binding), name)
+    )
+
+
+def _imports_itself(solver: Solver, module: ModuleValue | ScopeValue, binding: Site, name: str) -> bool:
+    """Whether a binding is `from . import name` in a package's own file, which means the submodule."""
+    path, index = binding
+    value = assigned_expression(solver.form(path), index)
+    return isinstance(value, ex.ImportExpr) and value.name == name and find_module(solver, path, value) == module
+
+
+@structure_query
+def _find_wildcard_exports(solver: Solver, module: ModuleValue | ScopeValue) -> tuple[ModuleValue | ScopeValue, ...]:
+    return tuple(
+        value
+        for scope in _list_scopes(solver, module)
+        if solver.rules(scope.path).exports_wildcards
+        for wildcard in reversed(solver.scope(scope).wildcards)
+        for value in sorted(solver.evaluate(scope.path, wildcard), key=repr)
+        if isinstance(value, ModuleValue | ScopeValue)
+    )
+
+
+def find_module(solver: Solver, path: str, statement: ex.ImportExpr) -> ModuleValue | None:
+    """The module of the tree that an import names."""
+    rules = solver.rules(path)
+    module = rules.find_module(path, statement.specifier)
+    return None if module is None else ModuleValue(rules, module)
+
+
+def find_namespace_member(solver: Solver, namespace: str, name: str, asking_path: str) -> Values:
+    """The definitions of a name in a shared namespace, or else the namespace of that name inside it."""
+    full_name = keys.join_names(namespace, name)
+    if solver.files_mentioning(keys.MEMBER + full_name, asking_path):
+        return _choose_definitions(solver, full_name, asking_path)
+    return (
+        only(NamespaceValue(full_name)) if solver.files_mentioning(keys.NAMESPACE + full_name, asking_path) else NOTHING
+    )
+
+
+@value_query
+def _choose_definitions(solver: Solver, full_name: str, asking_path: str) -> Values:
+    """One repository may hold several programs that define the same name. The nearest definitions count."""
+    sites = list(solver.listed(keys.MEMBER + full_name, asking_path))
+    flags = {site: defined_flags(solver.form(site[0]), site[1]) for site in sites}
+    sites = [site for site in sites if "declaration" not in flags[site]] or sites
+    if partial := [site for site in sites if "partial" in flags[site]]:
+        return only(BindingValue(*partial[0]))
+    rivals: dict[int, list[Site]] = {}
+    for site in sites:
+        rivals.setdefault(_count_overload_parameters(solver, site), []).append(site)
+    return frozenset(BindingValue(*site) for group in rivals.values() for site in _keep_nearest(group, asking_path))
+
+
+def _count_overload_parameters(solver: Solver, binding: Site) -> int:
+    form = solver.form(binding[0])
+    value = assigned_expression(form, binding[1])
+    is_overload = solver.rules(binding[0]).overloads
+    return len(form.scope(value.scope).parameters) if is_overload and isinstance(value, ex.DefinitionExpr) else 0
+
+
+def _keep_nearest(sites: list[Site], asking_path: str) -> list[Site]:
+    def count_shared_parts(site: Site) -> int:
+        pairs = zip(site[0].split("/"), asking_path.split("/"), strict=False)
+        return len(list(takewhile(lambda pair: pair[0] == pair[1], pairs)))
+
+    most = max(map(count_shared_parts, sites))
+    return [site for site in sites if count_shared_parts(site) == most]
+
+
+def find_import_candidates(solver: Solver, path: str) -> Iterator[Site]:
+    """The imports whose specifier may lead to a file."""
+    for word in dict.fromkeys(solver.rules(path).import_words(path)):
+        yield from solver.listed(keys.IMPORT + word, path)
+
+
+@structure_query
+def list_aliases(solver: Solver, path: str, name: str) -> tuple[str, ...]:
+    """A name, and those that imports and top-level assignments give to whatever has that name."""
+    default_export = solver.rules(path).default_export
+    pending = [(name, path if name == default_export else "")]
+    for current, exporter in pending:
+        sites = _find_default_imports(solver, exporter) if exporter else solver.listed(keys.ALIAS + current, path)
+        for file, index in sites:
+            assignment = solver.form(file).expression(index)
+            if isinstance(assignment, ex.AssignExpr) and len(pending) < _ALIASES_MAX:
+                alias = (assignment.name, file if assignment.name == default_export else "")
+                if alias not in pending:
+                    pending.append(alias)
+    return tuple(alias for alias, exporter in pending if not exporter)
+
+
+def _find_default_imports(solver: Solver, exporter: str) -> Iterator[Site]:
+    for path, index in find_import_candidates(solver, exporter):
+        statement = solver.form(path).expression(index)
+        if isinstance(statement, ex.ImportExpr) and statement.name in ("", solver.rules(path).default_export):
+            module = find_module(solver, path, statement)
+            if module is not None and exporter in module.rules.module_files(module.module):
+                yield from ((path, consumer) for consumer in solver.form(path).consumers(index))

@@ -1,0 +1,141 @@
+"""Looks up what a name, an attribute or an import refers to."""
+
+from cortex.code.form import expressions as ex
+from cortex.code.form import keys
+from cortex.code.form.scopes import END_OF_FILE, FormScope
+from cortex.code.resolve.evaluate import values as v
+from cortex.code.resolve.evaluate.bindings import assigned_expression, reaching_bindings
+from cortex.code.resolve.evaluate.generics import find_receivers
+from cortex.code.resolve.evaluate.members import find_defined_member, find_members
+from cortex.code.resolve.evaluate.modules import find_module, find_module_member, find_namespace_member
+from cortex.code.resolve.evaluate.solver import Solver, value_query
+from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, Values, only, unite
+
+NamedExpression = ex.NameExpr | ex.AttributeExpr | ex.StoreExpr | ex.ImportExpr
+
+
+def look_up(solver: Solver, path: str, index: int, expression: NamedExpression) -> Values:
+    """The bindings that an expression refers to, or its values where the tree has no binding for it."""
+    if isinstance(expression, ex.NameExpr):
+        return _look_up_name(solver, path, index, expression)
+    if isinstance(expression, ex.ImportExpr):
+        return _look_up_import(solver, path, expression)
+    return find_members(solver, solver.evaluate(path, expression.owner), expression.name, path)
+
+
+def _look_up_import(solver: Solver, path: str, statement: ex.ImportExpr) -> Values:
+    module = find_module(solver, path, statement)
+    full_name = keys.join_names(statement.specifier, statement.name)
+    if module is not None:
+        return find_members(solver, only(module), statement.name, path) if statement.name else only(module)
+    if not solver.rules(path).shared_namespaces:
+        return only(v.OutsideValue(full_name))
+    found = only(v.NamespaceValue(""))
+    for name in full_name.split("."):
+        owners = [
+            solver.evaluate(one.path, one.expression) if isinstance(one, v.BindingValue) else only(one) for one in found
+        ]
+        found = unite([find_defined_member(solver, owner, name, path) for owner in unite(owners)])
+    return found or only(v.OutsideValue(full_name))
+
+
+def _look_up_name(solver: Solver, path: str, index: int, use: ex.NameExpr) -> Values:
+    form = solver.form(path)
+    scope_index: int | None = use.scope
+    position, block = END_OF_FILE if use.is_type else index, use.block
+    while scope_index is not None:
+        scope = form.scope(scope_index)
+        if scope.kind in ("class", "extension"):
+            found = _find_in_type(solver, v.ScopeValue(path, scope_index), index, use)
+        else:
+            found = (
+                _find_bound(solver, path, scope, use.name, position, block) if use.name in scope.bindings else NOTHING
+            )
+        if found and use.is_type and scope.kind not in ("module", "namespace"):
+            found = frozenset(one for one in found if _may_be_type(solver, one))
+        if not found and (scope.wildcards or scope.namespace is not None):
+            found = _find_shared(solver, path, scope, use.name, index if scope_index == use.scope else END_OF_FILE)
+        if found:
+            return found
+        if scope.kind == "function":
+            # A function runs later, so it sees the scopes around it as they are at their end.
+            position = END_OF_FILE
+        scope_index, block = scope.parent, scope.block
+    return _find_global(solver, path, use.name)
+
+
+def _may_be_type(solver: Solver, found: v.AbstractValue) -> bool:
+    if not isinstance(found, v.BindingValue):
+        return True
+    form = solver.form(found.path)
+    value = assigned_expression(form, found.expression)
+    if isinstance(value, ex.DefinitionExpr):
+        return form.scope(value.scope).kind != "function"
+    return isinstance(value, ex.TypeExpr | ex.TypeParameterExpr | ex.ImportExpr | ex.NameExpr | ex.AttributeExpr)
+
+
+def _find_bound(solver: Solver, path: str, scope: FormScope, name: str, position: int, block: int) -> Values:
+    form, rules, bindings = solver.form(path), solver.rules(path), scope.bindings[name]
+    if scope.namespace is not None:
+        # The others are found as members of the namespace, with what other files add to it.
+        bindings = [binding for binding in bindings if binding.visibility != "scope"]
+    if rules.overloads and scope.kind != "function":
+        reaching = [binding.expression for binding in bindings]
+    else:
+        reaching = reaching_bindings(form, bindings, position, block)
+    if not reaching and rules.hoisting:
+        later = reaching_bindings(form, bindings, END_OF_FILE, block)
+        reaching = [
+            one
+            for one in later
+            if scope.kind != "function" or isinstance(assigned_expression(form, one), ex.DefinitionExpr)
+        ]
+    return frozenset([v.BindingValue(path, binding) for binding in reaching])
+
+
+def _find_in_type(solver: Solver, part: v.ScopeValue, index: int, use: ex.NameExpr) -> Values:
+    scope, path = solver.scope(part), part.path
+    bindings = scope.bindings.get(use.name, ())
+    if type_parameters := [binding for binding in bindings if binding.visibility == "file"]:
+        return only(v.BindingValue(path, type_parameters[-1].expression))
+    in_body = use.scope == part.scope
+    if in_body and index <= max(scope.bases, default=0):
+        return NOTHING
+    if solver.rules(path).implicit_receiver:
+        return _find_implicit_member(solver, part, use.name)
+    reaching = reaching_bindings(solver.form(path), bindings, index, use.block) if in_body or use.is_type else []
+    return frozenset(v.BindingValue(path, binding) for binding in reaching)
+
+
+@value_query
+def _find_implicit_member(solver: Solver, part: v.ScopeValue, name: str) -> Values:
+    receivers = find_receivers(solver, part.path, part.scope)
+    return unite([find_defined_member(solver, receiver, name, part.path) for receiver in receivers])
+
+
+def _find_shared(solver: Solver, path: str, scope: FormScope, name: str, position: int) -> Values:
+    """Look in the namespace of which a scope is a part, and then in its wildcard imports."""
+    namespace = scope.namespace
+    while namespace is not None:
+        if found := find_namespace_member(solver, namespace, name, path):
+            return found
+        namespace = (namespace.rpartition(".")[0] or None) if solver.rules(path).nested_namespaces else None
+    for wildcard in reversed(scope.wildcards):
+        owners = solver.evaluate(path, wildcard) if wildcard < position else NOTHING
+        if found := unite([find_defined_member(solver, owner, name, path) for owner in owners]):
+            return found
+    return NOTHING
+
+
+@value_query
+def _find_global(solver: Solver, path: str, name: str) -> Values:
+    rules = solver.rules(path)
+    for implicit in rules.implicit_modules(path):
+        if found := find_module_member(solver, v.ModuleValue(rules, implicit), name):
+            return found
+    if rules.shared_namespaces and (found := find_namespace_member(solver, "", name, path)):
+        return found
+    if (module := rules.find_global_module(path, name)) is not None:
+        return only(v.ModuleValue(rules, module))
+    outside_name = rules.global_name(name)
+    return UNKNOWN if outside_name is None else only(v.OutsideValue(outside_name))

@@ -1,0 +1,144 @@
+"""The value of a parameter: its declared type, or else what the function's callers pass at the level below."""
+
+from itertools import islice
+
+from cortex.code.form import expressions as ex
+from cortex.code.resolve.evaluate import values as v
+from cortex.code.resolve.evaluate.arguments import infer_type_arguments, list_arguments, match_arguments, read_argument
+from cortex.code.resolve.evaluate.call_sites import (
+    CallSearch,
+    is_constructor,
+    is_local,
+    list_declaring_classes,
+    select_definition,
+)
+from cortex.code.resolve.evaluate.containers import read_elements
+from cortex.code.resolve.evaluate.functions import evaluate_bindings, is_final
+from cortex.code.resolve.evaluate.generics import find_receivers, specialise
+from cortex.code.resolve.evaluate.members import find_defined_member
+from cortex.code.resolve.evaluate.solver import FOLLOWED_FILES_MAX, Site, Solver
+from cortex.code.resolve.evaluate.targets import find_targets
+from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, UNKNOWNS, Values, only, unite, widen
+
+FOLLOWED_CALLS_MAX = 200
+
+
+def evaluate_parameter(solver: Solver, path: str, _index: int, expression: ex.ParameterExpr) -> Values:
+    """The values of a parameter at the solver's level."""
+    function = v.FunctionValue(path, expression.scope)
+    scope = solver.scope(function)
+    parameter = scope.parameters[expression.position]
+    if parameter.kind == "receiver" and not parameter.declared:
+        return find_receivers(solver, path, scope.parent or 0, "class" if "class_method" in scope.flags else "instance")
+    declared = (
+        solver.evaluate(path, parameter.declared)
+        if parameter.declared
+        else _infer_from_callee(solver, function, expression.position)
+    )
+    if parameter.kind in ("rest", "keyword_rest"):
+        if is_final(solver, path, declared):
+            return v.collect("tuple", declared) if parameter.kind == "rest" else v.collect("dict", declared, UNKNOWN)
+        declared = NOTHING
+    if is_final(solver, path, declared):
+        return declared
+    default = NOTHING if parameter.default is None else solver.evaluate(path, parameter.default) - {v.NULL}
+    passed = (
+        solver.at_level(solver.level - 1, _find_passed, function, expression.position)
+        if solver.level
+        else only(v.PARAMETER)
+    )
+    return (declared - UNKNOWNS) | default | passed or UNKNOWN
+
+
+def _find_passed(solver: Solver, function: v.FunctionValue, position: int) -> Values:
+    sites = solver.ask(_list_entering_calls, solver.level, (function,), ())
+    passed = [] if sites else [UNKNOWN]
+    for path, index in sites:
+        entered = select_definition(find_targets(solver, path, index), function)
+        passed += [
+            _read_passed(solver, (path, index), one, position) for one in entered if isinstance(one, v.FunctionValue)
+        ]
+    return widen(unite(passed))
+
+
+def _read_passed(solver: Solver, site: Site, function: v.FunctionValue, position: int) -> Values:
+    path, index = site
+    call = solver.form(path).expression(index)
+    if isinstance(call, ex.StoreExpr):
+        return solver.evaluate(path, call.value)
+    if not isinstance(call, ex.CallExpr) or function.role == "passed":
+        return UNKNOWN
+    if function.role == "callback":
+        return _read_library_elements(solver, path, call) or UNKNOWN
+    return read_argument(solver, path, call, function, position)
+
+
+def _list_entering_calls(solver: Solver, function: v.FunctionValue) -> tuple[Site, ...]:
+    """The calls that enter a function; none where there are too many to follow."""
+    for named in list_declaring_classes(solver, function) if is_constructor(solver, function) else (function,):
+        if (
+            not is_local(solver, named)
+            and len(solver.files_mentioning(solver.scope(named).name, named.path)) > FOLLOWED_FILES_MAX
+        ):
+            return ()
+    candidates = list(islice(CallSearch(solver, function).find_calls(), FOLLOWED_CALLS_MAX + 1))
+    if len(candidates) > FOLLOWED_CALLS_MAX:
+        return ()
+    return tuple(site for site in candidates if select_definition(find_targets(solver, *site), function))
+
+
+def _read_library_elements(solver: Solver, path: str, call: ex.CallExpr) -> Values:
+    """What a library function passes to its callback: the elements of its receiver, or else of its arguments."""
+    method = solver.form(path).expression(call.callee)
+    owners = solver.evaluate_all(path, [method.owner] if isinstance(method, ex.AttributeExpr) else call.arguments)
+    return read_elements(
+        solver, frozenset(one for one in owners if isinstance(one, v.CONTAINERS) or one == v.PARAMETER)
+    )
+
+
+def _infer_from_callee(solver: Solver, function: v.FunctionValue, position: int) -> Values:
+    """The type that a lambda's parameter gets from the function to which the lambda is passed."""
+    path, definition = function.path, solver.scope(function).start
+    found = []
+    for index in solver.form(path).consumers(definition):
+        call = solver.form(path).expression(index)
+        if not isinstance(call, ex.CallExpr) or call.kind != "call" or definition not in list_arguments(call):
+            continue
+        for callee in find_targets(solver, path, index):
+            if isinstance(callee, v.OutsideValue) and position == 0:
+                found.append(_read_library_elements(solver, path, call))
+            elif isinstance(callee, v.FunctionValue) and callee.role == "direct":
+                expected = _find_expected_type(solver, path, call, callee, definition)
+                found += [_read_parameter_type(solver, one, position) for one in expected]
+    return unite(found)
+
+
+def _find_expected_type(solver: Solver, path: str, call: ex.CallExpr, callee: v.FunctionValue, argument: int) -> Values:
+    scope, position = solver.scope(callee), dict(match_arguments(solver, call, callee))[argument]
+    if position is None:
+        return NOTHING
+    inferred = infer_type_arguments(solver, path, call, callee, without=argument) if scope.type_parameters else {}
+    declared = solver.evaluate(callee.path, scope.parameters[position].declared)
+    bounds = [solver.evaluate(one.path, one.bound) for one in declared if isinstance(one, v.TypeVariableValue)]
+    return specialise(solver, declared.union(*bounds), callee.receiver, inferred)
+
+
+def _read_parameter_type(solver: Solver, expected: v.AbstractValue, position: int) -> Values:
+    """The type of a parameter of a function type, or of the only method of an interface."""
+    if isinstance(expected, v.SignatureValue):
+        return unite(expected.parameters[position : position + 1])
+    if not isinstance(expected, v.InstanceValue):
+        return NOTHING
+    names = [
+        name for name, bindings in solver.scope(expected.type).bindings.items() if bindings[0].visibility == "scope"
+    ]
+    members = find_defined_member(solver, expected, names[0], expected.type.path) if len(names) == 1 else NOTHING
+    declared = [
+        solver.evaluate(method.path, parameter.declared)
+        for method in evaluate_bindings(solver, members)
+        if isinstance(method, v.FunctionValue)
+        for parameter in [one for one in solver.scope(method).parameters if one.kind != "receiver"][
+            position : position + 1
+        ]
+    ]
+    return specialise(solver, unite(declared), expected, {})

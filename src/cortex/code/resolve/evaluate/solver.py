@@ -1,0 +1,139 @@
+"""The context of all evaluation: one state of one tree, with its forms, its languages' rules and its memo."""
+
+from collections.abc import Callable, Hashable, Iterator, Mapping
+from functools import wraps
+from typing import Any, TypeVar, cast
+
+from cortex.code.form.builder import FormBuilder
+from cortex.code.form.encoding import Form
+from cortex.code.form.expressions import OPAQUE, CallExpr, Expression
+from cortex.code.form.scopes import FormScope
+from cortex.code.resolve.cache import ResolverCache
+from cortex.code.resolve.evaluate.memo import QueryRunner
+from cortex.code.resolve.evaluate.values import (
+    PARAMETER,
+    UNKNOWN,
+    ClassValue,
+    FunctionValue,
+    ScopeValue,
+    Values,
+    unite,
+    widen,
+)
+from cortex.code.resolve.rules import LanguageRules
+from cortex.code.resolve.tree_view import TreeView
+from cortex.code.units import UnitId
+
+# A value is not followed under a name that more files mention. What it might reach stays possible.
+FOLLOWED_FILES_MAX = 60
+
+RulesLookup = Callable[[str], type[LanguageRules] | None]
+Evaluators = Mapping[type[Expression], Callable[["Solver", str, int, Any], Values]]
+# An expression of a tree: its file and its index.
+Site = tuple[str, int]
+
+_ValueQuery = TypeVar("_ValueQuery", bound=Callable[..., Values])
+_TupleQuery = TypeVar("_TupleQuery", bound=Callable[..., tuple[Any, ...]])
+_EMPTY_FORM = FormBuilder(b"").finish().form
+
+
+def value_query(query: _ValueQuery) -> _ValueQuery:
+    """Memoise a function that returns values. Its result at level 0 serves all levels unless a parameter is in it."""
+
+    @wraps(query)
+    def ask(solver: "Solver", *arguments: Hashable) -> Values:
+        values: Values = solver.ask(query, 0, arguments, UNKNOWN)
+        if solver.level and PARAMETER in values:
+            values = solver.ask(query, solver.level, arguments, UNKNOWN)
+        return values
+
+    return cast("_ValueQuery", ask)
+
+
+def structure_query(query: _TupleQuery) -> _TupleQuery:
+    """Memoise a function that returns a tuple and never follows parameters, such as the bases of a class."""
+
+    @wraps(query)
+    def ask(solver: "Solver", *arguments: Hashable) -> Any:
+        return solver.ask(query, 0, arguments, ())
+
+    return cast("_TupleQuery", ask)
+
+
+class Solver(QueryRunner):
+    """The evaluators are passed in, since each of them needs the solver in turn."""
+
+    def __init__(self, tree: TreeView, rules_for: RulesLookup, evaluators: Evaluators, cache: ResolverCache) -> None:
+        super().__init__(cache)
+        self.tree = tree
+        self._rules_for = rules_for
+        self._evaluators = evaluators
+        self._rules_by_type: dict[type[LanguageRules], LanguageRules] = {}
+        self._rules_by_path: dict[str, LanguageRules] = {}
+        self._form_keys: dict[str, Hashable] = {}
+
+    @value_query
+    def evaluate(self, path: str, index: int) -> Values:
+        """The values that an expression may have."""
+        if index == OPAQUE:
+            return UNKNOWN
+        expression = self.form(path).expression(index)
+        return widen(self._evaluators[type(expression)](self, path, index, expression))
+
+    def evaluate_all(self, path: str, indexes: list[int] | tuple[int, ...]) -> Values:
+        return unite([self.evaluate(path, index) for index in indexes])
+
+    def at_level(self, level: int, query: Callable[..., Values], *arguments: Hashable) -> Values:
+        """Ask a query at the running level or a lower one."""
+        values: Values = self.ask(getattr(query, "__wrapped__", query), level, arguments, UNKNOWN)
+        return values
+
+    def evaluate_directly(self, path: str, index: int) -> Values:
+        """The values of an expression without following any parameter."""
+        return self.at_level(0, Solver.evaluate, path, index)
+
+    def form(self, path: str) -> Form:
+        """The form of a file; an empty one if it has none."""
+        key = self._form_keys.get(path)
+        if key is None:
+            key = self._form_keys[path] = self.tree.form_key(path)
+        form = self.cache.forms.get(key)
+        if form is None:
+            form = Form(_EMPTY_FORM if key is None else self.tree.read_form(path) or _EMPTY_FORM)
+            self.cache.add_form(key, form)
+        return form
+
+    def rules(self, path: str) -> LanguageRules:
+        rules = self._rules_by_path.get(path)
+        if rules is None:
+            rules_type = self._rules_for(path) or LanguageRules
+            if rules_type not in self._rules_by_type:
+                self._rules_by_type[rules_type] = rules_type(self.tree)
+            rules = self._rules_by_path[path] = self._rules_by_type[rules_type]
+        return rules
+
+    def scope(self, definition: FunctionValue | ClassValue | ScopeValue) -> FormScope:
+        return self.form(definition.path).scope(definition.scope)
+
+    def call(self, path: str, index: int) -> CallExpr:
+        call = self.form(path).expression(index)
+        assert isinstance(call, CallExpr)
+        return call
+
+    def unit_id(self, path: str, scope: int) -> UnitId:
+        return UnitId(path, self.form(path).scope(scope).unit)
+
+    def files_mentioning(self, key: str, asking_path: str) -> tuple[str, ...]:
+        """The files with a key that are in the asking file's family of languages, in order."""
+        return self._find_files(key, self.rules(asking_path).family)
+
+    def listed(self, key: str, asking_path: str) -> Iterator[Site]:
+        """The expressions under a key in all of those files."""
+        for path in self.files_mentioning(key, asking_path):
+            self.check_deadline()
+            for index in self.form(path).listed(key):
+                yield path, index
+
+    @structure_query
+    def _find_files(self, key: str, family: str) -> tuple[str, ...]:
+        return tuple(sorted([path for path in self.tree.files_mentioning(key) if self.rules(path).family == family]))

@@ -1,0 +1,177 @@
+"""What an expression may evaluate to."""
+
+from collections.abc import Iterable
+from typing import Literal
+
+from msgspec import Struct
+
+from cortex.code.resolve.rules import LanguageRules
+
+VALUES_MAX = 48
+TYPE_DEPTH_MAX = 5
+
+
+class AbstractValue(Struct, frozen=True, gc=False):
+    """The base of all values."""
+
+
+Values = frozenset[AbstractValue]
+
+
+class UnknownValue(AbstractValue, frozen=True):
+    """Anything. One that comes from a parameter may be known at a higher level."""
+
+    from_parameter: bool
+
+
+class OutsideValue(AbstractValue, frozen=True):
+    """A module, function, class or instance that the tree does not define."""
+
+    name: str
+
+
+class ConstantValue(AbstractValue, frozen=True):
+    type: str
+    value: str | int | None = None
+
+
+class FunctionValue(AbstractValue, frozen=True):
+    """A function, with the class or instance from which it was read.
+
+    Its role says how a call reaches it: `wrapped` by a decorator, `transparent` where that wrapper stands for it, as
+    the `callback` of a library function, or `passed` to code that may or may not call it.
+    """
+
+    path: str
+    scope: int
+    receiver: AbstractValue | None = None
+    role: Literal["direct", "wrapped", "transparent", "callback", "passed"] = "direct"
+
+
+class ClassValue(AbstractValue, frozen=True, order=True):
+    path: str
+    scope: int
+
+
+class InstanceValue(AbstractValue, frozen=True):
+    """An instance with its type arguments. Unless it was seen `constructed`, it may be of a subclass."""
+
+    type: ClassValue
+    origin: Literal["constructed", "declared", "receiver"]
+    arguments: tuple[Values, ...] = ()
+
+
+class SuperValue(AbstractValue, frozen=True):
+    type: ClassValue
+
+
+class TypeVariableValue(AbstractValue, frozen=True):
+    """A type parameter of a scope, or a value of that type. `bound` is an expression."""
+
+    path: str
+    scope: int
+    position: int
+    bound: int
+
+
+class AliasValue(AbstractValue, frozen=True):
+    """A type that is known by its instances."""
+
+    instances: Values
+
+
+class SignatureValue(AbstractValue, frozen=True):
+    """Some function of a declared type."""
+
+    parameters: tuple[Values, ...]
+    result: Values
+
+
+class ModuleValue(AbstractValue, frozen=True):
+    rules: LanguageRules
+    module: str
+
+
+class NamespaceValue(AbstractValue, frozen=True):
+    """A namespace that files share."""
+
+    name: str
+
+
+class ScopeValue(AbstractValue, frozen=True):
+    """A namespace within one file."""
+
+    path: str
+    scope: int
+
+
+class LiteralValue(AbstractValue, frozen=True):
+    """The container that an expression creates, or a slice of it."""
+
+    type: str
+    path: str
+    expression: int
+    start: int = 0
+    stop: int | None = None
+
+
+class CollectionValue(AbstractValue, frozen=True):
+    """Any number of elements; a mapping if it has keys."""
+
+    type: str
+    elements: Values
+    keys: Values | None = None
+
+
+class TupleValue(AbstractValue, frozen=True):
+    type: str
+    items: tuple[Values, ...]
+
+
+class BindingValue(AbstractValue, frozen=True):
+    """What looking up a name finds: an assignment that has not been evaluated yet, and what it was read from."""
+
+    path: str
+    expression: int
+    receiver: AbstractValue | None = None
+
+
+ANYTHING = UnknownValue(from_parameter=False)
+PARAMETER = UnknownValue(from_parameter=True)
+NULL = ConstantValue("null")
+NOTHING: Values = frozenset()
+UNKNOWN: Values = frozenset([ANYTHING])
+UNKNOWNS: Values = frozenset([ANYTHING, PARAMETER])
+CONTAINERS = (LiteralValue, CollectionValue, TupleValue)
+
+
+def only(value: AbstractValue) -> Values:
+    """The set of one value."""
+    return frozenset((value,))
+
+
+def unite(sets: Iterable[Values]) -> Values:
+    """The union of sets of values."""
+    return NOTHING.union(*sets)
+
+
+def widen(values: Values) -> Values:
+    """Bound a set: first forget the values of its constants, then all of it."""
+    if len(values) > VALUES_MAX:
+        values = frozenset(ConstantValue(one.type) if isinstance(one, ConstantValue) else one for one in values)
+    return values if len(values) <= VALUES_MAX else UNKNOWN
+
+
+def is_specific(declared: Values, depth: int = 0) -> bool:
+    """Whether a declared type says enough that the values which it is given need not be followed."""
+    for value in declared:
+        if isinstance(value, UnknownValue | SignatureValue | TypeVariableValue):
+            return False
+        if isinstance(value, CollectionValue) and depth < TYPE_DEPTH_MAX and not is_specific(value.elements, depth + 1):
+            return False
+    return bool(declared)
+
+
+def collect(type_name: str, elements: Values, keys: Values | None = None) -> Values:
+    """A collection of these elements. If they depend on a parameter it does too, so that higher levels look again."""
+    return only(CollectionValue(type_name, widen(elements), keys)) | (elements & only(PARAMETER))

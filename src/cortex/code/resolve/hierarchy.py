@@ -1,0 +1,176 @@
+"""Edges between types, and between a method and those that it overrides."""
+
+from collections.abc import Iterator
+
+from cortex.code.form import keys
+from cortex.code.form.expressions import DefinitionExpr
+from cortex.code.resolve.edges import CodeEdge, EdgeKind
+from cortex.code.resolve.evaluate import classes
+from cortex.code.resolve.evaluate.call_sites import Definition, is_constructor, list_declaring_classes
+from cortex.code.resolve.evaluate.solver import Solver, structure_query
+from cortex.code.resolve.evaluate.values import AbstractValue, ClassValue, FunctionValue, InstanceValue, OutsideValue
+
+
+def find_base_edges(solver: Solver, cls: Definition) -> Iterator[CodeEdge]:
+    """From a class to its direct bases, and to the structural interfaces that it satisfies."""
+    if isinstance(cls, ClassValue):
+        for base in classes.list_bases(solver, cls):
+            yield from _link(solver, cls, base, "inherit")
+        for name in _list_method_names(solver, cls):
+            for interface in _list_interfaces(solver, cls, name):
+                yield from _link(solver, cls, interface, "inherit")
+
+
+def find_subclass_edges(solver: Solver, cls: Definition) -> Iterator[CodeEdge]:
+    """To a class from its direct subclasses, and to a structural interface from the types that satisfy it."""
+    if isinstance(cls, ClassValue):
+        for subclass in (*classes.list_subclasses(solver, cls), *_list_implementations(solver, cls)):
+            yield from _link(solver, subclass, cls, "inherit")
+
+
+def find_override_edges(solver: Solver, method: Definition) -> Iterator[CodeEdge]:
+    """From a method to those that it overrides."""
+    for overridden in list_overridden(solver, method):
+        yield from _link(solver, method, overridden, "override")
+
+
+def find_overrider_edges(solver: Solver, method: Definition) -> Iterator[CodeEdge]:
+    """To a method from those that override it."""
+    for overrider in list_overriders(solver, method):
+        yield from _link(solver, overrider, method, "override")
+
+
+def _link(solver: Solver, source: Definition, target: AbstractValue, kind: EdgeKind) -> Iterator[CodeEdge]:
+    unit = solver.unit_id(source.path, source.scope)
+    line = solver.form(unit.path).unit(unit.ordinal).line
+    if isinstance(target, Definition):
+        yield CodeEdge(unit, solver.unit_id(target.path, target.scope), line, "certain", kind)
+    elif isinstance(target, OutsideValue):
+        yield CodeEdge(unit, None, line, "outside", kind, target.name)
+    else:
+        yield CodeEdge(unit, None, line, "possible", kind, "?")
+
+
+@structure_query
+def list_overridden(solver: Solver, method: Definition) -> tuple[FunctionValue, ...]:
+    """The methods of bases and interfaces that a method replaces."""
+    name = solver.scope(method).name
+    return tuple(
+        other
+        for cls in list_declaring_classes(solver, method)
+        for base in (*classes.list_ancestors(solver, cls)[1:], *_list_interfaces(solver, cls, name))
+        if isinstance(base, ClassValue)
+        for other in _list_counterparts(solver, base, method)
+    )
+
+
+@structure_query
+def list_overriders(solver: Solver, method: Definition) -> tuple[FunctionValue, ...]:
+    """The methods of subclasses and implementations that replace a method."""
+    return tuple(
+        other
+        for cls in list_declaring_classes(solver, method)
+        for subtype in (*classes.list_descendants(solver, cls), *_list_implementations(solver, cls))
+        for other in _list_counterparts(solver, subtype, method)
+    )
+
+
+def may_dispatch(solver: Solver, called: FunctionValue, method: Definition) -> bool:
+    """Whether a call that names the method `called` may run `method`, because its receiver may be of a subtype."""
+    receiver = called.receiver
+    if solver.scope(called).name != solver.scope(method).name or is_constructor(solver, method):
+        return False
+    if isinstance(receiver, InstanceValue) and receiver.origin != "constructed":
+        receiver = receiver.type
+    elif not isinstance(receiver, ClassValue) or "class_method" not in solver.scope(called).flags:
+        return False
+    return _has_same_shape(solver, called, method) and receiver in _list_receiver_types(solver, method)
+
+
+@structure_query
+def _list_receiver_types(solver: Solver, method: Definition) -> tuple[AbstractValue, ...]:
+    """The declared types through which a method is reached. A mixin's include the other bases of its subclasses."""
+    name = solver.scope(method).name
+    types: list[AbstractValue] = []
+    for cls in list_declaring_classes(solver, method):
+        own = classes.find_class_bindings(solver, cls, name, 0)
+        types += classes.list_ancestors(solver, cls)[1:]
+        for heir in (cls, *classes.list_descendants(solver, cls)):
+            if set(own) <= set(classes.find_class_bindings(solver, heir, name, 0)):
+                types += [
+                    one
+                    for one in classes.list_ancestors(solver, heir)
+                    if isinstance(one, ClassValue) and cls not in classes.list_ancestors(solver, one)
+                ]
+                for interface in _list_interfaces(solver, heir, name):
+                    types += [interface, *classes.list_descendants(solver, interface)]
+    return tuple(dict.fromkeys(types))
+
+
+def _has_same_shape(solver: Solver, one: Definition, other: Definition) -> bool:
+    first, second = solver.scope(one), solver.scope(other)
+    if ("setter" in first.flags) != ("setter" in second.flags):
+        return False
+    return not solver.rules(one.path).overloads or len(first.parameters) == len(second.parameters)
+
+
+def _list_counterparts(solver: Solver, cls: ClassValue, method: Definition) -> list[FunctionValue]:
+    return [
+        one for one in _list_methods(solver, cls, solver.scope(method).name) if _has_same_shape(solver, one, method)
+    ]
+
+
+def _list_methods(solver: Solver, cls: ClassValue, name: str) -> list[FunctionValue]:
+    methods = []
+    for part in classes.list_parts(solver, cls):
+        form = solver.form(part.path)
+        for index in form.listed(keys.DEFINITION + name) if name in solver.scope(part).bindings else ():
+            definition = form.expression(index)
+            if (
+                isinstance(definition, DefinitionExpr)
+                and (scope := form.scope(definition.scope)).parent == part.scope
+                and scope.kind == "function"
+            ):
+                methods.append(FunctionValue(part.path, definition.scope))
+    return methods
+
+
+@structure_query
+def _list_method_names(solver: Solver, cls: ClassValue) -> tuple[str, ...]:
+    names = {
+        name
+        for ancestor in classes.list_ancestors(solver, cls)
+        if isinstance(ancestor, ClassValue)
+        for part in classes.list_parts(solver, ancestor)
+        for name in solver.scope(part).bindings
+        if _list_methods(solver, ancestor, name)
+    }
+    return tuple(sorted(names))
+
+
+def _list_classes_with(solver: Solver, key: str, path: str) -> list[ClassValue]:
+    methods = [FunctionValue(one.path, one.scope) for one in classes.listed_scopes(solver, key, path)]
+    return sorted({cls for method in methods for cls in list_declaring_classes(solver, method)})
+
+
+def _satisfies(solver: Solver, cls: ClassValue, interface: ClassValue) -> bool:
+    return "structural" not in solver.scope(cls).flags and all(
+        classes.find_class_bindings(solver, cls, name, 0) for name in _list_method_names(solver, interface)
+    )
+
+
+def _list_interfaces(solver: Solver, cls: ClassValue, name: str) -> list[ClassValue]:
+    """The structural interfaces with a method `name` that a class satisfies."""
+    return [
+        one for one in _list_classes_with(solver, keys.REQUIREMENT + name, cls.path) if _satisfies(solver, cls, one)
+    ]
+
+
+@structure_query
+def _list_implementations(solver: Solver, interface: ClassValue) -> tuple[ClassValue, ...]:
+    if "structural" not in solver.scope(interface).flags or not (names := _list_method_names(solver, interface)):
+        return ()
+    rarest = min(names, key=lambda name: len(solver.files_mentioning(keys.DEFINITION + name, interface.path)))
+    defining = _list_classes_with(solver, keys.DEFINITION + rarest, interface.path)
+    candidates = {one for cls in defining for one in (cls, *classes.list_descendants(solver, cls))}
+    return tuple(cls for cls in sorted(candidates) if _satisfies(solver, cls, interface))

@@ -1,0 +1,90 @@
+"""Finds the places that name a unit: calls, reads, assignments, imports, annotations and lists of bases."""
+
+from collections.abc import Iterator
+
+from cortex.code.form import expressions as ex
+from cortex.code.resolve.edges import Certainty, CodeEdge, EdgeKind
+from cortex.code.resolve.evaluate import values as v
+from cortex.code.resolve.evaluate.bindings import assigned_expression
+from cortex.code.resolve.evaluate.call_sites import Definition, find_definition_uses, find_uses, select_definition
+from cortex.code.resolve.evaluate.functions import evaluate_bindings
+from cortex.code.resolve.evaluate.names import NamedExpression, look_up
+from cortex.code.resolve.evaluate.solver import Site, Solver
+from cortex.code.resolve.hierarchy import may_dispatch
+from cortex.code.units import UnitId
+
+_REEXPORTS_MAX = 20
+
+
+def find_reference_edges(solver: Solver, unit: UnitId, definition: Definition | None) -> Iterator[CodeEdge]:
+    """The references to a function or class, or, without a `definition`, to a variable."""
+    declared = solver.form(unit.path).unit(unit.ordinal)
+    for path, index in (
+        find_definition_uses(solver, definition) if definition else find_uses(solver, unit.path, declared.name)
+    ):
+        use = solver.form(path).expression(index)
+        assert isinstance(use, NamedExpression)
+        found = look_up(solver, path, index, use)
+        certainty = (
+            _rate_definition(solver, found, definition)
+            if definition
+            else _rate_variable(solver, found, (unit.path, declared.expression))
+        )
+        if certainty is None and use.name == declared.name and not found.isdisjoint(v.UNKNOWNS):
+            certainty = "possible"
+        if certainty is not None:
+            yield CodeEdge(
+                solver.unit_id(path, use.scope), unit, use.line, certainty, _classify(solver, path, index, use)
+            )
+
+
+def _rate_definition(solver: Solver, found: v.Values, definition: Definition) -> Certainty | None:
+    values = evaluate_bindings(solver, found)
+    if select_definition(values, definition):
+        return "certain"
+    return (
+        "possible"
+        if any(isinstance(one, v.FunctionValue) and may_dispatch(solver, one, definition) for one in values)
+        else None
+    )
+
+
+def _rate_variable(solver: Solver, found: v.Values, declaration: Site) -> Certainty | None:
+    """Any assignment to the same name in the same scope is the same variable. Imports are followed to it."""
+    variable = solver.form(declaration[0]).expression(declaration[1])
+    if not isinstance(variable, ex.AssignExpr):
+        return "certain" if evaluate_bindings(solver, found) & solver.evaluate(*declaration) else None
+    assignments = {
+        (declaration[0], one.expression)
+        for one in solver.form(declaration[0]).scope(variable.scope).bindings[variable.name]
+    }
+    for _ in range(_REEXPORTS_MAX):
+        bindings = [(one.path, one.expression) for one in found if isinstance(one, v.BindingValue)]
+        if not bindings:
+            break
+        if not assignments.isdisjoint(bindings):
+            return "certain"
+        found = v.unite([_follow_import(solver, *binding) for binding in bindings])
+    return None
+
+
+def _follow_import(solver: Solver, path: str, binding: int) -> v.Values:
+    value = assigned_expression(solver.form(path), binding)
+    return look_up(solver, path, binding, value) if isinstance(value, ex.ImportExpr) else v.NOTHING
+
+
+def _classify(solver: Solver, path: str, index: int, use: NamedExpression) -> EdgeKind:
+    if isinstance(use, ex.ImportExpr):
+        return "import"
+    if isinstance(use, ex.StoreExpr):
+        return "write"
+    form = solver.form(path)
+    calls = [one for one in map(form.expression, form.consumers(index)) if isinstance(one, ex.CallExpr)]
+    if any(call.callee == index and call.kind in ("call", "decorate") for call in calls):
+        return "call"
+    bases = [(base, form.expression(base)) for base in form.scope(use.scope).bases]
+    return (
+        "inherit"
+        if index in [one.type if isinstance(one, ex.InstanceExpr) else base for base, one in bases]
+        else "read"
+    )

@@ -1,0 +1,181 @@
+"""The questions that can be asked about the edges of a tree."""
+
+import threading
+from collections.abc import Callable, Hashable, Iterable, Iterator
+
+from cortex.code.form import expressions as ex
+from cortex.code.form.keys import join_names
+from cortex.code.languages import registry
+from cortex.code.resolve import hierarchy
+from cortex.code.resolve.cache import PROCESS_CACHE, ResolverCache
+from cortex.code.resolve.call_edges import find_callee_edges, find_caller_edges
+from cortex.code.resolve.edges import CERTAINTIES, CallGraph, CodeEdge, EdgeList
+from cortex.code.resolve.evaluate.call_sites import Definition
+from cortex.code.resolve.evaluate.evaluators import EVALUATORS
+from cortex.code.resolve.evaluate.memo import ResolutionTimeout
+from cortex.code.resolve.evaluate.solver import RulesLookup, Solver
+from cortex.code.resolve.imports import find_import_edges, find_importer_edges
+from cortex.code.resolve.references import find_reference_edges
+from cortex.code.resolve.tree_view import TreeView
+from cortex.code.units import MODULE_UNIT, UnitId
+
+GRAPH_LEVEL = 3
+# The call graph names the functions that call expressions enter.
+_GRAPH_KINDS = frozenset({"call", "callback", "dispatch"})
+
+
+class Resolver:
+    """Answers for one state of a tree: make a new one after any change. Making one reads nothing.
+
+    `level` is how many times a parameter is followed to the arguments of its callers. `deadline` is a reading of
+    `time.monotonic`; past it, an answer holds what was found so far, and asking again goes on from there.
+    """
+
+    def __init__(
+        self, tree: TreeView, rules_for: RulesLookup = registry.rules_for, cache: ResolverCache = PROCESS_CACHE
+    ) -> None:
+        self._solver = Solver(tree, rules_for, EVALUATORS, cache)
+        self._lock = threading.Lock()
+
+    def callers(self, unit: UnitId, level: int = 1, *, deadline: float | None = None) -> EdgeList:
+        """The calls of a function or property, or the instantiations of a class."""
+        return self._answer(_ask_of_definition, (unit, find_caller_edges), deadline, level)
+
+    def callees(self, unit: UnitId, level: int = 1, *, deadline: float | None = None) -> EdgeList:
+        """The calls in a unit and in its lambdas."""
+        return self._answer(_find_unit_calls, (unit,), deadline, level)
+
+    def calls_in(self, path: str, level: int = 1, *, deadline: float | None = None) -> EdgeList:
+        """The calls in all units of a file."""
+        return self._answer(_find_file_calls, (path, True), deadline, level)
+
+    def references(self, unit: UnitId, *, deadline: float | None = None) -> EdgeList:
+        """The places that name a unit, calls included; for a file, its importers."""
+        if unit.ordinal == MODULE_UNIT:
+            return self.importers(unit.path, deadline=deadline)
+        return self._answer(_find_references, (unit,), deadline)
+
+    def bases(self, unit: UnitId, *, deadline: float | None = None) -> EdgeList:
+        """Edges from a class to its direct bases and interfaces."""
+        return self._answer(_ask_of_definition, (unit, hierarchy.find_base_edges), deadline)
+
+    def subclasses(self, unit: UnitId, *, deadline: float | None = None) -> EdgeList:
+        """Edges to a class or interface from its direct subtypes."""
+        return self._answer(_ask_of_definition, (unit, hierarchy.find_subclass_edges), deadline)
+
+    def overrides(self, unit: UnitId, *, deadline: float | None = None) -> EdgeList:
+        """Edges from a method to those that it overrides, at any depth."""
+        return self._answer(_ask_of_definition, (unit, hierarchy.find_override_edges), deadline)
+
+    def overriders(self, unit: UnitId, *, deadline: float | None = None) -> EdgeList:
+        """Edges to a method from those that override it, at any depth."""
+        return self._answer(_ask_of_definition, (unit, hierarchy.find_overrider_edges), deadline)
+
+    def imports(self, path: str, *, deadline: float | None = None) -> EdgeList:
+        """Edges to the files and outside modules on which a file depends."""
+        return self._answer(find_import_edges, (path,), deadline)
+
+    def importers(self, path: str, *, deadline: float | None = None) -> EdgeList:
+        """Edges from the files that depend on a file."""
+        return self._answer(find_importer_edges, (path,), deadline)
+
+    def qualified_name(self, unit: UnitId) -> str:
+        """A unit's name in the call graph: `shop.cart.Cart.total`."""
+        form = self._solver.form(unit.path)
+        name = form.unit(unit.ordinal).qualified_name if unit.ordinal < form.unit_count else ""
+        return join_names(self._solver.rules(unit.path).module_name(unit.path), name)
+
+    def call_graph(self, possible: bool = False, *, deadline: float | None = None) -> CallGraph:
+        """Every caller with its callees. What a class body calls counts for the function or file around it."""
+        calls: dict[str, set[str]] = {}
+        partial = False
+        for path in sorted(self._solver.tree.paths()):
+            found = self._answer(_find_file_calls, (path, possible), deadline, GRAPH_LEVEL)
+            for edge in found.edges:
+                if edge.kind in _GRAPH_KINDS and (edge.certainty != "possible" or (possible and edge.target)):
+                    callee = self.qualified_name(edge.target) if edge.target else edge.name
+                    calls.setdefault(self.qualified_name(_find_running_unit(self._solver, edge.source)), set()).add(
+                        callee
+                    )
+            if partial := found.partial:
+                break
+        return CallGraph({caller: sorted(calls[caller]) for caller in sorted(calls)}, partial)
+
+    def _answer(
+        self,
+        find: Callable[..., Iterable[CodeEdge]],
+        arguments: tuple[Hashable, ...],
+        deadline: float | None,
+        level: int = 0,
+    ) -> EdgeList:
+        solver, key = self._solver, (find, level, arguments)
+        with self._lock:
+            if (known := solver.table.results.get(key)) is not None:
+                return EdgeList(known)
+            solver.level, solver.deadline = level, deadline
+            found: list[CodeEdge] = []
+            try:
+                found.extend(find(solver, *arguments))
+            except ResolutionTimeout:
+                return EdgeList(_order_edges(found), partial=True)
+            edges = _order_edges(found)
+            solver.table.put(key, edges)
+            solver.trim_memos()
+            return EdgeList(edges)
+
+
+def _order_edges(edges: list[CodeEdge]) -> tuple[CodeEdge, ...]:
+    """Sort edges, and keep the surest of those that join the same line and target."""
+    surest: dict[tuple[str, int, int, UnitId, str], CodeEdge] = {}
+    for edge in sorted(edges, key=lambda edge: (CERTAINTIES.index(edge.certainty), edge.kind)):
+        surest.setdefault(
+            (edge.source.path, edge.line, edge.source.ordinal, edge.target or UnitId("", 0), edge.name), edge
+        )
+    return tuple(surest[key] for key in sorted(surest))
+
+
+def _find_scope(solver: Solver, unit: UnitId) -> int | None:
+    form = solver.form(unit.path)
+    if unit.ordinal == MODULE_UNIT:
+        return 0
+    declaration = form.expression(form.unit(unit.ordinal).expression) if unit.ordinal < form.unit_count else None
+    return declaration.scope if isinstance(declaration, ex.DefinitionExpr) else None
+
+
+def _find_definition(solver: Solver, unit: UnitId) -> Definition | None:
+    scope = _find_scope(solver, unit)
+    values = solver.evaluate(unit.path, solver.form(unit.path).scope(scope).start) if scope else ()
+    return next((one for one in values if isinstance(one, Definition)), None)
+
+
+def _find_running_unit(solver: Solver, unit: UnitId) -> UnitId:
+    form = solver.form(unit.path)
+    scope = form.scope(_find_scope(solver, unit) or 0)
+    while scope.kind == "class":
+        scope = form.scope(scope.parent or 0)
+    return UnitId(unit.path, scope.unit)
+
+
+def _ask_of_definition(
+    solver: Solver, unit: UnitId, find: Callable[[Solver, Definition], Iterator[CodeEdge]]
+) -> Iterable[CodeEdge]:
+    if definition := _find_definition(solver, unit):
+        return find(solver, definition)
+    # A variable may hold a function, and then the calls that name it are its callers.
+    references = _find_references(solver, unit) if find is find_caller_edges else ()
+    return (edge for edge in references if edge.kind == "call")
+
+
+def _find_references(solver: Solver, unit: UnitId) -> Iterable[CodeEdge]:
+    if not MODULE_UNIT < unit.ordinal < solver.form(unit.path).unit_count:
+        return ()
+    return find_reference_edges(solver, unit, _find_definition(solver, unit))
+
+
+def _find_unit_calls(solver: Solver, unit: UnitId) -> Iterable[CodeEdge]:
+    scope = _find_scope(solver, unit)
+    return () if scope is None else find_callee_edges(solver, unit.path, scope, nested=False)
+
+
+def _find_file_calls(solver: Solver, path: str, possible: bool) -> Iterable[CodeEdge]:
+    return find_callee_edges(solver, path, 0, nested=True, possible=possible)
