@@ -16,6 +16,11 @@ from cortex.code.resolve.resolver import Resolver
 from cortex.code.trees import paths
 from cortex.code.trees.tree import Tree
 from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, TYPE_KINDS, VARIABLE_KINDS, Unit, UnitId
+from cortex.syntax.decoding import decode_source
+
+_COMMENT = re.compile(r"\s*(//|/\*|\*/|[#*]( |$))")
+# One line, or several if it opens a bracket.
+_IMPORT = re.compile(r"^[ \t]*(?:import|from|use|using|#include)\b[^\n({]*(?:[({][^(){}]*)?.*", re.MULTILINE)
 
 
 class UnitChange(NamedTuple):
@@ -57,6 +62,23 @@ def list_unit_changes(inquiry: Inquiry, tree: Tree, path: str, old_blob: str | N
     if path in tree.files and not new:
         return []  # it could not be parsed, which does not remove its units
     return compare_units(path, old, new)
+
+
+def list_effective_changes(inquiry: Inquiry, path: str, old_blob: str | None) -> list[UnitChange]:
+    """As `list_unit_changes` for the inquiry's tree, with the file itself listed exactly if code between units differs.
+
+    Comments and added imports do not count. A changed import does, also where a function changed too.
+    """
+    tree, units = inquiry.view.tree, inquiry.view.units(path)
+    changes = list_unit_changes(inquiry, tree, path, old_blob)
+    if not (changes and units and old_blob) or (content := tree.read_blob(old_blob)) is None:
+        return changes
+    old = _read_top_level(inquiry.workspace.units_of(tree, path, old_blob), decode_source(content).split("\n"))
+    new = _read_top_level(units, inquiry.read_lines(path))
+    members = [change for change in changes if change.id.ordinal != MODULE_UNIT]
+    if old.statements == new.statements and old.imported <= new.imported:
+        return members
+    return [UnitChange(UnitId(path, MODULE_UNIT), units[MODULE_UNIT], "body"), *members]
 
 
 def find_dangling_uses(
@@ -110,6 +132,20 @@ def _name_containers(units: Sequence[Unit], unit: Unit) -> Iterator[str]:
         unit = units[unit.parent]
         if unit.kind not in CALLABLE_KINDS:
             yield unit.qualified_name
+
+
+class _TopLevel(NamedTuple):
+    """The code of a file outside its units: the words of its imports, and those of all else in their order."""
+
+    imported: set[str]
+    statements: list[str]
+
+
+def _read_top_level(units: Sequence[Unit], lines: Sequence[str]) -> _TopLevel:
+    named = (unit for unit in units if unit.kind not in ("module", "namespace") and not is_anonymous(unit))
+    covered = {number for unit in named for number in range(unit.line, unit.end_line + 1)}
+    text = "\n".join(line for number, line in enumerate(lines, 1) if number not in covered and not _COMMENT.match(line))
+    return _TopLevel(set(re.findall(r"\w+", " ".join(_IMPORT.findall(text)))), _IMPORT.sub("", text).split())
 
 
 class _FormerTree:

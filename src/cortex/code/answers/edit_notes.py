@@ -4,6 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import NamedTuple
+from weakref import WeakKeyDictionary
 
 from cortex.code.answers.changes import UnitChange, find_dangling_uses, list_unit_changes
 from cortex.code.answers.impact import list_direct_users
@@ -13,17 +14,22 @@ from cortex.code.answers.results import EditNotes
 from cortex.code.answers.steps import UnitStep, list_calls_from
 from cortex.code.answers.testing import is_test_code
 from cortex.code.answers.text import join_some
+from cortex.code.trees.model import FileEntry
 from cortex.code.trees.tree import Tree
 from cortex.code.units import MODULE_UNIT, UnitId
 from cortex.errors import Invalid
 from cortex.quoting import label
 
 CHANGED_UNITS_MAX = 40
+_RECENT_FILES_MAX = 20
 _CLAUSES_MAX = 3
 _PLACES_MAX = 3
 _NAME_CHARS_MAX = 100
 # In the order of their urgency.
 _VERBS = {"removed": "removed", "signature": "changed the signature of", "body": "changed", "added": "added"}
+
+# The last described version of each file, so that a shell command does not bring up earlier edits again.
+_described: WeakKeyDictionary[Tree, dict[str, FileEntry | None]] = WeakKeyDictionary()
 
 
 class _Concern(NamedTuple):
@@ -36,6 +42,9 @@ class _Concern(NamedTuple):
 def describe_edit(inquiry: Inquiry, question: DescribeEdit) -> EditNotes:
     """The notes on the latest change of each file. Where that is not known, on its changes since the last commit."""
     old_blobs = _find_old_blobs(inquiry, question.paths)
+    if not question.paths:
+        old_blobs = {path: blob for path, blob in old_blobs.items() if not _was_described(inquiry.view.tree, path)}
+    _described.setdefault(inquiry.view.tree, {}).update({path: inquiry.view.files.get(path) for path in old_blobs})
     changes = [
         change
         for path in inquiry.until_deadline(old_blobs)
@@ -53,17 +62,21 @@ def describe_edit(inquiry: Inquiry, question: DescribeEdit) -> EditNotes:
     return inquiry.answer(EditNotes, lines=list(filter(None, lines)))
 
 
+def _was_described(tree: Tree, path: str) -> bool:
+    return (path, tree.files.get(path)) in _described.get(tree, {}).items()
+
+
 def _find_old_blobs(inquiry: Inquiry, names: Sequence[str]) -> dict[str, str | None]:
     tree, edited = inquiry.view.tree, set()
     for name in names:
         with suppress(Invalid):  # agents also edit files outside the tree
             edited.add(tree.locate(name, inquiry.folder))
-    edited = set(filter(inquiry.has_edges, edited))
+    edited = set(filter(inquiry.has_edges, edited if names else list(tree.previous)[-_RECENT_FILES_MAX:]))
     blobs = {path: tree.previous[path] for path in edited if path in tree.previous}
-    if len(blobs) < len(edited) and tree.kind != "folder":
-        for file in inquiry.workspace.changes(tree):
-            if file.path in edited:
-                blobs.setdefault(file.path, file.old.blob if file.old else None)
+    if edited and tree.kind != "folder" and (not names or len(blobs) < len(edited)):
+        # What a checkout or a pull brought is nobody's edit.
+        uncommitted = {file.path: file.old for file in inquiry.workspace.changes(tree) if file.path in edited}
+        blobs = {path: blobs.get(path, old.blob if old else None) for path, old in uncommitted.items()}
     return dict(sorted(blobs.items()))
 
 

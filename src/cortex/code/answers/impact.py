@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from cortex.code.answers.changes import UnitChange, find_dangling_uses, list_unit_changes, list_use_edges
+from cortex.code.answers.changes import UnitChange, find_dangling_uses, list_effective_changes, list_use_edges
 from cortex.code.answers.inquiry import Inquiry, file_unit
 from cortex.code.answers.lookup import find_code_units
 from cortex.code.answers.questions import AssessImpact, FindTests
@@ -121,7 +121,7 @@ def _list_uncommitted(inquiry: Inquiry) -> tuple[list[UnitChange], list[UnitStep
     changes = [
         change
         for path in inquiry.until_deadline(filter(inquiry.has_edges, old_blobs))
-        for change in list_unit_changes(inquiry, tree, path, old_blobs[path])
+        for change in list_effective_changes(inquiry, path, old_blobs[path])
     ]
     return changes, find_dangling_uses(inquiry, changes, old_blobs)
 
@@ -179,10 +179,12 @@ def _select_tests(inquiry: Inquiry, spread: _Spread) -> list[UnitStep]:
         elif is_test_file(step.unit.path) and inquiry.locate(step.unit).address not in followed:
             # Set-up or top-level code, which any test of the file may depend on.
             tests.append(step._replace(unit=file_unit(step.unit.path)))
-    return _keep_surest(tests or _guess_tests(inquiry, {unit.path for unit in spread.origins}))
+    found = {test.unit.path for test in tests}
+    guesses = _guess_tests(inquiry, {unit.path for unit in spread.origins}, importers=not tests)
+    return _keep_surest(tests + [guess for guess in guesses if guess.unit.path not in found])
 
 
-def _guess_tests(inquiry: Inquiry, files: Iterable[str]) -> list[UnitStep]:
+def _guess_tests(inquiry: Inquiry, files: Iterable[str], *, importers: bool) -> list[UnitStep]:
     """Test files that are named after a file or import it: they may reach it through a route or a command line."""
     guesses = []
     for path in inquiry.until_deadline(sorted(files)):
@@ -194,11 +196,12 @@ def _guess_tests(inquiry: Inquiry, files: Iterable[str]) -> list[UnitStep]:
             for test in inquiry.view.files_named(name + suffix)
         }
         tests = [test for test, folders in shared.items() if folders == max(shared.values())]
-        tests += [edge.source.path for edge in inquiry.ask(inquiry.resolver.importers, path)]
+        if importers:
+            tests += [edge.source.path for edge in inquiry.ask(inquiry.resolver.importers, path)]
         guesses += [
             UnitStep(file_unit(test), path, "possible", "file", test, []) for test in filter(is_test_file, tests)
         ]
-    if guesses:
+    if guesses and importers:
         inquiry.notes.append("Found no test that calls it. These test files import its file or are named after it.")
     return guesses
 

@@ -16,7 +16,7 @@ from cortex.code.answers.lookup import find_code_files
 from cortex.code.answers.questions import DrawCodeMap
 from cortex.code.answers.results import CodeMap
 from cortex.code.answers.testing import is_test_code
-from cortex.code.answers.text import escape_line
+from cortex.code.answers.text import escape_line, join_some
 from cortex.code.form import keys
 from cortex.code.trees import paths
 from cortex.code.units import MODULE_UNIT, TYPE_KINDS, Unit
@@ -71,7 +71,7 @@ def _describe_folders(files: Sequence[str], primary: Sequence[str]) -> Iterator[
         inner = children[parent]
         if len(inner) > 1 and weights[parent] * 10 >= len(primary):
             named = [f"{label(posixpath.basename(one), _NAME_CHARS_MAX)} {sizes[one]}" for one in inner]
-            yield f"{label(parent or '.')}/: {', '.join(named[:_SUBFOLDERS_MAX])}{', …' * (len(inner) > _SUBFOLDERS_MAX)}"
+            yield f"{label(parent or '.')}/: {join_some(named, _SUBFOLDERS_MAX)}"
 
 
 def _choose_files(inquiry: Inquiry, files: Sequence[str]) -> Sequence[str]:

@@ -201,4 +201,7 @@ class DrawCodeMap(CodeQuestion[results.CodeMap], frozen=True, kw_only=True):
 class DescribeEdit(CodeQuestion[results.EditNotes], frozen=True, kw_only=True):
     """Say what the latest edit of some files touches elsewhere, and which other worktrees change that code."""
 
-    paths: Annotated[list[_Text], Meta(description="The edited files.", max_length=EDITED_FILES_MAX)]
+    paths: Annotated[
+        list[_Text],
+        Meta(description="The edited files; none for those that changed last.", max_length=EDITED_FILES_MAX),
+    ]

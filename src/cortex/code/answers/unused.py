@@ -1,4 +1,4 @@
-"""Functions and classes that nothing uses. In doubt a unit counts as used, since the reader may delete what is listed."""
+"""Functions and classes that nothing uses. In doubt a unit counts as used, since a listed one may get deleted."""
 
 import re
 from collections import Counter
