@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
 
@@ -14,6 +15,7 @@ from cortex.ops.context import Caller, Context
 from cortex.ops.operation import Cli, Operation, operation
 
 R = TypeVar("R", bound=Struct)
+T = TypeVar("T")
 
 HELP_GROUP = "Code"
 WAITING_JOBS_MAX = 32
@@ -53,12 +55,19 @@ def declare(
 
 async def run_job(ctx: Context, job: Job[R]) -> R:
     """Run a job for the context's caller. Cancelling the task cancels the job."""
+    result: R = await run_jobs(ctx, lambda run: run(job))
+    return result
+
+
+async def run_jobs(ctx: Context, work: Callable[[Callable[[Job[Any]], Any]], T]) -> T:
+    """Call `work` in a thread, with a function that runs a job as `run_job` does."""
     if ctx.settings.code_enabled == "off":
         raise Unavailable("code memory is turned off", "set code.enabled (CORTEX_CODE_ENABLED) to on")
     cancelled = threading.Event()
+    client, caller = open_client(ctx), describe_caller(ctx.caller)
     try:
         return await asyncio.get_running_loop().run_in_executor(
-            _threads, open_client(ctx).run, job, _describe_caller(ctx.caller), ctx.progress, cancelled.is_set
+            _threads, work, lambda job: client.run(job, caller, ctx.progress, cancelled.is_set)
         )
     finally:
         cancelled.set()
@@ -74,7 +83,8 @@ def open_client(ctx: Context) -> CodeClient:
         return ctx.code.client
 
 
-def _describe_caller(caller: Caller) -> JobCaller:
+def describe_caller(caller: Caller) -> JobCaller:
+    """What a job needs to know of a caller."""
     try:
         folder = None if caller.folder is None else str(caller.folder.absolute())
     except OSError:
