@@ -85,6 +85,17 @@ from cortex.ops.votes.submit_event import SubmitEvent, SubmittedEvent
 from cortex.ops.votes.vote_checker import NewVote
 
 if TYPE_CHECKING:  # code memory is imported when one of its methods is called
+    from cortex.code.answers.results import (
+        CallReport,
+        CodeGraph,
+        CodeMap,
+        CycleReport,
+        DependencyReport,
+        PathReport,
+        TypeHierarchy,
+        UnitListing,
+        UnusedReport,
+    )
     from cortex.code.workspaces.model import (
         IndexStatus,
         WorkspaceDeleted,
@@ -1019,6 +1030,223 @@ class Methods:
     async def hub_verdicts(self, *, after: str | None = None) -> HubVerdicts:
         """List the verdicts that changed since a cursor, for a device."""
         return await self.call(ListHubVerdicts(**_given(locals())))
+
+    async def code_map(
+        self,
+        path: str | None = None,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        deadline_ms: int | None = None,
+        max_tokens: int | None = None,
+    ) -> "CodeMap":
+        """Show a short map of the code: its folders and its most used definitions."""
+        return await self.call(_make_request("code.map", locals()))
+
+    async def code_show(
+        self,
+        name: str,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        deadline_ms: int | None = None,
+        mode: Literal["source", "definition", "outline"] | None = None,
+        from_line: int | None = None,
+        max_tokens: int | None = None,
+    ) -> "UnitListing":
+        """Show a function, class or file: its source, its definition or its outline.
+
+        Every match is shown. What does not fit the token budget is left out, and the answer says where to continue.
+        """
+        return await self.call(_make_request("code.show", locals()))
+
+    async def code_outline(
+        self,
+        name: str | None = None,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        deadline_ms: int | None = None,
+        limit: int | None = None,
+    ) -> "UnitListing":
+        """Outline a file, folder or class: signatures, lines and complexity."""
+        return await self.call(_make_request("code.outline", locals()))
+
+    async def code_callers(
+        self,
+        name: str | None = None,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        deadline_ms: int | None = None,
+        mode: Literal["callers", "callees", "references", "impact", "tests"] | None = None,
+        depth: int | None = None,
+        limit: int | None = None,
+    ) -> "CallReport":
+        """List the callers of a function, class or file, and its uses as a value.
+
+        Other modes list its callees or references, or the impact of changing it, with the tests to run. Impact and tests
+        without a name are those of the uncommitted changes.
+        """
+        return await self.call(_make_request("code.callers", locals()))
+
+    async def code_callees(
+        self,
+        name: str,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        deadline_ms: int | None = None,
+        depth: int | None = None,
+        limit: int | None = None,
+    ) -> "CallReport":
+        """List what a function, class or file calls."""
+        return await self.call(_make_request("code.callees", locals()))
+
+    async def code_references(
+        self,
+        name: str,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        deadline_ms: int | None = None,
+        limit: int | None = None,
+    ) -> "CallReport":
+        """List every use of a unit: calls, reads, writes, imports and subclasses."""
+        return await self.call(_make_request("code.references", locals()))
+
+    async def code_hierarchy(
+        self,
+        name: str,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        deadline_ms: int | None = None,
+        depth: int | None = None,
+        limit: int | None = None,
+    ) -> "TypeHierarchy":
+        """Show the bases and subtypes of a class, or the overrides of a method."""
+        return await self.call(_make_request("code.hierarchy", locals()))
+
+    async def code_impact(
+        self,
+        name: str | None = None,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        deadline_ms: int | None = None,
+        depth: int | None = None,
+        limit: int | None = None,
+    ) -> "CallReport":
+        """Show what a change may break, its risk, and the tests to run.
+
+        Without a name, it assesses the tree's uncommitted changes.
+        """
+        return await self.call(_make_request("code.impact", locals()))
+
+    async def code_tests(
+        self,
+        name: str | None = None,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        deadline_ms: int | None = None,
+        depth: int | None = None,
+        limit: int | None = None,
+    ) -> "CallReport":
+        """List the tests that reach a unit or file, with a command that runs them.
+
+        Without a name, it lists those of the tree's uncommitted changes.
+        """
+        return await self.call(_make_request("code.tests", locals()))
+
+    async def code_dependencies(
+        self,
+        path: str | None = None,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        deadline_ms: int | None = None,
+        depth: int | None = None,
+        limit: int | None = None,
+    ) -> "DependencyReport":
+        """List what a file or folder imports, and what imports it."""
+        return await self.call(_make_request("code.dependencies", locals()))
+
+    async def code_cycles(
+        self,
+        path: str | None = None,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        deadline_ms: int | None = None,
+        calls: bool | None = None,
+        limit: int | None = None,
+    ) -> "CycleReport":
+        """Find files that import each other, or functions that call each other."""
+        return await self.call(_make_request("code.cycles", locals()))
+
+    async def code_unused(
+        self,
+        path: str | None = None,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        deadline_ms: int | None = None,
+        limit: int | None = None,
+    ) -> "UnusedReport":
+        """Find functions and classes that nothing uses, not even possibly.
+
+        Entry points, tests, overrides and decorated units are not reported. Exports are listed apart.
+        """
+        return await self.call(_make_request("code.unused", locals()))
+
+    async def code_paths(
+        self,
+        source: str,
+        target: str,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        deadline_ms: int | None = None,
+        depth: int | None = None,
+        limit: int | None = None,
+    ) -> "PathReport":
+        """Find the chains of calls from one unit to another, the shortest first."""
+        return await self.call(_make_request("code.paths", locals()))
+
+    async def code_graph(
+        self,
+        name: str | None = None,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        deadline_ms: int | None = None,
+        format: Literal["text", "dot", "json", "mermaid"] | None = None,
+        calls: bool | None = None,
+        imports: bool | None = None,
+        possible: bool | None = None,
+        outside: bool | None = None,
+        depth: int | None = None,
+        limit: int | None = None,
+    ) -> "CodeGraph":
+        """Export the graph of calls or imports as text, DOT, JSON or Mermaid.
+
+        With a name it is the graph around that unit, file or folder; without, that of the whole tree.
+        """
+        return await self.call(_make_request("code.graph", locals()))
+
+    async def code_list_units(
+        self,
+        path: str,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        deadline_ms: int | None = None,
+        limit: int | None = None,
+    ) -> "UnitListing":
+        """List the functions, classes and variables of a file or folder."""
+        return await self.call(_make_request("code.list_units", locals()))
 
     async def code_index(
         self,

@@ -58,6 +58,23 @@ from cortex.ops.votes.submit_event import SubmitEvent
 from cortex.ops.votes.vote_checker import NewVote
 
 if TYPE_CHECKING:
+    from cortex.code.answers.questions import (
+        AssessImpact,
+        DrawCodeGraph,
+        DrawCodeMap,
+        FindCallees,
+        FindCallers,
+        FindCallPaths,
+        FindCycles,
+        FindReferences,
+        FindTests,
+        FindUnused,
+        ListDependencies,
+        ListUnits,
+        OutlineCode,
+        ShowCode,
+        ShowHierarchy,
+    )
     from cortex.code.workspaces.jobs import (
         CreateWorkspace,
         DeleteWorkspace,
@@ -74,7 +91,10 @@ else:
         """The requests of code memory are imported when one of them is asked for."""
         if name not in __all__:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        modules = map(importlib.import_module, ["cortex.code.workspaces.jobs", "cortex.ops.code.stop"])
+        modules = map(
+            importlib.import_module,
+            ["cortex.code.answers.questions", "cortex.code.workspaces.jobs", "cortex.ops.code.stop"],
+        )
         return next(getattr(module, name) for module in modules if hasattr(module, name))
 
 
@@ -83,6 +103,7 @@ __all__ = [
     "AcceptVotes",
     "AddAgent",
     "AddAgentKey",
+    "AssessImpact",
     "AuditFacts",
     "Backup",
     "CastVote",
@@ -96,12 +117,21 @@ __all__ = [
     "DeleteProject",
     "DeleteWorkspace",
     "Diagnose",
+    "DrawCodeGraph",
+    "DrawCodeMap",
     "EmbedFacts",
     "EndDocuments",
     "ExportFacts",
     "ExportLedger",
     "ExportVotes",
+    "FindCallPaths",
+    "FindCallees",
+    "FindCallers",
+    "FindCycles",
     "FindPath",
+    "FindReferences",
+    "FindTests",
+    "FindUnused",
     "ForgetFact",
     "ForgetFacts",
     "ForgetTagged",
@@ -117,12 +147,14 @@ __all__ = [
     "ListCheckpoints",
     "ListClusterNodes",
     "ListConflicts",
+    "ListDependencies",
     "ListDocuments",
     "ListEntities",
     "ListFacts",
     "ListHubVerdicts",
     "ListKeys",
     "ListProjects",
+    "ListUnits",
     "ListVoteExports",
     "ListWorkspaces",
     "LockAdmin",
@@ -130,6 +162,7 @@ __all__ = [
     "MakeVoteCheckpoint",
     "NewFact",
     "NewVote",
+    "OutlineCode",
     "ProveFact",
     "ProveVote",
     "PullModel",
@@ -167,8 +200,10 @@ __all__ = [
     "SettleConflict",
     "ShowAdmin",
     "ShowAgent",
+    "ShowCode",
     "ShowFact",
     "ShowGraph",
+    "ShowHierarchy",
     "ShowIndexStatus",
     "ShowWorkspace",
     "StopCodeWorker",

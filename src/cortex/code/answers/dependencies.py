@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Sequence
 
 from cortex.code.answers.graph_search import find_components, find_shortest_loop
-from cortex.code.answers.inquiry import Inquiry
+from cortex.code.answers.inquiry import Inquiry, file_unit
 from cortex.code.answers.lookup import find_code_files, find_code_units
 from cortex.code.answers.questions import FindCycles, ListDependencies
 from cortex.code.answers.results import CycleReport, DependencyCycle, DependencyReport, FileDependency
@@ -14,7 +14,6 @@ from cortex.code.units import CALLABLE_KINDS, UnitId
 
 # In these languages a file uses the others of its package without importing them.
 _SHARED_PACKAGES = {"go", "java", "kotlin", "csharp", "php", "ruby"}
-_TYPE_IMPORTS = ("import type ", "export type ", "if TYPE_CHECKING", "if typing.TYPE_CHECKING", "if t.TYPE_CHECKING")
 
 
 def list_dependencies(inquiry: Inquiry, question: ListDependencies) -> DependencyReport:
@@ -111,9 +110,10 @@ def _collect_edges(
     waiting, seen = sorted(files), set(files)
     while waiting and not inquiry.is_overdue():
         for edge in inquiry.ask(inquiry.resolver.calls_in if calls else inquiry.resolver.imports, waiting.pop()):
-            if edge.target is None or edge.certainty == "possible" or (not calls and edge.source == edge.target):
+            source = inquiry.find_owner(edge.source, edge.line) if calls else file_unit(edge.source.path)
+            if edge.target is None or edge.certainty == "possible" or (not calls and source == edge.target):
                 continue
-            edges[edge.source, edge.target].append(edge)
+            edges[source, edge.target].append(edge)
             if edge.target.path not in seen:
                 seen.add(edge.target.path)
                 waiting.append(edge.target.path)
@@ -130,8 +130,4 @@ def _build_graph(pairs: Iterable[tuple[UnitId, UnitId]]) -> dict[UnitId, list[Un
 
 def _is_deferred(inquiry: Inquiry, edge: CodeEdge) -> bool:
     """Whether an import does not run when its file is loaded."""
-    units = inquiry.view.units(edge.source.path)
-    if any(unit.kind in CALLABLE_KINDS and unit.line <= edge.line <= unit.end_line for unit in units):
-        return True
-    above = reversed(inquiry.read_lines(edge.source.path)[: edge.line])
-    return next((line for line in above if line[:1].isalpha()), "").startswith(_TYPE_IMPORTS)
+    return edge.kind == "type_import" or inquiry.get_unit(edge.source).kind in CALLABLE_KINDS

@@ -69,14 +69,9 @@ def list_calls_from(inquiry: Inquiry, origin: UnitId, *, whole: bool = False) ->
     if unit.kind in VARIABLE_KINDS:
         outer = list_calls_from(inquiry, UnitId(origin.path, unit.parent or MODULE_UNIT))
         return [edge for edge in outer if unit.line <= edge.line <= unit.end_line]
-    members, parts = inquiry.list_members(origin), {origin}
-    for member in members:
-        inner = inquiry.get_unit(member)
-        if is_anonymous(inner) and UnitId(member.path, inner.parent or MODULE_UNIT) in parts:
-            parts.add(member)
-    sources = members if whole and is_container(inquiry, origin) else sorted(parts)
+    lambdas = {member for member in inquiry.list_members(origin) if is_anonymous(inquiry.get_unit(member))}
+    sources = expand_containers(inquiry, [origin]) if whole else [origin]
     edges = [edge for source in sources for edge in inquiry.ask(inquiry.resolver.callees, source)]
-    lambdas = {source for source in sources if is_anonymous(inquiry.get_unit(source))}
     return [edge for edge in edges if edge.target not in lambdas]
 
 

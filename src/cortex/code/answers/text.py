@@ -23,6 +23,7 @@ _RELATION_WORDS = {
     "decorated": "through a decorator",
     "inherit": "subtype",
     "read": "use",
+    "type_import": "import of types",
     "call": "",
     "instantiate": "",
 }
@@ -44,7 +45,7 @@ def format_uncut(answer: CodeAnswer) -> list[str]:
     return [*body, *format_footer(answer), *([_QUOTED] if any("| " in line for line in body) else [])]
 
 
-def format_footer(answer: CodeAnswer) -> list[str]:
+def format_footer(answer: CodeAnswer, *, with_edges: bool = True) -> list[str]:
     """What limits an answer, how sure it is, and which tree it is about."""
     lines = list(answer.notes)
     if answer.omitted:
@@ -54,7 +55,7 @@ def format_footer(answer: CodeAnswer) -> list[str]:
         lines.append("Partial: the deadline passed. Ask again, or with a longer deadline.")
     if answer.unparsed:
         lines.append(f"Not fully parsed: {join_some([f'{file.path} ({file.reason})' for file in answer.unparsed])}.")
-    if not isinstance(answer, UnitListing | results.CodeMap):
+    if with_edges and not isinstance(answer, UnitListing | results.CodeMap):
         edges = answer.edges
         lines.append(
             f"Edges: {edges.certain:,} certain, {edges.argument:,} through an argument, "

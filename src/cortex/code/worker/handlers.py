@@ -5,9 +5,13 @@ from typing import Any
 
 from msgspec import Struct
 
+from cortex.code.answers import handlers as answers
 from cortex.code.worker.context import JobContext
 from cortex.code.workspaces import handlers as workspaces
 
 Handler = Callable[[JobContext, Any], Struct]
 
-HANDLERS: tuple[Handler, ...] = (*workspaces.HANDLERS,)
+HANDLERS: tuple[Handler, ...] = (
+    *workspaces.HANDLERS,
+    *answers.HANDLERS,
+)
