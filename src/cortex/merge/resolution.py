@@ -1,6 +1,8 @@
 """Resolving the conflicts of a merged file, or writing them out between markers. Loads no grammar."""
 
+import io
 from dataclasses import dataclass
+from itertools import takewhile
 from typing import Literal
 
 from msgspec.structs import replace
@@ -64,9 +66,24 @@ def _mark(conflict: MergeConflict, style: MarkerStyle, encoding: str) -> str:
         line = " ".join([sign * style.size, *label.splitlines()])
         return line.encode(encoding, "replace").decode(encoding) + "\n"
 
-    ours = marker("<", style.ours) + conflict.ours
-    base = marker("|", style.base) + conflict.base if style.shows_base else ""
-    return ours + base + marker("=") + conflict.theirs + marker(">", style.theirs)
+    if style.shows_base:
+        before, ours, theirs, after = "", conflict.ours + marker("|", style.base) + conflict.base, conflict.theirs, ""
+    else:
+        before, ours, theirs, after = _split_common_lines(conflict.ours, conflict.theirs)
+    return before + marker("<", style.ours) + ours + marker("=") + theirs + marker(">", style.theirs) + after
+
+
+def _split_common_lines(ours: str, theirs: str) -> tuple[str, ...]:
+    """The lines with which both sides start, the rest of each, and the lines with which both end."""
+    first, second = (io.StringIO(text).readlines() for text in (ours, theirs))
+    start = _count_equal_lines(first, second)
+    tail = _count_equal_lines(first[start:][::-1], second[start:][::-1])
+    end = len(first) - tail
+    return tuple(map("".join, (first[:start], first[start:end], second[start : len(second) - tail], first[end:])))
+
+
+def _count_equal_lines(first: list[str], second: list[str]) -> int:
+    return sum(takewhile(bool, map(str.__eq__, first, second)))
 
 
 def _find_conflict(merge: FileMerge, number: int) -> MergeConflict:

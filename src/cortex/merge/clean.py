@@ -1,0 +1,27 @@
+"""The attempt to merge a parsed file without any conflict: by lines, then by trees, each through the gates."""
+
+from contextlib import suppress
+
+from cortex.merge.diff import merge_lines
+from cortex.merge.gates.integrity import check_indentation, check_syntax, check_tokens
+from cortex.merge.results import MergeMethod
+from cortex.merge.tokens import count_tokens
+from cortex.merge.tree.merger import TreeMerger
+from cortex.merge.tree.nodes import MergeNode
+from cortex.merge.versions import Three, Unmergeable
+
+
+def merge_cleanly(roots: Three[MergeNode], merger: TreeMerger) -> tuple[bytes, MergeMethod]:
+    """Raises Unmergeable."""
+    texts = roots.map(lambda root: root.source)
+    if (merged := merge_lines(texts)) is not None:
+        # The trees may do better: they keep once what both sides added in different places.
+        with suppress(Unmergeable):
+            check_syntax(roots, merged)
+            return merged, "lines"
+    merged = merger.merge_roots(roots)
+    check_syntax(roots, merged)
+    if not merger.has_shifted_lines:
+        check_indentation(roots, merged)
+    check_tokens(texts, count_tokens(merged))
+    return merged, "syntax"

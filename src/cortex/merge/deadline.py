@@ -1,0 +1,26 @@
+"""The limit on a merge's processor time. Processor time, so that a busy machine merges what an idle one does."""
+
+import math
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+
+_DEADLINE = ContextVar("merge_deadline", default=math.inf)
+
+
+@contextmanager
+def limit_time(seconds: float) -> Iterator[None]:
+    token = _DEADLINE.set(time.thread_time() + seconds)
+    try:
+        yield
+    finally:
+        _DEADLINE.reset(token)
+
+
+def check_deadline() -> float:
+    """The seconds that are left. Raises TimeoutError when there are none."""
+    seconds = _DEADLINE.get() - time.thread_time()
+    if seconds <= 0:
+        raise TimeoutError
+    return seconds

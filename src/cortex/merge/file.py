@@ -1,0 +1,97 @@
+"""The merge of one file, from the bytes of its three versions to a `FileMerge`."""
+
+from msgspec.structs import replace
+
+from cortex.errors import ParseError
+from cortex.merge.clean import merge_cleanly
+from cortex.merge.conflicts import add_proposals, describe_conflicts, make_conflict
+from cortex.merge.deadline import limit_time
+from cortex.merge.gates.references import find_broken_references
+from cortex.merge.interference import find_interferences
+from cortex.merge.results import FileMerge, LineSpan, MergeWarning, ReferenceIndex
+from cortex.merge.text_formats import decode_versions
+from cortex.merge.tree.merger import TreeMerger
+from cortex.merge.tree.nodes import parse_root
+from cortex.merge.variants import build_line_variants, build_variants
+from cortex.merge.versions import Three, Unmergeable
+from cortex.syntax.detection import detect_language
+
+MERGE_SECONDS_MAX = 10.0
+# A larger file is merged by lines alone.
+SYNTAX_BYTES_MAX = 1024 * 1024
+# A larger file is not merged as text.
+TEXT_BYTES_MAX = 16 * 1024 * 1024
+# After the time limit, this much more may go into narrowing the conflict to the changed lines.
+_NARROWING_SECONDS_MAX = 2.0
+
+
+def merge_file(
+    base: bytes,
+    ours: bytes,
+    theirs: bytes,
+    path: str,
+    *,
+    index: ReferenceIndex | None = None,
+    seconds_max: float = MERGE_SECONDS_MAX,
+) -> FileMerge:
+    """Merge three versions of a file; what no rule allows is a conflict in the result.
+
+    `path` only tells the language. `base` is empty for a file that both sides added. `seconds_max` is processor time.
+    """
+    contents = Three(base, ours, theirs)
+    if (merged := contents.merge_trivially()) is not None:
+        return FileMerge(parts=(merged.decode("latin-1"),), method="trivial")
+    try:
+        if max(contents.map(len)) > TEXT_BYTES_MAX:
+            raise Unmergeable("binary", f"both sides changed a file of more than {TEXT_BYTES_MAX:,} bytes")
+        texts, text_format = decode_versions(contents)
+    except Unmergeable as refusal:
+        return _refuse_whole_file(contents.map(lambda content: content.decode("latin-1")), refusal)
+    try:
+        with limit_time(seconds_max):
+            merge = _merge_texts(texts, path, index)
+    except (TimeoutError, ParseError):
+        merge = _refuse_changed_lines(texts, f"the merge took more than {seconds_max:g} s")
+    except RecursionError:
+        merge = _refuse_changed_lines(texts, "the file is nested too deeply to be merged by syntax")
+    return replace(merge, text_format=text_format)
+
+
+def _merge_texts(texts: Three[bytes], path: str, index: ReferenceIndex | None) -> FileMerge:
+    if (merged := texts.merge_trivially()) is not None:  # One side changed only the format.
+        return FileMerge(parts=(merged.decode(),), method="trivial")
+    language = next(filter(None, texts.map(lambda text: detect_language(path, text))), None)
+    if language and max(texts.map(len)) <= SYNTAX_BYTES_MAX:
+        return _merge_source(texts, language, index)
+    message = f"merged by lines and not checked: the file has more than {SYNTAX_BYTES_MAX:,} bytes"
+    warnings = (MergeWarning(kind="unchecked", message=message),) if language else ()
+    return FileMerge(parts=describe_conflicts(build_line_variants(texts), texts), method="lines", warnings=warnings)
+
+
+def _merge_source(texts: Three[bytes], language: str, index: ReferenceIndex | None) -> FileMerge:
+    roots = texts.map(lambda text: parse_root(text, language))
+    warnings = find_interferences(roots)
+    merger = TreeMerger()
+    refusals = list(find_broken_references(roots, index))
+    if not refusals:
+        try:
+            merged, method = merge_cleanly(roots, merger)
+            return FileMerge(parts=(merged.decode(),), method=method, warnings=warnings)
+        except Unmergeable as refusal:
+            refusals.append(refusal)
+    parts = describe_conflicts(build_variants(roots, merger, refusals), texts, roots)
+    return FileMerge(parts=add_proposals(parts, language), method="syntax", warnings=warnings)
+
+
+def _refuse_changed_lines(texts: Three[bytes], reason: str) -> FileMerge:
+    refusal = Unmergeable("limit", reason)
+    try:
+        with limit_time(_NARROWING_SECONDS_MAX):
+            return FileMerge(parts=describe_conflicts(build_line_variants(texts, refusal), texts), method="lines")
+    except TimeoutError:
+        return _refuse_whole_file(texts.map(bytes.decode), refusal)
+
+
+def _refuse_whole_file(texts: Three[str], refusal: Unmergeable) -> FileMerge:
+    spans = texts.map(lambda text: LineSpan(1, text.count("\n")))
+    return FileMerge(parts=(make_conflict(1, refusal, texts, spans),), method="trivial")

@@ -1,0 +1,64 @@
+"""Gates against a damaged result: new syntax errors, lost or invented tokens, changed indentation."""
+
+from collections import Counter
+
+from cortex.merge.diff import find_edits, split_lines
+from cortex.merge.gates.duplicates import check_duplicates
+from cortex.merge.tokens import count_tokens, quote_code
+from cortex.merge.tree.nodes import MergeNode, parse_root
+from cortex.merge.versions import Three, Unmergeable
+
+# The merge adds and drops these when it joins lists.
+_PUNCTUATION = frozenset(bytes([character]) for character in b",;\"'`()[]{}")
+
+
+def check_syntax(roots: Three[MergeNode], text: bytes) -> None:
+    """Raise Unmergeable if the merged text has syntax errors or duplicates that neither side has."""
+    merged = parse_root(text, roots.base.language)
+    # The grammar of SQL knows too little of each dialect for its errors to mean anything.
+    if merged.language != "sql" and _count_errors(merged) > max(_count_errors(roots.ours), _count_errors(roots.theirs)):
+        raise Unmergeable("broken", "the merged file would have a syntax error that neither side has")
+    check_duplicates(roots, merged)
+
+
+def check_indentation(roots: Three[MergeNode], text: bytes) -> None:
+    """Raise Unmergeable if a line of Python or YAML has an indentation that it has in no version."""
+    if roots.base.language not in {"python", "yaml"}:
+        return
+    indented = {line.rstrip() for root in roots for line in split_lines(root.source)}
+    known = {line.lstrip() for line in indented if line}
+    for line in split_lines(text):
+        if line.strip() in known and line.rstrip() not in indented:
+            raise Unmergeable("broken", f"merging would change the indentation of {quote_code(line)}")
+
+
+def check_tokens(texts: Three[bytes], merged: Counter[bytes]) -> None:
+    """Raise Unmergeable unless each token's count is the sum of both sides' changes, which may overlap."""
+    base = count_tokens(texts.base)
+    ours_added, ours_removed = _count_changes(texts.base, texts.ours)
+    theirs_added, theirs_removed = _count_changes(texts.base, texts.theirs)
+    for token in sorted({*base, *merged, *ours_added, *theirs_added} - _PUNCTUATION):
+        added, removed = (ours_added[token], theirs_added[token]), (ours_removed[token], theirs_removed[token])
+        if not max(added) - sum(removed) <= merged[token] - base[token] <= sum(added) - max(removed):
+            raise Unmergeable("broken", f"merging would lose or repeat {quote_code(token)}")
+
+
+def _count_changes(base: bytes, side: bytes) -> tuple[Counter[bytes], Counter[bytes]]:
+    """The tokens that a side added and removed, without those that only moved within one edit."""
+    old_lines, new_lines = split_lines(base), split_lines(side)
+    added, removed = Counter[bytes](), Counter[bytes]()
+    for old_span, new_span in find_edits(old_lines, new_lines):
+        old, new = count_tokens(b"\n".join(old_lines[old_span])), count_tokens(b"\n".join(new_lines[new_span]))
+        added.update(new - old)
+        removed.update(old - new)
+    return added, removed
+
+
+def _count_errors(root: MergeNode) -> int:
+    count, pending = 0, [root.raw]
+    while pending:
+        node = pending.pop()
+        count += node.is_error or node.is_missing
+        if node.has_error:
+            pending += node.children
+    return count

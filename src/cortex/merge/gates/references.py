@@ -1,0 +1,134 @@
+"""The reference gate: one side removed a definition or import, and the other side added uses of it."""
+
+import re
+from collections import Counter
+from collections.abc import Iterator
+from typing import Literal
+
+from tree_sitter import Node
+
+from cortex.merge.deadline import check_deadline
+from cortex.merge.gates.imports import list_imports
+from cortex.merge.results import ReferenceIndex, Side
+from cortex.merge.tokens import compile_word, quote_code
+from cortex.merge.tree.kinds import LANGUAGES_WITHOUT_BINDINGS, parse_kinds
+from cortex.merge.tree.nodes import MergeNode
+from cortex.merge.versions import Three, Unmergeable
+
+_IDENTIFIER = re.compile(rb"[A-Za-z_\x80-\xff][\w\x80-\xff]*")
+_IMPORT_KIND = re.compile(r"import|use_declaration|using_directive|include")
+_TEXT_KIND = re.compile(r"comment|string|content")
+_BINDING_FIELDS = ("name", "left", "alias", "pattern", "declarator", "parameter")
+_BINDING_DEPTH_MAX = 4
+
+_MEMBER_ACCESSES = parse_kinds("attribute member_expression field_expression selector_expression")
+# These have a `name` or `left` that is read, not bound.
+_USES = _MEMBER_ACCESSES | parse_kinds("""
+    keyword_argument call call_expression method_invocation pair keyed_element field_initializer
+    type generic_type scoped_identifier qualified_identifier scoped_type_identifier
+    binary binary_expression binary_operator boolean_operator member_call_expression scoped_call_expression
+    jsx_opening_element jsx_closing_element jsx_self_closing_element
+""")
+_BINDERS = parse_kinds("""
+    parameters formal_parameters parameter_list typed_parameter default_parameter lambda_parameters
+    method_parameters as_pattern_target object_pattern array_pattern namespace_use_clause
+""")
+# These pass the question on to their parent.
+_PATTERNS = parse_kinds("""
+    pattern_list tuple_pattern dotted_name aliased_import expression_list pointer_declarator array_declarator
+    init_declarator required_parameter
+""")
+_IMPORT_PATHS = parse_kinds("scoped_identifier qualified_identifier qualified_name use_list scoped_use_list")
+_SIDE_PAIRS: tuple[tuple[Side, Side], ...] = (("ours", "theirs"), ("theirs", "ours"))
+
+
+def find_broken_references(roots: Three[MergeNode], index: ReferenceIndex | None) -> Iterator[Unmergeable]:
+    if roots.base.language in LANGUAGES_WITHOUT_BINDINGS:
+        return
+    counts = roots.map(lambda root: Counter(_IDENTIFIER.findall(root.source)))
+    for remover, user in _SIDE_PAIRS:
+        fewer, more = counts.get(remover), counts.get(user)
+        for name, count in counts.base.items():
+            if (
+                fewer[name] < count < more[name]
+                and _is_left_unbound(name, roots.base, roots.get(remover), roots.get(user))
+                and not (index and index.is_defined_elsewhere(name.decode()))
+            ):
+                reason = f"{remover} removed the definition or import of {quote_code(name)}, and {user} has new uses"
+                yield Unmergeable("reference", reason, name)
+    if index:
+        yield from _find_broken_imports(roots, index)
+
+
+def find_identifiers(root: MergeNode, name: bytes) -> Iterator[Node]:
+    """Each occurrence of a name outside strings and comments."""
+    for match in compile_word(name).finditer(root.source):
+        check_deadline()
+        node = root.raw.descendant_for_byte_range(*match.span())
+        if node and node.byte_range == match.span() and node.is_named and not _TEXT_KIND.search(node.type):
+            yield node
+
+
+def is_binding(node: Node) -> bool:
+    """Whether an identifier is being imported, defined or assigned."""
+    if _is_imported(node):
+        return True
+    for _ in range(_BINDING_DEPTH_MAX):
+        parent = node.parent
+        if parent is None or parent.type in _USES:
+            return False
+        if _IMPORT_KIND.search(parent.type) or parent.type in _BINDERS:
+            return parent.child_by_field_name("value") != node
+        if any(node in parent.children_by_field_name(field) for field in _BINDING_FIELDS):
+            return True
+        if parent.type not in _PATTERNS:
+            return False
+        node = parent
+    return False
+
+
+def _is_imported(node: Node) -> bool:
+    """Whether an identifier is the last part of an imported path, as in `import a.B` and `use a::{B, C}`."""
+    parent = node.parent
+    if parent is None or (parent.type != "use_list" and parent.end_byte != node.end_byte):
+        return False
+    while parent.type in _IMPORT_PATHS and parent.parent:
+        if parent.parent.type == "scoped_identifier" and parent.parent.end_byte != node.end_byte:
+            return False
+        parent = parent.parent
+    return parent.type in {"import_declaration", "import", "use_declaration", "namespace_use_clause"}
+
+
+def _is_left_unbound(name: bytes, base: MergeNode, remover: MergeNode, user: MergeNode) -> bool:
+    if "binding" in _list_roles(remover, name):
+        return False
+    before = Counter(_list_roles(base, name))
+    if not before["binding"] or _count_wildcards(remover) > _count_wildcards(base):
+        return False
+    after = Counter(_list_roles(user, name))
+    return after["use"] > before["use"] and after["binding"] <= before["binding"]
+
+
+def _count_wildcards(root: MergeNode) -> int:
+    """A new wildcard import may stand for the imports that its side removed."""
+    return sum(node.text.rstrip(b"; ").endswith((b".*", b"::*")) for node in list_imports(root))
+
+
+def _list_roles(root: MergeNode, name: bytes) -> Iterator[Literal["binding", "use"]]:
+    if root.language == "go":  # A package is bound by the end of a string.
+        endings = (b'"' + name + b'"', b"/" + name + b'"')
+        yield from ("binding" for node in list_imports(root) if node.text.endswith(endings))
+    for node in find_identifiers(root, name):
+        parent = node.parent
+        if is_binding(node):
+            yield "binding"
+        elif not (parent and parent.type in _MEMBER_ACCESSES and parent.start_byte != node.start_byte):
+            yield "use"
+
+
+def _find_broken_imports(roots: Three[MergeNode], index: ReferenceIndex) -> Iterator[Unmergeable]:
+    base, ours, theirs = roots.map(lambda root: {node.text for node in list_imports(root)})
+    for statement in sorted((ours ^ theirs) - base):
+        if index.is_import_broken(statement.decode()):
+            reason = f"the new {quote_code(statement)} does not resolve in the merged tree"
+            yield Unmergeable("reference", reason, statement)

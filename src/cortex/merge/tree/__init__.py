@@ -1,0 +1,1 @@
+"""The merge of three syntax trees, node by node, which yields text."""

@@ -1,0 +1,92 @@
+"""Merging a node that is not a list, child by child. A child is identified by its field or kind, and its place."""
+
+from collections import Counter
+from typing import NamedTuple
+
+from cortex.merge.diff import merge_sequences
+from cortex.merge.tokens import quote_code, strip_layout
+from cortex.merge.tree.context import MergeContext, refuse_node
+from cortex.merge.tree.elements import split_list
+from cortex.merge.tree.kinds import parse_kinds
+from cortex.merge.tree.layout import merge_gaps, merge_layout
+from cortex.merge.tree.list_rules import find_list_rule
+from cortex.merge.tree.matching import key_elements
+from cortex.merge.tree.nodes import MergeNode
+from cortex.merge.versions import Three, Unmergeable
+
+_OPERATORS = parse_kinds("&& || and or + - * / < > <= >= == != === !==")
+
+
+class _Child(NamedTuple):
+    node: MergeNode
+    gap: bytes
+
+
+def merge_children(context: MergeContext, nodes: Three[MergeNode], *, in_statement: bool) -> bytes:
+    _check_operators(nodes)
+    slots = nodes.map(_read_slots)
+    rows = {slot: Three(*(version.get(slot) for version in slots)) for slot in slots.base | slots.ours | slots.theirs}
+    texts = {slot: row.map(lambda child: child.node.text if child else None) for slot, row in rows.items()}
+    order = merge_sequences(slots.map(list))
+    changes = sum(text.ours != text.theirs for text in texts.values())
+    if order is None or (in_statement and changes > 1 and not context.is_proposal):
+        raise refuse_node(nodes.base)
+    if any(len(set(texts[slot]) - {None}) > 1 for slot in slots.base.keys() - order):
+        raise Unmergeable("deleted_and_changed", "one side deleted a part that the other changed")
+    parts = [merge_layout(nodes.map(lambda node: node.source[node.start : node.children[0].start]))]
+    for place, slot in enumerate(order):
+        gap = merge_gaps(rows[slot].map(lambda child: child.gap if child else None))
+        children = rows[slot].map(lambda child: child.node if child else None)
+        parts += [gap if gap and place else b"", _merge_slot(context, children, in_statement=in_statement)]
+    return b"".join(parts) + merge_layout(nodes.map(lambda node: node.source[node.children[-1].end : node.end]))
+
+
+def _check_operators(nodes: Three[MergeNode]) -> None:
+    if any(child.field == "operator" or child.kind in _OPERATORS for child in nodes.base.children):
+        operators = nodes.map(lambda node: [child.text for child in node.children if not child.raw.is_named])
+        if not operators.are_equal():
+            raise Unmergeable("both_changed", "one side changed an operator, and the other the same expression")
+
+
+def _read_slots(node: MergeNode) -> dict[tuple[str, int], _Child]:
+    slots = {}
+    seen = Counter[str]()
+    previous_end = node.children[0].start
+    for child in node.children:
+        role = child.field or ("comment" if child.is_comment else child.kind)
+        seen[role] += 1
+        slots[role, seen[role]] = _Child(child, node.source[previous_end : child.start])
+        previous_end = child.end
+    return slots
+
+
+def _merge_slot(context: MergeContext, children: Three[MergeNode | None], *, in_statement: bool) -> bytes:
+    base, ours, theirs = children
+    if base and ours and theirs:
+        return context.merge_nodes(Three(base, ours, theirs), in_statement=in_statement)
+    added = ours or theirs
+    if base or added is None:
+        raise Unmergeable("deleted_and_changed", "one side deleted a part that the other moved")
+    if ours and theirs and strip_layout(ours.text) != strip_layout(theirs.text):
+        return _unite_sets(ours, theirs)
+    return added.text
+
+
+def _unite_sets(ours: MergeNode, theirs: MergeNode) -> bytes:
+    """The union of a list that the base lacks and both sides added, such as `throws` or `implements`."""
+    if ours.kind == theirs.kind == "super_interfaces":
+        keyword = ours.source[ours.start : ours.children[-1].start]
+        return keyword + _unite_sets(ours.children[-1], theirs.children[-1])
+    refusal = Unmergeable("both_added", f"ours added {quote_code(ours.text)}, and theirs {quote_code(theirs.text)}")
+    rule = find_list_rule(ours)
+    if ours.kind != theirs.kind or not rule or rule != find_list_rule(theirs) or rule.mode not in {"set", "modifiers"}:
+        raise refusal
+    ours_list = split_list(ours, rule)
+    first, second = key_elements([ours_list, split_list(theirs, rule)], rule)
+    has_annotations = any(element.kind.endswith("annotation") for element in (first | second).values())
+    disagree = any(first[key].read_content() != second[key].read_content() for key in first.keys() & second.keys())
+    if has_annotations or disagree or not first:
+        raise refusal
+    end = ours_list.elements[-1].end
+    additions = b"".join(rule.separator + b" " + element.text for key, element in second.items() if key not in first)
+    return ours.source[ours.start : end] + additions + ours.source[end : ours.end]

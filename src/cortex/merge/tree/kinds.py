@@ -1,0 +1,72 @@
+"""Groups of node kinds that the rules refer to, across all grammars."""
+
+
+def parse_kinds(words: str) -> frozenset[str]:
+    return frozenset(words.split())
+
+
+SCRIPT_LANGUAGES = frozenset({"javascript", "typescript", "tsx"})
+DATA_LANGUAGES = frozenset({"json", "yaml", "toml", "html"})
+LANGUAGES_WITHOUT_BINDINGS = DATA_LANGUAGES | {"markdown", "css", "sql"}
+LANGUAGES_WITH_OVERLOADS = frozenset({"java", "c", "cpp", "csharp", "kotlin", "typescript", "tsx"})
+
+COMMENTS = parse_kinds("comment line_comment block_comment multiline_comment html_comment")
+TAGS = parse_kinds("start_tag self_closing_tag jsx_opening_element jsx_self_closing_element")
+
+IMPORTS = parse_kinds("""
+    import_statement import_from_statement import_declaration use_declaration import_spec using_directive
+    namespace_use_declaration import preproc_include
+""")
+# A similar import is another import, never an edited one.
+MATCHED_EXACTLY = IMPORTS | {"import_specifier", "identifier"}
+
+# Both sides may insert these at the same place of a module.
+DECLARATIONS = (IMPORTS - {"import_spec"}) | parse_kinds("""
+    function_definition class_definition decorated_definition future_import_statement
+    function_declaration generator_function_declaration class_declaration abstract_class_declaration
+    interface_declaration type_alias_declaration enum_declaration export_statement lexical_declaration
+    method_declaration type_declaration const_declaration var_declaration
+    function_item struct_item enum_item impl_item trait_item mod_item const_item static_item type_item
+    function_signature_item associated_type extern_crate_declaration union_item
+    record_declaration annotation_type_declaration field_declaration constructor_declaration
+    declaration struct_specifier class_specifier enum_specifier type_definition namespace_definition
+    alias_declaration using_declaration template_declaration
+    namespace_declaration property_declaration event_declaration delegate_declaration struct_declaration
+    indexer_declaration operator_declaration event_field_declaration enum_member_declaration
+    trait_declaration object_declaration type_alias method class module singleton_method
+""")
+
+# The sides may change different children of these. In other nodes that is only proposed.
+MERGED_BY_CHILD = DECLARATIONS | parse_kinds("""
+    variable_declarator superclass super_interfaces type_spec struct_type import_clause scoped_use_list attribute
+    attribute_item annotation assignment expression_statement document stream block_node pair block_mapping_pair
+    program object literal_element type_annotation function_body variable_declaration annotation_argument_list
+    return_statement parenthesized_expression jsx_element element method_definition
+""")
+
+# These are evaluated where they stand, so one that mentions another has to follow it.
+VALUE_DECLARATIONS = parse_kinds("""
+    expression_statement lexical_declaration variable_declaration field_declaration public_field_definition
+    property_declaration const_item static_item var_declaration const_declaration declaration
+""")
+
+# Their place matters even in a list that is otherwise order-free.
+SPREADS = parse_kinds("jsx_expression rest_pattern base_field_initializer")
+
+ENUM_MEMBERS = parse_kinds("enumerator enum_assignment enum_variant enum_member_declaration enum_case")
+
+OVERLOADABLE = parse_kinds("""
+    method_declaration constructor_declaration function_definition function_declaration method_signature
+    function_signature field_declaration
+""")
+
+FUNCTIONS = parse_kinds("""
+    function_definition function_declaration generator_function_declaration method_definition method_declaration
+    constructor_declaration function_item method singleton_method
+""")
+FUNCTION_VALUES = parse_kinds("arrow_function function_expression generator_function")
+
+KEYED_ENTRIES = parse_kinds("""
+    pair block_mapping_pair flow_pair keyed_element element_value_pair keyword_argument initializer_pair
+    field_initializer pair_pattern
+""")

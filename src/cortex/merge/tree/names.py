@@ -1,0 +1,130 @@
+"""The name by which a declaration, import or key is recognised in another version of the file."""
+
+import re
+from collections.abc import Callable
+
+from cortex.merge.tokens import strip_layout
+from cortex.merge.tree import kinds
+from cortex.merge.tree.nodes import MergeNode
+
+_IDENTIFIERS = kinds.parse_kinds("""
+    identifier field_identifier type_identifier variable_name property_identifier simple_identifier
+    shorthand_property_identifier shorthand_property_identifier_pattern shorthand_field_identifier
+""")
+_VARIABLE_DECLARATIONS = kinds.parse_kinds("""
+    lexical_declaration variable_declaration var_declaration const_declaration type_declaration declaration
+    field_declaration public_field_definition property_declaration property_element
+""")
+_DECLARATORS = kinds.parse_kinds("""
+    variable_declarator var_spec const_spec type_spec type_alias variable_declaration property_element const_element
+""")
+_NAMED_BY_FIRST_CHILD = kinds.parse_kinds("variable_declaration property_element const_element")
+
+
+def read_name(node: MergeNode | None) -> bytes | None:
+    """None for a node that is recognised by its text."""
+    if node is None or node.is_comment:
+        return None
+    reader = _READERS.get(node.kind, _name_by_field) if node.children else _name_by_field
+    return reader(node)
+
+
+def read_overload(node: MergeNode) -> bytes:
+    """The parameter types that tell overloads apart, in the languages that have them."""
+    is_overloadable = node.language in kinds.LANGUAGES_WITH_OVERLOADS and node.kind in kinds.OVERLOADABLE
+    return b"(" + _read_parameter_types(node) + b")" if is_overloadable else b""
+
+
+def _read_parameter_types(node: MergeNode) -> bytes:
+    if parameters := node.find_field("parameters") or node.find_child("function_value_parameters"):
+        return b",".join(strip_layout(_read_type(child)) for child in parameters.children if child.is_code)
+    declarator = node.find_field("declarator")
+    return _read_parameter_types(declarator) if declarator else b""
+
+
+def _read_type(parameter: MergeNode) -> bytes:
+    if parameter.language == "kotlin":  # Its grammar has no fields here, and default values are siblings.
+        return parameter.text.partition(b":")[2]
+    return parameter.read_field("type") or parameter.text
+
+
+def _name_by_field(node: MergeNode) -> bytes | None:
+    if name := node.find_field("name"):
+        return None if name.kind in {"object_pattern", "array_pattern"} else strip_layout(name.text)
+    if inner := node.find_field("declarator", "declaration"):
+        return read_name(inner) or (None if inner.children else inner.text)
+    if node.kind in _IDENTIFIERS:
+        return node.text
+    return node.children[0].text if node.kind in _NAMED_BY_FIRST_CHILD and node.children else None
+
+
+def _name_variable(node: MergeNode) -> bytes | None:
+    if name := node.read_field("name"):
+        return name
+    declarators = [child for child in node.children if child.kind in _DECLARATORS or child.field == "declarator"]
+    if len(declarators) == 1:
+        return read_name(declarators[0]) or strip_layout(declarators[0].text)
+    return None if declarators else _name_by_field(node)
+
+
+def _name_import(node: MergeNode) -> bytes | None:
+    """An import of a list of names is named by its source, so that the lists are merged."""
+    if (source := node.read_field("source")) and (clause := node.find_child("import_clause")):
+        namespace = b" *" if clause.find_child("namespace_import") else b""
+        return b"import " + source + namespace + (b" type" if node.find_child("type") else b"")
+    if node.kind == "import_from_statement" and not node.find_child("wildcard_import"):
+        return b"from " + node.read_field("module_name")
+    if node.find_child("scoped_use_list"):
+        return strip_layout(node.text.partition(b"{")[0])
+    if node.kind == "import_spec":
+        return strip_layout(node.text)
+    return b"import (" if node.find_child("import_spec_list") else None
+
+
+def _name_export(node: MergeNode) -> bytes | None:
+    return b"default" if node.find_child("default") else read_name(node.find_field("declaration"))
+
+
+def _name_implementation(node: MergeNode) -> bytes:
+    return b"impl " + strip_layout(node.read_field("trait") + b" for " + node.read_field("type"))
+
+
+def _name_method(node: MergeNode) -> bytes | None:
+    if node.language != "go":
+        return _name_by_field(node)
+    receiver_type = re.sub(rb"^\(\s*\w+\s+", b"", node.read_field("receiver")).strip(b"(*) ")
+    return strip_layout(receiver_type) + b"." + node.read_field("name")
+
+
+def _name_assignment(statement: MergeNode) -> bytes | None:
+    expressions = [child for child in statement.children if child.raw.is_named]
+    if len(expressions) != 1:
+        return None
+    kind, target = expressions[0].kind, expressions[0].read_field("left")
+    if kind == "assignment_expression" and statement.language in kinds.SCRIPT_LANGUAGES:
+        return target
+    return target if kind == "assignment" and re.fullmatch(rb"[\w\x80-\xff]+", target) else None
+
+
+def _name_entry(node: MergeNode) -> bytes:
+    key = node.read_field("key", "name", "designator", "field") or node.children[0].text
+    return _normalize_toml_key(key) if node.language == "toml" else key.strip(b"\"'")
+
+
+def _normalize_toml_key(key: bytes) -> bytes:
+    return strip_layout(key).translate(None, b"\"'")
+
+
+_READERS: dict[str, Callable[[MergeNode], bytes | None]] = {
+    **dict.fromkeys(_VARIABLE_DECLARATIONS, _name_variable),
+    **dict.fromkeys(kinds.IMPORTS, _name_import),
+    **dict.fromkeys(kinds.KEYED_ENTRIES, _name_entry),
+    **dict.fromkeys(("attribute", "jsx_attribute"), lambda node: node.children[0].text),
+    "decorated_definition": lambda node: read_name(node.find_field("definition")),
+    "export_statement": _name_export,
+    "expression_statement": _name_assignment,
+    "field_definition": lambda node: node.read_field("property"),
+    "impl_item": _name_implementation,
+    "method_declaration": _name_method,
+    "table": lambda node: b"[" + _normalize_toml_key(node.children[1].text) + b"]",
+}

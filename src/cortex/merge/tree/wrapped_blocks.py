@@ -1,0 +1,128 @@
+"""A line merge that ignores indentation: one side put `if` or `try` around code, the other edited inside it."""
+
+from collections.abc import Iterator
+
+from cortex.merge.deadline import check_deadline
+from cortex.merge.diff import DiffChunk, diff_three, split_lines
+from cortex.merge.results import Side
+from cortex.merge.tokens import measure_indentation, measure_similarity
+from cortex.merge.versions import Three
+
+Lines = list[bytes]
+
+# These may open a string of several lines, in which indentation is content.
+_MULTILINE_QUOTES = (b'"""', b"'''", b"`", b"<<", b'@"', b'r#"', b'R"')
+_EDIT_SIMILARITY_MIN = 0.5
+_OTHER_SIDE: dict[Side, Side] = {"ours": "theirs", "theirs": "ours"}
+
+
+class _Ambiguous(Exception):
+    """The place or the indentation of a line does not follow from the versions."""
+
+
+def merge_wrapped(texts: Three[bytes]) -> bytes | None:
+    """The merged text, with edited lines shifted like those that they replace; None if that is ambiguous."""
+    lines = texts.map(split_lines)
+    if any(quote in text for text in texts for quote in _MULTILINE_QUOTES) or any(lines.map(_mixes_tabs_and_spaces)):
+        return None
+    merged = _merge(lines) or _find_merged_side(lines)
+    return None if merged is None else b"\n".join(merged)
+
+
+def _find_merged_side(lines: Three[Lines]) -> Lines | None:
+    """A side that is already the result of this rule: taking the other's edit out and merging it in gives it back."""
+    for side, other in ((lines.ours, lines.theirs), (lines.theirs, lines.ours)):
+        without_other = _merge(Three(other, side, lines.base))
+        if without_other and _merge(Three(lines.base, without_other, other)) == side:
+            return side
+    return None
+
+
+def _mixes_tabs_and_spaces(lines: Lines) -> bool:
+    return any({*b" \t"} <= {*line[: measure_indentation(line)]} for line in lines)
+
+
+def _merge(lines: Three[Lines]) -> Lines | None:
+    stripped = lines.map(lambda version: [line.strip() for line in version])
+    try:
+        chunks = [part for chunk in diff_three(stripped) for part in _separate_wrapper(chunk, stripped)]
+        return [line for place in range(len(chunks)) for line in _merge_chunk(chunks, place, lines)]
+    except _Ambiguous:
+        return None
+
+
+def _separate_wrapper(chunk: DiffChunk, stripped: Three[Lines]) -> list[DiffChunk]:
+    """Cut a conflict in three if one side only added lines around those that the other side edited one for one."""
+    if chunk.kind != "conflict":
+        return [chunk]
+    versions = chunk.cut(stripped)
+    size = len(versions.base)
+    for wrapper, editor in _OTHER_SIDE.items():
+        wrapped, edited = versions.get(wrapper), versions.get(editor)
+        if len(edited) != size or not all(map(_is_edit, versions.base, edited)):
+            continue
+        for offset in range(len(wrapped) - size + 1):
+            check_deadline()
+            if wrapped[offset : offset + size] == versions.base:
+                outer = chunk.spans.get(wrapper)
+                inner = chunk.spans._replace(**{wrapper: slice(outer.start + offset, outer.start + offset + size)})
+                pairs = list(zip(chunk.spans, inner, strict=True))
+                opening = Three(*(slice(whole.start, part.start) for whole, part in pairs))
+                closing = Three(*(slice(part.stop, whole.stop) for whole, part in pairs))
+                return [DiffChunk(wrapper, opening), DiffChunk(editor, inner), DiffChunk(wrapper, closing)]
+    raise _Ambiguous
+
+
+def _is_edit(old: bytes, new: bytes) -> bool:
+    return old == new or measure_similarity(old, new) >= _EDIT_SIMILARITY_MIN
+
+
+def _merge_chunk(chunks: list[DiffChunk], place: int, lines: Three[Lines]) -> Lines:
+    check_deadline()
+    kind, versions = chunks[place].kind, chunks[place].cut(lines)
+    if kind == "unchanged":
+        return list(map(_merge_indentation, *versions))
+    if kind == "both":
+        if versions.ours != versions.theirs:
+            raise _Ambiguous
+        return versions.ours
+    editor: Side = "ours" if kind == "ours" else "theirs"
+    other = _OTHER_SIDE[editor]
+    shifts: set[int | None]
+    if versions.base:
+        shifts = set(_measure_shifts(versions, other))
+    elif versions.get(editor):
+        # Inserted lines move only if the lines above and below them moved alike.
+        above = (shifts[-1] for shifts in _list_stable_shifts(chunks[:place][::-1], lines, other))
+        below = (shifts[0] for shifts in _list_stable_shifts(chunks[place:], lines, other))
+        shifts = {next(above, None), next(below, None)}
+    else:
+        return []
+    if len(shifts) != 1 or (shift := shifts.pop()) is None:
+        raise _Ambiguous
+    return [_shift_line(line, shift) for line in versions.get(editor)]
+
+
+def _merge_indentation(base: bytes, ours: bytes, theirs: bytes) -> bytes:
+    indentation = Three(base, ours, theirs).map(measure_indentation).merge_trivially()
+    if indentation is None:
+        raise _Ambiguous
+    return ours if ours != base and measure_indentation(ours) == indentation else theirs
+
+
+def _measure_shifts(versions: Three[Lines], side: Side) -> list[int]:
+    pairs = zip(versions.base, versions.get(side), strict=True)
+    return [measure_indentation(new) - measure_indentation(old) for old, new in pairs if old.strip()]
+
+
+def _list_stable_shifts(chunks: list[DiffChunk], lines: Three[Lines], side: Side) -> Iterator[list[int]]:
+    return filter(None, (_measure_shifts(chunk.cut(lines), side) for chunk in chunks if chunk.kind == "unchanged"))
+
+
+def _shift_line(line: bytes, shift: int) -> bytes:
+    if not line.strip():
+        return line
+    indentation = measure_indentation(line) + shift
+    if indentation < 0:
+        raise _Ambiguous
+    return (b"\t" if line.startswith(b"\t") else b" ") * indentation + line.lstrip()
