@@ -7,10 +7,10 @@ import sys
 from pathlib import Path
 
 
-def resident_mb() -> float | None:
-    """The memory that this process has, in MiB; None where the system does not tell it."""
+def resident_mb(pid: int | None = None) -> float | None:
+    """The memory that a process has, by default this one, in MiB; None where the system does not tell it."""
     try:
-        pages = int(Path("/proc/self/statm").read_text().split()[1])
+        pages = int(Path(f"/proc/{pid or 'self'}/statm").read_text().split()[1])
     except (OSError, ValueError, IndexError):
         return None
     return pages * os.sysconf("SC_PAGE_SIZE") / (1 << 20)

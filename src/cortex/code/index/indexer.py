@@ -25,8 +25,6 @@ _QUEUED_FILES_MAX = 64
 _QUEUED_BYTES_MAX = 2 << 20
 # From this many files on, a second parser process is worth its start.
 _PARALLEL_FILES_MIN = 12
-# After this many files the parser processes have grown, and are replaced.
-_LARGE_RUN_FILES = 200
 
 
 class _QueuedFile(NamedTuple):
@@ -71,9 +69,10 @@ class BlobIndexer:
             missing = {key: path for key, path in missing.items() if self.find(key) is None}
             with closing(self._derive_all(missing, read, deadline)) as derived:
                 self._store(derived, len(missing), progress)
-            if len(missing) >= _PARALLEL_FILES_MIN and not self._unfinished:
+            if len(missing) >= _PARALLEL_FILES_MIN:
                 self.file.shrink_log()
-                PARSERS.close(keep=0 if len(missing) >= _LARGE_RUN_FILES else 1)
+            if not self._unfinished:
+                PARSERS.shrink()
 
     def _store(self, derived: Iterable[tuple[BlobKey, DerivedBlob]], total: int, progress: Progress) -> None:
         batch: dict[BlobKey, DerivedBlob] = {}

@@ -15,6 +15,7 @@ from cortex.code.index.blob_data import DerivedBlob, skip_blob
 from cortex.code.index.frames import READY, read_frame, write_frame
 from cortex.errors import Unavailable
 from cortex.system.machine import cores
+from cortex.system.process_memory import resident_mb
 
 PARSERS_MAX = min(2, cores())
 FILE_SECONDS_MAX = 8.0
@@ -22,8 +23,10 @@ PARSER_BYTES_MAX = 256 << 20
 IDLE_SECONDS_MAX = 300
 
 # A syntax tree takes up to a hundred times the bytes of its source, and a process does not give them back. So large
-# files are parsed one at a time, and the process is replaced afterwards.
-_LARGE_FILE_BYTES = 256 << 10
+# files are parsed one at a time, and a process that has grown is replaced.
+_LARGE_FILE_BYTES = 192 << 10
+_BUSY_PARSER_MB_MAX = 44
+_IDLE_PARSER_MB_MAX = 34
 _MAIN_MODULE = "cortex.code.index.parser_process"
 
 
@@ -85,9 +88,9 @@ class ParserPool:
             for get_parser in (self._take, self._start):
                 parser = get_parser()
                 if answer := parser.exchange(request):
-                    derived = msgspec.msgpack.decode(answer, type=DerivedBlob)
-                    self._release(parser, reuse=not is_large and derived.summary.skip_reason != "quarantined")
-                    return derived
+                    size_mb = resident_mb(parser.process.pid)
+                    self._release(parser, reuse=size_mb <= _BUSY_PARSER_MB_MAX if size_mb else not is_large)
+                    return msgspec.msgpack.decode(answer, type=DerivedBlob)
                 if -parser.close() == getattr(signal, "SIGPROF", None):
                     detail = f"parsing took more than {self._seconds_max:g} s"
                     break
@@ -101,10 +104,20 @@ class ParserPool:
             finally:
                 self._slots.release()
 
-    def close(self, keep: int = 0) -> None:
-        """End all idle processes but `keep`. The pool stays usable."""
+    def shrink(self) -> None:
+        """After a run, keep one small process for the next edit."""
         with self._lock:
-            idle, self._idle = self._idle[keep:], self._idle[:keep]
+            idle, self._idle = self._idle, []
+        for parser in idle:
+            is_small = (resident_mb(parser.process.pid) or 0) <= _IDLE_PARSER_MB_MAX
+            self._release(parser, reuse=is_small and not self._idle)
+        if idle:
+            self.warm_up()
+
+    def close(self) -> None:
+        """End the idle processes. The pool stays usable."""
+        with self._lock:
+            idle, self._idle = self._idle, []
         for parser in idle:
             parser.close()
 

@@ -9,14 +9,18 @@ from cortex.code.index.blob_data import BlobKey
 from cortex.code.index.blob_rows import BlobRow
 from cortex.code.index.folders import FolderIndex
 from cortex.code.index.indexer import BlobIndexer, make_key
+from cortex.code.resolve.cache import PROCESS_CACHE
+from cortex.code.resolve.resolver import Resolver
 from cortex.code.trees.model import FileEntry, SkippedPath, TreeInfo, name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.units import Unit
 from cortex.errors import Invalid, NotFound, TooLarge
 from cortex.progress import Progress
 from cortex.syntax.detection import detect_language
+from cortex.system import process_memory
 
 _CACHED_UNITS_MAX = 8_000
+_LARGE_RUN_FILES = 200
 # Files in these languages have no calls, so an answer need not say that one was left out.
 _LANGUAGES_WITHOUT_CALLS = {None, "json", "yaml", "toml", "html", "css", "sql", "markdown"}
 
@@ -43,7 +47,7 @@ class IndexedTree:
         self._units: dict[int, list[Unit]] = {}
         self._cached_units = 0
         self._folder_index: FolderIndex | None = None
-        self._resolver: Any = None
+        self._resolver: Resolver | None = None
         tree.unindexed = set(tree.files)
 
     @property
@@ -52,11 +56,9 @@ class IndexedTree:
         return self.tree.files
 
     @property
-    def resolver(self) -> Any:
+    def resolver(self) -> Resolver:
         """The resolver for the tree's current content."""
         if self._resolver is None:
-            from cortex.code.resolve.resolver import Resolver
-
             self._resolver = Resolver(self)
         return self._resolver
 
@@ -86,6 +88,9 @@ class IndexedTree:
         self.memo.clear()
         self._resolver = None
         if missing := self._link_indexed():
+            if len(missing) >= _LARGE_RUN_FILES:  # make room for the parser processes
+                PROCESS_CACHE.clear()
+                process_memory.trim()
             self._indexer.add(missing, self.tree.read, progress, deadline)
             self._link_indexed()
 

@@ -66,5 +66,12 @@ class ResolverCache:
                     excess -= table.size_bytes
                     table.clear()
 
+    def clear(self) -> None:
+        """Drop all forms and empty all memo tables."""
+        with self._lock:
+            self.forms, self.form_bytes = OrderedDict(), 0
+            for table in list(self._tables):
+                table.clear()
+
 
 PROCESS_CACHE = ResolverCache()

@@ -13,6 +13,7 @@ from cortex.code.index.indexer import BlobIndexer, make_key
 from cortex.code.index.parsers import PARSERS
 from cortex.code.index.view import IndexedTree
 from cortex.code.jobs import CodeSettings
+from cortex.code.resolve.cache import PROCESS_CACHE
 from cortex.code.storage import identify_file, transaction
 from cortex.code.trees.comparison import compare_trees
 from cortex.code.trees.disk_tree import ChangedMeanwhile, DiskTree
@@ -204,6 +205,7 @@ class Workspace(Resident):
         self._views = dict(list(self._views.items())[-WARM_TREES_MAX:])
         for view in self._views.values():
             view.drop_caches()
+        PROCESS_CACHE.clear()
         self.index.db.release_memory()
 
     def close(self) -> None:

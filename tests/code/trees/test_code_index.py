@@ -1,0 +1,184 @@
+"""The index is shared by worktrees, and survives crashes, damage and files that break the parser."""
+
+import json
+import subprocess
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from pathlib import Path
+
+import apsw
+import pytest
+from msgspec.structs import replace
+from tests.code.trees.observer import Observer, define
+from tests.repositories import Repository
+
+from cortex.code.index import garbage, indexer
+from cortex.code.index.parsers import ParserPool
+from cortex.code.storage import hold_lock
+from cortex.code.workspaces import background, open_trees
+from cortex.code.workspaces.jobs import IndexCode, ShowIndexStatus, VerifyWorkspace
+
+MODULES = {f"m{number}.py": define(f"f{number}") for number in range(30)}
+DENSE_SOURCE = "f(a, [b, c])\n" * 75_000
+KILLED_AFTER_TEN_FILES = """
+import os, sys
+from pathlib import Path
+from cortex.code.index import indexer
+from tests.code.trees.observer import Observer
+indexer._COMMIT_SECONDS = -1
+workspace = Observer(Path(sys.argv[1]), Path(sys.argv[2])).workspace
+workspace.view(workspace.tree(), lambda done, total, label: done == 10 and os.kill(os.getpid(), 9))
+"""
+
+
+def find_index(repository: Repository) -> Path:
+    return next(repository.home.settings.code_folder.glob("*/index.db"))
+
+
+def test_a_second_worktree_parses_only_what_differs(repository: Repository) -> None:
+    first = repository.write(MODULES).commit().ask(IndexCode())
+
+    second = repository.add_worktree("fix").write({"m1.py": define("edited")}).ask(IndexCode())
+
+    assert (30, 1) == (first.parsed, second.parsed)
+    assert (30, 60, {"python": 30}, "fix") == (second.units, second.lines, second.languages, second.tree.branch)
+
+
+def test_indexing_resumes_after_a_kill(repository: Repository) -> None:
+    arguments = [repository.write(MODULES).root, repository.home.settings.code_folder]
+    subprocess.run(
+        [sys.executable, "-c", KILLED_AFTER_TEN_FILES, *arguments], cwd=Path(__file__).parents[3], check=False
+    )
+
+    status = repository.ask(IndexCode())
+
+    assert (20, 30) == (status.parsed, status.units)
+
+
+def test_two_processes_parse_each_file_once(repository: Repository) -> None:
+    repository.write(MODULES | {"msgspec.py": "raise SystemExit('code of the repository was run')"})
+
+    with ThreadPoolExecutor() as threads:
+        runs = list(threads.map(lambda _: repository.run_cli("code", "index", "--json"), range(2)))
+
+    statuses = [json.loads(run.stdout) for run in runs]
+    assert ([30, 30], 31) == ([status["units"] for status in statuses], sum(status["parsed"] for status in statuses))
+
+
+def test_past_its_deadline_a_view_is_partial_and_finished_later(repository: Repository, observer: Observer) -> None:
+    repository.write({"a.py": define("one")})
+    workspace = observer.workspace
+    with hold_lock(workspace.folder / "parse.lock"):
+        view = workspace.view(workspace.tree(), deadline=0)
+    assert "partial: 1 file not indexed yet" in view.info.describe()
+
+    while workspace.work():
+        pass
+
+    assert (0, ["one"]) == (view.info.pending, view.unit_names())
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux enforces both limits")
+@pytest.mark.parametrize("limit", [{"seconds_max": 0.2}, {"bytes_max": 64 << 20}], ids=["time", "memory"])
+def test_a_file_that_breaks_the_parser_is_quarantined_once(
+    repository: Repository, monkeypatch: pytest.MonkeyPatch, limit: dict[str, int]
+) -> None:
+    repository.write({"a.py": define("one")}).ask(IndexCode())
+    with closing(ParserPool(**limit)) as limited, monkeypatch.context() as patch:
+        patch.setattr(indexer, "PARSERS", limited)
+        repository.write({"dense.py": DENSE_SOURCE}).ask(IndexCode())
+    repository.home.close()
+
+    status = repository.ask(ShowIndexStatus())
+
+    assert (["dense.py"], 0, 1) == (status.tree.quarantined, status.tree.pending, status.units)
+    assert "quarantined: dense.py" in status.tree.describe()
+
+
+def test_quarantined_files_are_parsed_again_on_request(repository: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
+    with monkeypatch.context() as patch:
+        patch.setattr(ParserPool, "derive", lambda *_: indexer.skip_blob("python", 1, "quarantined"))
+        repository.write({"a.py": define("one")}).ask(IndexCode())
+
+    assert [0, 1] == [repository.ask(IndexCode(retry=retry)).units for retry in (False, True)]
+
+
+@pytest.mark.parametrize("damage", ["junk", "truncated", "overwritten"])
+def test_a_damaged_index_file_is_rebuilt(repository: Repository, damage: str) -> None:
+    repository.write({"a.py": define("one")}).ask(IndexCode())
+    repository.home.close()
+    data = find_index(repository).read_bytes()
+    damaged = {"junk": b"junk" * 999, "truncated": data[:9000], "overwritten": data[:12288].ljust(len(data), b"\7")}
+    find_index(repository).write_bytes(damaged[damage])
+
+    status = repository.ask(IndexCode())
+
+    assert (1, 1) == (status.parsed, status.units)
+
+
+@pytest.mark.parametrize(
+    "sql", ["UPDATE state SET version = 'old'", "UPDATE parsed SET units = x'00'", "DROP TABLE name"]
+)
+def test_an_index_that_is_spoiled_while_open_is_rebuilt(repository: Repository, observer: Observer, sql: str) -> None:
+    repository.write({"a.py": define("one")})
+    observer.files()
+
+    with closing(apsw.Connection(str(observer.workspace.index.path))) as db:
+        db.execute(sql)
+        assert 1 == len(observer.ask(lambda view: view.units_named("one")))
+
+
+def test_an_index_that_is_deleted_while_open_is_rebuilt(repository: Repository) -> None:
+    repository.write({"a.py": define("one")}).ask(IndexCode())
+
+    find_index(repository).unlink()
+
+    assert [1, 0, 1] == [repository.ask(IndexCode(rebuild=rebuild)).parsed for rebuild in (False, False, True)]
+
+
+def test_verify_finds_damage_that_no_question_has_met(repository: Repository) -> None:
+    repository.write({"a.py": define("one")}).ask(IndexCode())
+    repository.home.close()
+    with closing(apsw.Connection(str(find_index(repository)))) as db:
+        db.execute("UPDATE parsed SET form = x'00'")
+
+    assert [1, 0] == [len(repository.ask(VerifyWorkspace()).repairs) for _ in range(2)]
+
+
+def test_the_size_cap_of_each_question_counts(repository: Repository, observer: Observer) -> None:
+    repository.write({"at.py": define("at").ljust(1024, "#"), "over.py": define("over").ljust(1025, "#")})
+
+    for file_kb, expected in [(1, ["at"]), (2, ["at", "over"]), (1, ["at"])]:
+        observer.settings = replace(observer.settings, file_kb=file_kb)
+        assert expected == observer.names()
+
+
+def test_only_blobs_that_no_tree_uses_are_collected(repository: Repository, observer: Observer) -> None:
+    repository.write({"a.py": define("committed")}).commit()
+    for name in ("stays", "goes"):
+        repository.add_worktree(name).write({"b.py": define(name)})
+        observer.files(name)
+    repository.git("worktree", "remove", "--force", "goes")
+    observer.restart()
+    workspace, counts = observer.workspace, []
+
+    for later in (0, garbage.UNUSED_SECONDS_MAX + 1):
+        list(background.collect_garbage(workspace.index, workspace.trees, int(time.time()) + later))
+        counts.append(workspace.index.db.execute("SELECT count(*) FROM parsed").get)
+
+    assert [3, 2] == counts
+    assert (["committed", "stays"], 0) == (observer.names("stays"), workspace.indexer.parsed_count)
+
+
+def test_only_a_few_trees_stay_open(
+    repository: Repository, observer: Observer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(open_trees, "OPEN_TREES_MAX", 2)
+    repository.commit()
+    for name in "abc":
+        repository.add_worktree(name).write({"a.py": define(name)})
+
+    assert [[name] for name in "abca"] == [observer.names(name) for name in "abca"]
+    assert 2 == len(observer.workspace.trees.by_key)
