@@ -5,7 +5,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from multiprocessing.connection import Connection
 from pathlib import Path
@@ -62,7 +62,7 @@ class WorkerLauncher:
 
     def _start(self, check: WaitCheck) -> Connection:
         for _ in range(STARTS_MAX):
-            process, running = _spawn(self._files), True
+            process, running = spawn_detached(self._files, [*COMMAND, str(self._files.code_folder)]), True
             while running:
                 check()
                 time.sleep(POLL_SECONDS)
@@ -127,17 +127,19 @@ def _limit_wait(files: WorkerFiles, check_cancelled: WaitCheck) -> WaitCheck:
     return check
 
 
-def _spawn(files: WorkerFiles) -> subprocess.Popen[bytes]:
-    """Start a worker that has nothing of this process: no pipe, terminal, process group or working directory."""
+def spawn_detached(
+    files: WorkerFiles, command: Sequence[str], stdin: int = subprocess.DEVNULL
+) -> subprocess.Popen[bytes]:
+    """Start a process that has nothing of this one: no pipe, terminal, process group or working directory."""
     flags = 0
     if sys.platform == "win32":  # a hidden console, which git inherits: without any, each git would open a window
         flags = subprocess.CREATE_NO_WINDOW | subprocess.CREATE_NEW_PROCESS_GROUP
     with files.open_file(files.log) as log:
         process = subprocess.Popen(  # noqa: S603 - our own words
-            [*COMMAND, str(files.code_folder)],
+            command,
             cwd=files.folder.anchor,
             env=_make_environment(),
-            stdin=subprocess.DEVNULL,
+            stdin=stdin,
             stdout=log,
             stderr=log,
             start_new_session=True,
