@@ -47,6 +47,7 @@ SHOP = {
         "def forgotten(): forgotten()\ndef public(): pass\ndef main(): pass\ndef script(): pass\ndef hidden(): pass\n"
         "@flask.route('/')\ndef page(): pass\n"
         "class Page(flask.View):\n    def dispatch(self): pass\n"
+        "class Base:\n    url = ''\nclass Site(Base):\n    @property\n    def url(self): pass\nSite()\n"
         "class Dead:\n    def __len__(self): pass\n    def rest(self): pass\n"
     ),
     "broken.py": "def f(:\n    )) hidden ((\n",

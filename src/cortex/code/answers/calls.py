@@ -18,7 +18,11 @@ from cortex.code.answers.steps import (
     walk_steps,
 )
 from cortex.code.answers.unused import find_exemption
+from cortex.code.resolve.edges import CodeEdge
 from cortex.code.units import MODULE_UNIT, TYPE_KINDS, UnitId
+
+# With more matches, the same possible callers would fill the answer many times over.
+_SEPARATE_MATCHES_MAX = 5
 
 
 def find_callers(inquiry: Inquiry, question: questions.FindCallers) -> CallReport:
@@ -108,7 +112,7 @@ def _report_callers(inquiry: Inquiry, units: list[UnitId], depth: int, limit: in
     elif not uses:
         for unit in units[:limit]:
             if unit.ordinal != MODULE_UNIT and (reason := find_exemption(inquiry, unit)):
-                inquiry.notes.append(f"{inquiry.locate(unit).address} may be called from outside: {reason}.")
+                inquiry.notes.append(f"{inquiry.locate(unit).address} may be called implicitly: {reason}.")
     steps = walk_steps(
         inquiry, calls, lambda unit: step_back(inquiry, unit, inquiry.ask(inquiry.resolver.callers, unit)), depth
     )
@@ -126,6 +130,7 @@ def _list_uses(inquiry: Inquiry, units: Sequence[UnitId]) -> tuple[list[UnitStep
     resolver, files = inquiry.resolver, {unit.path for unit in units if unit.ordinal == MODULE_UNIT}
     calls: list[UnitStep] = []
     uses: list[UnitStep] = []
+    guessed: set[tuple[str, int]] = set()
     for unit in inquiry.until_deadline(expand_containers(inquiry, units) if files else units):
         if unit.ordinal == MODULE_UNIT:
             uses += step_back(inquiry, unit, inquiry.ask(resolver.importers, unit.path))
@@ -133,9 +138,23 @@ def _list_uses(inquiry: Inquiry, units: Sequence[UnitId]) -> tuple[list[UnitStep
         edges = inquiry.ask(resolver.callers, unit)
         sites = {(edge.source.path, edge.line) for edge in edges}
         others = [edge for edge in inquiry.ask(resolver.references, unit) if (edge.source.path, edge.line) not in sites]
-        calls += step_back(inquiry, unit, edges)
-        uses += step_back(inquiry, unit, others)
+        found = [*edges, *others]
+        if len(units) > _SEPARATE_MATCHES_MAX and not files:
+            found = _drop_repeated_guesses(inquiry, found, guessed)
+        is_call = {edge: edge.kind == "call" or (edge.source.path, edge.line) in sites for edge in found}
+        calls += step_back(inquiry, unit, (edge for edge in found if is_call[edge]))
+        uses += step_back(inquiry, unit, (edge for edge in found if not is_call[edge]))
     return [step for step in calls if step.site not in files], [step for step in uses if step.site not in files]
+
+
+def _drop_repeated_guesses(inquiry: Inquiry, edges: list[CodeEdge], guessed: set[tuple[str, int]]) -> list[CodeEdge]:
+    new = [edge for edge in edges if edge.certainty != "possible" or (edge.source.path, edge.line) not in guessed]
+    guessed.update((edge.source.path, edge.line) for edge in new if edge.certainty == "possible")
+    if len(new) < len(edges):
+        inquiry.notes.append(
+            "A use that is possible for several matches is listed under the first. Name one for its own."
+        )
+    return new
 
 
 def _locate_all(inquiry: Inquiry, units: Sequence[UnitId]) -> list[UnitLocation]:

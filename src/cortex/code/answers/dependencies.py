@@ -12,8 +12,8 @@ from cortex.code.answers.steps import report_outside
 from cortex.code.resolve.edges import CodeEdge
 from cortex.code.units import CALLABLE_KINDS, UnitId
 
-# In these languages a file uses the others of its package without importing them.
-_SHARED_PACKAGES = {"go", "java", "kotlin", "csharp", "php", "ruby"}
+# In these languages a file uses the others of its package without importing them, and the resolver has no edge.
+_SHARED_PACKAGES = {"go"}
 
 
 def list_dependencies(inquiry: Inquiry, question: ListDependencies) -> DependencyReport:

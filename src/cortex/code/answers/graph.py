@@ -1,8 +1,10 @@
 """The graph of calls or imports, and chains of calls through it."""
 
-from collections import Counter, defaultdict, deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
+import heapq
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -19,7 +21,14 @@ from cortex.code.units import MODULE_UNIT, UnitId
 
 _NOTATIONS = {"dot": format_dot, "mermaid": format_mermaid}
 
-_Chain = tuple[UnitId, tuple[UnitStep, ...]]
+
+class _Chain(NamedTuple):
+    """Calls from `start`. Chains sort by their doubt, then by their length."""
+
+    doubt: int
+    length: int
+    start: UnitId
+    steps: tuple[UnitStep, ...]
 
 
 def draw_graph(inquiry: Inquiry, question: DrawCodeGraph) -> CodeGraph:
@@ -44,54 +53,46 @@ def draw_graph(inquiry: Inquiry, question: DrawCodeGraph) -> CodeGraph:
 
 
 def find_call_paths(inquiry: Inquiry, question: FindCallPaths) -> PathReport:
-    """The shortest chains of sure calls. Only if there are none, those that need a possible call."""
+    """The shortest chains of sure calls. If there are none, those with the fewest possible calls."""
     sources = expand_containers(inquiry, find_code_units(inquiry, question.source))
     targets = set(expand_containers(inquiry, find_code_units(inquiry, question.target)))
-
-    @cache
-    def follow_all(unit: UnitId) -> list[UnitStep]:
-        return step_forward(inquiry, unit, list_calls_from(inquiry, unit))
-
-    def follow_sure(unit: UnitId) -> list[UnitStep]:
-        return [step for step in follow_all(unit) if step.certainty != "possible"]
-
-    chains = _search_chains(inquiry, question, sources, targets, follow_sure)
-    chains = chains or _search_chains(inquiry, question, sources, targets, follow_all)
+    chains = _search_chains(inquiry, question, sources, targets)
     if len(chains) > question.limit:
         inquiry.notes.append("There are more paths: raise the limit.")
         del chains[question.limit :]
-    inquiry.edges.update({(step.via, step.unit): step.certainty for _, steps in chains for step in steps}.values())
+    inquiry.edges.update({(step.via, step.unit): step.certainty for one in chains for step in one.steps}.values())
     paths = [
         CallPath(
             start=inquiry.locate(start),
             steps=[describe_step(inquiry, step._replace(depth=n), code=True) for n, step in enumerate(steps, 1)],
             certainty=max(steps, key=lambda step: step.doubt).certainty,
         )
-        for start, steps in chains
+        for _, _, start, steps in chains
     ]
     return inquiry.answer(PathReport, paths=paths, depth=question.depth)
 
 
 def _search_chains(
-    inquiry: Inquiry,
-    question: FindCallPaths,
-    sources: Sequence[UnitId],
-    targets: set[UnitId],
-    follow: Callable[[UnitId], list[UnitStep]],
+    inquiry: Inquiry, question: FindCallPaths, sources: Sequence[UnitId], targets: set[UnitId]
 ) -> list[_Chain]:
-    """Breadth first, until there is one chain more than asked for. No unit need be passed more often than that."""
+    """Best first, until there is one chain more than asked for. No unit need be passed more often than that."""
+    follow = cache(lambda unit: step_forward(inquiry, unit, list_calls_from(inquiry, unit)))
     chains: list[_Chain] = []
-    waiting: deque[_Chain] = deque((source, ()) for source in sources)
-    visits: Counter[UnitId] = Counter()
+    waiting = sorted(_Chain(0, 0, source, ()) for source in sources)
+    lengths: dict[UnitId, list[int]] = defaultdict(list)
     while waiting and len(chains) <= question.limit and not inquiry.is_overdue():
-        start, steps = waiting.popleft()
-        passed = [start, *(step.unit for step in steps)]
-        for step in follow(passed[-1]):
-            if step.unit in targets:
-                chains.append((start, (*steps, step)))
-            elif len(passed) < question.depth and step.unit not in passed and visits[step.unit] <= question.limit:
-                visits[step.unit] += 1
-                waiting.append((start, (*steps, step)))
+        chain = heapq.heappop(waiting)
+        if chains and chain.doubt > chains[0].doubt:
+            break
+        *passed, end = chain.start, *(step.unit for step in chain.steps)
+        is_spent = sum(length <= chain.length for length in lengths[end]) > question.limit
+        if passed and end in targets:
+            chains.append(chain)
+        elif chain.length < question.depth and end not in passed and not is_spent:
+            lengths[end].append(chain.length)
+            for step in follow(end):
+                doubt = chain.doubt + (step.certainty == "possible") + step.is_guess
+                heapq.heappush(waiting, _Chain(doubt, chain.length + 1, chain.start, (*chain.steps, step)))
     return chains
 
 

@@ -12,7 +12,7 @@ from cortex.code.answers.inquiry import Inquiry, file_unit
 from cortex.code.answers.lookup import find_code_units
 from cortex.code.answers.questions import AssessImpact, FindTests
 from cortex.code.answers.results import CallReport, ChangeRisk, RelatedUnit, RiskLevel
-from cortex.code.answers.steps import UnitStep, expand_containers, report_steps, step_back, walk_steps
+from cortex.code.answers.steps import UnitStep, describe_step, expand_containers, report_steps, step_back, walk_steps
 from cortex.code.answers.testing import build_commands, is_fixture, is_test_case, is_test_code, is_test_file
 from cortex.code.answers.text import join_some
 from cortex.code.trees import paths
@@ -77,6 +77,7 @@ def _report_tests(
 ) -> CallReport:
     if not tests and spread.changes != []:
         inquiry.notes.append(f"Found no test that reaches it within depth {question.depth}.")
+    inquiry.edges.update(test.certainty for test in tests if test.depth)
     changes = [change.describe() for change in inquiry.cut(spread.changes or [], question.limit)]
     return inquiry.answer(
         CallReport,
@@ -85,7 +86,7 @@ def _report_tests(
         changes=None if spread.changes is None else changes,
         depth=question.depth,
         affected=affected,
-        tests=report_steps(inquiry, tests, question.limit),
+        tests=[describe_step(inquiry, test) for test in inquiry.cut(tests, question.limit)],
         commands=build_commands(inquiry.view, [inquiry.locate(test.unit) for test in tests]),
     )
 
@@ -172,13 +173,22 @@ def _list_fixture_requests(inquiry: Inquiry, path: str) -> list[tuple[int, int, 
 def _select_tests(inquiry: Inquiry, spread: _Spread) -> list[UnitStep]:
     followed = {step.via for step in spread.steps}
     changed = [UnitStep(unit, "", "certain", "changed", unit.path, [], depth=0) for unit in spread.origins]
-    tests = []
+    tests, ends = [], set()
     for step in (*changed, *spread.steps):
         if is_test_case(step.unit.path, inquiry.get_unit(step.unit)):
             tests.append(step)
-        elif is_test_file(step.unit.path) and inquiry.locate(step.unit).address not in followed:
+        elif inquiry.locate(step.unit).address in followed:
+            continue
+        elif is_test_file(step.unit.path):
             # Set-up or top-level code, which any test of the file may depend on.
             tests.append(step._replace(unit=file_unit(step.unit.path)))
+        elif step.depth and step.certainty != "possible":
+            ends.add(step.unit)
+    if ends:
+        inquiry.notes.append(
+            f"The walk ends at {counted(len(ends), 'unit')} outside tests. "
+            "Other tests may reach those through a framework, a URL or deeper calls."
+        )
     found = {test.unit.path for test in tests}
     guesses = _guess_tests(inquiry, {unit.path for unit in spread.origins}, importers=not tests)
     return _keep_surest(tests + [guess for guess in guesses if guess.unit.path not in found])

@@ -69,7 +69,8 @@ def _describe_folders(files: Sequence[str], primary: Sequence[str]) -> Iterator[
         children[paths.parent(folder)].append(folder)
     for parent in sorted(weights, key=lambda folder: (-weights[folder], folder)):
         inner = children[parent]
-        if len(inner) > 1 and weights[parent] * 10 >= len(primary):
+        # A few names say little about a folder with a hundred alike.
+        if 1 < len(inner) <= 4 * _SUBFOLDERS_MAX and weights[parent] * 10 >= len(primary):
             named = [f"{label(posixpath.basename(one), _NAME_CHARS_MAX)} {sizes[one]}" for one in inner]
             yield f"{label(parent or '.')}/: {join_some(named, _SUBFOLDERS_MAX)}"
 
@@ -105,7 +106,17 @@ def _rank_definitions(inquiry: Inquiry, files: Sequence[str]) -> list[_Landmark]
             scores[name] = use * min(unit.end_line - unit.line + 1, 200) ** 0.3 * (1 if unit.exported else 0.3)
         best = sorted(scores, key=lambda name: -scores[name])[:_NAMES_PER_FILE_MAX]
         landmarks += [_Landmark(scores[name], path, name) for name in best]
-    return sorted(landmarks, key=lambda landmark: (-landmark.score, landmark.path))
+    return _discount_repeats(landmarks)
+
+
+def _discount_repeats(landmarks: Sequence[_Landmark]) -> list[_Landmark]:
+    """The best first. The second and third definition of one name tell the reader less than the first."""
+    seen: Counter[str] = Counter()
+    discounted = []
+    for landmark in sorted(landmarks, reverse=True):
+        seen[landmark.name] += 1
+        discounted.append(landmark._replace(score=landmark.score / seen[landmark.name]))
+    return sorted(discounted, key=lambda landmark: (-landmark.score, landmark.path))
 
 
 def _list_top_level(units: Sequence[Unit]) -> Iterator[Unit]:

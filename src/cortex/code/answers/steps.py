@@ -69,10 +69,9 @@ def list_calls_from(inquiry: Inquiry, origin: UnitId, *, whole: bool = False) ->
     if unit.kind in VARIABLE_KINDS:
         outer = list_calls_from(inquiry, UnitId(origin.path, unit.parent or MODULE_UNIT))
         return [edge for edge in outer if unit.line <= edge.line <= unit.end_line]
-    lambdas = {member for member in inquiry.list_members(origin) if is_anonymous(inquiry.get_unit(member))}
     sources = expand_containers(inquiry, [origin]) if whole else [origin]
     edges = [edge for source in sources for edge in inquiry.ask(inquiry.resolver.callees, source)]
-    return [edge for edge in edges if edge.target not in lambdas]
+    return [edge for edge in edges if edge.target is None or not _is_lambda_of(inquiry, edge.target, edge.source)]
 
 
 def is_container(inquiry: Inquiry, unit: UnitId) -> bool:
@@ -140,6 +139,12 @@ def report_outside(inquiry: Inquiry, via: str, edges: Iterable[CodeEdge]) -> lis
     names = sorted({(edge.name, edge.certainty) for edge in edges if edge.target is None})
     inquiry.edges.update(certainty for _, certainty in names)
     return [OutsideName(name=name or "(computed)", via=via, resolved=sure == "outside") for name, sure in names]
+
+
+def _is_lambda_of(inquiry: Inquiry, unit: UnitId, outer: UnitId) -> bool:
+    if unit.path != outer.path:
+        return False
+    return is_anonymous(inquiry.get_unit(unit)) and inquiry.get_unit(unit).parent == outer.ordinal
 
 
 def _find_source(inquiry: Inquiry, edge: CodeEdge) -> UnitId:

@@ -9,6 +9,7 @@ from cortex.code.answers.lookup import find_code_files
 from cortex.code.answers.questions import FindUnused
 from cortex.code.answers.results import UnusedReport
 from cortex.code.answers.testing import is_test_case, is_test_code
+from cortex.code.resolve.edges import CodeEdge
 from cortex.code.units import CALLABLE_KINDS, TYPE_KINDS, UnitId
 from cortex.syntax.decoding import decode_source
 
@@ -86,15 +87,25 @@ def find_exemption(inquiry: Inquiry, unit_id: UnitId) -> str | None:
         return "called by the language"
     if not all(map(_INERT_DECORATOR.match, unit.decorators)):
         return "decorated"
+    return _find_inherited_exemption(inquiry, unit_id)
+
+
+def _find_inherited_exemption(inquiry: Inquiry, unit_id: UnitId) -> str | None:
+    unit = inquiry.get_unit(unit_id)
     is_method = unit.kind in ("method", "property")
     if is_method and inquiry.ask(inquiry.resolver.overrides, unit_id):
         return "override"
     owners = _find_owning_types(inquiry, unit_id)
     if is_method and not owners:
         return "member of an object"
+    bases = _list_bases(inquiry, owners + [unit_id] * (unit.kind in TYPE_KINDS))
+    # A property may replace a plain field, and a mixin the member of a class that it is mixed with.
+    inherited = (one for edge in bases if owners and edge.target for one in inquiry.list_members(edge.target))
+    if any(inquiry.get_unit(one).name == unit.name for one in inherited):
+        return "override"
     is_private = unit.name.startswith("#") or "private " in unit.signature
-    types = owners + [unit_id] * (unit.kind in TYPE_KINDS)
-    return "extends outside code" if not is_private and _has_outside_base(inquiry, types) else None
+    has_outside_base = any(edge.target is None and not _INERT_BASE.search(edge.name) for edge in bases)
+    return "extends outside code" if has_outside_base and not is_private else None
 
 
 def _list_candidates(inquiry: Inquiry, files: list[str]) -> Iterator[UnitId]:
@@ -136,19 +147,18 @@ def _find_owning_types(inquiry: Inquiry, member: UnitId) -> list[UnitId]:
     return [unit for unit in owners if inquiry.get_unit(unit).kind in TYPE_KINDS]
 
 
-def _has_outside_base(inquiry: Inquiry, types: list[UnitId]) -> bool:
-    """Whether the types have an ancestor outside the tree, or are mixed into a class that has."""
+def _list_bases(inquiry: Inquiry, types: list[UnitId]) -> list[CodeEdge]:
+    """An edge to each ancestor of the types and of the classes that they are mixed into."""
     waiting = types + [edge.source for unit in types for edge in inquiry.ask(inquiry.resolver.subclasses, unit)]
-    seen = set(waiting)
+    seen, bases = set(waiting), []
     while waiting:
         for edge in inquiry.ask(inquiry.resolver.bases, waiting.pop()):
-            if edge.target is None:
-                if not _INERT_BASE.search(edge.name):
-                    return True
-            elif edge.target not in seen:
-                seen.add(edge.target)
-                waiting.append(edge.target)
-    return False
+            if edge.target not in seen:
+                bases.append(edge)
+                if edge.target is not None:
+                    seen.add(edge.target)
+                    waiting.append(edge.target)
+    return bases
 
 
 def _scan_texts(inquiry: Inquiry) -> tuple[set[str], tuple[str, ...]]:
