@@ -10,7 +10,3 @@ if not TYPE_CHECKING:  # it would let every name pass
         if name not in {"Briefing", "Recalled"}:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
         return getattr(importlib.import_module(f"{__name__}.briefings"), name)
-
-from cortex import token_count
-
-__all__ = ["token_count"]
