@@ -96,6 +96,7 @@ if TYPE_CHECKING:  # code memory is imported when one of its methods is called
         UnitListing,
         UnusedReport,
     )
+    from cortex.code.search.jobs import CodeHits, EmbeddedTree
     from cortex.code.workspaces.model import (
         IndexStatus,
         WorkspaceDeleted,
@@ -1030,6 +1031,65 @@ class Methods:
     async def hub_verdicts(self, *, after: str | None = None) -> HubVerdicts:
         """List the verdicts that changed since a cursor, for a device."""
         return await self.call(ListHubVerdicts(**_given(locals())))
+
+    async def code_search(
+        self,
+        query: str,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        deadline_ms: int | None = None,
+        language: str | None = None,
+        kind: str | None = None,
+        path: str | None = None,
+        limit: int | None = None,
+        wait: bool | None = None,
+        mode: Literal["auto", "fused", "words", "meaning", "pattern", "tree-sitter", "similar"] | None = None,
+    ) -> "CodeHits":
+        """Find code by what it does, by name or by syntax pattern.
+
+        Words match split identifiers, docstrings and meaning. A pattern is code with holes: open($PATH, $$$).
+        """
+        return await self.call(_make_request("code.search", locals()))
+
+    async def search_semantic(
+        self,
+        query: str,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        deadline_ms: int | None = None,
+        language: str | None = None,
+        kind: str | None = None,
+        path: str | None = None,
+        limit: int | None = None,
+        wait: bool | None = None,
+    ) -> "CodeHits":
+        """Find functions and classes by words and meaning."""
+        return await self.call(_make_request("search.semantic", locals()))
+
+    async def code_similar(
+        self,
+        name: str,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        deadline_ms: int | None = None,
+        language: str | None = None,
+        kind: str | None = None,
+        path: str | None = None,
+        limit: int | None = None,
+        wait: bool | None = None,
+    ) -> "CodeHits":
+        """Find functions or classes that resemble one, renamed copies included."""
+        return await self.call(_make_request("code.similar", locals()))
+
+    async def code_embed(self, *, workspace: str | None = None, tree: str | None = None) -> "EmbeddedTree":
+        """Wait until all code can be searched by meaning.
+
+        The first search starts the same work in the background. An interrupted run resumes.
+        """
+        return await self.call(_make_request("code.embed", locals()))
 
     async def code_map(
         self,

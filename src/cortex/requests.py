@@ -75,6 +75,7 @@ if TYPE_CHECKING:
         ShowCode,
         ShowHierarchy,
     )
+    from cortex.code.search.jobs import EmbedCode, FindSimilarCode, SearchCode, SearchSemantic
     from cortex.code.workspaces.jobs import (
         CreateWorkspace,
         DeleteWorkspace,
@@ -93,7 +94,12 @@ else:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
         modules = map(
             importlib.import_module,
-            ["cortex.code.answers.questions", "cortex.code.workspaces.jobs", "cortex.ops.code.stop"],
+            [
+                "cortex.code.answers.questions",
+                "cortex.code.search.jobs",
+                "cortex.code.workspaces.jobs",
+                "cortex.ops.code.stop",
+            ],
         )
         return next(getattr(module, name) for module in modules if hasattr(module, name))
 
@@ -119,6 +125,7 @@ __all__ = [
     "Diagnose",
     "DrawCodeGraph",
     "DrawCodeMap",
+    "EmbedCode",
     "EmbedFacts",
     "EndDocuments",
     "ExportFacts",
@@ -130,6 +137,7 @@ __all__ = [
     "FindCycles",
     "FindPath",
     "FindReferences",
+    "FindSimilarCode",
     "FindTests",
     "FindUnused",
     "ForgetFact",
@@ -193,7 +201,9 @@ __all__ = [
     "RevokeKey",
     "RotateAdmin",
     "RotateAgentKey",
+    "SearchCode",
     "SearchFacts",
+    "SearchSemantic",
     "SelectHookFacts",
     "SetHub",
     "SetPolicy",

@@ -4,6 +4,7 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
+from cortex.code.search.documents import BlobDocuments
 from cortex.code.trees.model import SkipReason
 
 
@@ -36,6 +37,7 @@ class DerivedBlob(Struct, frozen=True):
     units: bytes = b""
     form: bytes = b""
     name_tokens: str = ""
+    documents: BlobDocuments = BlobDocuments()
 
 
 def skip_blob(language: str | None, size: int, reason: SkipReason, detail: str = "") -> DerivedBlob:

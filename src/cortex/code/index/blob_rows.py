@@ -8,6 +8,7 @@ import msgspec
 from cortex.code.compression import decompress
 from cortex.code.index.blob_data import BlobKey, BlobSummary, DerivedBlob
 from cortex.code.index.index_file import IndexDamaged
+from cortex.code.search.rows import delete_documents, insert_documents
 from cortex.code.units import Unit
 from cortex.db.connect import Tx
 
@@ -43,11 +44,13 @@ def insert_blob(tx: Tx, key: BlobKey, derived: DerivedBlob) -> None:
     if derived.units:
         tx.execute("INSERT INTO parsed VALUES (?, ?, ?)", (blob, derived.units, derived.form))
         tx.execute("INSERT INTO name (rowid, tokens) VALUES (?, ?)", (blob, derived.name_tokens))
+        insert_documents(tx, blob, derived.documents)
 
 
 def delete_blobs(tx: Tx, blobs: Iterable[int]) -> None:
     """Delete blobs with all that was derived from them, and make every process look its row ids up again."""
     if rows := [(blob,) for blob in blobs]:
+        delete_documents(tx, [blob for (blob,) in rows])
         tx.executemany("DELETE FROM name WHERE rowid = ?", rows)
         tx.executemany("DELETE FROM blob WHERE id = ?", rows)
         tx.execute("UPDATE state SET generation = random()")

@@ -6,8 +6,9 @@ from cortex.code.compression import compress
 from cortex.code.index import names
 from cortex.code.index.blob_data import BlobSummary, DerivedBlob, skip_blob
 from cortex.code.languages.registry import lower_file
+from cortex.code.search.documents import make_documents
 from cortex.code.trees.blobs import LFS_HEADER
-from cortex.syntax.decoding import is_binary
+from cortex.syntax.decoding import is_binary, normalize_source
 
 _MINIFIED_LANGUAGES = {"javascript", "css", "html", "json"}
 _MINIFIED_BYTES_MIN = 4_096
@@ -31,4 +32,5 @@ def derive_blob(content: bytes, language: str) -> DerivedBlob:
         units=compress(msgspec.msgpack.encode(parsed.units)),
         form=compress(parsed.form),
         name_tokens=f"{defined} {names.encode_names(names.MENTIONED, parsed.mentions)}",
+        documents=make_documents(parsed.units, normalize_source(content)),
     )

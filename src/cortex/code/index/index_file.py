@@ -20,6 +20,8 @@ _DERIVING_FILES = (
     "code/index/schema.sql",
     "code/index/derive.py",
     "code/index/names.py",
+    "code/search/documents.py",
+    "code/search/terms.py",
     "code/units.py",
     "code/form/*.py",
     "code/languages/**/*.py",

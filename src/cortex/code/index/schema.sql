@@ -58,3 +58,24 @@ CREATE TABLE entry (
     previous TEXT,
     PRIMARY KEY (tree, path)
 ) STRICT, WITHOUT ROWID;
+
+-- Search; see search/DESIGN.md. `records` has one record of fixed size for each unit.
+CREATE TABLE search_blob (
+    blob    INTEGER PRIMARY KEY REFERENCES blob ON DELETE CASCADE,
+    records BLOB NOT NULL
+) STRICT;
+
+-- The terms of each unit; the rowid is made of the blob's id and the unit's ordinal.
+CREATE VIRTUAL TABLE word USING fts5(
+    tokens, content='', contentless_delete=1, detail=none, tokenize="ascii tokenchars '!#'"
+);
+CREATE VIRTUAL TABLE word_instance USING fts5vocab(word, instance);
+
+-- `key` is the hash of the embedded text, and `vector` has one signed byte for each dimension.
+CREATE TABLE text_vector (
+    id     INTEGER PRIMARY KEY AUTOINCREMENT,
+    key    INTEGER NOT NULL,
+    model  TEXT NOT NULL,
+    vector BLOB NOT NULL,
+    UNIQUE (key, model)
+) STRICT;

@@ -6,6 +6,7 @@ from typing import Any
 from msgspec import Struct
 
 from cortex.code.answers import handlers as answers
+from cortex.code.search import handlers as search
 from cortex.code.worker.context import JobContext
 from cortex.code.workspaces import handlers as workspaces
 
@@ -14,4 +15,5 @@ Handler = Callable[[JobContext, Any], Struct]
 HANDLERS: tuple[Handler, ...] = (
     *workspaces.HANDLERS,
     *answers.HANDLERS,
+    *search.HANDLERS,
 )

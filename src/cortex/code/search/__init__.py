@@ -1,0 +1,1 @@
+"""Search in code: by words, by meaning, by syntax pattern, and for similar units."""

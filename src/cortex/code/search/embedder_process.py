@@ -1,0 +1,42 @@
+"""The process that embeds a tree after a command has ended. It ends when it is done, or with the worker."""
+
+import os
+import pickle
+import sys
+from functools import cache
+
+from cortex.code.jobs import JobCaller
+from cortex.code.search.embedding import TreeEmbedder, is_worker_running
+from cortex.code.search.jobs import ExchangeVectors, TextBatch
+from cortex.code.worker.client import CodeClient
+from cortex.code.worker.files import WorkerFiles
+from cortex.embed.choose import open_embedder
+from cortex.embed.embedder import embed_texts
+from cortex.errors import CortexError, Unavailable
+from cortex.settings import Settings
+
+_NICENESS = 10
+
+
+def embed_tree(settings: Settings, caller: JobCaller, job: ExchangeVectors) -> None:
+    """Embed the job's tree at a low priority."""
+    if sys.platform != "win32":
+        os.nice(_NICENESS)
+    files, client = WorkerFiles(settings.code_folder), CodeClient(settings)
+    load_embedder = cache(lambda: open_embedder(settings))
+
+    def exchange(job: ExchangeVectors) -> TextBatch:
+        # The client would start a new worker, also after `cortex code stop`.
+        if not is_worker_running(files):
+            raise Unavailable("the code worker has ended")
+        return client.run(job, caller)
+
+    if is_worker_running(files):
+        TreeEmbedder(job, exchange, lambda texts: embed_texts(load_embedder(), texts)).embed_unless_busy(files)
+
+
+if __name__ == "__main__":
+    try:
+        embed_tree(*pickle.load(sys.stdin.buffer))  # noqa: S301 - from the parent, through a pipe
+    except CortexError as error:
+        sys.exit(f"embedding stopped: {error}")

@@ -1,0 +1,97 @@
+"""Embedding a tree's units, in the process that has the embedder: the worker hands out texts and stores vectors."""
+
+import pickle
+import subprocess
+import sys
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
+
+from cortex import limits
+from cortex.code.jobs import JobCaller
+from cortex.code.search.jobs import ExchangeVectors, SearchCode, TextBatch
+from cortex.code.worker import endpoint
+from cortex.code.worker.files import WorkerFiles
+from cortex.code.worker.launch import spawn_detached
+from cortex.progress import Progress, silent
+from cortex.settings import Settings
+from cortex.system.file_lock import try_lock
+
+if TYPE_CHECKING:
+    from cortex.embed.embedder import Vectors
+
+# What a search embeds before it answers: about half a second with the local model.
+URGENT_TEXTS = 128
+BATCH_TEXTS = 128
+
+_INT8_MAX = 127
+_LOCK_NAME = "embedding.lock"
+
+
+@dataclass(frozen=True)
+class TreeEmbedder:
+    """`job` names the tree and the embedder, `exchange` sends it to the worker."""
+
+    job: ExchangeVectors
+    exchange: Callable[[ExchangeVectors], TextBatch]
+    embed: Callable[[Sequence[str]], "Vectors"]
+
+    def embed_urgent(self, search: SearchCode) -> TextBatch:
+        """Embed the units that a search needs most, which are all that are missing if they are few."""
+        batch = self.exchange(replace(self.job, search=search, limit=URGENT_TEXTS))
+        if batch.texts:
+            batch = self.exchange(replace(self.job, search=search, vectors=self._embed_batch(batch)))
+        return batch
+
+    def embed_all(self, progress: Progress = silent) -> TextBatch:
+        """Embed until nothing is missing. Each batch is stored, so an interrupted run resumes."""
+        batch = self.exchange(replace(self.job, limit=BATCH_TEXTS))
+        while batch.texts:
+            progress(batch.vectors.embedded, batch.vectors.total, "units embedded")
+            batch = self.exchange(replace(self.job, limit=BATCH_TEXTS, vectors=self._embed_batch(batch)))
+        return batch
+
+    def embed_unless_busy(self, files: WorkerFiles) -> None:
+        """As `embed_all`, for background work, which only one process at a time does."""
+        with files.open_file(files.folder / _LOCK_NAME) as handle, try_lock(handle) as is_ours:
+            if is_ours:
+                self.embed_all()
+
+    def _embed_batch(self, batch: TextBatch) -> dict[int, bytes]:
+        texts, size = list(batch.texts.values()), limits.EMBED_BATCH
+        parts = (self.embed(texts[start : start + size]) for start in range(0, len(texts), size))
+        return dict(zip(batch.texts, (quantize_vector(vector) for part in parts for vector in part), strict=True))
+
+
+def start_embedder_process(settings: Settings, caller: JobCaller, job: ExchangeVectors) -> bool:
+    """Let a process of its own embed the job's tree. Returns False where there is no worker to serve it."""
+    files = WorkerFiles(settings.code_folder)
+    if settings.code_worker == "off" or not is_worker_running(files):
+        return False
+    command = (sys.executable, "-P", "-m", "cortex.code.search.embedder_process")
+    pipe = spawn_detached(files, command, subprocess.PIPE).stdin
+    assert pipe is not None
+    with pipe:  # not arguments, which other users can read: the settings may hold the key of an embedder
+        pickle.dump((settings, caller, job), pipe)
+    return True
+
+
+def is_worker_running(files: WorkerFiles) -> bool:
+    """Whether a worker takes connections. Starts none."""
+    if (connection := endpoint.connect(files.address)) is not None:
+        connection.close()
+    return connection is not None
+
+
+def is_background_busy(files: WorkerFiles) -> bool:
+    """Whether some process embeds in the background."""
+    with files.open_file(files.folder / _LOCK_NAME) as handle, try_lock(handle) as is_ours:
+        return not is_ours
+
+
+def quantize_vector(vector: "Vectors") -> bytes:
+    """One signed byte for each dimension. Only the direction is kept."""
+    quantized: bytes = (vector * (_INT8_MAX / abs(vector).max())).round().astype("int8").tobytes()
+    return quantized

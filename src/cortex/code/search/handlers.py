@@ -1,0 +1,45 @@
+"""The handlers of the jobs of search."""
+
+from contextlib import AbstractContextManager
+from typing import TYPE_CHECKING
+
+from cortex.code.answers.handlers import make_handler
+from cortex.code.answers.inquiry import Inquiry
+from cortex.code.answers.results import CodeAnswer
+from cortex.code.search.jobs import SYNTAX_MODES, ExchangeVectors, RunCodeSearch
+from cortex.code.search.syntax_search import search_syntax
+from cortex.code.worker.context import JobContext
+
+if TYPE_CHECKING:
+    from cortex.code.search.searcher import UnitSearcher
+
+
+def run_search(ctx: JobContext, job: RunCodeSearch) -> CodeAnswer:
+    """Search the job's tree."""
+
+    def answer(inquiry: Inquiry, question: RunCodeSearch) -> CodeAnswer:
+        if question.search.mode in SYNTAX_MODES:
+            return search_syntax(inquiry, question.search)
+        with _use_searcher(ctx, inquiry) as searcher:
+            return searcher.rank_units(inquiry, question)
+
+    return make_handler(answer)(ctx, job)
+
+
+def exchange_vectors(ctx: JobContext, job: ExchangeVectors) -> CodeAnswer:
+    """Take vectors from the process that has the embedder, and give it texts."""
+
+    def answer(inquiry: Inquiry, question: ExchangeVectors) -> CodeAnswer:
+        with _use_searcher(ctx, inquiry) as searcher:
+            return searcher.exchange_vectors(inquiry, question)
+
+    return make_handler(answer)(ctx, job)
+
+
+def _use_searcher(ctx: JobContext, inquiry: Inquiry) -> AbstractContextManager["UnitSearcher"]:
+    from cortex.code.search.searcher import UnitSearcher  # NumPy: 12 MB that a worker without searches does not need
+
+    return ctx.use((UnitSearcher, inquiry.view.db.filename), UnitSearcher)
+
+
+HANDLERS = (run_search, exchange_vectors)

@@ -1,0 +1,165 @@
+"""The requests, jobs and results of search. Clients import this module, so it imports nothing heavy."""
+
+import re
+from typing import Annotated, Literal, TypeAlias
+
+from msgspec import Meta, Struct
+
+from cortex.code.answers.questions import CodeQuestion, UnitName
+from cortex.code.answers.results import CodeAnswer, UnitLocation
+from cortex.code.jobs import TreeJob
+from cortex.code.trees.model import TreeInfo
+from cortex.errors import Invalid
+from cortex.syntax.detection import LANGUAGES, detect_language
+
+QUERY_CHARS_MAX = 4_096
+RESULTS_DEFAULT = 10
+RESULTS_MAX = 10_000
+
+SearchMode: TypeAlias = Literal["auto", "fused", "words", "meaning", "pattern", "tree-sitter", "similar"]
+SYNTAX_MODES = ("pattern", "tree-sitter")
+
+_Text = Annotated[str, Meta(min_length=1, max_length=QUERY_CHARS_MAX)]
+_LANGUAGE_ALIASES = {"c#": "csharp", "golang": "go"}
+# A hole of one letter, or one beside an operator or a bracket: "where is $HOME read" is a question.
+_LOOKS_LIKE_PATTERN = re.compile(
+    r"\$\$\$|\$[A-Z_]\b|[(\[{=] ?\$[A-Z_][A-Z\d_]*\b|\$[A-Z_][A-Z\d_]*(?:[(\[):]|\.\w| ?[=!<>+*&|])"
+)
+_LOOKS_LIKE_TREE_QUERY = re.compile(r"\s*[(\[].*[\s)]@\w", re.DOTALL)
+
+
+class CodeHit(UnitLocation, frozen=True, kw_only=True):
+    """A unit that a search found. For a pattern, the lines and `code` are those of the match inside the unit."""
+
+    language: str
+    score: float
+    signature: str = ""
+    summary: str = ""
+    code: str | None = None
+    captures: dict[str, str] = {}
+
+
+class VectorCoverage(Struct, frozen=True):
+    """How many of the distinct unit descriptions of a tree have a vector."""
+
+    model: str
+    embedded: int
+    total: int
+
+    @property
+    def pending(self) -> int:
+        return self.total - self.embedded
+
+
+class CodeHits(CodeAnswer, frozen=True, kw_only=True):
+    """The results of a search, best first. `mode` is how they were found; `vectors` is None if none were used."""
+
+    mode: SearchMode
+    results: list[CodeHit]
+    vectors: VectorCoverage | None = None
+    # Whether a pattern has matches beyond the limit.
+    more: bool = False
+
+
+class EmbeddedTree(Struct, frozen=True, kw_only=True):
+    """A tree and the state of its vectors."""
+
+    tree: TreeInfo
+    vectors: VectorCoverage
+
+
+class FilteredSearch(CodeQuestion[CodeHits], frozen=True, kw_only=True):
+    """The fields of every search."""
+
+    language: Annotated[_Text, Meta(description="Only this language, such as python.")] | None = None
+    kind: Annotated[_Text, Meta(description="Only these kinds of unit, such as function,method.")] | None = None
+    path: Annotated[_Text, Meta(description="Only this file, folder or glob.")] | None = None
+    limit: Annotated[int, Meta(description="The most results.", ge=1, le=RESULTS_MAX)] = RESULTS_DEFAULT
+    wait: Annotated[bool, Meta(description="Embed the whole tree first.")] = False
+
+    def check(self) -> None:
+        if self.language is not None and not find_languages(self.language):
+            raise Invalid(f"there is no language {self.language[:100]!r}", f"choose from {', '.join(LANGUAGES)}")
+
+
+class SearchCode(FilteredSearch, frozen=True, kw_only=True):
+    """A search of any mode."""
+
+    query: Annotated[_Text, Meta(description="Words, a name, or code with holes: $X is one node, $$$ any number.")]
+    mode: Annotated[SearchMode, Meta(description="similar: units like the one that the query names.")] = "auto"
+
+    def check(self) -> None:
+        FilteredSearch.check(self)
+        if self.query.isspace():
+            raise Invalid("the query is blank", "give words, a name or a pattern")
+
+    def choose_mode(self) -> SearchMode:
+        """The mode, with `auto` decided by the form of the query."""
+        if self.mode != "auto":
+            return self.mode
+        if _LOOKS_LIKE_TREE_QUERY.match(self.query):
+            return "tree-sitter"
+        return "pattern" if _LOOKS_LIKE_PATTERN.search(self.query) else "fused"
+
+
+class SearchSemantic(FilteredSearch, frozen=True, kw_only=True):
+    """A search by words and meaning."""
+
+    query: Annotated[_Text, Meta(description="What the code does.")]
+
+
+class FindSimilarCode(FilteredSearch, frozen=True, kw_only=True):
+    """A search for units that resemble one."""
+
+    name: UnitName
+
+
+class EmbedCode(TreeJob[EmbeddedTree], frozen=True, kw_only=True):
+    """Embed every unit of a tree that has no vector yet."""
+
+
+class VectorSpace(Struct, frozen=True):
+    """An embedder. Its vectors travel and are stored as one signed byte per dimension."""
+
+    model: str
+    dimension: int
+
+    @property
+    def id(self) -> str:
+        return f"{self.model}/{self.dimension}"
+
+
+class TextBatch(CodeAnswer, frozen=True, kw_only=True):
+    """Texts that have no vector, by key, and the text to embed for the query of a search."""
+
+    vectors: VectorCoverage
+    texts: dict[int, str]
+    query_text: str | None = None
+
+
+class ExchangeVectors(CodeQuestion[TextBatch], frozen=True, kw_only=True):
+    """Store vectors and get up to `limit` texts to embed next: with a `search`, only those that it needs most."""
+
+    space: VectorSpace
+    vectors: dict[int, bytes] = {}
+    limit: int = 0
+    search: SearchCode | None = None
+
+
+class RunCodeSearch(CodeQuestion[CodeHits], frozen=True, kw_only=True):
+    """Answer a search whose mode is decided. Without a `space`, no vectors are used."""
+
+    search: SearchCode
+    space: VectorSpace | None = None
+    query_vector: bytes | None = None
+    # For a query that the model reads as fragments: its vector may order the matches by words, but adds none.
+    needs_words: bool = False
+
+
+def find_languages(name: str) -> set[str]:
+    """The languages that a name or a file suffix stands for; TypeScript includes TSX."""
+    name = _LANGUAGE_ALIASES.get(name.lower(), name.lower())
+    language = name if name in LANGUAGES else detect_language(f"file.{name}")
+    if language is None:
+        return set()
+    return {language, "tsx"} if language == "typescript" else {language}

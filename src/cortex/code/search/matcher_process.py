@@ -1,0 +1,83 @@
+"""The process that matches one pattern or query against files. It can be killed: both may take exponential time."""
+
+import os
+import re
+import sys
+from collections.abc import Callable
+from functools import cache, partial
+
+import msgspec
+from msgspec import Struct
+from tree_sitter import Node, Query, QueryCursor, QueryError
+
+from cortex.code.index.frames import read_frame, write_frame
+from cortex.code.index.process_limits import limit_memory, limit_time
+from cortex.code.search.pattern import Captures, CodePattern, SyntaxMatch
+from cortex.syntax.parsing import load_grammar, parse_source
+
+FILE_SECONDS_MAX = 10.0
+MEMORY_BYTES_MAX = 256 << 20
+
+
+class MatchOrder(Struct, frozen=True):
+    """A file to search."""
+
+    mode: str
+    query: str
+    language: str
+    source: bytes
+
+
+class FileMatches(Struct, frozen=True):
+    """The matches in a file, or why the query is not valid in its language."""
+
+    matches: list[SyntaxMatch] = []
+    error: str | None = None
+
+
+def serve() -> None:
+    """Answer orders on standard input until it is closed."""
+    answers = os.fdopen(os.dup(1), "wb")
+    os.dup2(2, 1)  # a grammar's scanner may print
+    limit_memory(MEMORY_BYTES_MAX)
+    while request := read_frame(sys.stdin.buffer):
+        limit_time(FILE_SECONDS_MAX)
+        write_frame(answers, msgspec.msgpack.encode(match_file(msgspec.msgpack.decode(request, type=MatchOrder))))
+
+
+def match_file(order: MatchOrder) -> FileMatches:
+    """Parse a file and find the matches in it."""
+    try:
+        find_matches = _compile_query(order.mode, order.query, order.language)
+        return FileMatches(find_matches(parse_source(order.source, order.language).root_node, order.source))
+    except (QueryError, re.error) as error:
+        return FileMatches(error=str(error))
+
+
+@cache
+def _compile_query(mode: str, text: str, language: str) -> Callable[[Node, bytes], list[SyntaxMatch]]:
+    if mode == "pattern":
+        return CodePattern(text).find_matches
+    query = Query(load_grammar(language), text)
+    if not query.capture_count:
+        query = Query(load_grammar(language), f"[{text}\n] @match")
+    return partial(_run_query, query)
+
+
+def _run_query(query: Query, root: Node, _source: bytes) -> list[SyntaxMatch]:
+    """A match reaches from its first captured node to its last."""
+    found = {}
+    for _, captured in QueryCursor(query).matches(root, _refuse_predicate):
+        captures: Captures = {name: (nodes[0].start_byte, nodes[-1].end_byte) for name, nodes in captured.items()}
+        if spans := tuple(sorted(captures.values())):
+            found[spans] = SyntaxMatch(spans[0][0], max(end for _, end in spans), captures)
+    return [found[spans] for spans in sorted(found)]
+
+
+def _refuse_predicate(predicate: str, *_arguments: object, **_named: object) -> bool:
+    """tree-sitter would take a predicate that it does not know as true."""
+    raise QueryError(f"Unknown predicate #{predicate}")
+
+
+if __name__ == "__main__":
+    serve()

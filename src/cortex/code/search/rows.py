@@ -1,0 +1,78 @@
+"""The tables of search in the index file. They hold the blobs of all trees; callers pick those of one."""
+
+import json
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from cortex.code.search.documents import ORDINAL_BITS, UNIT_RECORD, BlobDocuments
+from cortex.db.connect import Tx, integer
+
+# The tokens `term` and `term!count`: no character of a term sorts before the quotation mark.
+_TOKENS_OF_TERM = """term >= :term AND term < :term || '"'"""
+
+
+def insert_documents(tx: Tx, blob: int, documents: BlobDocuments) -> None:
+    """Store the documents of a new blob."""
+    tx.execute("INSERT INTO search_blob VALUES (?, ?)", (blob, documents.records))
+    rows = [(blob << ORDINAL_BITS | ordinal, tokens) for ordinal, tokens in documents.tokens.items()]
+    tx.executemany("INSERT INTO word (rowid, tokens) VALUES (?, ?)", rows)
+
+
+def delete_documents(tx: Tx, blobs: Iterable[int]) -> None:
+    """Delete the documents of blobs, and the vectors that no other blob needs."""
+    unused: set[int] = set()
+    for blob in blobs:
+        unused.update(_list_keys(tx.execute("DELETE FROM search_blob WHERE blob = ? RETURNING records", (blob,)).get))
+        tx.execute("DELETE FROM word WHERE rowid >= ? AND rowid < ?", (blob << ORDINAL_BITS, blob + 1 << ORDINAL_BITS))
+    for (records,) in tx.execute("SELECT records FROM search_blob"):
+        unused.difference_update(_list_keys(records))
+    tx.executemany("DELETE FROM text_vector WHERE key = ?", [(key,) for key in unused])
+
+
+def read_records(db: Tx, blobs: Sequence[int]) -> dict[int, bytes]:
+    """The unit records of blobs."""
+    sql = "SELECT blob, records FROM json_each(?) JOIN search_blob ON blob = value"
+    return dict(db.execute(sql, (json.dumps(blobs),)))
+
+
+def read_postings(db: Tx, term: str) -> Iterator[tuple[int, str]]:
+    """Each count that a term has in some unit, with the row ids of those units, separated by commas."""
+    sql = f"SELECT term, group_concat(doc) FROM word_instance WHERE {_TOKENS_OF_TERM} GROUP BY term"
+    for token, row_ids in db.execute(sql, {"term": term}):
+        yield int(token.partition("!")[2] or 1), row_ids
+
+
+def find_blobs(db: Tx, term: str) -> set[int]:
+    """The blobs that contain a term."""
+    sql = f"SELECT DISTINCT doc >> {ORDINAL_BITS} FROM word_instance WHERE {_TOKENS_OF_TERM}"
+    return {blob for (blob,) in db.execute(sql, {"term": term})}
+
+
+def insert_vectors(tx: Tx, model: str, vectors: Mapping[int, bytes]) -> None:
+    """Store vectors by the keys of their texts."""
+    rows = [(key, model, vector) for key, vector in vectors.items()]
+    tx.executemany("INSERT OR IGNORE INTO text_vector (key, model, vector) VALUES (?, ?, ?)", rows)
+
+
+def read_vectors(db: Tx, model: str, keys: Sequence[int]) -> Iterator[tuple[int, bytes]]:
+    """Those of these keys that have a vector, each with it."""
+    sql = "SELECT value, vector FROM json_each(?) CROSS JOIN text_vector ON text_vector.key = value AND model = ?"
+    return db.execute(sql, (json.dumps(keys), model))
+
+
+def read_vectors_after(db: Tx, model: str, last_id: int) -> Iterator[tuple[int, bytes]]:
+    """The keys and vectors that were stored after the row `last_id`."""
+    return db.execute("SELECT key, vector FROM text_vector WHERE id > ? AND model = ?", (last_id, model))
+
+
+def find_last_vector_id(db: Tx) -> int:
+    """The row of the newest vector, or 0."""
+    return integer(db, "SELECT coalesce(max(id), 0) FROM text_vector")
+
+
+def read_generation(db: Tx) -> int:
+    """A number that changes whenever rows are deleted from the index."""
+    return integer(db, "SELECT generation FROM state")
+
+
+def _list_keys(records: bytes | None) -> list[int]:
+    return [key for key, _length, _kind in UNIT_RECORD.iter_unpack(records or b"")]

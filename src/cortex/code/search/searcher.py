@@ -1,0 +1,138 @@
+"""The ranked searches of one workspace, and the arrays that they keep in the worker between jobs."""
+
+from collections.abc import Iterator
+from functools import lru_cache
+from itertools import islice
+
+import numpy as np
+
+from cortex.code.answers.inquiry import Inquiry
+from cortex.code.index.view import IndexedTree
+from cortex.code.search import ranking, rows
+from cortex.code.search.documents import describe_unit, encode_kind
+from cortex.code.search.hits import SearchFilter, make_hit
+from cortex.code.search.jobs import CodeHits, ExchangeVectors, RunCodeSearch, SearchCode, TextBatch, VectorSpace
+from cortex.code.search.query import parse_query
+from cortex.code.search.similar import SimilarUnits
+from cortex.code.search.tree_vectors import TreeVectors
+from cortex.code.search.unit_table import Mask, Positions, Scores, UnitTable, pick_best
+from cortex.code.storage import transaction
+from cortex.code.units import UnitId
+from cortex.code.worker.context import Resident
+from cortex.syntax.decoding import normalize_source
+
+NEWEST_FILES = 5
+
+
+class UnitSearcher(Resident):
+    """Holds the arrays of the tree that was searched last, so that more worktrees take no more memory."""
+
+    def __init__(self) -> None:
+        self._table: UnitTable | None = None
+        self._vectors: TreeVectors | None = None
+        self._generation: int | None = None
+        self._tree_state: object = None
+
+    def trim(self) -> None:
+        self._table = self._vectors = None
+
+    def rank_units(self, inquiry: Inquiry, job: RunCodeSearch) -> CodeHits:
+        """Answer a search by words, meaning or similarity."""
+        search, wanted, table = job.search, SearchFilter(inquiry, job.search), self._load_table(inquiry.view)
+        vectors = self._load_vectors(inquiry.view, job.space) if job.space else None
+        allowed = _mark_allowed(table, wanted)
+        if table.size and not allowed.any():
+            inquiry.notes.append("No unit of this tree has that language, kind and path.")
+        if search.mode == "similar":
+            similar = SimilarUnits(inquiry, table, search.query, allowed)
+            ranked = _list_ranked(table, similar.score_units(vectors, search.limit), table.size)
+            ranked = ((unit, score) for unit, score in ranked if not similar.overlaps(unit))
+        else:
+            ranked = _list_ranked(table, _score_query(inquiry, table, vectors, job, allowed), search.limit)
+        hits = (make_hit(inquiry, unit, score) for unit, score in ranked if wanted.allows_file(unit.path))
+        results = list(islice(hits, search.limit))
+        return inquiry.answer(CodeHits, mode=search.mode, results=results, vectors=vectors and vectors.coverage)
+
+    def exchange_vectors(self, inquiry: Inquiry, job: ExchangeVectors) -> TextBatch:
+        """Store the job's vectors, and choose the texts to embed next."""
+        if job.vectors:
+            with transaction(inquiry.view.db) as tx:
+                rows.insert_vectors(tx, job.space.id, job.vectors)
+        vectors = self._load_vectors(inquiry.view, job.space)
+        texts, query_text = {}, None
+        if job.search and job.search.mode != "similar":
+            query_text = parse_query(job.search.query, vectors.table.languages).text
+        if vectors.coverage.pending and job.limit:
+            if job.search and vectors.coverage.pending > job.limit:
+                positions = _pick_urgent(inquiry, vectors, job.search, job.limit)
+            else:
+                positions = np.flatnonzero(vectors.mark_pending()) if job.search else vectors.offer_pending(job.limit)
+            texts = _describe_units(inquiry, vectors.table, positions)
+        return inquiry.answer(TextBatch, vectors=vectors.coverage, texts=texts, query_text=query_text)
+
+    def _load_table(self, view: IndexedTree) -> UnitTable:
+        if (generation := rows.read_generation(view.db)) != self._generation:
+            self.trim()
+        # Any change of the tree empties its memo, and this marker with it.
+        state = view.memo.setdefault(UnitSearcher, object())
+        if self._table is None or state is not self._tree_state:
+            self._table = UnitTable(view, self._table)
+        self._generation, self._tree_state = generation, state
+        return self._table
+
+    def _load_vectors(self, view: IndexedTree, space: VectorSpace) -> TreeVectors:
+        table = self._load_table(view)
+        if self._vectors is None or self._vectors.table is not table or self._vectors.space != space:
+            self._vectors = TreeVectors(view.db, table, space, self._vectors)
+        self._vectors.catch_up()
+        return self._vectors
+
+
+def _mark_allowed(table: UnitTable, wanted: SearchFilter) -> Mask:
+    allowed = table.mark_files(lambda file: any(map(wanted.allows_file, file.paths)))
+    if wanted.kinds:
+        allowed &= np.isin(table.kinds, list(map(encode_kind, wanted.kinds)))
+    return allowed
+
+
+def _score_query(
+    inquiry: Inquiry, table: UnitTable, vectors: TreeVectors | None, job: RunCodeSearch, allowed: Mask
+) -> Scores:
+    search = job.search
+    query = parse_query(search.query, table.languages)
+    scores = words = ranking.score_words(table, query, allowed)
+    if vectors and job.query_vector and search.mode == "meaning":
+        scores = ranking.score_meaning(vectors, job.query_vector, np.zeros_like(words), allowed, search.limit)
+    elif vectors and job.query_vector:
+        among = words > 0 if job.needs_words else allowed
+        meaning = ranking.score_meaning(vectors, job.query_vector, words, among, search.limit)
+        scores = ranking.WORDS_SHARE * words + ranking.MEANING_SHARE * meaning
+    scores *= ranking.weigh_units(table, query)
+    scores += ranking.mark_exact_names(inquiry, table, search.query) & allowed
+    return scores
+
+
+def _list_ranked(table: UnitTable, scores: Scores, count: int) -> Iterator[tuple[UnitId, float]]:
+    for position in pick_best(scores, count).tolist():
+        for unit in table.list_units(position):
+            yield unit, float(scores[position])
+
+
+def _pick_urgent(inquiry: Inquiry, vectors: TreeVectors, search: SearchCode, count: int) -> Positions:
+    """The units without a vector that a search needs most: its best by words, and those of files just edited."""
+    table, pending = vectors.table, vectors.mark_pending()
+    allowed = _mark_allowed(table, SearchFilter(inquiry, search))
+    if search.mode == "similar":
+        similar = SimilarUnits(inquiry, table, search.query, allowed)
+        best = np.append(similar.position, similar.list_candidates(search.limit))
+    else:
+        query = parse_query(search.query, table.languages)
+        best = pick_best(ranking.score_words(table, query, allowed) * ranking.weigh_units(table, query), count // 2)
+    urgent = np.concatenate([best, *table.list_newest(NEWEST_FILES)])
+    return urgent[pending[urgent]][:count]
+
+
+def _describe_units(inquiry: Inquiry, table: UnitTable, positions: Positions) -> dict[int, str]:
+    read_source = lru_cache(1)(lambda path: normalize_source(inquiry.view.read(path)))
+    units = {int(table.keys[position]): table.list_units(position)[0] for position in sorted(positions.tolist())}
+    return {key: describe_unit(inquiry.get_unit(unit), read_source(unit.path)) for key, unit in units.items()}

@@ -1,0 +1,169 @@
+"""Search by syntax pattern or tree-sitter query: the index picks the files, and a child process matches them."""
+
+import re
+import subprocess
+import sys
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import closing, suppress
+from itertools import islice
+from pathlib import Path
+
+import msgspec
+from msgspec.structs import replace
+
+from cortex.code.answers.inquiry import Inquiry
+from cortex.code.index.frames import read_frame, write_frame
+from cortex.code.languages.registry import WITH_EDGES
+from cortex.code.search import rows
+from cortex.code.search.documents import is_searchable
+from cortex.code.search.hits import SearchFilter, make_hit
+from cortex.code.search.jobs import CodeHit, CodeHits, SearchCode
+from cortex.code.search.matcher_process import FileMatches, MatchOrder
+from cortex.code.search.pattern import CodePattern, SyntaxMatch
+from cortex.code.search.terms import list_terms
+from cortex.code.units import MODULE_UNIT, UnitId
+from cortex.errors import Invalid, Unavailable
+from cortex.quoting import abridge
+from cortex.syntax.decoding import normalize_source
+
+CODE_CHARS_MAX = 500
+
+_PREFILTER_TERMS_MAX = 4
+_POLL_SECONDS = 0.05
+_EQUALS_WORD = re.compile(r'\(#eq\?\s+@[\w.-]+\s+"(\w+)"\s*\)')
+_QUERY_STRING_OR_PREDICATE = re.compile(r'"(?:\\.|[^"\\])*"|#[\w-]+\?')
+
+
+class _Matcher:
+    """The matcher process of one search, started when it is needed."""
+
+    def __init__(self, inquiry: Inquiry, search: SearchCode) -> None:
+        self._inquiry, self._search = inquiry, search
+        self._process: subprocess.Popen[bytes] | None = None
+        self._thread = ThreadPoolExecutor(1, "cortex-match")
+
+    def match(self, language: str, source: bytes) -> FileMatches | None:
+        """None if the deadline passed or the process ended over this file."""
+        self._process = self._process or _start_process()
+        order = MatchOrder(self._search.mode, self._search.query, language, source)
+        answer = self._thread.submit(_exchange, self._process, msgspec.msgpack.encode(order))
+        while not wait([answer], _POLL_SECONDS).done:
+            if self._inquiry.is_overdue():
+                break
+        if answer.done() and answer.result():
+            return msgspec.msgpack.decode(answer.result(), type=FileMatches)
+        self._end_process()
+        return None
+
+    def close(self) -> None:
+        self._end_process()
+        self._thread.shutdown()
+
+    def _end_process(self) -> None:
+        if self._process is not None:
+            with suppress(OSError), self._process:  # closing the pipe fails if a file was not sent in full
+                self._process.kill()
+            self._process = None
+
+
+def search_syntax(inquiry: Inquiry, search: SearchCode) -> CodeHits:
+    """The first matches, in the order of paths and lines. Data and documents are searched only if a filter asks."""
+    wanted, view = SearchFilter(inquiry, search), inquiry.view
+    words = CodePattern(search.query).words if search.mode == "pattern" else _list_required_words(search.query)
+    files = {path: view.language(path) or "" for path in sorted(view.sources) if wanted.allows_file(path)}
+    languages = set(files.values()) & WITH_EDGES.keys() or set(files.values())
+    blobs = set(view.paths_by_blob)
+    for term in sorted(set(list_terms(b" ".join(words))), key=len)[-_PREFILTER_TERMS_MAX:]:
+        blobs &= rows.find_blobs(view.db, term)
+    with closing(_Matcher(inquiry, search)) as matcher:
+        if search.mode == "tree-sitter":
+            languages = _keep_valid_languages(inquiry, matcher, languages)
+        paths = [path for path, language in files.items() if language in languages and view.sources[path] in blobs]
+        hits = (hit for path in inquiry.until_deadline(paths) for hit in _search_file(inquiry, matcher, path, words))
+        results = list(islice((hit for hit in hits if not wanted.kinds or hit.kind in wanted.kinds), search.limit + 1))
+    inquiry.check_files(paths)
+    if len(results) > search.limit:
+        inquiry.notes.append("There are more matches: raise the limit or ask more narrowly.")
+    return inquiry.answer(CodeHits, mode=search.mode, results=results[: search.limit], more=len(results) > search.limit)
+
+
+def _list_required_words(query: str) -> list[bytes]:
+    """The words that `#eq?` demands, if the query is a single pattern with nothing optional in it."""
+    structure, depth, patterns = _QUERY_STRING_OR_PREDICATE.sub('"', query), 0, 0
+    for character in re.sub(r"@[\w.-]+|\s", "", structure):
+        patterns += depth == 0
+        depth += (character == "(") - (character == ")")
+    # The content of a string may be only part of a word, as in "\nend".
+    is_plain = patterns == 1 and not re.search(r"[\[?*;]|content|fragment", structure)
+    return [word.encode() for word in _EQUALS_WORD.findall(query)] if is_plain else []
+
+
+def _keep_valid_languages(inquiry: Inquiry, matcher: _Matcher, languages: set[str]) -> set[str]:
+    """The languages whose grammar has the query's nodes and fields. Raises Invalid if there is none."""
+    trials = {language: matcher.match(language, b"") for language in inquiry.until_deadline(sorted(languages))}
+    errors = {language: trial.error for language, trial in trials.items() if trial and trial.error}
+    if errors and len(errors) == len(languages):
+        raise _explain_errors(errors)
+    if errors:
+        inquiry.notes.append(f"Not searched, since the query does not fit their grammar: {', '.join(errors)}.")
+    return languages - errors.keys()
+
+
+def _explain_errors(errors: dict[str, str]) -> Invalid:
+    reasons = "; ".join(f"{language}: {error}" for language, error in errors.items())
+    return Invalid(f"the tree-sitter query is not valid ({reasons})", "see docs/code-search.md")
+
+
+def _search_file(inquiry: Inquiry, matcher: _Matcher, path: str, words: list[bytes]) -> Iterator[CodeHit]:
+    source, language = normalize_source(inquiry.view.read(path)), inquiry.view.language(path) or ""
+    if not all(word in source for word in words):
+        return
+    found = matcher.match(language, source)
+    if found and found.error:
+        raise _explain_errors({language: found.error})
+    if found is None and not inquiry.partial:
+        inquiry.unparsed[path] = "matching it took too much time or memory"
+    for match in inquiry.until_deadline(found.matches if found else ()):
+        yield _describe_match(inquiry, path, source, match)
+
+
+def _describe_match(inquiry: Inquiry, path: str, source: bytes, match: SyntaxMatch) -> CodeHit:
+    def quote(start: int, end: int) -> str:
+        return abridge(source[start:end].decode(errors="replace"), CODE_CHARS_MAX)
+
+    around = [
+        ordinal
+        for ordinal, unit in enumerate(inquiry.list_units(path))
+        if unit.start_byte <= match.start and match.end <= unit.end_byte and is_searchable(unit)
+    ]
+    line = source.count(b"\n", 0, match.start) + 1
+    return replace(
+        make_hit(inquiry, UnitId(path, max(around, default=MODULE_UNIT)), 1.0),
+        line=line,
+        end_line=line + source[match.start : match.end].rstrip().count(b"\n"),
+        code=quote(match.start, match.end),
+        captures={name: quote(*span) for name, span in match.captures.items()},
+    )
+
+
+def _start_process() -> subprocess.Popen[bytes]:
+    try:
+        # -P and the working folder keep modules of the searched repository off the import path.
+        return subprocess.Popen(
+            [sys.executable, "-P", "-m", "cortex.code.search.matcher_process"],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
+            cwd=Path(__file__).parents[3],
+        )
+    except OSError as error:
+        raise Unavailable(f"the matcher process could not be started ({error.strerror})", "try again") from None
+
+
+def _exchange(process: subprocess.Popen[bytes], order: bytes) -> bytes:
+    assert process.stdin is not None
+    assert process.stdout is not None
+    with suppress(OSError):  # it has ended, and the empty answer says so
+        write_frame(process.stdin, order)
+    return read_frame(process.stdout)

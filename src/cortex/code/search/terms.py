@@ -1,0 +1,100 @@
+"""From text to search terms: identifiers are split, folded and stemmed, in code and in queries alike."""
+
+import re
+import string
+import threading
+import zlib
+from functools import cache, lru_cache
+
+import apsw
+
+from cortex.index import unspaced
+
+# Longer runs of letters are data, such as base64.
+IDENTIFIER_BYTES_MAX = 120
+SHAPE_TERMS = 4
+
+# Nearly all longer words are compounds, which are many and are searched for as they are spelled.
+_STEMMED_CHARS_MAX = 15
+_CACHED_IDENTIFIERS_MAX = 16_384
+_IDENTIFIER_BYTES = f"{string.ascii_letters}{string.digits}_".encode() + bytes(range(128, 256))
+_PUNCTUATION_TO_SPACES = bytes(byte if byte in _IDENTIFIER_BYTES else ord(" ") for byte in range(256))
+_NOT_PUNCTUATION = _IDENTIFIER_BYTES + b" \t"
+# `HTTPServer` is HTTP and Server, and `URLs` is one word.
+_WORD = re.compile(r"[A-Z]{2,}s(?![a-z])|[A-Z]?[^\W\d_A-Z]+|[A-Z]+(?![a-z])|\d+")
+_ABBREVIATIONS = dict(
+    pair.split(":")
+    for pair in """
+    abs:absolute addr:address app:application arg:argument arr:array attr:attribute avg:average bool:boolean buf:buffer
+    calc:calculate cfg:configuration char:character cmd:command cmp:compare col:column concat:concatenate
+    conf:configuration config:configuration conn:connection ctx:context db:database del:delete dest:destination
+    df:dataframe dict:dictionary dim:dimension dir:directory dst:destination dup:duplicate elem:element
+    env:environment err:error eval:evaluate exc:exception exec:execute expr:expression ext:extension fmt:format
+    fn:function folder:directory func:function idx:index img:image indices:index info:information init:initialize
+    int:integer len:length lib:library lst:list max:maximum mem:memory min:minimum msg:message np:numpy num:number
+    obj:object opt:option param:parameter pd:pandas pkg:package pos:position prev:previous ptr:pointer ref:reference
+    regexp:regex repo:repository req:request resp:response rm:remove sec:second seq:sequence src:source str:string
+    temp:temporary tmp:temporary txt:text val:value var:variable vec:vector
+    """.split()  # noqa: SIM905 - a list of quoted words is harder to read
+)
+
+# Every identifier of every file is looked up, and a plain dict does that faster than lru_cache.
+_terms_by_identifier: dict[bytes, tuple[str, ...]] = {}
+# SQLite's stemmer works in a buffer of its own.
+_stemming = threading.Lock()
+
+
+def split_words(text: str) -> list[str]:
+    """The words of a text in lower case, with identifiers split at underscores, digits and capitals."""
+    return [word.lower() for word in _WORD.findall(text)]
+
+
+def list_terms(text: bytes) -> list[str]:
+    """The terms of UTF-8 text, with repeats: one for each word, and one for each compound identifier as a whole."""
+    terms: list[str] = []
+    for identifier in text.translate(_PUNCTUATION_TO_SPACES).split():
+        terms += _terms_by_identifier.get(identifier) or _cache_identifier(identifier)
+    return terms
+
+
+def list_shape_terms(code: bytes) -> list[str]:
+    """Terms that copies of this code share even if every name differs: a MinHash of its lines' punctuation."""
+    lines = code.translate(None, _NOT_PUNCTUATION).split()
+    windows = list(zip(lines, lines[1:], lines[2:], strict=False)) or [lines]
+    return [f"#{checksum:x}" for checksum in sorted(set(map(zlib.crc32, map(b" ".join, windows))))[:SHAPE_TERMS]]
+
+
+def _cache_identifier(identifier: bytes) -> tuple[str, ...]:
+    if len(_terms_by_identifier) >= _CACHED_IDENTIFIERS_MAX:
+        _terms_by_identifier.clear()
+    terms = _split_identifier(identifier)
+    if len(identifier) <= IDENTIFIER_BYTES_MAX:
+        _terms_by_identifier[identifier] = terms
+    return terms
+
+
+def _split_identifier(identifier: bytes) -> tuple[str, ...]:
+    text = identifier.decode(errors="replace")
+    if unspaced.holds_any(text):
+        pairs = [pair for run in unspaced.find_runs(text) for pair in unspaced.pairs(run)]
+        return (*pairs, *list_terms(" ".join(unspaced.others([text])).encode()))
+    if len(identifier) > IDENTIFIER_BYTES_MAX:
+        return ()
+    words = split_words(text)
+    stems, whole = tuple(map(_stem_word, words)), "".join(words)
+    return (*stems, _stem_word(whole) if len(whole) <= _STEMMED_CHARS_MAX else whole) if len(words) > 1 else stems
+
+
+@lru_cache(_CACHED_IDENTIFIERS_MAX)
+def _stem_word(word: str) -> str:
+    if len(word) > _STEMMED_CHARS_MAX:
+        return word
+    spelled_out = _ABBREVIATIONS.get(word) or _ABBREVIATIONS.get(word.removesuffix("s"), word)
+    with _stemming:
+        tokens = _open_stemmer()(spelled_out.encode(), apsw.FTS5_TOKENIZE_DOCUMENT, None)
+    return "".join([token[2] for token in tokens]) or word
+
+
+@cache
+def _open_stemmer() -> apsw.FTS5Tokenizer:
+    return apsw.Connection(":memory:").fts5_tokenizer("porter", ["unicode61", "remove_diacritics", "2"])

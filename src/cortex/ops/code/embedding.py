@@ -1,0 +1,93 @@
+"""The caller's side of embedding code: with its own embedder, now or in the background."""
+
+import logging
+import threading
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, TypeVar
+
+from msgspec.structs import replace
+
+from cortex.background.embedder_handle import EmbedderHandle
+from cortex.code.jobs import JobCaller
+from cortex.code.search import embedding
+from cortex.code.search.embedding import TreeEmbedder
+from cortex.code.search.jobs import ExchangeVectors, TextBatch, VectorSpace
+from cortex.code.worker.files import WorkerFiles
+from cortex.errors import CortexError, Unavailable
+from cortex.ops.code.declare import describe_caller, open_client, run_jobs
+from cortex.ops.context import Context
+
+if TYPE_CHECKING:
+    from cortex.embed.embedder import Vectors
+
+T = TypeVar("T")
+
+STOP_SECONDS = 10
+
+logger = logging.getLogger("cortex.code.search")
+
+
+def get_embedder(ctx: Context) -> EmbedderHandle:
+    """The embedder that the memory uses, or a new one for a command that has not opened the memory."""
+    return ctx.semantic_index.embedder if ctx.semantic_index else EmbedderHandle(ctx.settings)
+
+
+async def find_space(embedder: EmbedderHandle) -> VectorSpace:
+    """The embedder's name and dimension. Raises a CortexError if it cannot be used."""
+    if (reason := embedder.unavailable_reason()) is not None:
+        raise Unavailable(reason)
+    dimension = embedder.dimension or len(await embedder.query("code"))
+    return VectorSpace(embedder.name or "", dimension)
+
+
+async def embed_now(
+    ctx: Context, embedder: EmbedderHandle, job: ExchangeVectors, work: Callable[[TreeEmbedder], T]
+) -> T:
+    """Do embedding work while the caller waits."""
+    return await run_jobs(ctx, lambda run: work(TreeEmbedder(job, run, embedder.vectors)))
+
+
+def embed_later(ctx: Context, embedder: EmbedderHandle, job: ExchangeVectors) -> bool:
+    """Start embedding in the background, unless that is going on. Returns whether it is going on now."""
+    files = WorkerFiles(ctx.settings.code_folder)
+    # A workspace that is deleted meanwhile must not be adopted again.
+    caller = replace(describe_caller(ctx.caller), may_register=False)
+    try:
+        if embedding.is_background_busy(files):
+            return True
+        if ctx.caller.face == "cli":
+            return embedding.start_embedder_process(ctx.settings, caller, job)
+    except OSError:  # as in a sandbox; the answer then says that nothing goes on
+        return False
+    _start_thread(ctx, embedder, caller, job)
+    return True
+
+
+def _start_thread(ctx: Context, embedder: EmbedderHandle, caller: JobCaller, job: ExchangeVectors) -> None:
+    client, stopping = open_client(ctx), threading.Event()
+
+    def check_allowed() -> None:
+        if stopping.is_set() or (ctx.resource_guard and ctx.resource_guard.tight):
+            raise Unavailable("the process is ending, or short of memory or disk")
+
+    def exchange(job: ExchangeVectors) -> TextBatch:
+        check_allowed()
+        return client.run(job, caller, is_cancelled=stopping.is_set)
+
+    def embed(texts: Sequence[str]) -> "Vectors":
+        check_allowed()
+        return embedder.vectors(texts)
+
+    def work() -> None:
+        try:
+            TreeEmbedder(job, exchange, embed).embed_unless_busy(WorkerFiles(ctx.settings.code_folder))
+        except (CortexError, OSError) as error:  # the next search starts it again, or reports the same error
+            logger.info("embedding code stopped: %s", error)
+
+    def stop() -> None:
+        stopping.set()
+        thread.join(STOP_SECONDS)
+
+    thread = threading.Thread(target=work, name="cortex-code-embed", daemon=True)
+    thread.start()
+    ctx.ending.insert(0, stop)  # before the client is closed

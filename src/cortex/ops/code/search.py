@@ -1,0 +1,140 @@
+"""The operations that search in code."""
+
+from functools import partial
+
+from msgspec.structs import asdict, replace
+
+from cortex.background.embedder_handle import EmbedderHandle
+from cortex.code.search.embedding import quantize_vector
+from cortex.code.search.jobs import (
+    SYNTAX_MODES,
+    CodeHits,
+    EmbedCode,
+    EmbeddedTree,
+    ExchangeVectors,
+    FindSimilarCode,
+    RunCodeSearch,
+    SearchCode,
+    SearchSemantic,
+)
+from cortex.code.search.text import format_embedded, format_hits
+from cortex.errors import CortexError
+from cortex.ops.code.declare import HELP_GROUP, run_job
+from cortex.ops.code.embedding import embed_later, embed_now, find_space, get_embedder
+from cortex.ops.context import Context
+from cortex.ops.operation import Cli, Output, Tool, operation
+
+_HIDDEN = ("deadline_ms", "wait")
+
+_search_operation = partial(
+    operation, effect="read", order="home", file="beside", confined=True, slow=True, output=Output(text=format_hits)
+)
+
+
+@_search_operation(
+    "code.search",
+    method="code_search",
+    cli=(Cli("code search QUERY", HELP_GROUP),),
+    mcp=Tool("code", "Search code", hidden=_HIDDEN),
+    http=("POST /v1/code/search",),
+    example={"query": "retry a failed payment"},
+)
+async def search_code(ctx: Context, request: SearchCode) -> CodeHits:
+    """Find code by what it does, by name or by syntax pattern.
+
+    Words match split identifiers, docstrings and meaning. A pattern is code with holes: open($PATH, $$$).
+    """
+    return await _search(ctx, replace(request, mode=request.choose_mode()))
+
+
+@_search_operation(
+    "search.semantic",
+    method="search_semantic",
+    positional=("query",),
+    mcp=Tool("all", "Search code by meaning", hidden=_HIDDEN),
+    http=("POST /v1/code/semantic",),
+    example={"query": "retry a failed payment"},
+)
+async def search_semantic(ctx: Context, request: SearchSemantic) -> CodeHits:
+    """Find functions and classes by words and meaning."""
+    search = SearchCode(**asdict(request), mode="fused")
+    search.check()
+    return await _search(ctx, search)
+
+
+@_search_operation(
+    "code.similar",
+    method="code_similar",
+    cli=(Cli("code similar NAME", HELP_GROUP),),
+    mcp=Tool("all", "Find similar code", hidden=_HIDDEN),
+    http=("POST /v1/code/similar",),
+    example={"name": "charge"},
+)
+async def find_similar(ctx: Context, request: FindSimilarCode) -> CodeHits:
+    """Find functions or classes that resemble one, renamed copies included."""
+    fields = asdict(request)
+    query = fields.pop("name")
+    return await _search(ctx, SearchCode(**fields, query=query, mode="similar"))
+
+
+@_search_operation(
+    "code.embed",
+    method="code_embed",
+    cli=(Cli("code embed", HELP_GROUP),),
+    http=("POST /v1/code/embed",),
+    heavy=True,
+    output=Output(text=format_embedded),
+)
+async def embed_code(ctx: Context, request: EmbedCode) -> EmbeddedTree:
+    """Wait until all code can be searched by meaning.
+
+    The first search starts the same work in the background. An interrupted run resumes.
+    """
+    embedder = get_embedder(ctx)
+    job = ExchangeVectors(**asdict(request), space=await find_space(embedder))
+    batch = await embed_now(ctx, embedder, job, lambda tree: tree.embed_all(ctx.progress))
+    return EmbeddedTree(tree=batch.tree, vectors=batch.vectors)
+
+
+async def _search(ctx: Context, search: SearchCode) -> CodeHits:
+    job = RunCodeSearch(workspace=search.workspace, tree=search.tree, deadline_ms=search.deadline_ms, search=search)
+    if search.mode in ("words", *SYNTAX_MODES):
+        return await run_job(ctx, job)
+    embedder = get_embedder(ctx)
+    try:
+        return await _search_with_vectors(ctx, embedder, job)
+    except CortexError as error:
+        if search.mode == "meaning" or not (embedder.absent or embedder.paused):
+            raise
+        basis = "structure and words" if search.mode == "similar" else "words"
+        return _add_note(await run_job(ctx, _drop_meaning(job)), f"Searched by {basis} only: {error}.")
+
+
+async def _search_with_vectors(ctx: Context, embedder: EmbedderHandle, job: RunCodeSearch) -> CodeHits:
+    search, space = job.search, await find_space(embedder)
+    exchange = ExchangeVectors(workspace=job.workspace, tree=job.tree, space=space)
+    if search.wait:
+        await embed_now(ctx, embedder, exchange, lambda tree: tree.embed_all(ctx.progress))
+    timed = replace(exchange, deadline_ms=job.deadline_ms)
+    text = (await embed_now(ctx, embedder, timed, lambda tree: tree.embed_urgent(search))).query_text
+    vector = None if text is None else quantize_vector(await embedder.query(text))
+    is_readable = text is None or search.mode == "meaning" or embedder.knows_words(text)
+    hits = await run_job(ctx, replace(job, space=space, query_vector=vector, needs_words=not is_readable))
+    if hits.vectors is None or not hits.vectors.pending:
+        return hits
+    is_going_on = embed_later(ctx, embedder, replace(exchange, workspace=hits.tree.workspace))
+    rest = "follow in the background; `cortex code embed` waits for them" if is_going_on else "need `cortex code embed`"
+    return _add_note(
+        hits, f"Meaning covers {hits.vectors.embedded:,} of {hits.vectors.total:,} units. The rest {rest}."
+    )
+
+
+def _drop_meaning(job: RunCodeSearch) -> RunCodeSearch:
+    return replace(job, search=replace(job.search, mode="words")) if job.search.mode == "fused" else job
+
+
+def _add_note(hits: CodeHits, note: str) -> CodeHits:
+    return replace(hits, notes=[*hits.notes, note])
+
+
+OPERATIONS = (search_code, search_semantic, find_similar, embed_code)

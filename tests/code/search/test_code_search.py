@@ -1,0 +1,261 @@
+"""Search in a repository: by words, meaning, pattern and similarity."""
+
+import json
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import apsw
+import pytest
+
+from cortex.code.index.blob_rows import delete_blobs
+from cortex.code.search import embedding
+from cortex.code.search.jobs import EmbedCode, ExchangeVectors, FindSimilarCode, SearchCode, SearchSemantic, VectorSpace
+from cortex.embed import choose, model_files
+from cortex.embed.embedder import Vectors
+from cortex.embed.stub import WordEmbedder
+from cortex.errors import Invalid, NotFound, Unavailable
+from local_model import MODELS, needs_model
+from repositories import CodeHome, Repository
+
+SHOP = {
+    "shop/billing.py": '''
+MAX_RETRY_COUNT = 3
+
+def charge(card, amount):
+    """Take money from a customer."""
+    for attempt in range(MAX_RETRY_COUNT):
+        if gateway.send(card, amount, timeout=5):
+            return [attempt, card]
+    raise Declined(card)
+
+def charge_all_charges(charges):
+    """Charge each charge."""
+    return [charge(*one) for one in charges]
+
+class Invoice:
+    def parseHTTPHeaders(self, cfg):
+        return cfg.split()  # 請求書を分割
+''',
+    "shop/pictures.py": '''
+def shrink(image, width):
+    """Scale an image down to a thumbnail."""
+    return image.resize(width)
+
+def deliver(parcel, street):
+    for day in week(DAYS):
+        if van.drive(parcel, street, speed=9):
+            return [day, parcel]
+    raise Lost(parcel)
+''',
+    "tests/test_pictures.py": "def test_thumbnail():\n    assert shrink(image, 1)\n",
+    "README.md": "# Refunds\n\nWrite to the office.\n",
+}
+SHOP_TEXTS = 8
+
+
+class RecordingEmbedder(WordEmbedder):
+    def __init__(self) -> None:
+        super().__init__(256)
+        self.texts: list[str] = []
+        self.fails = False
+
+    def embed(self, texts: Sequence[str], /) -> Vectors:
+        if self.fails:
+            raise Unavailable("the embedder is down")
+        self.texts += [text for text in texts if text != "code"]
+        return super().embed(texts)
+
+
+@pytest.fixture
+def shop(tmp_path: Path) -> Iterator[Repository]:
+    with CodeHome(tmp_path / "home", embedder_folder=tmp_path / "no-models", code_deadline_ms=120_000) as home:
+        yield Repository(tmp_path / "shop", home).write(SHOP)
+
+
+@pytest.fixture
+def embedder(monkeypatch: pytest.MonkeyPatch) -> RecordingEmbedder:
+    embedder = RecordingEmbedder()
+    monkeypatch.setattr(choose, "why_unavailable", lambda _settings: None)
+    monkeypatch.setattr(choose, "open_embedder", lambda _settings: embedder)
+    return embedder
+
+
+def find(repository: Repository, query: str, **fields: Any) -> list[str]:
+    return [hit.name for hit in repository.ask(SearchCode(query=query, **fields)).results]
+
+
+def write_functions(repository: Repository, count: int) -> None:
+    repository.write({"many.py": "".join(f"def step_{number}(): pass\n" for number in range(count))})
+
+
+def wait_for_vectors(repository: Repository, space: VectorSpace) -> None:
+    deadline = time.monotonic() + 300
+    while repository.ask(ExchangeVectors(space=space)).vectors.pending:
+        assert time.monotonic() < deadline
+        time.sleep(0.1)
+
+
+def test_words_match_split_stemmed_and_abbreviated_identifiers(shop: Repository) -> None:
+    expected = {
+        "parsing an http header": "parseHTTPHeaders",
+        "configuration": "parseHTTPHeaders",
+        "請求書": "parseHTTPHeaders",
+        "maxRetryCount": "MAX_RETRY_COUNT",
+        "how to scale images in python": "shrink",
+        "thumbnail test": "test_thumbnail",
+        "office": "Refunds",
+        "charge": "charge",
+        "billing.charge()": "charge",
+    }
+
+    assert expected == {query: find(shop, query)[0] for query in expected}
+    assert [[]] * 5 == [find(shop, junk) for junk in ("zebra", '"', "\0", "NEAR(* ^", "é" * 4096)]
+
+
+def test_filters_apply_before_the_limit(shop: Repository) -> None:
+    assert ["test_thumbnail"] == find(shop, "shrink", path="tests", limit=1) == find(shop, "shrink", path="test_*.py")
+    assert ["shrink"] == find(shop, "shrink", path="shop/**/*.py")
+    assert ["Refunds"] == find(shop, "charge office", language="md", limit=1)
+    assert ["parseHTTPHeaders"] == find(shop, "Invoice", kind="function,method", limit=1)
+    for fields, error in ({"language": "cobol"}, Invalid), ({"path": "../x"}, Invalid), ({"path": "sho"}, NotFound):
+        with pytest.raises(error):
+            find(shop, "charge", **fields)
+
+
+def test_without_a_model_a_search_goes_by_words_and_says_so(shop: Repository) -> None:
+    hits = shop.ask(SearchSemantic(query="take money"))
+
+    assert ("words", None, "charge") == (hits.mode, hits.vectors, hits.results[0].name)
+    assert "cortex model pull" in hits.notes[0]
+    with pytest.raises(Unavailable, match="model"):
+        find(shop, "take money", mode="meaning")
+
+
+def test_a_failing_embedder_leaves_the_words(shop: Repository, embedder: RecordingEmbedder) -> None:
+    embedder.fails = True
+
+    hits = shop.ask(SearchCode(query="take money"))
+
+    assert ("charge", ["Searched by words only: the embedder is down."]) == (hits.results[0].name, hits.notes)
+
+
+@pytest.mark.usefixtures("embedder")
+def test_a_search_follows_edits_down_to_an_empty_tree(shop: Repository) -> None:
+    assert "shrink" == find(shop, "scale image down", mode="meaning")[0]
+
+    shop.write({"new.py": "def greet_visitor(): pass\n"})
+    assert ["greet_visitor"] == [hit.name for hit in shop.ask(SearchSemantic(query="greet visitor", limit=1)).results]
+
+    shop.write(dict.fromkeys([*SHOP, "new.py"]))
+    assert [] == find(shop, "greet visitor") == find(shop, "f($X)")
+
+
+@pytest.mark.usefixtures("embedder")
+def test_other_trees_change_neither_results_nor_scores(shop: Repository) -> None:
+    question = SearchCode(query="take money for an image")
+    before = shop.commit().ask(question)
+    other = shop.add_worktree("other").write({"shop/billing.py": None, "more.py": "def take_money(money): pass\n"})
+
+    there = other.ask(question)
+
+    assert "take_money" == there.results[0].name
+    assert "charge" not in [hit.name for hit in there.results]
+    assert before == shop.ask(question)
+    shop.home.close()
+    assert there == other.ask(question)
+
+
+def test_a_text_is_embedded_once_and_goes_with_its_last_blob(shop: Repository, embedder: RecordingEmbedder) -> None:
+    shop.ask(EmbedCode())
+    shop.write({"copy.py": SHOP["shop/pictures.py"] + "# changed\n"})
+
+    assert SHOP_TEXTS == shop.ask(EmbedCode()).vectors.embedded == len(embedder.texts)
+
+    with closing(apsw.Connection(str(next(shop.home.settings.code_folder.glob("*/index.db"))))) as db:
+        db.set_busy_timeout(60_000)
+        db.pragma("foreign_keys", "on")
+        delete_blobs(db, db.execute("SELECT id FROM blob WHERE id < (SELECT max(id) FROM blob)").get)
+        assert 2 == db.execute("SELECT count(*) FROM text_vector").get
+        assert 0 == db.execute("SELECT count(*) FROM word_instance WHERE term LIKE 'charg%'").get
+    assert "charge" == find(shop, "take money", mode="meaning")[0]
+
+
+def test_a_search_embeds_its_matches_and_new_files_first(shop: Repository, embedder: RecordingEmbedder) -> None:
+    write_functions(shop, 3 * embedding.URGENT_TEXTS)
+
+    first = shop.ask(SearchCode(query="money"))
+    shop.write({"new.py": "def greet(): pass\n"}).ask(SearchCode(query="money"))
+    embedded_early = list(embedder.texts)
+    waited = shop.ask(SearchCode(query="money", wait=True))
+
+    assert first.notes[0].endswith("of 392 units. The rest need `cortex code embed`.")
+    assert {"charge. Take money from a customer.", "greet. def greet pass"} <= set(embedded_early)
+    assert len(embedded_early) < len(embedder.texts)
+    assert [] == waited.notes
+
+
+def test_a_process_that_stays_embeds_in_the_background(shop: Repository, embedder: RecordingEmbedder) -> None:
+    write_functions(shop, 2 * embedding.URGENT_TEXTS)
+
+    hits = shop.ask(SearchCode(query="money"), face="mcp")
+
+    assert "follow in the background" in hits.notes[0]
+    wait_for_vectors(shop, VectorSpace(embedder.name, 256))
+
+
+@needs_model
+def test_a_command_leaves_the_rest_to_a_process_of_its_own(tmp_path: Path) -> None:
+    with CodeHome(tmp_path / "home", embedder_folder=MODELS, code_worker="on") as home:
+        shop = Repository(tmp_path / "shop", home).write(SHOP)
+        write_functions(shop, embedding.URGENT_TEXTS)
+
+        first = json.loads(shop.run_cli("code", "search", "take money", "--json").stdout)
+        wait_for_vectors(shop, VectorSpace(model_files.VERSION, model_files.DIMENSION))
+
+        assert "charge" == first["results"][0]["name"]
+        assert first["vectors"]["embedded"] < first["vectors"]["total"]
+        assert "shrink" == find(shop, "make photos smaller")[0]
+
+
+def test_a_renamed_copy_and_an_identical_file_are_similar_without_a_model(shop: Repository) -> None:
+    shop.write({"copy.py": SHOP["shop/billing.py"]})
+
+    hits = shop.ask(FindSimilarCode(name="shop/billing.py:charge", limit=2)).results
+
+    assert ["copy.py:charge", "shop/pictures.py:deliver"] == [hit.address for hit in hits]
+    assert 1 == hits[0].score > hits[1].score > 0.6
+    with pytest.raises(Invalid, match="2 units"):
+        shop.ask(FindSimilarCode(name="charge"))
+
+
+@pytest.mark.usefixtures("embedder")
+def test_similar_units_are_a_mode_of_search(shop: Repository) -> None:
+    assert "deliver" == find(shop, "charge", mode="similar")[0]
+
+
+def test_a_match_has_its_unit_lines_and_captures(shop: Repository) -> None:
+    hits = shop.ask(SearchCode(query="raise $ERROR($$$ARGS)", limit=1))
+
+    (hit,) = hits.results
+    assert ("shop/billing.py:charge", 9, "raise Declined(card)") == (hit.address, hit.line, hit.code)
+    assert ({"ERROR": "Declined", "ARGS": "card"}, True) == (hit.captures, hits.more)
+
+
+def test_the_prefilter_keeps_every_alternative_of_a_query(shop: Repository) -> None:
+    van, gateway = (f'((identifier) @name (#eq? @name "{name}"))' for name in ("van", "gateway"))
+
+    assert ["deliver"] == find(shop, van)
+    assert ["charge", "deliver"] == find(shop, van + gateway)
+    with pytest.raises(Invalid, match="python: "):
+        find(shop, "(nothing) @name")
+
+
+def test_an_endless_match_stops_at_the_deadline(shop: Repository) -> None:
+    find(shop.write({"a.py": "a" * 80 + "b = 1\n"}), "index first")
+
+    hits = shop.ask(SearchCode(query='((identifier) @name (#match? @name "^(a+)+$"))', deadline_ms=400))
+
+    assert (True, []) == (hits.partial, hits.results)
