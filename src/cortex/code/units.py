@@ -5,7 +5,7 @@ import hashlib
 from msgspec import Struct
 
 MODULE_UNIT = 0
-CALLABLE_KINDS = frozenset({"function", "method", "constructor", "property", "lambda", "macro"})
+CALLABLE_KINDS = frozenset({"function", "method", "constructor", "property", "lambda", "macro", "test"})
 TYPE_KINDS = frozenset({"class", "interface", "struct", "enum", "trait", "type"})
 VARIABLE_KINDS = frozenset({"variable", "constant", "field"})
 

@@ -108,6 +108,20 @@ class FormBuilder(ExpressionBuilder):
                 self.share_scope(keys.join_names(outer, name))
             yield value
 
+    @contextmanager
+    def qualifier(self, name: str) -> Iterator[None]:
+        """Put `name` before the qualified names of the units inside, such as the methods of an object literal."""
+        index, outer = self.scope_index, self._prefixes[self.scope_index]
+        self._prefixes[index] = keys.join_names(outer, name)
+        try:
+            yield
+        finally:
+            self._prefixes[index] = outer
+
+    def mention(self, key: str) -> None:
+        """Let `TreeView.files_mentioning` find the file under a key of the language's own."""
+        self._lists.setdefault(key, [])
+
     def share_scope(self, dotted_name: str = "") -> None:
         """Make the open scope part of a namespace that files share: a Java package, or the global names of C."""
         self.scope.namespace = dotted_name

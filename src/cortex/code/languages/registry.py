@@ -7,12 +7,20 @@ from typing import NamedTuple
 from tree_sitter import Tree
 
 from cortex.code.form.lowering import Lowering
+from cortex.code.languages.go.lowering import GoLowering
+from cortex.code.languages.go.rules import GoRules
+from cortex.code.languages.javascript.lowering import JavaScriptLowering
+from cortex.code.languages.javascript.rules import JavaScriptRules
 from cortex.code.languages.outlines.markdown import read_markdown
 from cortex.code.languages.outlines.outline import OutlineFormat, outline_file
 from cortex.code.languages.outlines.sql import read_sql
 from cortex.code.languages.outlines.syntax_trees import read_css, read_html, read_keys, read_shell
+from cortex.code.languages.php.lowering import PhpLowering
+from cortex.code.languages.php.rules import PhpRules
 from cortex.code.languages.python.lowering import PythonLowering
 from cortex.code.languages.python.rules import PythonRules
+from cortex.code.languages.ruby.lowering import RubyLowering
+from cortex.code.languages.ruby.rules import RubyRules
 from cortex.code.resolve.rules import LanguageRules
 from cortex.code.units import ParsedFile
 from cortex.errors import ParseError
@@ -35,6 +43,12 @@ class LanguageSupport(NamedTuple):
 
 WITH_EDGES: dict[str, LanguageSupport] = {
     "python": LanguageSupport(PythonLowering, PythonRules),
+    "javascript": LanguageSupport(JavaScriptLowering, JavaScriptRules),
+    "typescript": LanguageSupport(JavaScriptLowering, JavaScriptRules),
+    "tsx": LanguageSupport(JavaScriptLowering, JavaScriptRules),
+    "go": LanguageSupport(GoLowering, GoRules),
+    "ruby": LanguageSupport(RubyLowering, RubyRules),
+    "php": LanguageSupport(PhpLowering, PhpRules),
 }
 
 UNITS_ONLY = {

@@ -61,6 +61,8 @@ class LanguageRules:
     items_are_attributes: ClassVar[bool] = False
     # The name of a module's default export. Its uses are only looked for in the files that import the module.
     default_export: ClassVar[str] = ""
+    # A module that binds this name is imported as that value, as with `module.exports`.
+    module_value: ClassVar[str] = ""
     # The methods behind syntax, for the keys `call`, `subscript`, `iterate`, `next`, `enter` and `exit`.
     protocols: ClassVar[Mapping[str, tuple[str, ...]]] = {}
     # Outside types that say nothing about a value, such as `any`, by the names that `global_name` or imports give.

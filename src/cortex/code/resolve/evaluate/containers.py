@@ -24,7 +24,17 @@ def _read_item(solver: Solver, owner: v.AbstractValue, key: ItemKey) -> Values:
         case v.UnknownValue() | v.ClassValue() | v.AliasValue() | v.FunctionValue():
             # The subscript of a type or function gives it type arguments.
             return only(owner)
-    return run_protocol(solver, owner, "subscript") or UNKNOWN
+    return (
+        run_protocol(solver, owner, "subscript") or read_items(solver, _find_underlying(solver, owner), key) or UNKNOWN
+    )
+
+
+def _find_underlying(solver: Solver, owner: v.AbstractValue) -> Values:
+    """The containers from which the type of an instance is derived, as in Go's `type Jobs []Job`."""
+    if not isinstance(owner, v.InstanceValue):
+        return NOTHING
+    bases = solver.evaluate_all(owner.type.path, solver.scope(owner.type).bases)
+    return frozenset(base for base in bases if isinstance(base, v.CollectionValue))
 
 
 def read_elements(solver: Solver, owners: Values, position: int | None = None) -> Values:

@@ -5,7 +5,7 @@ import re
 from cortex.code.form import expressions as ex
 from cortex.code.form import keys
 from cortex.code.resolve.evaluate import values as v
-from cortex.code.resolve.evaluate.bindings import assigned_expression
+from cortex.code.resolve.evaluate.bindings import assigned_expression, defined_flags
 from cortex.code.resolve.evaluate.classes import (
     find_class_bindings,
     find_owners,
@@ -123,11 +123,20 @@ def _find_object_member(solver: Solver, owner: _Object, name: str, path: str) ->
             solver, owner, name, is_declared=bool(sites)
         )
     if sites:
-        return frozenset([v.BindingValue(*site, owner) for site in sites])
+        return frozenset([v.BindingValue(*site, owner) for site in _choose_by_receiver(solver, owner, sites)])
     if name in solver.rules(path).own_class_names:
         return only(cls)
     base = find_foreign_base(solver, cls)
     return _find_outside_member(solver, owner, base.name, name, path) if isinstance(base, v.OutsideValue) else UNKNOWN
+
+
+def _choose_by_receiver(solver: Solver, owner: _Object, sites: tuple[Site, ...]) -> tuple[Site, ...]:
+    """A class and its instances may each have a method of one name, as in Ruby and JavaScript."""
+    if len(sites) < 2 or isinstance(owner, v.SuperValue) or solver.rules(sites[0][0]).overloads:
+        return sites
+    of_class = tuple(site for site in sites if "class_method" in defined_flags(solver.form(site[0]), site[1]))
+    of_instance = tuple(site for site in sites if site not in of_class)
+    return (of_class if isinstance(owner, v.ClassValue) else of_instance) or sites
 
 
 def find_foreign_base(solver: Solver, cls: v.ClassValue) -> v.AbstractValue | None:

@@ -137,14 +137,14 @@ def find_import_candidates(solver: Solver, path: str) -> Iterator[Site]:
 @structure_query
 def list_aliases(solver: Solver, path: str, name: str) -> tuple[str, ...]:
     """A name, and those that imports and top-level assignments give to whatever has that name."""
-    default_export = solver.rules(path).default_export
-    pending = [(name, path if name == default_export else "")]
+    unnamed_exports = (solver.rules(path).default_export, solver.rules(path).module_value)
+    pending = [(name, path if name in unnamed_exports else "")]
     for current, exporter in pending:
         sites = _find_default_imports(solver, exporter) if exporter else solver.listed(keys.ALIAS + current, path)
         for file, index in sites:
             assignment = solver.form(file).expression(index)
             if isinstance(assignment, ex.AssignExpr) and len(pending) < _ALIASES_MAX:
-                alias = (assignment.name, file if assignment.name == default_export else "")
+                alias = (assignment.name, file if assignment.name in unnamed_exports else "")
                 if alias not in pending:
                     pending.append(alias)
     return tuple(alias for alias, exporter in pending if not exporter)

@@ -5,6 +5,7 @@ from cortex.code.form import keys
 from cortex.code.form.scopes import END_OF_FILE, FormScope
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.bindings import assigned_expression, reaching_bindings
+from cortex.code.resolve.evaluate.functions import evaluate_bindings
 from cortex.code.resolve.evaluate.generics import find_receivers
 from cortex.code.resolve.evaluate.members import find_defined_member, find_members
 from cortex.code.resolve.evaluate.modules import find_module, find_module_member, find_namespace_member
@@ -27,7 +28,7 @@ def _look_up_import(solver: Solver, path: str, statement: ex.ImportExpr) -> Valu
     module = find_module(solver, path, statement)
     full_name = keys.join_names(statement.specifier, statement.name)
     if module is not None:
-        return find_members(solver, only(module), statement.name, path) if statement.name else only(module)
+        return _import_from(solver, path, module, statement.name)
     if not solver.rules(path).shared_namespaces:
         return only(v.OutsideValue(full_name))
     found = only(v.NamespaceValue(""))
@@ -37,6 +38,17 @@ def _look_up_import(solver: Solver, path: str, statement: ex.ImportExpr) -> Valu
         ]
         found = unite([find_defined_member(solver, owner, name, path) for owner in unite(owners)])
     return found or only(v.OutsideValue(full_name))
+
+
+def _import_from(solver: Solver, path: str, module: v.ModuleValue, name: str) -> Values:
+    rules = module.rules
+    whole = find_module_member(solver, module, rules.module_value) if rules.module_value else NOTHING
+    if not name:
+        return whole or only(module)
+    members = find_members(solver, evaluate_bindings(solver, whole) or only(module), name, path)
+    if whole and name == rules.default_export and all(not isinstance(one, v.BindingValue) for one in members):
+        return whole
+    return members
 
 
 def _look_up_name(solver: Solver, path: str, index: int, use: ex.NameExpr) -> Values:

@@ -1,0 +1,102 @@
+"""Handlers for the expressions that JavaScript, Go, Ruby and PHP have in common."""
+
+from collections.abc import Iterable
+from contextlib import AbstractContextManager, nullcontext
+
+from tree_sitter import Node
+
+from cortex.code.form.expressions import OPAQUE
+from cortex.code.form.lowering import Lowering
+
+LOGICAL_OPERATORS = frozenset({"&&", "||", "??", "and", "or"})
+_TITLE_LENGTH_MAX = 100
+_DIGITS_MAX = 9
+_PLAIN_TEXT = ("_fragment", "_content", "escape_sequence")
+
+
+class ExpressionLowering(Lowering):
+    """A language names these handlers for the node types of its own grammar."""
+
+    def string_value(self, node: Node | None) -> str:
+        """The text of a literal or key without its quotes."""
+        return self.text(node).strip("\"'`")
+
+    def lower_dotted_name(self, name: str, node: Node, *, is_type: bool = False) -> int:
+        first, *members = name.split(".")
+        value = self.builder.type_name(first, node) if is_type else self.builder.name(first, node)
+        for member in members:
+            value = self.builder.attribute(value, member, node)
+        return value
+
+    def lower_string(self, node: Node) -> int:
+        """A string, whose value is known unless something is interpolated."""
+        if all(part.type.endswith(_PLAIN_TEXT) for part in node.named_children):
+            return self.builder.constant("string", self.string_value(node))
+        self.lower_children(node)
+        return self.builder.constant("string")
+
+    def lower_number(self, node: Node) -> int:
+        text = self.text(node)
+        return self.builder.constant("number", int(text) if text.isdecimal() and len(text) <= _DIGITS_MAX else None)
+
+    def lower_null(self, node: Node) -> int:
+        return self.builder.constant("null")
+
+    def lower_binary(self, node: Node) -> int:
+        """A logical operator gives one of its operands; any other gives a primitive."""
+        operator = self.field_text(node, "operator")
+        left = self.lower_field(node, "left")
+        if operator not in LOGICAL_OPERATORS:
+            self.lower_field(node, "right")
+            return self.builder.constant("primitive")
+        self.builder.count_branch()
+        right = self.lower_alternatives([node.child_by_field_name("right")])
+        return right if operator in ("&&", "and") else self.builder.union([left, right])
+
+    def lower_conditional(self, node: Node) -> int:
+        """A node with the fields `condition`, `consequence` and `alternative`."""
+        self.lower_field(node, "condition")
+        return self.lower_alternatives(map(node.child_by_field_name, ("consequence", "alternative")))
+
+    def lower_alternatives(self, nodes: Iterable[Node | None]) -> int:
+        """The value of any one of several nodes, each of which may be skipped."""
+        values = []
+        for node in filter(None, nodes):
+            with self.builder.block():
+                values.append(self.lower(node))
+        return self.builder.union(values) if values else OPAQUE
+
+    def lower_return(self, node: Node) -> int:
+        """A `return`. Where it stands in place of a value, it adds none."""
+        if node.named_child_count:
+            self.builder.add_return(self.lower_last(node))
+        return self.lower_null(node)
+
+    def lower_guarded(self, node: Node, field: str) -> None:
+        """The condition of an `if` and the statement in `field`, where `a instanceof B` has made `a` a `B`."""
+        condition = node.child_by_field_name("condition")
+        self.lower(condition)
+        with self.builder.block():
+            for test in find_children(condition, "binary_expression"):
+                variable = test.children[0]
+                if variable.type in ("identifier", "variable_name") and find_children(test, "instanceof"):
+                    narrowed = self.builder.instance(self.lower_field(test, "right"))
+                    self.builder.bind(self.text(variable), narrowed, "block")
+            self.lower_field(node, field)
+
+    def merging(self, name: str) -> AbstractContextManager[None]:
+        """Within it, binding `name` keeps an earlier meaning: a type beside a value, or a static method's namesake."""
+        return self.builder.block() if name in self.builder.scope.bindings else nullcontext()
+
+    def bind_merged(self, name: str, value: int) -> None:
+        with self.merging(name):
+            self.builder.bind(name, value)
+
+    def name_test(self, function: str, title: Node | None) -> str:
+        """The name of a test block. `describe("Cart")` is not called `Cart`, which would hide the class."""
+        return f'{function}("{" ".join(self.string_value(title).split())[:_TITLE_LENGTH_MAX]}")'
+
+
+def find_children(node: Node | None, *types: str) -> list[Node]:
+    """The children of these types, including keywords."""
+    return [] if node is None else [child for child in node.children if child.type in types]

@@ -1,0 +1,243 @@
+"""Lowers Go's functions, statements and expressions."""
+
+import re
+
+from tree_sitter import Node
+
+from cortex.code.form.expressions import OPAQUE
+from cortex.code.form.lowering import Lowering, code_children
+from cortex.code.languages.comments import read_doc_comment
+from cortex.code.languages.expression_lowering import ExpressionLowering, find_children
+from cortex.code.languages.go.rules import EXTERNAL_TEST_KEY, PACKAGE_KEY
+from cortex.code.languages.go.types import GoTypeLowering
+
+_MAJOR_VERSION = re.compile(r"[/.]v\d+$")
+_CONTAINER_TYPES = frozenset({"slice_type", "array_type", "implicit_length_array_type", "map_type"})
+
+
+class GoLowering(GoTypeLowering):
+    """Lowers a file of Go."""
+
+    branches = frozenset({"if_statement", "for_statement", "expression_case", "type_case", "communication_case"})
+
+    on_identifier = Lowering.lower_name
+    on_parenthesized_expression = on_literal_element = on_type_assertion_expression = Lowering.lower_last
+    on_block = on_if_statement = on_expression_switch_statement = Lowering.lower_block
+    on_expression_case = on_default_case = on_communication_case = Lowering.lower_block
+    on_for_statement = Lowering.lower_loop
+    on_interpreted_string_literal = on_raw_string_literal = ExpressionLowering.lower_string
+    on_int_literal = ExpressionLowering.lower_number
+    on_nil = on_true = on_false = ExpressionLowering.lower_null
+    on_return_statement = ExpressionLowering.lower_return
+
+    def on_package_clause(self, node: Node) -> None:
+        name = self.text(node.children[-1])
+        self.builder.mention(EXTERNAL_TEST_KEY if name.endswith("_test") else PACKAGE_KEY + name)
+        self.builder.unit.docstring = read_doc_comment(self.source, node)
+
+    def on_import_spec(self, node: Node) -> None:
+        path = self.string_value(node.child_by_field_name("path"))
+        package = self.builder.import_module(path, node)
+        usual_name = _MAJOR_VERSION.sub("", path).rpartition("/")[2].removeprefix("go-").removesuffix("-go")
+        name = self.field_text(node, "name") or usual_name
+        if name == ".":
+            self.builder.import_all(package)
+        else:
+            self.builder.bind(name, package, "file")
+
+    def on_function_declaration(self, node: Node) -> None:
+        name = self.field_text(node, "name")
+        kind = "function" if node.type == "function_declaration" else "method"
+        self.builder.bind(name, self._lower_function(node, kind, name))
+
+    on_method_elem = on_function_declaration
+
+    def on_method_declaration(self, node: Node) -> None:
+        receivers = self.list_parameters(node.child_by_field_name("receiver"))
+        words = re.findall(r"\w+", self.field_text(receivers[0][1], "type")) if receivers else []
+        type_name, *type_parameters = words or ["_"]
+        with self.builder.extension(type_name, self.builder.type_name(type_name, node)):
+            for name in type_parameters:
+                self.builder.type_parameter(name)
+            self.on_function_declaration(node)
+
+    def on_func_literal(self, node: Node) -> int:
+        return self._lower_function(node, "lambda", "")
+
+    def on_var_spec(self, node: Node) -> None:
+        self._declare_values(node, "variable", self.lower_field(node, "type"))
+
+    def on_const_declaration(self, node: Node) -> None:
+        declared = OPAQUE
+        for specification in code_children(node):
+            # A constant without a value repeats the one before it.
+            if specification.child_by_field_name("value"):
+                declared = self.lower_field(specification, "type")
+            self._declare_values(specification, "constant", declared)
+
+    def on_short_var_declaration(self, node: Node) -> None:
+        targets = code_children(node.child_by_field_name("left"))
+        for target, value in zip(targets, self._lower_values(targets, node.child_by_field_name("right")), strict=False):
+            self._declare_local(self.text(target), value)
+
+    on_receive_statement = on_short_var_declaration
+
+    def on_assignment_statement(self, node: Node) -> None:
+        builder, targets = self.builder, code_children(node.child_by_field_name("left"))
+        for target, value in zip(targets, self._lower_values(targets, node.child_by_field_name("right")), strict=False):
+            if target.type == "selector_expression":
+                builder.store(self.lower_field(target, "operand"), self.field_text(target, "field"), value, target)
+            elif target.type == "index_expression":
+                builder.store_item(self.lower_field(target, "operand"), self.lower_field(target, "index"), value)
+            elif target.type != "identifier":
+                self.lower(target)
+            elif (name := self.text(target)) != "_":
+                self._assign(name, target, value)
+
+    def on_range_clause(self, node: Node) -> None:
+        subject = self.lower_field(node, "right")
+        values = (self.builder.element(subject), self.builder.subscript(subject))
+        for target, value in zip(code_children(node.child_by_field_name("left")), values, strict=False):
+            self._declare_local(self.text(target), value)
+
+    def on_type_switch_statement(self, node: Node) -> None:
+        self.lower_field(node, "initializer")
+        subject, alias = self.lower_field(node, "value"), self.field_text(node, "alias") or "_"
+        for case in find_children(node, "type_case", "default_case"):
+            types = case.children_by_field_name("type")
+            with self.builder.block():
+                self._declare_local(alias, self.lower(types[0]) if len(types) == 1 else subject)
+                self.lower(case)
+
+    def on_expression_list(self, node: Node) -> int:
+        values = self.lower_each(node)
+        return values[0] if len(values) == 1 else self.builder.sequence("tuple", values)
+
+    def on_selector_expression(self, node: Node) -> int:
+        field = node.children[-1]
+        return self.builder.attribute(self.lower_field(node, "operand"), self.text(field), field)
+
+    def on_index_expression(self, node: Node) -> int:
+        return self.builder.subscript(self.lower_field(node, "operand"), self.lower_field(node, "index"))
+
+    def on_slice_expression(self, node: Node) -> int:
+        return self.builder.slice(self.lower_each(node)[0], None)
+
+    def on_unary_expression(self, node: Node) -> int:
+        value = self.lower_last(node)
+        return self.builder.element(value) if node.children[0].type == "<-" else value
+
+    def on_binary_expression(self, node: Node) -> int:
+        """Arithmetic keeps the named type of its operands."""
+        if self.field_text(node, "operator") in ("&&", "||"):
+            self.builder.count_branch()
+        return self.builder.union(self.lower_each(node))
+
+    def on_variadic_argument(self, node: Node) -> int:
+        return self.builder.spread(self.lower_last(node))
+
+    def on_call_expression(self, node: Node) -> int:
+        function = node.children[0]
+        callee = self.lower(function)
+        self.lower_field(node, "type_arguments")
+        arguments = self.lower_each(node.child_by_field_name("arguments"))
+        if arguments and function.type == "identifier" and self.text(function) in ("new", "make"):
+            return arguments[0]
+        return self.builder.call(callee, arguments, node.children[-1])
+
+    def on_type_conversion_expression(self, node: Node) -> int:
+        """The grammar also reads the calls `Generic[T](x)` and `table[key](x)` as conversions."""
+        target, operand = node.children[0], self.lower_field(node, "operand")
+        if target.type != "generic_type":
+            return self.lower(target)
+        self.lower(target.children[-1])
+        callee = self.lower_dotted_name(self.text(target.children[0]), node)
+        return self.builder.call(self.builder.subscript(callee), [operand], node)
+
+    def on_composite_literal(self, node: Node) -> int:
+        type_node = node.children[0]
+        return self._lower_literal(node.children[-1], type_node, self.lower(type_node))
+
+    def _lower_literal(self, body: Node, type_node: Node | None, declared: int) -> int:
+        builder = self.builder
+        is_container = type_node is not None and type_node.type in _CONTAINER_TYPES
+        item_type = type_node.children[-1] if type_node and is_container else None
+        pairs = []
+        for element in code_children(body):
+            key = element.child_by_field_name("key")
+            value = self._lower_item(element.child_by_field_name("value") or element, item_type, declared)
+            if is_container or not self.text(key).isidentifier():
+                pairs.append((self.lower(key), value))
+            else:
+                builder.store(declared, self.text(key), value, element)
+        if type_node is not None and (named := self.lower_type_name(type_node)):
+            builder.call(named, [], body, kind="operator")
+        if not pairs:
+            return declared
+        if any(key for key, _ in pairs):
+            return builder.declared(declared, builder.mapping("map", pairs))
+        return builder.declared(declared, builder.sequence("slice", [value for _, value in pairs]))
+
+    def _lower_item(self, element: Node, item_type: Node | None, container: int) -> int:
+        """An item of a composite literal, which may leave out its own type."""
+        for body in find_children(element, "literal_value"):
+            if item_type is not None and item_type.type == "pointer_type":
+                item_type = item_type.children[-1]
+            return self._lower_literal(body, item_type, self.builder.subscript(container))
+        return self.lower(element)
+
+    def _lower_function(self, node: Node, kind: str, name: str) -> int:
+        builder, body, result = self.builder, node.child_by_field_name("body"), node.child_by_field_name("result")
+        with builder.function(kind, name, node, node.child_by_field_name("name"), body) as value:
+            self.describe(builder.unit, node)
+            self.lower_field(node, "type_parameters")
+            builder.declare_result(self.lower(result), self.text(result))
+            for receiver, declaration in self.list_parameters(node.child_by_field_name("receiver")):
+                builder.parameter(receiver, "receiver", type_text=self.field_text(declaration, "type"))
+            for parameter, declaration in self.list_parameters(node.child_by_field_name("parameters")):
+                builder.parameter(
+                    parameter,
+                    "rest" if declaration.type.startswith("variadic") else "positional",
+                    declared=self.lower_field(declaration, "type"),
+                    type_text=self.field_text(declaration, "type"),
+                )
+            if result is not None and result.type == "parameter_list":
+                for variable, declaration in self.list_parameters(result):
+                    self._declare_local(variable, self.lower_field(declaration, "type"))
+            self.lower_children(body)
+        return value
+
+    def _lower_values(self, targets: list[Node], right: Node | None) -> list[int]:
+        """A value for each target of an assignment."""
+        sources = [right] if right and right.type != "expression_list" else code_children(right)
+        if _defines_function(targets, sources):
+            return [self._lower_function(sources[0], "function", self.text(targets[0]))]
+        values = [self.lower(source) for source in sources]
+        if len(values) == 1 < len(targets) and sources[0].type in ("call_expression", "type_conversion_expression"):
+            return [self.builder.element(values[0], position) for position in range(len(targets))]
+        return values + [OPAQUE] * (len(targets) - len(values))
+
+    def _declare_values(self, node: Node, kind: str, declared: int) -> None:
+        targets, right = find_children(node, "identifier"), node.child_by_field_name("value")
+        for target, value in zip(targets, self._lower_values(targets, right), strict=False):
+            name = self.text(target)
+            if self.builder.scope_index or name == "_" or _defines_function(targets, code_children(right)):
+                self._declare_local(name, self.builder.declared(declared, value))
+            else:
+                self.declare_unit(kind, target, self.builder.declared(declared, value), node)
+
+    def _assign(self, name: str, target: Node, value: int) -> None:
+        """A variable keeps its type. What it is given matters only where that is a function type."""
+        bindings = self.builder.scope.bindings.get(name, [])
+        if bindings and all(binding.visibility == "scope" for binding in bindings):
+            self.builder.bind(name, self.builder.declared(bindings[0].expression, value))
+        else:
+            self._declare_local(name, self.builder.declared(self.lower(target), value))
+
+    def _declare_local(self, name: str, value: int) -> None:
+        if name != "_":
+            self.builder.bind(name, value, "block" if self.builder.block_index else "scope")
+
+
+def _defines_function(targets: list[Node], sources: list[Node]) -> bool:
+    return [node.type for node in (*targets, *sources)] == ["identifier", "func_literal"]

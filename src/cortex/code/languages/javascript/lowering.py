@@ -1,0 +1,286 @@
+"""Lowers the expressions and statements of JavaScript and TypeScript."""
+
+import re
+
+from tree_sitter import Node
+
+from cortex.code.form import keys
+from cortex.code.form.expressions import OPAQUE
+from cortex.code.form.lowering import Lowering, code_children
+from cortex.code.languages.expression_lowering import LOGICAL_OPERATORS, ExpressionLowering, find_children
+from cortex.code.languages.javascript.bindings import DEFAULT_EXPORT, MODULE_EXPORTS
+from cortex.code.languages.javascript.declarations import FUNCTIONS, JavaScriptDeclarationLowering
+from cortex.code.languages.javascript.rules import CALLBACK_METHODS
+from cortex.code.languages.javascript.types import MAPPING_TYPES, SEQUENCE_TYPES
+
+_CALLEE_BYTES_MAX = 60
+_TEST_FUNCTION = re.compile(
+    r"(?:Deno\.|t\.)?([fx]?(?:test|it|describe|suite|context|bench))"
+    r"(?:\.(?:only|skip|todo|concurrent|serial|describe|failing))*(?:$|\.(?:each|for|skipIf|runIf)\b)"
+)
+_DOTTED_NAME = re.compile(r"[\w$.]+")
+_EXPORTS = ("exports", "module.exports")
+_PROTOTYPE = ".prototype"
+_SETS_BASE = ("inherits", "util.inherits", "Object.setPrototypeOf")
+
+
+class JavaScriptLowering(JavaScriptDeclarationLowering):
+    """Lowers a file of JavaScript, TypeScript or either with JSX."""
+
+    branches = frozenset(
+        {"if_statement", "for_statement", "for_in_statement", "while_statement", "do_statement", "switch_case",
+         "catch_clause", "ternary_expression"}
+    )  # fmt: skip
+
+    on_shorthand_property_identifier = Lowering.lower_name
+    on_parenthesized_expression = on_await_expression = on_non_null_expression = Lowering.lower_last
+    on_sequence_expression = on_jsx_expression = on_computed_property_name = Lowering.lower_last
+    on_statement_block = on_switch_case = on_switch_default = on_else_clause = Lowering.lower_block
+    on_for_statement = on_while_statement = on_do_statement = Lowering.lower_loop
+    on_jsx_closing_element = Lowering.skip
+    on_string = on_template_string = ExpressionLowering.lower_string
+    on_number = ExpressionLowering.lower_number
+    on_null = on_undefined = on_true = on_false = ExpressionLowering.lower_null
+    on_binary_expression = ExpressionLowering.lower_binary
+    on_ternary_expression = ExpressionLowering.lower_conditional
+    on_return_statement = ExpressionLowering.lower_return
+
+    def on_identifier(self, node: Node) -> int:
+        name = self.text(node)
+        return self.builder.name(MODULE_EXPORTS if name == "exports" else name, node)
+
+    def on_regex(self, node: Node) -> int:
+        return self.builder.constant("RegExp")
+
+    def on_super(self, node: Node) -> int:
+        return self.builder.receiver("super")
+
+    def on_member_expression(self, node: Node) -> int:
+        member = node.child_by_field_name("property") or node
+        name = self.text(member)
+        if name == "exports" and self.text(node) in _EXPORTS:
+            return self.builder.name(MODULE_EXPORTS, node)
+        owner = self.lower_field(node, "object")
+        return self.builder.instance(owner) if name == "prototype" else self.builder.attribute(owner, name, member)
+
+    def on_subscript_expression(self, node: Node) -> int:
+        owner, index = self.lower_field(node, "object"), node.child_by_field_name("index")
+        if index is not None and index.type == "string":
+            return self.builder.attribute(owner, self.string_value(index), index)
+        return self.builder.subscript(owner, self.lower(index))
+
+    def on_array(self, node: Node) -> int:
+        return self.builder.sequence("Array", self.lower_each(node))
+
+    def on_spread_element(self, node: Node) -> int:
+        return self.builder.spread(self.lower_last(node))
+
+    def on_object(self, node: Node) -> int:
+        this = _name_this(node)
+        unit_count = len(self.builder.units)
+        pairs: list[tuple[int | None, int]] = []
+        for member in code_children(node):
+            if member.type == "spread_element":
+                pairs.append((None, self.lower_last(member)))
+            else:
+                key, value = self._lower_member(member, this)
+                is_computed = key.type == "computed_property_name"
+                pairs.append((self.lower(key) if is_computed else self._lower_key(key), value))
+        value = self.builder.mapping("Object", pairs)
+        if len(self.builder.units) > unit_count:
+            self.builder.bind(this, value, "file")
+        return value
+
+    def on_assignment_expression(self, node: Node) -> int:
+        left, right = node.children[0], node.children[-1]
+        target = self.text(left)
+        if not _DOTTED_NAME.fullmatch(target):
+            value = self.lower(right)
+            self.bind_pattern(left, value, None)
+        elif target in _EXPORTS:
+            value = self.lower_named(right, DEFAULT_EXPORT, node)
+            self.export(MODULE_EXPORTS, value, right)
+        elif target.endswith(_PROTOTYPE):
+            value = self._extend_prototype(target, right)
+        elif "." in target:
+            value = self._assign_member(node, left, right)
+        else:
+            value = self.lower_named(right, target, node, left)
+            self.builder.assign(target, value)
+        return value
+
+    def on_augmented_assignment_expression(self, node: Node) -> int:
+        old, new = self.lower_field(node, "left"), self.lower_field(node, "right")
+        if self.field_text(node, "operator")[:-1] not in LOGICAL_OPERATORS:
+            return old
+        self.builder.count_branch()
+        value = self.builder.union([old, new])
+        self.bind_pattern(node.child_by_field_name("left"), value, None)
+        return value
+
+    def on_call_expression(self, node: Node) -> int:
+        function, listed = node.children[0], node.children[-1]
+        arguments = code_children(listed) if listed.type == "arguments" else [listed]
+        start = function.start_byte
+        callee = self.source[start : min(function.end_byte, start + _CALLEE_BYTES_MAX)].decode(errors="replace")
+        if arguments and (special := self._lower_special_call(node, callee, arguments)) is not None:
+            return special
+        self.lower_field(node, "type_arguments")
+        if function.type == "member_expression" and callee not in _EXPORTS:
+            return self._call_method(function, arguments)
+        return self.builder.call(self.lower(function), [self.lower(argument) for argument in arguments], node)
+
+    def on_new_expression(self, node: Node) -> int:
+        builder, name = self.builder, self.field_text(node, "constructor")
+        constructor = self.lower_field(node, "constructor")
+        types = self.lower_each(node.child_by_field_name("type_arguments"))
+        value = builder.call(constructor, self.lower_each(node.child_by_field_name("arguments")), node)
+        if types:
+            return self.apply_type(name, types, node)
+        if name in MAPPING_TYPES | SEQUENCE_TYPES:
+            return builder.declared(value, self.apply_type(name, [OPAQUE], node))
+        return value
+
+    def on_jsx_opening_element(self, node: Node) -> None:
+        """A component is called with its attributes as one object. A tag in lower case is no component."""
+        pairs: list[tuple[int | None, int]] = []
+        handlers = []
+        for attribute in node.children_by_field_name("attribute"):
+            if attribute.type == "jsx_attribute":
+                pairs.append((self._lower_key(attribute.children[0]), self.lower_last(attribute)))
+                if self.source.startswith(b"on", attribute.start_byte):
+                    handlers.append(pairs[-1][1])
+            else:
+                pairs += [(None, self.lower_last(spread)) for spread in code_children(attribute)]
+        name = self.field_text(node, "name")
+        if name[:1].isupper() or "." in name:
+            self.builder.call(self.lower_field(node, "name"), [self.builder.mapping("Object", pairs)], node)
+        if handlers:
+            self.builder.call(self.builder.attribute(self.builder.constant("JSX"), "handler", node), handlers, node)
+
+    on_jsx_self_closing_element = on_jsx_opening_element
+
+    def on_if_statement(self, node: Node) -> None:
+        self.lower_guarded(node, "consequence")
+        self.lower_field(node, "alternative")
+
+    def on_for_in_statement(self, node: Node) -> None:
+        builder, left = self.builder, node.child_by_field_name("left")
+        subject = self.lower_field(node, "right")
+        value = builder.element(subject) if find_children(node, "of") else builder.constant("string")
+        if left is not None and left.type == "array_pattern":
+            # A loop over a Map gives its keys with their values.
+            value = builder.union([value, builder.sequence("Array", [value, builder.subscript(subject)])])
+        with builder.block(loop=True):
+            self.bind_pattern(left, value, "block")
+            self.lower_field(node, "body")
+
+    def on_catch_clause(self, node: Node) -> None:
+        with self.builder.block():
+            self.bind_pattern(node.child_by_field_name("parameter"), OPAQUE, "block")
+            self.lower_field(node, "body")
+
+    def on_yield_expression(self, node: Node) -> None:
+        value = self.lower_last(node)
+        self.builder.add_yield(self.builder.element(value) if find_children(node, "*") else value)
+
+    def _lower_key(self, key: Node) -> int:
+        if key.type == "number":
+            return self.lower_number(key)
+        return self.builder.constant("string", self.string_value(key))
+
+    def _lower_member(self, member: Node, this: str) -> tuple[Node, int]:
+        """The key and the value of a member of an object literal."""
+        key = member.child_by_field_name("key") or member.child_by_field_name("name") or member
+        name = self.string_value(key)
+        if member.type == "pair":
+            return key, self.lower_named(member.child_by_field_name("value"), name, member, key, this)
+        if member.type == "method_definition":
+            return key, self.lower_function(member, "method", name, member, this=this, flags=self.read_flags(member))
+        return key, self.lower(member)
+
+    def _assign_member(self, node: Node, left: Node, right: Node) -> int:
+        builder, member = self.builder, left.children[-1]
+        owner_name, _, name = self.text(left).rpartition(".")
+        class_name = owner_name.removesuffix(_PROTOTYPE)
+        if name != "constructor" and (class_name != owner_name or class_name in self.constructor_functions):
+            with builder.extension(class_name, self.lower_dotted_name(class_name, left)):
+                value = self.lower_named(right, name, node, member, "class" if class_name == owner_name else "instance")
+                builder.bind(name, value)
+            return value
+        if owner_name in _EXPORTS:
+            self.mark_exported(member)
+            self.mark_exported(right)
+        owner = self.lower_field(left, "object")
+        if self.find_definition(right):
+            builder.bind(_name_this(node), owner, "file")
+        with builder.qualifier("" if owner_name in (*_EXPORTS, "this") else owner_name):
+            value = self.lower_named(right, name, node, member, _name_this(node))
+        builder.store(owner, name, value, member)
+        return value
+
+    def _extend_prototype(self, prototype: str, source: Node) -> int:
+        """Give a constructor function the members of an object literal, or any other value as its base."""
+        name = prototype.removesuffix(_PROTOTYPE)
+        if source.type == "call_expression" and self.field_text(source, "function") == "Object.create":
+            source = next(iter(code_children(source.children[-1])), source)
+        extended = self.lower_dotted_name(name, source)
+        with self.builder.extension(name, extended):
+            if source.type != "object":
+                self.builder.add_base(self.lower(source))
+            else:
+                for member in code_children(source):
+                    key, value = self._lower_member(member, "instance")
+                    if self.string_value(key) != "constructor":
+                        self.builder.bind(self.string_value(key), value)
+        return self.builder.instance(extended)
+
+    def _lower_special_call(self, node: Node, callee: str, arguments: list[Node]) -> int | None:
+        """Lower a call that imports a module, extends a prototype or declares a test; None for any other."""
+        first = arguments[0]
+        if callee in ("require", "import") and first.type == "string":
+            self.is_module = True
+            return self.builder.import_module(self.string_value(first), node)
+        if len(arguments) == 1:
+            return None
+        if callee in (*_SETS_BASE, "Object.assign") and len(arguments) == 2:
+            target = self.text(first)
+            if _DOTTED_NAME.fullmatch(target) and (target.endswith(_PROTOTYPE) or callee.endswith("inherits")):
+                return self._extend_prototype(target, arguments[1])
+        test = _TEST_FUNCTION.match(callee)
+        if test is None or not any(argument.type in FUNCTIONS for argument in arguments[1:]):
+            return None
+        name, function = self.name_test(test[1], first), self.lower(node.children[0])
+        values = [
+            self.lower_function(argument, "test", name, node, first)
+            if argument.type in FUNCTIONS
+            else self.lower(argument)
+            for argument in arguments
+        ]
+        return self.builder.call(function, values, node)
+
+    def _call_method(self, function: Node, arguments: list[Node]) -> int:
+        builder, member = self.builder, function.children[-1]
+        owner, name = self.lower_field(function, "object"), self.text(member)
+        values = [self._lower_argument(argument, owner, name) for argument in arguments]
+        if name in ("call", "apply") and arguments:
+            passed = values[1:] if name == "call" else [builder.spread(value) for value in values[1:]]
+            if arguments[0].type in ("this", "null", "undefined"):
+                return builder.call(owner, passed, member)
+            # The owner may instead be an object with a method of that name.
+            builder.call(owner, passed, member, kind="operator")
+        elif values and name in ("push", "unshift", "add", "set"):
+            builder.store_item(owner, OPAQUE, values[-1])
+        return builder.call(builder.attribute(owner, name, member), values, member)
+
+    def _lower_argument(self, node: Node, owner: int, method: str) -> int:
+        if node.type not in FUNCTIONS or node.child_by_field_name("name") or method not in CALLBACK_METHODS:
+            return self.lower(node)
+        item = owner if method == "then" else self.builder.subscript(owner)
+        passed = {"reduce": [OPAQUE, item], "sort": [item, item]}.get(method, [item])
+        return self.lower_function(node, "lambda", "", node, passed=passed)
+
+
+def _name_this(node: Node) -> str:
+    """The hidden variable that holds the `this` of the functions in an object literal or an assignment."""
+    return f"{keys.PRIVATE}this{node.start_byte}"

@@ -1,0 +1,63 @@
+"""How the names and modules of JavaScript and TypeScript resolve."""
+
+from collections.abc import Sequence
+
+from cortex.code.form import keys
+from cortex.code.languages.javascript.bindings import DEFAULT_EXPORT, MODULE_EXPORTS
+from cortex.code.languages.javascript.module_finder import ModuleFinder
+from cortex.code.languages.library import index_results, split_names
+from cortex.code.resolve.rules import LanguageRules
+from cortex.code.resolve.tree_view import TreeView
+
+# The methods of arrays and promises that pass their items to a function.
+CALLBACK_METHODS = split_names("forEach map flatMap filter find findLast findIndex some every reduce sort then")
+_GLOBALS = split_names("""
+    AbortController AbortSignal Array ArrayBuffer BigInt Blob Boolean Buffer Bun DataView Date Deno Element Error Event
+    File FormData HTMLElement Headers Intl JSON Map Math Number Object Promise RangeError ReadableStream Reflect RegExp
+    Request Response Set String Symbol SyntaxError TextDecoder TextEncoder TransformStream TypeError URL
+    URLSearchParams Uint8Array WeakMap WeakSet WebSocket WritableStream atob btoa clearInterval clearTimeout console
+    crypto decodeURI decodeURIComponent document encodeURI encodeURIComponent fetch isFinite isNaN localStorage
+    navigator parseFloat parseInt performance process queueMicrotask requestAnimationFrame require setImmediate
+    setInterval setTimeout structuredClone
+    after afterAll afterEach before beforeAll beforeEach describe expect it jest test vi
+""")
+
+
+class JavaScriptRules(LanguageRules):
+    """A module is a file."""
+
+    family = "javascript"
+    items_are_attributes = True
+    default_export = DEFAULT_EXPORT
+    module_value = MODULE_EXPORTS
+    library_results = index_results(
+        {
+            "subject": """.bind .filter .slice .sort .toSorted .reverse .concat .catch .finally
+                Object.freeze Object.assign Promise.resolve Promise.all structuredClone""",
+            "element": ".find .findLast .pop .shift .at",
+            "item": ".get",
+            "elements": ".keys Array.from",
+            "values": ".values Object.values",
+            "pairs": ".entries Object.entries",
+            "mapped": ".map",
+            "string": ".join .toString JSON.stringify String",
+        }
+    )
+    library_callers = split_names(
+        "setTimeout setInterval setImmediate queueMicrotask process.nextTick Promise Array.from .catch .finally"
+    ) | {f".{method}" for method in CALLBACK_METHODS}
+
+    def __init__(self, tree: TreeView) -> None:
+        super().__init__(tree)
+        self._finder = ModuleFinder(tree)
+
+    def find_module(self, path: str, specifier: str) -> str | None:
+        return self._finder.find_file(path, specifier)
+
+    def global_name(self, name: str) -> str | None:
+        """Any other name may be a function that another script of the same page declares."""
+        return name if name in _GLOBALS else None
+
+    def import_words(self, path: str) -> Sequence[str]:
+        aliases = [word for alias in self._finder.list_aliases(path) for word in keys.import_words(alias)]
+        return [*super().import_words(path), *aliases]

@@ -1,0 +1,1 @@
+"""PHP, with namespaces, traits and the types of doc comments."""

@@ -1,0 +1,1 @@
+"""Ruby, with open classes, mixins and blocks."""
