@@ -266,6 +266,8 @@ class FormBuilder(ExpressionBuilder):
     def _list_scope(self, scope: FormScope) -> None:
         if scope.namespace is not None:
             self._list_members(scope, scope.namespace)
+        if "extension" in scope.flags:
+            self._lists[keys.RECEIVER + scope.name].append(scope.start)
         if "property" in scope.flags or "setter" in scope.flags:
             self._lists[keys.ACCESSOR + scope.name].append(scope.start)
         if scope.kind == "function" and "structural" in self.scopes[scope.parent or 0].flags:

@@ -10,6 +10,14 @@ from msgspec import Struct
 
 # The index of every expression whose value is not known.
 OPAQUE = 0
+# The position of the `ParameterExpr` for the `this` of a lambda.
+LAMBDA_RECEIVER = -1
+# The scope of a `TypeParameterExpr` that belongs to a type alias.
+ALIAS_SCOPE = 0
+# The keyword of a lambda after the parentheses of a call, which goes to the last parameter.
+TRAILING_ARGUMENT = "<last>"
+# The member of a class in which those are looked up that it lacks.
+FORWARD = "<forward>"
 
 CallKind = Literal["call", "decorate", "iterate", "enter", "raise", "operator"]
 
@@ -33,6 +41,7 @@ class NameExpr(Expression, tag=2):
     line: int
     block: int
     is_type: bool = False
+    is_called: bool = False
 
 
 class AttributeExpr(Expression, tag=3):
@@ -40,6 +49,7 @@ class AttributeExpr(Expression, tag=3):
     scope: int
     line: int
     owner: int
+    is_called: bool = False
 
 
 class ImportExpr(Expression, tag=4):
@@ -57,6 +67,7 @@ class CallExpr(Expression, tag=5):
     arguments: tuple[int, ...] = ()
     keywords: tuple[tuple[str, int], ...] = ()
     kind: CallKind = "call"
+    type_arguments: tuple[int, ...] = ()
 
 
 class SubscriptExpr(Expression, tag=6):
@@ -171,6 +182,8 @@ class ReturnExpr(Expression, tag=25):
 class SignatureExpr(Expression, tag=26):
     parameters: tuple[int, ...]
     result: int
+    receiver: int = OPAQUE
+    generated: bool = False
 
 
 AnyExpression = (

@@ -13,7 +13,9 @@ EXTENSION = "+"  # extensions of a type of the name
 IMPORT = "<"  # imports whose specifier ends in the word
 MEMBER = ":"  # definitions of a shared namespace, by their full dotted name
 NAMESPACE = "{"  # declarations of the shared namespace, or of one inside it
+RECEIVER = "&"  # extension functions of the name
 REQUIREMENT = "?"  # methods of the name in structural interfaces
+GLOBAL_IMPORTS = "*"  # without a name: wildcard imports that hold in all files
 
 # Keys that begin with a space are only looked up within a file, and are not mentions.
 PRIVATE = " "
@@ -33,3 +35,8 @@ def import_words(specifier: str) -> list[str]:
 def join_names(outer: str, name: str) -> str:
     """Join two dotted names, either of which may be empty."""
     return f"{outer}.{name}" if outer and name else outer or name
+
+
+def last_word(name: str) -> str:
+    """The end of a name such as `java.util.List` or `std::vec::Vec`."""
+    return name.rpartition(".")[2].rpartition(":")[2]

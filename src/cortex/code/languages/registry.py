@@ -21,6 +21,14 @@ from cortex.code.languages.python.lowering import PythonLowering
 from cortex.code.languages.python.rules import PythonRules
 from cortex.code.languages.ruby.lowering import RubyLowering
 from cortex.code.languages.ruby.rules import RubyRules
+from cortex.code.languages.typed.c import CLowering, CppLowering
+from cortex.code.languages.typed.csharp import CSharpLowering
+from cortex.code.languages.typed.java import JavaLowering
+from cortex.code.languages.typed.kotlin import KotlinLowering
+from cortex.code.languages.typed.reparsing import parse_c, parse_csharp, parse_kotlin
+from cortex.code.languages.typed.rules import CppRules, CRules, CSharpRules, JvmRules, KotlinRules
+from cortex.code.languages.typed.rust import RustLowering
+from cortex.code.languages.typed.rust_rules import RustRules
 from cortex.code.resolve.rules import LanguageRules
 from cortex.code.units import ParsedFile
 from cortex.errors import ParseError
@@ -49,6 +57,12 @@ WITH_EDGES: dict[str, LanguageSupport] = {
     "go": LanguageSupport(GoLowering, GoRules),
     "ruby": LanguageSupport(RubyLowering, RubyRules),
     "php": LanguageSupport(PhpLowering, PhpRules),
+    "java": LanguageSupport(JavaLowering, JvmRules),
+    "kotlin": LanguageSupport(KotlinLowering, KotlinRules, parse_kotlin),
+    "csharp": LanguageSupport(CSharpLowering, CSharpRules, parse_csharp),
+    "rust": LanguageSupport(RustLowering, RustRules),
+    "c": LanguageSupport(CLowering, CRules, parse_c),
+    "cpp": LanguageSupport(CppLowering, CppRules, parse_c),
 }
 
 UNITS_ONLY = {

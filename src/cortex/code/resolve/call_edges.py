@@ -70,12 +70,16 @@ class _CallSite:
     def may_name(self, definition: Definition) -> bool:
         """Whether this call, which could not be resolved, may be one of a definition, going by its name."""
         solver, scope = self.solver, self.solver.scope(definition)
-        if self.name != scope.name or ("setter" in scope.flags) != isinstance(self.access, ex.StoreExpr):
+        if self.name != scope.name or not _suits_access(scope.flags, self.access):
             return False
         if is_local(solver, definition):
             return self.path == definition.path and isinstance(self.callee, ex.NameExpr)
         needs_receiver = list_declaring_classes(solver, definition) and not solver.rules(self.path).implicit_receiver
         return not (needs_receiver and isinstance(self.callee, ex.NameExpr))
+
+
+def _suits_access(flags: tuple[str, ...], access: _Access) -> bool:
+    return "setter" in flags if isinstance(access, ex.StoreExpr) else "setter" not in flags or "property" in flags
 
 
 def find_caller_edges(solver: Solver, definition: Definition) -> Iterator[CodeEdge]:

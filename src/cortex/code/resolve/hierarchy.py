@@ -111,7 +111,11 @@ def _has_same_shape(solver: Solver, one: Definition, other: Definition) -> bool:
     first, second = solver.scope(one), solver.scope(other)
     if ("setter" in first.flags) != ("setter" in second.flags):
         return False
-    return not solver.rules(one.path).overloads or len(first.parameters) == len(second.parameters)
+    rules = solver.rules(one.path)
+    return not (rules.overloads and rules.inherits_overloads) or classes.has_same_parameters(
+        [solver.evaluate(one.path, parameter.declared) for parameter in first.parameters],
+        [solver.evaluate(other.path, parameter.declared) for parameter in second.parameters],
+    )
 
 
 def _list_counterparts(solver: Solver, cls: ClassValue, method: Definition) -> list[FunctionValue]:

@@ -24,9 +24,22 @@ LibraryResult = Literal[
     "type",  # the class of the subject
     "super",  # the receiver, seen from the bases of the subject
     "dictionary",  # a mapping of the subject's items and the keyword arguments
+    "one_element",  # like `element`, whatever the other arguments are
+    "one_value",  # any item of a sequence or value of a mapping
+    "keys",  # a list of the keys of a mapping whose loop gives entries
+    "first",  # of a pair
+    "second",
+    "flat_mapped",  # a list of the elements of what `mapped` lists
+    "guarded",  # a container of the subject: `lock`
+    "iterator",  # a pointer to an element
+    "pointee",  # what a smart pointer or an iterator points to; anything else is its own
     "string",
     "number",
 ]
+
+# What a generic type of a library makes of its arguments. A `wrapper` stands for its first one. The last argument of a
+# `function` is its result, while all those of a `consumer` are parameters.
+LibraryShape = Literal["wrapper", "pointer", "list", "map", "tuple", "function", "consumer"]
 
 
 class LanguageRules:
@@ -45,6 +58,8 @@ class LanguageRules:
     binds_functions: ClassVar[bool] = False
     # A bare name in a method may be a member of the enclosing classes or of their bases.
     implicit_receiver: ClassVar[bool] = False
+    # It may also be an extension function of those classes.
+    implicit_extensions: ClassVar[bool] = False
     # Functions of one name coexist, and a call picks among them by the number and types of its arguments.
     overloads: ClassVar[bool] = False
     # A name can be used above its definition.
@@ -71,6 +86,18 @@ class LanguageRules:
     library_results: ClassVar[Mapping[str, LibraryResult]] = {}
     # Those, named likewise, that certainly call the functions that are passed to them. Any other possibly does.
     library_callers: ClassVar[frozenset[str]] = frozenset()
+    # If set, only these methods are known to pass the elements of their receiver to such a function.
+    element_callers: ClassVar[frozenset[str] | None] = None
+    # Generic outside types by their last name, and functions that return such a type of their type arguments.
+    library_types: ClassVar[Mapping[str, LibraryShape]] = {}
+    # Like `library_results`, for members that are read and not called.
+    library_properties: ClassVar[Mapping[str, LibraryResult]] = {}
+    # The methods by which a value of a function type is called.
+    invoking_methods: ClassVar[frozenset[str]] = frozenset()
+    # With `overloads`: a method hides only that of a base which has the same parameters.
+    inherits_overloads: ClassVar[bool] = True
+    # What joins the parts of a specifier whose end may name members of a module instead of files.
+    member_separator: ClassVar[str] = ""
 
     def __init__(self, tree: TreeView) -> None:
         self.tree = tree
@@ -94,6 +121,10 @@ class LanguageRules:
     def find_global_module(self, path: str, name: str) -> str | None:
         """The module that a name stands for where nothing binds it, such as a Rust crate."""
         return None
+
+    def find_defining_files(self, path: str, name: str) -> Sequence[str]:
+        """The files whose top-level definition of a name a file sees where nothing binds it, private or not."""
+        return ()
 
     def global_name(self, name: str) -> str | None:
         """The outside name for a name that nothing binds. None makes it unknown, which gives possible edges."""

@@ -2,6 +2,7 @@
 
 from cortex.code.form import expressions as ex
 from cortex.code.resolve.evaluate import values as v
+from cortex.code.resolve.evaluate.classes import find_owners
 from cortex.code.resolve.evaluate.containers import read_elements, read_items
 from cortex.code.resolve.evaluate.functions import find_result
 from cortex.code.resolve.evaluate.generics import Inferred
@@ -17,6 +18,10 @@ def list_arguments(call: ex.CallExpr) -> list[int]:
 def count_bound_parameters(solver: Solver, function: v.FunctionValue) -> int:
     """1 if the function's receiver fills its first parameter, otherwise 0."""
     scope = solver.scope(function)
+    if "extension" in scope.flags and solver.rules(function.path).implicit_receiver:
+        # A static one can also be called plainly, through its class or from inside it.
+        receiver = function.receiver.type if isinstance(function.receiver, v.InstanceValue) else function.receiver
+        return int("static" not in scope.flags or receiver not in find_owners(solver, function.path, scope.parent or 0))
     if function.receiver is None or not scope.parameters or "static" in scope.flags:
         return 0
     first = scope.parameters[0].kind
@@ -32,6 +37,8 @@ def match_arguments(solver: Solver, call: ex.CallExpr, function: v.FunctionValue
     positional = [
         position for position, parameter in enumerate(parameters) if parameter.kind in ("positional", "receiver")
     ]
+    if parameters:
+        by_name[ex.TRAILING_ARGUMENT] = len(parameters) - 1
     free = iter(positional[count_bound_parameters(solver, function) :])
     return [
         *[(argument, next(free, by_kind.get("rest"))) for argument in call.arguments],
@@ -52,7 +59,8 @@ def read_argument(solver: Solver, path: str, call: ex.CallExpr, function: v.Func
         taken = {"", *[one.name for one in parameters]}
         extra = [(name, solver.evaluate(path, value)) for name, value in call.keywords if name not in taken]
         return spread.union(*[v.collect("dict", values, only(v.ConstantValue("str", name))) for name, values in extra])
-    named = solver.evaluate_all(path, [value for name, value in call.keywords if name == parameter.name])
+    names = (parameter.name, ex.TRAILING_ARGUMENT) if position == len(parameters) - 1 else (parameter.name,)
+    named = solver.evaluate_all(path, [value for name, value in call.keywords if name in names])
     placed = NOTHING if named or parameter.kind == "keyword" else _read_positional(solver, path, call.arguments, place)
     return named or placed | read_items(solver, spread, parameter.name)
 
@@ -84,7 +92,22 @@ def infer_type_arguments(
         if position is not None and argument != without and parameters[position].declared:
             declared = solver.evaluate(function.path, parameters[position].declared)
             _unify(solver, declared, solver.evaluate(path, argument), inferred, 0)
-    return inferred
+    if function.receiver is not None and count_bound_parameters(solver, function) and parameters:
+        _unify(solver, solver.evaluate(function.path, parameters[0].declared), only(function.receiver), inferred, 0)
+    return inferred | _read_type_arguments(solver, path, call, function)
+
+
+def _read_type_arguments(solver: Solver, path: str, call: ex.CallExpr, function: v.FunctionValue) -> Inferred:
+    """The type arguments that a call spells out."""
+    names = solver.scope(function).bindings.values() if call.type_arguments else ()
+    variables = solver.evaluate_all(
+        function.path, [first.expression for first, *_ in names if first.visibility == "file"]
+    )
+    return {
+        one: solver.evaluate(path, call.type_arguments[one.position])
+        for one in variables
+        if isinstance(one, v.TypeVariableValue) and one.position < len(call.type_arguments)
+    }
 
 
 def _unify(solver: Solver, declared: Values, passed: Values, inferred: Inferred, depth: int) -> None:
@@ -101,6 +124,8 @@ def _pair_type_arguments(solver: Solver, declared: v.AbstractValue, passed: Valu
             return [(declared.elements, read_items(solver, passed))]
         case v.SignatureValue():
             return [(declared.result, find_result(solver, one)) for one in passed if isinstance(one, v.FunctionValue)]
+        case v.TupleValue():
+            return [(item, read_items(solver, passed, position)) for position, item in enumerate(declared.items)]
         case v.AliasValue():
             return [
                 (declared.instances, only(v.InstanceValue(one, "declared")))

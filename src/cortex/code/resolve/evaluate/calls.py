@@ -84,7 +84,11 @@ def _call_value(solver: Solver, path: str, call: ex.CallExpr, callee: v.Abstract
 def _call_function(solver: Solver, path: str, call: ex.CallExpr, function: v.FunctionValue) -> Values:
     scope = solver.scope(function)
     in_generic_type = isinstance(function.receiver, v.ClassValue) and solver.scope(function.receiver).type_parameters
-    inferred = infer_type_arguments(solver, path, call, function) if scope.type_parameters or in_generic_type else {}
+    inferred = (
+        infer_type_arguments(solver, path, call, function)
+        if scope.type_parameters or in_generic_type or "extension" in scope.flags
+        else {}
+    )
     result = specialise(solver, find_own_result(solver, function.path, function.scope), function.receiver, inferred)
     for _, position in list_returned_parameters(solver, function.path, function.scope):
         default = scope.parameters[position].default or ex.OPAQUE
@@ -96,6 +100,8 @@ def _construct(solver: Solver, path: str, call: ex.CallExpr, cls: v.ClassValue) 
     if names_own_class(solver, path, call):
         return v.InstanceValue(cls, "receiver")
     instance = v.InstanceValue(cls, "constructed")
+    if call.type_arguments:
+        return replace(instance, arguments=tuple(solver.evaluate(path, one) for one in call.type_arguments))
     arguments = [NOTHING] * solver.scope(cls).type_parameters
     for constructor in find_constructors(solver, instance) if arguments else ():
         if isinstance(constructor, v.FunctionValue):

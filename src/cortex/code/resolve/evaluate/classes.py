@@ -13,9 +13,11 @@ from cortex.code.resolve.evaluate.values import (
     AbstractValue,
     AliasValue,
     ClassValue,
+    ConstantValue,
     InstanceValue,
     OutsideValue,
     ScopeValue,
+    TypeVariableValue,
     Values,
 )
 
@@ -46,11 +48,15 @@ def listed_scopes(solver: Solver, key: str, asking_path: str) -> Iterator[ScopeV
 
 def _list_partial_definitions(solver: Solver, part: ScopeValue) -> list[ScopeValue]:
     scope = solver.scope(part)
-    namespace = solver.form(part.path).scope(scope.parent or 0).namespace
-    if "partial" not in scope.flags or namespace is None:
+    if "partial" not in scope.flags:
         return [part]
-    parts = listed_scopes(solver, keys.MEMBER + keys.join_names(namespace, scope.name), part.path)
-    return [one for one in parts if "partial" in solver.scope(one).flags] or [part]
+    parts = listed_scopes(solver, keys.DEFINITION + scope.name, part.path)
+    return [one for one in parts if _describe_part(solver, one) == _describe_part(solver, part)] or [part]
+
+
+def _describe_part(solver: Solver, part: ScopeValue) -> tuple[str, int, bool]:
+    scope = solver.scope(part)
+    return solver.form(part.path).unit(scope.unit).qualified_name, scope.type_parameters, "partial" in scope.flags
 
 
 @structure_query
@@ -150,15 +156,37 @@ def find_class_bindings(solver: Solver, cls: ClassValue, name: str, skip: int) -
     rules = solver.rules(cls.path)
     for ancestor in list_ancestors(solver, cls)[skip:]:
         sites = find_own_bindings(solver, ancestor, name) if isinstance(ancestor, ClassValue) else []
-        if rules.overloads and name not in rules.constructors:
+        if rules.overloads and rules.inherits_overloads and name not in rules.constructors:
             hidden = [_describe_overload(solver, site) for site in found] if sites else []
-            found += [site for site in sites if not hidden or _describe_overload(solver, site) not in hidden]
+            found += [
+                site for site in sites if not any(_hides(one, _describe_overload(solver, site)) for one in hidden)
+            ]
             continue
         declared = [site for site in sites if isinstance(solver.form(site[0]).expression(site[1]), ex.AssignExpr)]
         found += declared if found else sites
         if declared:
             break
     return tuple(found)
+
+
+def _hides(own: list[Values] | None, inherited: list[Values] | None) -> bool:
+    if own is None or inherited is None:
+        return own == inherited
+    return has_same_parameters(own, inherited)
+
+
+def has_same_parameters(first: list[Values], second: list[Values]) -> bool:
+    """Whether one method may override another, by their parameters' types. A type parameter matches any type."""
+    return len(first) == len(second) and all(
+        _erase(one) == _erase(other) or any(isinstance(value, TypeVariableValue) for value in one | other)
+        for one, other in zip(first, second, strict=True)
+    )
+
+
+def _erase(declared: Values) -> list[AbstractValue | str]:
+    """Types without their arguments and packages. Case is ignored, since Kotlin's `Int` is Java's `int`."""
+    types = list_types(frozenset(OutsideValue(one.type) if isinstance(one, ConstantValue) else one for one in declared))
+    return [keys.last_word(one.name).lower() if isinstance(one, OutsideValue) else one for one in types]
 
 
 def _describe_overload(solver: Solver, binding: Site) -> list[Values] | None:

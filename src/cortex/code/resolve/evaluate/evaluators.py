@@ -1,6 +1,7 @@
 """The evaluator of each kind of expression."""
 
 from cortex.code.form import expressions as ex
+from cortex.code.form.access_paths import last_name
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.bindings import find_latest_store
 from cortex.code.resolve.evaluate.calls import evaluate_call
@@ -8,15 +9,28 @@ from cortex.code.resolve.evaluate.classes import find_owners
 from cortex.code.resolve.evaluate.containers import read_elements, read_items, read_slice
 from cortex.code.resolve.evaluate.functions import is_final, read_bindings
 from cortex.code.resolve.evaluate.generics import find_receivers, instantiate
+from cortex.code.resolve.evaluate.library import read_library_property
 from cortex.code.resolve.evaluate.literals import list_keys
 from cortex.code.resolve.evaluate.names import NamedExpression, look_up
 from cortex.code.resolve.evaluate.parameters import evaluate_parameter
 from cortex.code.resolve.evaluate.solver import Evaluators, Solver
+from cortex.code.resolve.evaluate.static.extensions import find_stored_functions
+from cortex.code.resolve.evaluate.static.type_arguments import apply_type_arguments
 from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWNS, Values, only, unite
 
 
 def _evaluate_name(solver: Solver, path: str, index: int, expression: NamedExpression) -> Values:
-    return read_bindings(solver, look_up(solver, path, index, expression))
+    found, rules = look_up(solver, path, index, expression), solver.rules(path)
+    values = read_bindings(solver, found)
+    if not rules.overloads:
+        return values
+    members = [one for one in found if isinstance(one, v.BindingValue | v.FunctionValue)]
+    if not members and isinstance(expression, ex.AttributeExpr) and not expression.is_called:
+        return read_library_property(solver, path, expression) or values
+    if any(isinstance(one, v.SignatureValue) and not one.generated for one in values):
+        fields = [one for one in members if isinstance(one, v.BindingValue) and one.receiver]
+        values |= unite([find_stored_functions(solver, one.path, one.expression) for one in fields])
+    return values
 
 
 def _read_latest_store(solver: Solver, path: str, owner: int, step: str) -> Values:
@@ -70,6 +84,10 @@ def _evaluate_definition(solver: Solver, path: str, _index: int, definition: ex.
 
 def _evaluate_instance(solver: Solver, path: str, _index: int, instance: ex.InstanceExpr) -> Values:
     types = solver.evaluate(path, instance.type)
+    if solver.rules(path).library_types:
+        return apply_type_arguments(
+            solver, path, types, tuple(solver.evaluate(path, one) for one in instance.arguments)
+        )
     is_generic = any(isinstance(one, v.ClassValue) and solver.scope(one).type_parameters for one in types)
     arguments = tuple(solver.evaluate(path, one) for one in instance.arguments) if is_generic else ()
     return instantiate(solver, path, types, arguments)
@@ -77,16 +95,32 @@ def _evaluate_instance(solver: Solver, path: str, _index: int, instance: ex.Inst
 
 def _evaluate_signature(solver: Solver, path: str, _index: int, signature: ex.SignatureExpr) -> Values:
     parameters = tuple(solver.evaluate(path, one) for one in signature.parameters)
-    return only(v.SignatureValue(parameters, solver.evaluate(path, signature.result)))
+    receiver = solver.evaluate(path, signature.receiver) if signature.receiver else NOTHING
+    return only(v.SignatureValue(parameters, solver.evaluate(path, signature.result), receiver, signature.generated))
 
 
 def _evaluate_declared(solver: Solver, path: str, _index: int, expression: ex.DeclaredExpr) -> Values:
     declared = solver.evaluate(path, expression.declared)
     if not is_final(solver, path, declared):
         return (declared - UNKNOWNS) | solver.evaluate(path, expression.value)
+    if solver.rules(path).overloads:
+        return declared | _find_created_subclasses(solver, path, expression.value, declared)
     if solver.rules(path).static_types and any(isinstance(one, v.InstanceValue) for one in declared):
         return declared
     return declared | (solver.evaluate(path, expression.value) - UNKNOWNS)
+
+
+def _find_created_subclasses(solver: Solver, path: str, value: int, declared: Values) -> Values:
+    """In `Shape shape = new Circle()`, the `Circle`: its methods are the ones that run."""
+    read, classes = solver.form(path).expression, {one.type for one in declared if isinstance(one, v.InstanceValue)}
+    is_instance = isinstance(read(value), ex.InstanceExpr)
+    if not classes or not (is_instance or last_name(read, value)[:1].isupper()):
+        return NOTHING
+    return frozenset(
+        one
+        for one in solver.evaluate(path, value)
+        if isinstance(one, v.InstanceValue) and one.type not in classes and (is_instance or one.origin == "constructed")
+    )
 
 
 def _evaluate_assignment(
@@ -121,6 +155,6 @@ EVALUATORS: Evaluators = {
     ex.ReceiverExpr: lambda solver, path, _index, one: find_receivers(solver, path, one.scope, one.kind),
     ex.TypeExpr: lambda solver, path, _index, one: only(v.AliasValue(solver.evaluate(path, one.instance))),
     ex.TypeParameterExpr: lambda _solver, path, _index, one: only(
-        v.TypeVariableValue(path, one.scope, one.position, one.bound)
+        v.TypeVariableValue("" if one.scope == ex.ALIAS_SCOPE else path, one.scope, one.position, one.bound)
     ),
 }

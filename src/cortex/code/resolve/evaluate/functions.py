@@ -80,7 +80,14 @@ def find_own_result(solver: Solver, path: str, scope_index: int) -> Values:
 def is_final(solver: Solver, path: str, declared: Values) -> bool:
     """Whether a declared type is taken as it is."""
     if solver.rules(path).static_types:
-        return bool(declared) and not any(isinstance(one, v.UnknownValue | v.SignatureValue) for one in declared)
+        bounds = [
+            solver.evaluate(one.path, one.bound)
+            for one in declared
+            if isinstance(one, v.TypeVariableValue) and one.bound
+        ]
+        return bool(declared) and not any(
+            isinstance(one, v.UnknownValue | v.SignatureValue) for one in declared.union(*bounds)
+        )
     return is_specific(declared)
 
 

@@ -34,7 +34,7 @@ def find_receivers(solver: Solver, path: str, scope: int, kind: str = "instance"
     owners = find_owners(solver, path, scope)
     if not owners:
         extended = solver.evaluate(path, solver.form(path).scope(scope).extends)
-        containers = frozenset(one for one in extended if isinstance(one, v.CONTAINERS))
+        containers = frozenset(one for one in extended if isinstance(one, (*v.CONTAINERS, v.ConstantValue)))
         return containers or instantiate(solver, path, extended)
     if kind == "class":
         return frozenset(owners)
@@ -70,12 +70,20 @@ def _specialise_value(
         case v.CollectionValue():
             value = v.CollectionValue(value.type, fill(value.elements), value.keys and fill(value.keys))
         case v.SignatureValue():
-            value = v.SignatureValue(tuple(map(fill, value.parameters)), fill(value.result))
-        case v.LiteralValue(type="tuple") if solver.rules(value.path).static_types:
-            literal = solver.form(value.path).expression(value.expression)
-            items = literal.items if isinstance(literal, ex.SequenceExpr) else ()
-            value = v.TupleValue(value.type, tuple(fill(solver.evaluate(value.path, item)) for item in items))
+            value = v.SignatureValue(
+                tuple(map(fill, value.parameters)), fill(value.result), fill(value.receiver), value.generated
+            )
+        case v.TupleValue() | v.LiteralValue(type="tuple") if items := _list_tuple_types(solver, value):
+            value = v.TupleValue(value.type, tuple(map(fill, items)))
     return only(value)
+
+
+def _list_tuple_types(solver: Solver, value: v.TupleValue | v.LiteralValue) -> tuple[Values, ...]:
+    if isinstance(value, v.TupleValue):
+        return value.items
+    literal = solver.form(value.path).expression(value.expression)
+    items = literal.items if isinstance(literal, ex.SequenceExpr) and solver.rules(value.path).static_types else ()
+    return tuple(solver.evaluate(value.path, item) for item in items)
 
 
 def _narrow_to_receiver(solver: Solver, value: v.InstanceValue, receiver: v.AbstractValue | None) -> v.InstanceValue:

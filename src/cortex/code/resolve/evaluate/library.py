@@ -3,12 +3,14 @@
 from collections.abc import Callable
 
 from cortex.code.form import expressions as ex
+from cortex.code.form.access_paths import last_name
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.containers import read_elements, read_items
-from cortex.code.resolve.evaluate.functions import find_result, read_bindings
+from cortex.code.resolve.evaluate.functions import find_result, read_bindings, run_protocol
 from cortex.code.resolve.evaluate.literals import list_keys
 from cortex.code.resolve.evaluate.members import find_members
 from cortex.code.resolve.evaluate.solver import Solver
+from cortex.code.resolve.evaluate.static.type_arguments import build_library_type
 from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, Values, collect, only, unite
 from cortex.code.resolve.rules import LibraryResult
 
@@ -19,12 +21,24 @@ def find_library_result(
     """The result of a call whose callee is outside the tree or unknown."""
     results = solver.rules(path).library_results
     name = callee.name if isinstance(callee, v.OutsideValue) else ""
+    generic = last_name(solver.form(path).expression, call.callee) if call.type_arguments else ""
+    if shape := solver.rules(path).library_types.get(generic):
+        instance = build_library_type(generic, shape, tuple(solver.evaluate(path, one) for one in call.type_arguments))
+        if v.is_specific(instance):
+            return instance
     if name in results:
         return _RESULTS[results[name]](_LibraryCall(solver, path, call, call.arguments)) or UNKNOWN
     method = solver.form(path).expression(call.callee)
     if isinstance(method, ex.AttributeExpr) and (result := results.get("." + method.name)):
         return _RESULTS[result](_LibraryCall(solver, path, call, (method.owner, *call.arguments))) or UNKNOWN
     return only(callee) if not name or solver.rules(path).is_outside_class(name) else UNKNOWN
+
+
+def read_library_property(solver: Solver, path: str, member: ex.AttributeExpr) -> Values:
+    """The value of a member that `LanguageRules.library_properties` describes; nothing for any other."""
+    result = solver.rules(path).library_properties.get(member.name)
+    read = ex.CallExpr(ex.OPAQUE, member.scope, member.line)
+    return _RESULTS[result](_LibraryCall(solver, path, read, (member.owner,))) if result else NOTHING
 
 
 class _LibraryCall:
@@ -61,6 +75,16 @@ class _LibraryCall:
         results |= {v.InstanceValue(one, "constructed") for one in functions if isinstance(one, v.ClassValue)}
         return collect("list", results or UNKNOWN | (functions & only(v.PARAMETER)))
 
+    def pointee(self) -> Values:
+        return unite(
+            [
+                one.elements
+                if isinstance(one, v.CollectionValue) and one.type == "pointer"
+                else run_protocol(self.solver, one, "dereference") | only(one)
+                for one in self.operand(0)
+            ]
+        )
+
     def dictionary(self) -> Values:
         entries = [
             collect("dict", self.solver.evaluate(self.path, value), only(v.ConstantValue("str", name)))
@@ -83,6 +107,15 @@ _RESULTS: dict[LibraryResult, Callable[[_LibraryCall], Values]] = {
     "subject": lambda call: call.operand(0),
     "last_argument": lambda call: call.operand(-1),
     "element": lambda call: call.elements() | call.operand(1),
+    "one_element": _LibraryCall.elements,
+    "one_value": _LibraryCall.values,
+    "keys": lambda call: collect("list", read_items(call.solver, call.elements(), 0)),
+    "first": lambda call: read_items(call.solver, call.operand(0), 0),
+    "second": lambda call: read_items(call.solver, call.operand(0), 1),
+    "flat_mapped": lambda call: collect("list", read_elements(call.solver, read_elements(call.solver, call.mapped()))),
+    "guarded": lambda call: collect("list", call.operand(0)) | UNKNOWN,
+    "iterator": lambda call: collect("pointer", call.elements()),
+    "pointee": _LibraryCall.pointee,
     "item": _LibraryCall.item,
     "elements": lambda call: collect("list", call.elements() or UNKNOWN),
     "values": lambda call: collect("list", call.values()),

@@ -14,6 +14,7 @@ from cortex.code.resolve.evaluate.classes import (
     list_types,
     listed_scopes,
 )
+from cortex.code.resolve.evaluate.generics import specialise
 from cortex.code.resolve.evaluate.literals import read_literal
 from cortex.code.resolve.evaluate.modules import find_module_member, find_namespace_member
 from cortex.code.resolve.evaluate.solver import Site, Solver, structure_query
@@ -40,8 +41,23 @@ def find_defined_member(solver: Solver, owner: v.AbstractValue, name: str, path:
             return find_namespace_member(solver, owner.name, name, path)
         case v.ClassValue() | v.InstanceValue() | v.SuperValue():
             sites = find_class_bindings(solver, _class_of(owner), name, int(isinstance(owner, v.SuperValue)))
-            return frozenset([v.BindingValue(*site, owner) for site in sites])
+            return frozenset([v.BindingValue(*site, owner) for site in sites]) or _find_forwarded(solver, owner, name)
+        case v.TypeVariableValue():
+            bounds = [one for one in solver.evaluate(owner.path, owner.bound) if isinstance(one, v.InstanceValue)]
+            return unite([find_defined_member(solver, one, name, path) for one in bounds])
     return NOTHING
+
+
+def _find_forwarded(solver: Solver, owner: _Object, name: str) -> Values:
+    cls = _class_of(owner)
+    forwards = find_class_bindings(solver, cls, ex.FORWARD, 0) if solver.rules(cls.path).overloads else ()
+    return frozenset(
+        v.BindingValue(*site, target)
+        for forward in forwards
+        for target in specialise(solver, solver.evaluate(*forward), owner, {})
+        if isinstance(target, v.InstanceValue)
+        for site in find_class_bindings(solver, target.type, name, 0)
+    )
 
 
 def _expand_type(solver: Solver, owner: v.AbstractValue) -> Values | list[v.AbstractValue]:
@@ -59,6 +75,8 @@ def _find_member(solver: Solver, owner: v.AbstractValue, name: str, path: str) -
         case v.InstanceValue() | v.ClassValue() | v.SuperValue():
             return _find_object_member(solver, owner, name, path)
         case v.UnknownValue():
+            return only(owner)
+        case v.FunctionValue() | v.SignatureValue() if name in solver.rules(path).invoking_methods:
             return only(owner)
         case v.OutsideValue():
             return _find_outside_member(solver, owner, owner.name, name, path)
@@ -86,6 +104,10 @@ def _find_builtin_member(
     rules = solver.rules(path)
     if owner == v.NULL:
         return NOTHING
+    is_undescribed = rules.library_types and keys.last_word(owner.type) not in rules.library_types
+    if is_undescribed and isinstance(owner, v.CollectionValue) and owner.elements <= v.UNKNOWNS:
+        # Such an outside generic type may hand out, or stand for, one of its arguments.
+        return UNKNOWN
     if (
         rules.items_are_attributes
         and isinstance(owner, v.LiteralValue)
@@ -124,6 +146,8 @@ def _find_object_member(solver: Solver, owner: _Object, name: str, path: str) ->
         )
     if sites:
         return frozenset([v.BindingValue(*site, owner) for site in _choose_by_receiver(solver, owner, sites)])
+    if forwarded := _find_forwarded(solver, owner, name):
+        return forwarded
     if name in solver.rules(path).own_class_names:
         return only(cls)
     base = find_foreign_base(solver, cls)

@@ -6,6 +6,7 @@ from itertools import takewhile
 
 from cortex.code.form import expressions as ex
 from cortex.code.form import keys
+from cortex.code.form.access_paths import last_name
 from cortex.code.resolve.evaluate.bindings import assigned_expression, defined_flags, final_bindings
 from cortex.code.resolve.evaluate.solver import Site, Solver, structure_query, value_query
 from cortex.code.resolve.evaluate.values import (
@@ -104,19 +105,26 @@ def _choose_definitions(solver: Solver, full_name: str, asking_path: str) -> Val
     sites = list(solver.listed(keys.MEMBER + full_name, asking_path))
     flags = {site: defined_flags(solver.form(site[0]), site[1]) for site in sites}
     sites = [site for site in sites if "declaration" not in flags[site]] or sites
-    if partial := [site for site in sites if "partial" in flags[site]]:
-        return only(BindingValue(*partial[0]))
-    rivals: dict[int, list[Site]] = {}
+    rivals: dict[tuple[str, ...], list[Site]] = {}
     for site in sites:
-        rivals.setdefault(_count_overload_parameters(solver, site), []).append(site)
+        rivals.setdefault(_spell_signature(solver, site), []).append(site)
     return frozenset(BindingValue(*site) for group in rivals.values() for site in _keep_nearest(group, asking_path))
 
 
-def _count_overload_parameters(solver: Solver, binding: Site) -> int:
+def _spell_signature(solver: Solver, binding: Site) -> tuple[str, ...]:
+    """What tells overloads apart, without evaluating anything."""
     form = solver.form(binding[0])
     value = assigned_expression(form, binding[1])
-    is_overload = solver.rules(binding[0]).overloads
-    return len(form.scope(value.scope).parameters) if is_overload and isinstance(value, ex.DefinitionExpr) else 0
+    if not solver.rules(binding[0]).overloads or not isinstance(value, ex.DefinitionExpr):
+        return ()
+    scope = form.scope(value.scope)
+    types = [
+        builtin.type
+        if isinstance(builtin := form.expression(one.declared), ex.ConstantExpr)
+        else last_name(form.expression, one.declared)
+        for one in scope.parameters
+    ]
+    return scope.kind, str(scope.type_parameters), *types
 
 
 def _keep_nearest(sites: list[Site], asking_path: str) -> list[Site]:

@@ -5,23 +5,35 @@ from cortex.code.form import keys
 from cortex.code.form.scopes import END_OF_FILE, FormScope
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.bindings import assigned_expression, reaching_bindings
-from cortex.code.resolve.evaluate.functions import evaluate_bindings
+from cortex.code.resolve.evaluate.functions import evaluate_bindings, read_bindings
 from cortex.code.resolve.evaluate.generics import find_receivers
 from cortex.code.resolve.evaluate.members import find_defined_member, find_members
 from cortex.code.resolve.evaluate.modules import find_module, find_module_member, find_namespace_member
 from cortex.code.resolve.evaluate.solver import Solver, value_query
+from cortex.code.resolve.evaluate.static.extensions import find_extension_functions
+from cortex.code.resolve.evaluate.static.namesakes import may_be_called, select_by_use
 from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, Values, only, unite
+
+_SPECIFIER_PARTS_MAX = 16
 
 NamedExpression = ex.NameExpr | ex.AttributeExpr | ex.StoreExpr | ex.ImportExpr
 
 
 def look_up(solver: Solver, path: str, index: int, expression: NamedExpression) -> Values:
     """The bindings that an expression refers to, or its values where the tree has no binding for it."""
-    if isinstance(expression, ex.NameExpr):
-        return _look_up_name(solver, path, index, expression)
     if isinstance(expression, ex.ImportExpr):
         return _look_up_import(solver, path, expression)
-    return find_members(solver, solver.evaluate(path, expression.owner), expression.name, path)
+    if isinstance(expression, ex.NameExpr):
+        found = _look_up_name(solver, path, index, expression)
+    else:
+        owners = solver.evaluate(path, expression.owner)
+        found = find_members(solver, owners, expression.name, path)
+        if solver.rules(path).overloads and (
+            extensions := find_extension_functions(solver, owners, expression.name, path)
+        ):
+            members = frozenset(one for one in found if isinstance(one, v.BindingValue))
+            found = members | (extensions - UNKNOWN) | (owners & v.UNKNOWNS) or UNKNOWN
+    return select_by_use(solver, path, expression, found) if solver.rules(path).overloads else found
 
 
 def _look_up_import(solver: Solver, path: str, statement: ex.ImportExpr) -> Values:
@@ -29,6 +41,14 @@ def _look_up_import(solver: Solver, path: str, statement: ex.ImportExpr) -> Valu
     full_name = keys.join_names(statement.specifier, statement.name)
     if module is not None:
         return _import_from(solver, path, module, statement.name)
+    separator = solver.rules(path).member_separator
+    if separator and 0 < statement.specifier.count(separator) <= _SPECIFIER_PARTS_MAX:
+        outer, _, last = statement.specifier.rpartition(separator)
+        inner = read_bindings(
+            solver, _look_up_import(solver, path, ex.ImportExpr(last, statement.scope, statement.line, outer))
+        )
+        if not any(isinstance(one, v.OutsideValue) for one in inner):
+            return find_members(solver, inner, statement.name, path)
     if not solver.rules(path).shared_namespaces:
         return only(v.OutsideValue(full_name))
     found = only(v.NamespaceValue(""))
@@ -55,6 +75,7 @@ def _look_up_name(solver: Solver, path: str, index: int, use: ex.NameExpr) -> Va
     form = solver.form(path)
     scope_index: int | None = use.scope
     position, block = END_OF_FILE if use.is_type else index, use.block
+    variables = NOTHING
     while scope_index is not None:
         scope = form.scope(scope_index)
         if scope.kind in ("class", "extension"):
@@ -67,13 +88,15 @@ def _look_up_name(solver: Solver, path: str, index: int, use: ex.NameExpr) -> Va
             found = frozenset(one for one in found if _may_be_type(solver, one))
         if not found and (scope.wildcards or scope.namespace is not None):
             found = _find_shared(solver, path, scope, use.name, index if scope_index == use.scope else END_OF_FILE)
-        if found:
+        if found and use.is_called and solver.rules(path).implicit_receiver and not may_be_called(solver, found):
+            variables = variables or found
+        elif found:
             return found
         if scope.kind == "function":
             # A function runs later, so it sees the scopes around it as they are at their end.
             position = END_OF_FILE
         scope_index, block = scope.parent, scope.block
-    return _find_global(solver, path, use.name)
+    return variables or _find_global(solver, path, use.name)
 
 
 def _may_be_type(solver: Solver, found: v.AbstractValue) -> bool:
@@ -122,7 +145,14 @@ def _find_in_type(solver: Solver, part: v.ScopeValue, index: int, use: ex.NameEx
 @value_query
 def _find_implicit_member(solver: Solver, part: v.ScopeValue, name: str) -> Values:
     receivers = find_receivers(solver, part.path, part.scope)
-    return unite([find_defined_member(solver, receiver, name, part.path) for receiver in receivers])
+    return _find_visible_members(solver, receivers, name, part.path)
+
+
+def _find_visible_members(solver: Solver, owners: Values, name: str, path: str) -> Values:
+    members = unite([find_defined_member(solver, owner, name, path) for owner in owners])
+    if solver.rules(path).implicit_extensions:
+        members |= find_extension_functions(solver, owners, name, path) - UNKNOWN
+    return members
 
 
 def _find_shared(solver: Solver, path: str, scope: FormScope, name: str, position: int) -> Values:
@@ -134,7 +164,7 @@ def _find_shared(solver: Solver, path: str, scope: FormScope, name: str, positio
         namespace = (namespace.rpartition(".")[0] or None) if solver.rules(path).nested_namespaces else None
     for wildcard in reversed(scope.wildcards):
         owners = solver.evaluate(path, wildcard) if wildcard < position else NOTHING
-        if found := unite([find_defined_member(solver, owner, name, path) for owner in owners]):
+        if found := _find_visible_members(solver, owners, name, path):
             return found
     return NOTHING
 
@@ -147,7 +177,23 @@ def _find_global(solver: Solver, path: str, name: str) -> Values:
             return found
     if rules.shared_namespaces and (found := find_namespace_member(solver, "", name, path)):
         return found
+    if found := _find_without_import(solver, path, name):
+        return found
     if (module := rules.find_global_module(path, name)) is not None:
         return only(v.ModuleValue(rules, module))
     outside_name = rules.global_name(name)
     return UNKNOWN if outside_name is None else only(v.OutsideValue(outside_name))
+
+
+def _find_without_import(solver: Solver, path: str, name: str) -> Values:
+    """What other files make visible: by a global import, by being included, or as a macro."""
+    rules = solver.rules(path)
+    for site in solver.listed(keys.GLOBAL_IMPORTS, path) if rules.shared_namespaces else ():
+        if found := _find_visible_members(solver, solver.evaluate(*site), name, path):
+            return found
+    files = rules.find_defining_files(path, name)
+    return frozenset(
+        v.BindingValue(file, one.expression)
+        for file in files
+        for one in solver.form(file).scope(0).bindings.get(name, ())
+    )

@@ -1,32 +1,49 @@
 """Picks among functions of one name by the number and the types of a call's arguments."""
 
 from cortex.code.form import expressions as ex
+from cortex.code.form.keys import last_word
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.arguments import count_bound_parameters, match_arguments
-from cortex.code.resolve.evaluate.classes import list_ancestors
+from cortex.code.resolve.evaluate.classes import list_ancestors, list_types
 from cortex.code.resolve.evaluate.solver import Solver
+from cortex.code.resolve.evaluate.static.type_arguments import select_by_arity
 from cortex.code.resolve.evaluate.values import Values
 from cortex.code.resolve.rules import LanguageRules
 
 # Costs of passing an argument. The same type costs 0, and a base class its distance.
-_CONVERSION = 20
+CONVERSION = 20
 _UNDECIDED = 30
-_MISMATCH = 1_000
+_REST = 40
+_EXTENSION = 200
+MISMATCH = 1_000
 _WRONG_COUNT = 100_000
 
 
 def choose_overloads(solver: Solver, path: str, call: ex.CallExpr, callees: Values) -> Values:
     """Drop the functions that fit a call worse than another of the same name."""
-    if len(callees) < 2 or not solver.rules(path).overloads:
+    if (len(callees) < 2 and call.kind != "operator") or not solver.rules(path).overloads:
         return callees
+    callees = select_by_arity(solver, callees, len(call.type_arguments))
     groups: dict[tuple[str, v.AbstractValue | None], list[v.FunctionValue]] = {}
     for callee in callees:
         if isinstance(callee, v.FunctionValue):
             groups.setdefault((solver.scope(callee).name, callee.receiver), []).append(callee)
     for group in groups.values():
         costs = {function: _rate_function(solver, path, call, function) for function in group}
-        callees -= {function for function in group if costs[function] > min(costs.values())}
+        # Syntax only implies a call of a method that takes its operands.
+        best = (
+            min(*costs.values(), _WRONG_COUNT - 1)
+            if call.kind == "operator" and len(group) == 1 and not _is_separate(solver, group[0])
+            else min(costs.values())
+        )
+        callees -= {function for function in group if costs[function] > best}
     return callees
+
+
+def _is_separate(solver: Solver, function: v.FunctionValue) -> bool:
+    """Whether a function's parameters may differ from its calls: it is static, or a prototype has its defaults."""
+    scope = solver.scope(function)
+    return "static" in scope.flags or solver.form(function.path).scope(scope.parent or 0).kind == "extension"
 
 
 def _rate_function(solver: Solver, path: str, call: ex.CallExpr, function: v.FunctionValue) -> int:
@@ -34,46 +51,66 @@ def _rate_function(solver: Solver, path: str, call: ex.CallExpr, function: v.Fun
     matches = match_arguments(solver, call, function)
     filled = {position for _, position in matches} | set(range(count_bound_parameters(solver, function)))
     unfilled = [parameter for position, parameter in enumerate(parameters) if position not in filled]
-    if None in filled or any(one.default is None and one.kind == "positional" for one in unfilled):
-        return _WRONG_COUNT
-    cost = len(unfilled) + any(parameter.kind == "rest" for parameter in parameters)
+    if None in filled:
+        return 2 * _WRONG_COUNT
+    scope = solver.scope(function)
+    cost = len(unfilled) + _REST * any(parameter.kind == "rest" for parameter in parameters)
+    cost += _WRONG_COUNT * any(one.default is None and one.kind == "positional" for one in unfilled)
+    cost += MISMATCH * (0 < len(call.type_arguments) != scope.type_parameters)
+    if "extension" in scope.flags and function.receiver is not None and parameters:
+        receivers = solver.evaluate(function.path, parameters[0].declared)
+        cost += _EXTENSION + _rate_values(solver, path, receivers, v.only(function.receiver))
     for argument, position in matches:
         declared = solver.evaluate(function.path, parameters[position or 0].declared)
-        passed = solver.evaluate(path, argument)
-        cost += min(
-            [_rate_argument(solver, path, wanted, one) for wanted in declared for one in passed], default=_UNDECIDED
-        )
+        cost += _rate_values(solver, path, declared, solver.evaluate(path, argument))
     return cost
 
 
-def _rate_argument(solver: Solver, path: str, declared: v.AbstractValue, passed: v.AbstractValue) -> int:
+def _rate_values(solver: Solver, path: str, declared: Values, passed: Values) -> int:
+    return min([rate_argument(solver, path, wanted, one) for wanted in declared for one in passed], default=_UNDECIDED)
+
+
+def rate_argument(solver: Solver, path: str, declared: v.AbstractValue, passed: v.AbstractValue) -> int:
+    """The cost of passing a value to a parameter of a type."""
+    if declared == passed and not isinstance(passed, v.UnknownValue):
+        return 0
+    if isinstance(passed, v.ClassValue) and not isinstance(declared, v.SignatureValue):
+        passed = v.InstanceValue(passed, "constructed")
+    if (
+        isinstance(passed, v.TypeVariableValue)
+        and not passed.bound
+        and not isinstance(declared, v.TypeVariableValue | v.UnknownValue)
+    ):
+        return _UNDECIDED + 1
     undecided = (v.UnknownValue, v.TypeVariableValue)
     if isinstance(declared, undecided) or isinstance(passed, undecided) or passed == v.NULL:
         return _UNDECIDED
     if isinstance(passed, v.InstanceValue):
         ancestors = list_ancestors(solver, passed.type)
-        wanted = declared.type if isinstance(declared, v.InstanceValue) else declared
-        return ancestors.index(wanted) if wanted in ancestors else _MISMATCH
+        wanted = (
+            declared if isinstance(declared, v.ConstantValue | v.SignatureValue) else list_types(v.only(declared))[0]
+        )
+        return ancestors.index(wanted) if wanted in ancestors else MISMATCH
     if isinstance(passed, v.FunctionValue | v.SignatureValue):
         if not isinstance(declared, v.SignatureValue):
-            return _CONVERSION if isinstance(declared, v.InstanceValue) else _UNDECIDED
+            return CONVERSION if isinstance(declared, v.InstanceValue) else _UNDECIDED
         parameters = solver.scope(passed).parameters if isinstance(passed, v.FunctionValue) else passed.parameters
-        return abs(len(parameters) - len(declared.parameters))
+        return CONVERSION * abs(len(parameters) - len(declared.parameters))
     return _rate_outside_argument(solver.rules(path), declared, passed)
 
 
 def _rate_outside_argument(rules: LanguageRules, declared: v.AbstractValue, passed: v.AbstractValue) -> int:
     declared_name, passed_name = _name_outside_type(rules, declared), _name_outside_type(rules, passed)
     if not declared_name or not passed_name:
-        return _MISMATCH
+        return MISMATCH
     if declared_name == passed_name:
         return 0
     if not rules.accepts_type(declared_name, passed_name):
-        return _MISMATCH
-    return _CONVERSION + (isinstance(declared, v.CONTAINERS) != isinstance(passed, v.CONTAINERS))
+        return MISMATCH
+    return CONVERSION + (isinstance(declared, v.CONTAINERS) != isinstance(passed, v.CONTAINERS))
 
 
 def _name_outside_type(rules: LanguageRules, value: v.AbstractValue) -> str:
     if isinstance(value, v.ConstantValue | v.LiteralValue | v.CollectionValue | v.TupleValue):
-        return rules.literal_type_name(value.type)
-    return value.name if isinstance(value, v.OutsideValue) else ""
+        return rules.literal_type_name(last_word(value.type))
+    return rules.literal_type_name(last_word(value.name)) if isinstance(value, v.OutsideValue) else ""

@@ -27,6 +27,8 @@ def evaluate_parameter(solver: Solver, path: str, _index: int, expression: ex.Pa
     """The values of a parameter at the solver's level."""
     function = v.FunctionValue(path, expression.scope)
     scope = solver.scope(function)
+    if expression.position == ex.LAMBDA_RECEIVER:
+        return _infer_from_callee(solver, function, expression.position) or UNKNOWN
     parameter = scope.parameters[expression.position]
     if parameter.kind == "receiver" and not parameter.declared:
         return find_receivers(solver, path, scope.parent or 0, "class" if "class_method" in scope.flags else "instance")
@@ -37,7 +39,11 @@ def evaluate_parameter(solver: Solver, path: str, _index: int, expression: ex.Pa
     )
     if parameter.kind in ("rest", "keyword_rest"):
         if is_final(solver, path, declared):
-            return v.collect("tuple", declared) if parameter.kind == "rest" else v.collect("dict", declared, UNKNOWN)
+            return (
+                v.collect("array" if solver.rules(path).overloads else "tuple", declared)
+                if parameter.kind == "rest"
+                else v.collect("dict", declared, UNKNOWN)
+            )
         declared = NOTHING
     if is_final(solver, path, declared):
         return declared
@@ -69,7 +75,11 @@ def _read_passed(solver: Solver, site: Site, function: v.FunctionValue, position
     if not isinstance(call, ex.CallExpr) or function.role == "passed":
         return UNKNOWN
     if function.role == "callback":
-        return _read_library_elements(solver, path, call) or UNKNOWN
+        return (
+            _read_library_elements(solver, path, call) or UNKNOWN
+            if solver.rules(path).element_callers is None
+            else UNKNOWN
+        )
     return read_argument(solver, path, call, function, position)
 
 
@@ -105,7 +115,12 @@ def _infer_from_callee(solver: Solver, function: v.FunctionValue, position: int)
         if not isinstance(call, ex.CallExpr) or call.kind != "call" or definition not in list_arguments(call):
             continue
         for callee in find_targets(solver, path, index):
-            if isinstance(callee, v.OutsideValue) and position == 0:
+            if isinstance(callee, v.OutsideValue) and (callers := solver.rules(path).element_callers) is not None:
+                if position >= 0 and "." + callee.name.rpartition(".")[2] in callers:
+                    elements = _read_library_elements(solver, path, call)
+                    is_spread = len(solver.scope(function).parameters) > 1
+                    found.append(read_elements(solver, elements, position) if is_spread else elements)
+            elif isinstance(callee, v.OutsideValue) and position == 0:
                 found.append(_read_library_elements(solver, path, call))
             elif isinstance(callee, v.FunctionValue) and callee.role == "direct":
                 expected = _find_expected_type(solver, path, call, callee, definition)
@@ -126,7 +141,9 @@ def _find_expected_type(solver: Solver, path: str, call: ex.CallExpr, callee: v.
 def _read_parameter_type(solver: Solver, expected: v.AbstractValue, position: int) -> Values:
     """The type of a parameter of a function type, or of the only method of an interface."""
     if isinstance(expected, v.SignatureValue):
-        return unite(expected.parameters[position : position + 1])
+        return (
+            expected.receiver if position == ex.LAMBDA_RECEIVER else unite(expected.parameters[position : position + 1])
+        )
     if not isinstance(expected, v.InstanceValue):
         return NOTHING
     names = [

@@ -11,6 +11,7 @@ from cortex.code.resolve.evaluate.members import find_defined_member, find_forei
 from cortex.code.resolve.evaluate.names import look_up
 from cortex.code.resolve.evaluate.overloads import choose_overloads
 from cortex.code.resolve.evaluate.solver import Solver, value_query
+from cortex.code.resolve.evaluate.static.type_arguments import select_by_arity
 from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, Values, only, unite
 
 _FUNCTION_ARGUMENTS = (ex.NameExpr, ex.AttributeExpr, ex.DefinitionExpr)
@@ -28,6 +29,10 @@ def find_targets(solver: Solver, path: str, index: int) -> Values:
         return unite([_find_implicit_targets(solver, call.kind, one) for one in callees]) | (
             callees & only(v.PARAMETER)
         )
+    if callees and all(isinstance(one, v.SignatureValue) and one.generated for one in callees):
+        return NOTHING
+    if solver.rules(path).overloads:
+        callees = select_by_arity(solver, callees, len(call.type_arguments))
     targets = choose_overloads(solver, path, call, unite([_enter(solver, one) for one in callees])) or UNKNOWN
     if call.kind == "operator":
         return frozenset(
@@ -106,6 +111,8 @@ def _find_callbacks(solver: Solver, path: str, call: ex.CallExpr, targets: Value
             ]
         )
     passed = solver.evaluate_all(path, list_arguments(call))
+    if solver.rules(path).overloads:
+        passed |= unite([_enter(solver, one) for one in passed if isinstance(one, v.ClassValue)])
     functions = [one for one in passed if isinstance(one, v.FunctionValue) and one.role != "wrapped"]
     return frozenset(replace(one, role="callback") for one in functions) | (passed & only(v.PARAMETER))
 

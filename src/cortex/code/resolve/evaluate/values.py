@@ -85,6 +85,8 @@ class SignatureValue(AbstractValue, frozen=True):
 
     parameters: tuple[Values, ...]
     result: Values
+    receiver: Values = frozenset()
+    generated: bool = False
 
 
 class ModuleValue(AbstractValue, frozen=True):

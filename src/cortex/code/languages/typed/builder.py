@@ -1,0 +1,117 @@
+"""The expressions that only the statically typed languages need."""
+
+from collections.abc import Sequence
+
+from tree_sitter import Node
+
+from cortex.code.form import expressions as ex
+from cortex.code.form import keys
+from cortex.code.form.builder import FormBuilder
+from cortex.code.form.expressions import OPAQUE
+
+
+class TypedBuilder(FormBuilder):
+    """Builds the form of a file in one of these languages."""
+
+    def invoke(
+        self,
+        callee: int,
+        arguments: Sequence[int],
+        node: Node,
+        type_arguments: Sequence[int] = (),
+        keywords: Sequence[tuple[str, int]] = (),
+        kind: ex.CallKind = "call",
+    ) -> int:
+        """A call that may have type arguments."""
+        index = self.call(self.mark_called(callee), arguments, node, keywords, kind)
+        call = self.expressions[index]
+        assert isinstance(call, ex.CallExpr)
+        call.type_arguments = tuple(type_arguments)
+        return index
+
+    def call_with_names(
+        self, callee: int, passed: Sequence[tuple[str, int]], node: Node, type_arguments: Sequence[int] = ()
+    ) -> int:
+        """A call whose arguments come with their names, which are empty for positional ones."""
+        positional = [value for name, value in passed if not name]
+        return self.invoke(callee, positional, node, type_arguments, [pair for pair in passed if pair[0]])
+
+    def call_operator(self, owner: int, name: str, arguments: Sequence[int], node: Node) -> int:
+        """A call that the syntax implies, if the type of `owner` has the method."""
+        if isinstance(self.expressions[owner], ex.OpaqueExpr | ex.ConstantExpr):
+            return OPAQUE
+        return self.invoke(self.attribute(owner, name, node), arguments, node, kind="operator")
+
+    def call_base_constructor(self, node: Node) -> None:
+        """The call with which a constructor begins unless it spells out another."""
+        owner = self.enclosing_type()
+        if owner is not None and self.scopes[owner].bases:
+            self.call(self.receiver("super"), [], node, kind="operator")
+
+    def mark_called(self, index: int) -> int:
+        """Say that a name means a function, where a variable may have the same name."""
+        if isinstance(name := self.expressions[index], ex.NameExpr | ex.AttributeExpr):
+            name.is_called = True
+        return index
+
+    def mark_type(self, index: int) -> int:
+        """Say that a name means a type, where a variable or function may have the same name."""
+        if isinstance(name := self.expressions[index], ex.NameExpr):
+            name.is_type = True
+        return index
+
+    def read_item(self, owner: int, method: str, arguments: Sequence[int], node: Node) -> int:
+        """`owner[...]`, which runs `method` for a class of the project."""
+        return self.declared(self.call_operator(owner, method, arguments, node), self.subscript(owner))
+
+    def class_of(self, instance: int) -> int:
+        """The class of an instance, by its name where that is at hand: the search for callers goes by names."""
+        expression = self.expressions[instance]
+        return expression.type if isinstance(expression, ex.InstanceExpr) else self.type_of(instance)
+
+    def own_instance(self) -> int:
+        """An instance of the type whose body is open."""
+        return self.instance(self.scope.start)
+
+    def array_of(self, element: int) -> int:
+        """An array of any length."""
+        return self.collection("array", element)
+
+    def join(self, values: Sequence[int]) -> int:
+        """Any of those values that are known."""
+        known = [value for value in values if value]
+        return self.union(known) if known else OPAQUE
+
+    def generated_function(self, result: int) -> int:
+        """A function that the compiler writes. Calling it gives `result` and no edge."""
+        return self._add(ex.SignatureExpr((), result, generated=True))
+
+    def add_enum_functions(self) -> None:
+        """Declare what the JVM adds to the open enum."""
+        self.bind("values", self.generated_function(self.array_of(self.own_instance())))
+        self.bind("valueOf", self.generated_function(self.own_instance()))
+
+    def receiver_function_type(self, receiver: int, parameters: Sequence[int], result: int) -> int:
+        """A `function_type` in whose lambdas `receiver` is `this`."""
+        return self._add(ex.SignatureExpr(tuple(parameters), result, receiver))
+
+    def lambda_receiver(self) -> int:
+        """The `this` that the open lambda gets from the function to which it is passed."""
+        return self._add(ex.ParameterExpr(self.scope_index, ex.LAMBDA_RECEIVER))
+
+    def alias_parameter(self, position: int) -> int:
+        """A type parameter of a type alias."""
+        return self._add(ex.TypeParameterExpr(ex.ALIAS_SCOPE, position, OPAQUE))
+
+    def forward_members(self, target: int) -> None:
+        """Look in `target` for the members that the open type lacks: a companion object, or what `Deref` gives."""
+        self.bind(ex.FORWARD, target)
+
+    def import_name(self, dotted_name: str, node: Node, alias: str = "") -> None:
+        """Import one member of a package, namespace or class."""
+        owner, _, name = dotted_name.rpartition(".")
+        self.bind(alias or name, self.import_module(owner, node, name), "file")
+
+    def import_everywhere(self, owner: int) -> None:
+        """Like `import_all`, for all files."""
+        self._lists[keys.GLOBAL_IMPORTS].append(owner)

@@ -1,0 +1,323 @@
+"""Lowers the declarations of C and C++."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import ClassVar
+
+from tree_sitter import Node
+
+from cortex.code.form.expressions import OPAQUE
+from cortex.code.form.lowering import code_children
+from cortex.code.form.scopes import ScopeFlag, Visibility
+from cortex.code.languages.typed.c_declarators import Declarator, read_declarator, split_qualifiers
+from cortex.code.languages.typed.c_expressions import CExpressionLowering, position_field
+from cortex.code.languages.typed.nodes import field_of, find_child, find_children, first_child, last_child
+from cortex.code.languages.typed.reparsing import FragmentParser
+from cortex.code.units import Unit
+
+_TYPE_KINDS = {"class_specifier": "class", "enum_specifier": "enum"}
+_TEST_MACROS = frozenset({"TEST", "TEST_F", "TEST_P", "TYPED_TEST", "TYPED_TEST_P"})
+
+
+class CLowering(CExpressionLowering):
+    """All files share the global names. A macro with parameters is a function; a prototype is a `declaration`."""
+
+    comment_gaps = frozenset({"template", "template_parameter_list", "typedef"})
+
+    def __init__(self, source: bytes) -> None:
+        super().__init__(source)
+        self.builder.share_scope()
+        self._fragments = FragmentParser(source, "cpp" if self.has_classes else "c")
+        self._template_parameters: list[str] = []
+        self._in_unnamed_namespace = False
+        self._private_scopes: set[int] = set()
+
+    def read_modifiers(self, node: Node) -> list[str]:
+        function = read_declarator(field_of(node, "declarator")).function
+        words = find_children(node, "storage_class_specifier") + find_children(function, "virtual_specifier")
+        return [self.text(word) for word in words]
+
+    def find_annotations(self, node: Node) -> list[Node]:
+        return find_children(node, "attribute_declaration", "attribute_specifier")
+
+    def visibility_of(self, node: Node) -> Visibility:
+        is_global = self.builder.scope.namespace is not None
+        return (
+            "file" if is_global and (self._in_unnamed_namespace or "static" in self.read_modifiers(node)) else "scope"
+        )
+
+    def is_exported(self, node: Node, unit: Unit) -> bool:
+        if self.builder.units[unit.parent or 0].kind in ("class", "struct"):
+            return unit.parent not in self._private_scopes
+        return not self._in_unnamed_namespace and "static" not in self.read_modifiers(node)
+
+    def on_preproc_include(self, node: Node) -> None:
+        self.builder.import_module(self.field_text(node, "path").strip('"<>'), node)
+
+    def on_preproc_def(self, node: Node) -> None:
+        if body := field_of(node, "value"):
+            self.declare(node, field_of(node, "name"), OPAQUE, self._lower_macro_body(body), "constant")
+
+    def on_preproc_function_def(self, node: Node) -> None:
+        body = field_of(node, "value")
+        with self.define_function("macro", node, field_of(node, "name"), body):
+            self.declare_parameters(node)
+            self.builder.add_return(self._lower_macro_body(body) if body else OPAQUE)
+
+    def _lower_macro_body(self, body: Node) -> int:
+        if self.text(body)[:1].isdigit():
+            return self.builder.constant("int")
+        fragment = self._fragments.parse(body)
+        with self.builder.block():
+            match code_children(first_child(fragment)):
+                case [statement] if statement.type == "expression_statement":
+                    return self.lower_last(statement)
+            return self.lower(fragment)
+
+    def on_struct_specifier(self, node: Node) -> int:
+        tag, body, parent = field_of(node, "name"), field_of(node, "body"), node.parent
+        if body is None:
+            return self.lower_type(tag)
+        declared = read_declarator(field_of(parent, "declarator")).name
+        alias = declared if parent and parent.type == "type_definition" else None
+        if tag is None and (declared is None or (alias is None and node.type == "enum_specifier")):
+            return self.lower(body)
+        name = self.simple_name(tag or alias) or f"<{self.text(declared)}>"
+        kind = _TYPE_KINDS.get(node.type, "struct")
+        with (
+            self.enter_qualifiers(tag),
+            self.define_type(kind, parent if parent and alias else node, tag or alias, body, name) as definition,
+        ):
+            self._declare_template_parameters()
+            self._declare_class_header(node)
+            is_scoped = kind != "enum" or find_child(node, "class", "struct")
+            if is_scoped:
+                self.lower(body)
+            if kind == "struct":
+                self._link_positions(body, sorted({name, self.text(alias) or name}))
+        if not is_scoped:
+            self.lower(body)
+        return self.builder.instance(definition)
+
+    def _declare_class_header(self, node: Node) -> None:
+        if node.type == "class_specifier":
+            self._private_scopes.add(self.builder.scope.unit)
+        for base in code_children(find_child(node, "base_class_clause")):
+            if base.type != "access_specifier":
+                self.builder.add_base(self.lower_type(base))
+
+    def _link_positions(self, body: Node, type_names: list[str]) -> None:
+        """Let each field that may point to a function see what initializer lists put at its position."""
+        fields = [
+            (field, read_declarator(declarator))
+            for field in find_children(body, "field_declaration")
+            for declarator in field.children_by_field_name("declarator")
+        ]
+        for position, (field, declarator) in enumerate(pair for pair in fields if not pair[1].function):
+            if find_child(field, "type_identifier") or any(
+                one.type == "function_declarator" for one in declarator.layers
+            ):
+                for type_name in type_names:
+                    self.builder.bind(position_field(type_name, position), self.builder.function_type((), OPAQUE))
+                    stored = self.builder.attribute(
+                        self.builder.own_instance(), position_field(type_name, position), field
+                    )
+                    self.builder.store(self.builder.receiver(), self.text(declarator.name), stored, field)
+
+    def on_enumerator(self, node: Node) -> None:
+        self.lower_field(node, "value")
+        value = self.builder.own_instance() if self.builder.unit.kind == "enum" else OPAQUE
+        self.declare(node, field_of(node, "name"), value, kind="constant")
+
+    def on_type_definition(self, node: Node) -> None:
+        base, type_node = self.lower_type_field(node), field_of(node, "type")
+        declarators = [read_declarator(child) for child in node.children_by_field_name("declarator")]
+        tag = field_of(type_node, "name") if type_node and type_node.type.endswith("_specifier") else None
+        names_the_body = tag is None and field_of(type_node, "body") is not None
+        for declarator in declarators[names_the_body:]:
+            if self.text(declarator.name) != self.text(tag):
+                self.declare(
+                    node,
+                    declarator.name,
+                    OPAQUE,
+                    self.builder.type_of(self.apply_layers(base, declarator.layers)),
+                    "type",
+                )
+
+    def on_function_definition(self, node: Node) -> None:
+        declarator = read_declarator(field_of(node, "declarator"))
+        body = field_of(node, "body") or find_child(node, "try_statement")
+        if declarator.function is None or declarator.name is None or self.builder.unit.kind == "macro":
+            self.lower_children(body)
+        elif not find_child(node, "delete_method_clause"):
+            self._define(node, declarator, body)
+
+    def _define(self, node: Node, declarator: Declarator, body: Node | None) -> None:
+        name_node, type_node = self.find_last_part(declarator.name), field_of(node, "type")
+        name = self.simple_name(name_node)
+        if name.startswith("operator"):
+            name = name.partition("(")[0] if field_of(name_node, "declarator") else name.replace(" ", "")
+        is_prototype = node.type != "function_definition" and not field_of(node, "default_value")
+        flags: list[ScopeFlag] = ["declaration"] if is_prototype else []
+        with self.enter_qualifiers(declarator.name):
+            is_constructor = type_node is None and name == self.builder.scope.name.rpartition(".")[2]
+            with self.define_function(
+                "constructor" if is_constructor else self.function_kind, node, name_node, body, flags, name
+            ):
+                self._declare_template_parameters()
+                self.declare_parameters(declarator.function)
+                type_node = last_child(find_child(declarator.function, "trailing_return_type")) or type_node
+                pointers = "*" * sum(layer.type == "pointer_declarator" for layer in declarator.layers)
+                self.builder.declare_result(
+                    self.apply_layers(self.lower_type(type_node), declarator.layers[:-1]),
+                    self.text(type_node) + pointers,
+                )
+                if is_prototype:
+                    self.builder.unit.kind = "declaration"
+                self.lower(find_child(node, "field_initializer_list"))
+                self.lower_children(body)
+
+    @contextmanager
+    def enter_qualifiers(self, name: Node | None) -> Iterator[None]:
+        """Open the class `Cart` for the definition of `Cart::total`."""
+        qualifiers, owners = split_qualifiers(name)[0], list[int]()
+        for qualifier in qualifiers:
+            owners.append(self.lower_path(qualifier, owners[-1] if owners else None))
+        if not owners:
+            yield
+            return
+        with self.builder.extension(".".join(map(self.simple_name, qualifiers)), owners[-1]):
+            for owner in owners:
+                self.builder.import_all(owner)
+            if qualifiers[-1].type == "template_type":
+                self._declare_template_parameters()
+            yield
+
+    def _declare_template_parameters(self) -> None:
+        self.declare_type_parameters({name: [] for name in self._template_parameters})
+        self._template_parameters = []
+
+    def on_declaration(self, node: Node) -> None:
+        declarators = [read_declarator(child) for child in node.children_by_field_name("declarator")]
+        is_local = self.builder.scope.kind == "function" or self.builder.block_index
+        if declarators and declarators[0].function and not is_local:
+            self._define(node, declarators[0], None)
+            return
+        base = self.lower_type_field(node)
+        for declarator in declarators:
+            if declarator.function is None:
+                self._declare_variable(node, declarator, base)
+            elif self.has_classes:
+                # The grammar cannot tell `Lock lock(mutex);` from a prototype.
+                parameters = code_children(field_of(declarator.function, "parameters"))
+                self.declare_local(
+                    declarator.name, self.construct(base, list(map(self._lower_as_argument, parameters)), node)
+                )
+
+    def _lower_as_argument(self, parameter: Node) -> int:
+        value, declarator = self.lower_path(field_of(parameter, "type")), field_of(parameter, "declarator")
+        if inner := field_of(declarator, "parameters"):
+            return self.builder.invoke(value, list(map(self._lower_as_argument, code_children(inner))), parameter)
+        return OPAQUE if declarator else value
+
+    def _declare_variable(self, node: Node, declarator: Declarator, base: int) -> None:
+        declared, type_node = self.apply_layers(base, declarator.layers), field_of(node, "type")
+        source = declarator.value or field_of(node, "value") or field_of(node, "default_value")
+        is_extern = "extern" in self.read_modifiers(node)
+        if source is not None and source.type not in ("initializer_list", "argument_list"):
+            value = self.lower(source)
+        else:
+            items = (
+                self.lower_each(source)
+                if source and source.type == "argument_list"
+                else self.initialize(source, declared, type_node)
+            )
+            value = self.builder.join(list(dict.fromkeys(items))) if declarator.layers or not declared else OPAQUE
+            if not (declarator.layers or is_extern or find_child(node, "primitive_type")) and (
+                source or node.type == "declaration"
+            ):
+                self.construct(declared, items, node)
+        if declarator.name and declarator.name.type == "structured_binding_declarator":
+            self.declare_bindings(declarator.name, value)
+        else:
+            with self.enter_qualifiers(declarator.name):
+                self.declare(
+                    node,
+                    self.find_last_part(declarator.name),
+                    declared,
+                    value,
+                    "declaration" if is_extern and not source else "",
+                )
+
+    on_union_specifier = on_enum_specifier = on_class_specifier = on_struct_specifier
+    on_field_declaration = on_declaration
+
+
+class CppLowering(CLowering):
+    """Adds namespaces, templates, constructors and operators. It also reads every `.h` file."""
+
+    has_classes = True
+    operators: ClassVar = {symbol: f"operator{symbol}" for symbol in ("+", "-", "*", "/", "==", "!=", "<", "<<", ">>")}
+
+    def on_namespace_definition(self, node: Node) -> None:
+        name, body = self.field_text(node, "name").replace("::", "."), field_of(node, "body")
+        if name and not find_child(node, "inline"):
+            with self.builder.namespace(name, node, body, shared=True):
+                self.lower(body)
+            return
+        before = self._in_unnamed_namespace
+        self._in_unnamed_namespace = before or not name
+        self.lower(body)
+        self._in_unnamed_namespace = before
+
+    def on_namespace_alias_definition(self, node: Node) -> None:
+        target = self.builder.shared_namespace(self.text(last_child(node)).replace("::", ".").lstrip("."))
+        self.builder.bind(self.field_text(node, "name"), target)
+
+    def on_using_declaration(self, node: Node) -> None:
+        target = last_child(node)
+        if find_child(node, "namespace", "enum"):
+            self.builder.import_all(self.lower_path(target))
+        elif self.builder.scope.kind != "class":
+            self.builder.bind(self.simple_name(target), self.lower_path(target), "file")
+
+    def on_alias_declaration(self, node: Node) -> None:
+        self.declare_alias(node, field_of(node, "name"), field_of(node, "type"), self._template_parameters)
+
+    def on_template_declaration(self, node: Node) -> None:
+        for parameter in code_children(field_of(node, "parameters")):
+            name = field_of(parameter, "declarator") or find_child(parameter, "type_identifier")
+            self._template_parameters.append(self.text(name))
+        self.lower(last_child(node))
+        self._template_parameters = []
+
+    def on_access_specifier(self, node: Node) -> None:
+        if self.text(node) == "private":
+            self._private_scopes.add(self.builder.scope.unit)
+        else:
+            self._private_scopes.discard(self.builder.scope.unit)
+
+    def on_friend_declaration(self, node: Node) -> None:
+        self.lower(find_child(node, "function_definition"))
+
+    def on_field_initializer(self, node: Node) -> None:
+        name, arguments = first_child(node), self.lower_each(last_child(node))
+        # The name is that of a base class or of a field.
+        self.construct(
+            self.lower_type(name) if self.simple_name(name)[:1].isupper() else self.lower_path(name), arguments, node
+        )
+        if len(arguments) == 1:
+            self.builder.store(self.builder.receiver(), self.text(name), arguments[0], node)
+
+    def on_function_definition(self, node: Node) -> None:
+        header, body = field_of(node, "declarator"), field_of(node, "body")
+        match code_children(field_of(header, "parameters")):
+            case [suite, name] if self.text(field_of(header, "declarator")) in _TEST_MACROS:
+                with (
+                    self.builder.extension(self.text(suite), self.lower_name(suite)),
+                    self.builder.function("test", self.text(name), node, name, body),
+                ):
+                    self.describe(self.builder.unit, node)
+                    self.lower_children(body)
+            case _:
+                super().on_function_definition(node)

@@ -1,0 +1,48 @@
+"""Reads the declarators of C and C++, which wrap a name in pointers, arrays and parameter lists."""
+
+from typing import NamedTuple
+
+from tree_sitter import Node
+
+from cortex.code.languages.typed.nodes import field_of, first_child, last_child
+
+_LAYERS = ("function_declarator", "pointer_declarator", "reference_declarator", "array_declarator")
+
+
+class Declarator(NamedTuple):
+    """`layers` go from the outside in, which is the order in which they apply to the type before them."""
+
+    name: Node | None
+    layers: list[Node]
+    value: Node | None
+
+    @property
+    def function(self) -> Node | None:
+        """The layer with the parameters, if the name is a function and not a pointer to one."""
+        return self.layers[-1] if self.layers and self.layers[-1].type.endswith("function_declarator") else None
+
+
+def read_declarator(node: Node | None) -> Declarator:
+    """Take a declarator apart."""
+    layers, value = [], field_of(node, "value")
+    while node is not None and node.type.endswith("_declarator") and node.type != "structured_binding_declarator":
+        if node.type.endswith(_LAYERS):
+            layers.append(node)
+        if node.type.endswith(("parenthesized_declarator", "reference_declarator", "variadic_declarator")):
+            node = last_child(node)
+        else:
+            node = first_child(node) if node.type == "attributed_declarator" else field_of(node, "declarator")
+    # The parameters of `operator bool()` are part of its name's node.
+    if conversion := field_of(split_qualifiers(node)[1], "declarator"):
+        layers += read_declarator(conversion).layers
+    return Declarator(node, layers, value)
+
+
+def split_qualifiers(name: Node | None) -> tuple[list[Node], Node | None]:
+    """The `a` and `b` of `a::b::c`, and the `c`."""
+    qualifiers = []
+    while name is not None and name.type == "qualified_identifier":
+        if qualifier := field_of(name, "scope"):
+            qualifiers.append(qualifier)
+        name = field_of(name, "name")
+    return qualifiers, name

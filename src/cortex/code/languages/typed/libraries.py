@@ -1,0 +1,159 @@
+"""The containers and functions of the standard libraries through which types are followed."""
+
+from collections.abc import Mapping
+from typing import NamedTuple, TypeVar
+
+from cortex.code.resolve.rules import LibraryResult, LibraryShape
+
+_Meaning = TypeVar("_Meaning")
+
+
+class StandardLibrary(NamedTuple):
+    """The tables of `LanguageRules`, each meaning with its names in one string."""
+
+    types: Mapping[LibraryShape, str]
+    results: Mapping[LibraryResult, str]
+    properties: Mapping[LibraryResult, str]
+    element_callers: str
+    other_callers: str
+
+
+def index_by_name(table: Mapping[_Meaning, str]) -> dict[str, _Meaning]:
+    """Turn a table around."""
+    return {name: meaning for meaning, names in table.items() for name in names.split()}
+
+
+JVM = StandardLibrary(
+    types={
+        "list": """List ArrayList LinkedList Set HashSet LinkedHashSet TreeSet SortedSet EnumSet Collection Iterable
+            Iterator Queue Deque ArrayDeque PriorityQueue Stack Stream Optional Future CompletableFuture ThreadLocal
+            AtomicReference WeakReference ImmutableList ImmutableSet Array Sequence MutableList MutableSet
+            MutableCollection listOf mutableListOf emptyList setOf mutableSetOf arrayListOf filterIsInstance""",
+        "map": """Map HashMap LinkedHashMap TreeMap SortedMap EnumMap ConcurrentMap ConcurrentHashMap ImmutableMap
+            MutableMap mapOf mutableMapOf hashMapOf""",
+        "tuple": "Entry Pair Triple Class",
+        "function": "Function BiFunction Supplier Callable",
+        "consumer": "Consumer BiConsumer Predicate BiPredicate UnaryOperator",
+    },
+    results={
+        "subject": """.stream .parallelStream .filter .filterNot .filterNotNull .sorted .sortedBy .distinct .limit .skip
+            .peek .findFirst .findAny .iterator .reversed .subList .take .drop .onEach .orEmpty .toMutableMap
+            java.util.Objects.requireNonNull java.util.Arrays.stream requireNotNull checkNotNull""",
+        "one_element": """.next .orElse .orElseGet .orElseThrow .poll .pop .getFirst .getLast .first .last .single .find
+            .firstOrNull .lastOrNull .singleOrNull .maxByOrNull .minByOrNull .removeLast .removeFirst""",
+        "one_value": ".get .getOrDefault .getOrNull .getOrPut .getOrElse .computeIfAbsent",
+        "elements": ".entrySet .toList .toSet .toMutableList .asSequence",
+        "values": ".values",
+        "keys": ".keySet",
+        "first": ".getKey",
+        "second": ".getValue",
+        "numbered": ".withIndex",
+        "arguments": """java.util.List.of List.of java.util.Set.of Set.of java.util.Optional.of Optional.of .ofNullable
+            .asList .singletonList listOf mutableListOf listOfNotNull setOf arrayOf sequenceOf""",
+        "mapped": ".map .mapNotNull .thenApply",
+        "flat_mapped": ".flatMap .thenCompose",
+        "string": ".toString .substring .trim .joinToString String.format String.valueOf",
+        "number": ".size .length .indexOf .hashCode",
+    },
+    properties={
+        "values": "values",
+        "keys": "keys",
+        "elements": "entries",
+        "first": "key first",
+        "second": "value second",
+    },
+    element_callers=""".forEach .map .flatMap .filter .anyMatch .allMatch .noneMatch .peek .ifPresent .removeIf
+        .mapToInt .mapToLong .mapToDouble .thenApply .thenAccept .thenCompose .mapNotNull .filterNot .any .all .none
+        .count .find .first .last .firstOrNull .lastOrNull .sortedBy .groupBy .associate .associateBy .associateWith
+        .sumOf .maxOf .maxByOrNull .minByOrNull .onEach .partition .joinToString .takeWhile .mapValues""",
+    other_callers=""".orElseGet .computeIfAbsent .sort .sorted .reduce .fold .getOrPut .forEachIndexed repeat
+        buildString""",
+)
+
+DOTNET = StandardLibrary(
+    types={
+        "wrapper": "Task ValueTask Nullable GetService GetRequiredService GetComponent Deserialize",
+        "list": """List IList IReadOnlyList IEnumerable IAsyncEnumerable IQueryable ICollection IReadOnlyCollection
+            HashSet ISet Queue Stack LinkedList Span ReadOnlySpan ImmutableArray ImmutableList DbSet OfType Cast""",
+        "map": "Dictionary IDictionary IReadOnlyDictionary SortedDictionary ConcurrentDictionary",
+        "tuple": "KeyValuePair Tuple ValueTuple",
+        "function": "Func",
+        "consumer": "Action Predicate EventHandler",
+    },
+    results={
+        "subject": ".ConfigureAwait .GetAwaiter .GetResult",
+        "elements": """.Where .OrderBy .OrderByDescending .ThenBy .Distinct .Skip .Take .Concat .Union .Except .ToList
+            .ToArray .ToListAsync .AsEnumerable""",
+        "one_element": """.First .FirstOrDefault .Last .LastOrDefault .Single .SingleOrDefault .ElementAt .Find .Dequeue
+            .Pop .Peek""",
+        "one_value": ".GetValueOrDefault .GetOrAdd",
+        "mapped": ".Select",
+        "flat_mapped": ".SelectMany",
+        "string": ".ToString string.Format string.Join",
+    },
+    properties={
+        "values": "Values",
+        "keys": "Keys",
+        "first": "Key Item1",
+        "second": "Value Item2",
+        "number": "Count Length",
+    },
+    element_callers=""".Where .Select .SelectMany .Any .All .Count .Sum .Min .Max .First .FirstOrDefault .Last .Single
+        .SingleOrDefault .OrderBy .OrderByDescending .ThenBy .GroupBy .ToDictionary .ForEach .Find .RemoveAll""",
+    other_callers="Task.Run .Aggregate .GetOrAdd .Sort",
+)
+
+RUST = StandardLibrary(
+    types={
+        "wrapper": """Box Arc Rc Pin Cow RefCell Mutex RwLock Ref RefMut MutexGuard RwLockReadGuard RwLockWriteGuard
+            Lazy LazyLock Future AsRef Into collect""",
+        "list": "Vec VecDeque HashSet BTreeSet BinaryHeap Option Result Iterator IntoIterator Iter parse downcast_ref",
+        "map": "HashMap BTreeMap IndexMap",
+    },
+    results={
+        "subject": """.clone .to_owned .to_vec .as_ref .as_mut .as_deref .as_slice .as_str .borrow .borrow_mut .cloned
+            .copied .ok .ok_or .ok_or_else .or .or_else .map_err .context .with_context .take .skip .rev .filter .chain
+            .peekable .by_ref .collect .entry Box.new Box.pin std::sync.Arc.new std::sync.Arc.clone std::rc.Rc.new
+            std::rc.Rc.clone std::sync.Mutex.new std::sync.RwLock.new std::cell.RefCell.new std::mem.take""",
+        "one_element": ".unwrap .expect .unwrap_or .unwrap_or_else .unwrap_or_default",
+        "one_value": ".or_insert .or_insert_with .or_default",
+        "elements": """.iter .iter_mut .into_iter .drain .next .peek .find .first .last .last_mut .pop .pop_front
+            .min_by .max_by .min_by_key .max_by_key""",
+        "values": ".get .get_mut .values .values_mut .into_values",
+        "keys": ".keys",
+        "guarded": ".lock .read .write",
+        "numbered": ".enumerate",
+        "zipped": ".zip",
+        "mapped": ".map",
+        "flat_mapped": ".and_then .filter_map .flat_map .find_map",
+        "string": ".to_string String.new String.from",
+        "number": ".len",
+    },
+    properties={},
+    element_callers=""".map .and_then .filter .filter_map .flat_map .find .find_map .for_each .try_for_each .any .all
+        .position .retain .inspect .take_while .skip_while .map_or .is_some_and .sort_by_key .min_by_key .max_by_key""",
+    other_callers=""".map_err .unwrap_or_else .ok_or_else .or_else .or_insert_with .with_context .fold .sort_by .then
+        .spawn""",
+)
+
+CPP = StandardLibrary(
+    types={
+        "wrapper": "function atomic",
+        "pointer": "unique_ptr shared_ptr weak_ptr optional",
+        "list": "vector list deque set unordered_set multiset array span queue stack priority_queue initializer_list",
+        "map": "map unordered_map multimap",
+        "tuple": "pair tuple",
+    },
+    results={
+        "subject": "std.move std.forward .lock .load",
+        "one_element": ".get .release .value .front .back .top",
+        "one_value": ".at",
+        "iterator": ".begin .rbegin .cbegin .find .lower_bound",
+        "string": ".c_str .substr std.string std.to_string",
+        "number": ".size .length strlen",
+    },
+    properties={"first": "first", "second": "second", "pointee": "->"},
+    element_callers="",
+    other_callers="""qsort bsearch atexit pthread_create pthread_once std.sort std.for_each std.transform std.find_if
+        std.any_of std.all_of std.remove_if std.thread std.async""",
+)

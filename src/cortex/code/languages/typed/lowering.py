@@ -1,0 +1,356 @@
+"""What the lowerings of the statically typed languages share."""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from typing import ClassVar
+
+from tree_sitter import Node
+
+from cortex.code.form.expressions import OPAQUE
+from cortex.code.form.lowering import Lowering, code_children
+from cortex.code.form.scopes import ParameterKind, ScopeFlag, Visibility
+from cortex.code.languages.comments import read_doc_comment
+from cortex.code.languages.typed.builder import TypedBuilder
+from cortex.code.languages.typed.nodes import field_of, first_child
+from cortex.code.units import Unit
+
+CONSTRUCTOR = "<init>"
+_COMPARISONS = frozenset({"==", "!=", "<", ">", "<=", ">=", "===", "!==", "&&", "||"})
+_FALLBACKS = frozenset({"??", "?:"})
+_SHORT_CIRCUITS = _FALLBACKS | {"&&", "||"}
+
+
+def lower_literal(type_name: str) -> Callable[[Lowering, Node], int]:
+    """Make a handler for nodes whose value is always of one built-in type."""
+
+    def lower(lowering: Lowering, node: Node) -> int:
+        lowering.lower_children(node)
+        return lowering.builder.constant(type_name)
+
+    return lower
+
+
+class TypedLowering(Lowering):
+    """A lowering in which the value of a type's node is an instance of that type."""
+
+    # Node types of a dotted name, with the fields of its qualifier and of its last part.
+    qualified_names: ClassVar[dict[str, tuple[str, str]]] = {}
+    # Node types of a name with type arguments. The name is the first child, the list of arguments the last.
+    generic_names: ClassVar[frozenset[str]] = frozenset()
+    # The methods behind binary operators.
+    operators: ClassVar[dict[str, str]] = {}
+    # Modifiers that make a unit part of the public interface.
+    exporting_modifiers: ClassVar[frozenset[str]] = frozenset({"public", "protected"})
+    # Node types that may stand between a declaration and its comment.
+    comment_gaps: ClassVar[frozenset[str]] = frozenset()
+
+    def __init__(self, source: bytes) -> None:
+        super().__init__(source)
+        self.builder: TypedBuilder = TypedBuilder(source)
+        self._alias_parameters: list[str] = []
+        self._variable_types: dict[tuple[int, str], int] = {}
+
+    def read_modifiers(self, node: Node) -> list[str]:
+        """The keywords before a declaration."""
+        return []
+
+    def find_annotations(self, node: Node) -> list[Node]:
+        """The annotations or attributes of a declaration."""
+        return []
+
+    def is_exported(self, node: Node, unit: Unit) -> bool:
+        """Whether code outside the project may use a declaration."""
+        parent, modifiers = self.builder.units[unit.parent or 0], self.read_modifiers(node)
+        if parent.kind in ("interface", "trait"):
+            return parent.exported and "private" not in modifiers
+        return not self.exporting_modifiers.isdisjoint(modifiers)
+
+    def describe(self, unit: Unit, node: Node) -> None:
+        """Give a unit the comment, annotations and visibility of its declaration."""
+        annotations = self.find_annotations(node)
+        unit.docstring = read_doc_comment(self.source, node, self.comment_gaps)
+        unit.decorators = tuple(" ".join(self.text(annotation).lstrip("@").split()) for annotation in annotations)
+        if "override" in self.read_modifiers(node):
+            unit.decorators += ("override",)
+        unit.exported = self.is_exported(node, unit)
+        for annotation in annotations:
+            self.lower(annotation)
+
+    def visibility_of(self, node: Node) -> Visibility:
+        """Where the name of a declaration in the open scope can be used."""
+        return "scope"
+
+    @property
+    def function_kind(self) -> str:
+        """The kind of unit that a function in the open scope is."""
+        return "method" if self.builder.scope.kind in ("class", "extension") else "function"
+
+    @contextmanager
+    def define_function(
+        self,
+        kind: str,
+        node: Node,
+        name_node: Node | None,
+        body: Node | None,
+        flags: Sequence[ScopeFlag] = (),
+        name: str = "",
+    ) -> Iterator[None]:
+        """Open a named function, and bind it afterwards."""
+        name = name or self.text(name_node)
+        if self.builder.scope.kind == "class" and "static" in self.read_modifiers(node):
+            flags = [*flags, "static"]
+        with self.builder.function(kind, name, node, name_node, body, flags) as function:
+            self.describe(self.builder.unit, node)
+            yield
+        self.builder.bind(CONSTRUCTOR if kind == "constructor" else name, function, self.visibility_of(node))
+
+    @contextmanager
+    def define_type(
+        self, kind: str, node: Node, name_node: Node | None, body: Node | None, name: str = ""
+    ) -> Iterator[int]:
+        """Open a named type, and bind it afterwards."""
+        name = name or self.text(name_node)
+        flags: list[ScopeFlag] = ["partial"] if "partial" in self.read_modifiers(node) else []
+        with self.builder.type_definition(kind, name, node, name_node, body, flags) as definition:
+            self.describe(self.builder.unit, node)
+            yield definition
+        self.builder.bind(name, definition, self.visibility_of(node))
+
+    def define_anonymous_class(self, base_name: str, bases: Sequence[int], body: Node) -> int:
+        """Lower a class that is named after its base, such as `<Runnable>`, and return its instance."""
+        with self.builder.type_definition("class", f"<{base_name}>", body, None, body) as definition:
+            self.builder.unit.exported = False
+            for base in bases:
+                self.builder.add_base(base)
+            self.lower_children(body)
+        return self.builder.instance(definition)
+
+    def declare(self, node: Node, name_node: Node | None, declared: int, value: int = OPAQUE, kind: str = "") -> None:
+        """Declare a variable. Outside of functions and blocks it is a unit."""
+        builder, name = self.builder, self.text(name_node)
+        if not name:
+            return
+        self._variable_types[builder.scope_index, name] = declared
+        value = builder.declared(declared, value)
+        if builder.scope.kind == "function" or builder.block_index:
+            builder.bind(name, value, "block")
+        else:
+            kind = kind or ("field" if builder.scope.kind == "class" else "variable")
+            self.describe(builder.variable(kind, name, value, node, name_node, self.visibility_of(node)), node)
+
+    def declare_local(self, name_node: Node | None, value: int) -> None:
+        """Declare the variable of a pattern or loop."""
+        if name_node is not None:
+            self._variable_types[self.builder.scope_index, self.text(name_node)] = value
+            self.builder.bind(self.text(name_node), value, "block")
+
+    def declare_alias(
+        self, node: Node, name_node: Node | None, aliased: Node | None, parameters: Iterable[str]
+    ) -> None:
+        """Declare another name for a type, with the names of its type parameters."""
+        self._alias_parameters = list(parameters)
+        self.declare(node, name_node, OPAQUE, self.builder.type_of(self.lower_type(aliased)), "type")
+        self._alias_parameters = []
+
+    def declare_enum_constant(self, node: Node, name_node: Node | None, body: Node | None) -> None:
+        """Declare a constant of the open enum, which with a body has a class of its own."""
+        value = self.builder.own_instance()
+        if body is not None:
+            value = self.define_anonymous_class(
+                self.text(name_node), [self.builder.type_name(self.builder.scope.name, node)], body
+            )
+        self.declare(node, name_node, value, kind="constant")
+
+    def declare_parameter(
+        self,
+        name_node: Node | None,
+        type_node: Node | None,
+        kind: ParameterKind = "positional",
+        default: Node | None = None,
+        declared: int | None = None,
+        type_text: str = "",
+    ) -> int:
+        """Declare the next parameter. `declared` and `type_text` replace what `type_node` says."""
+        name = self.text(name_node)
+        declared = self.lower_type(type_node) if declared is None else declared
+        self._variable_types[self.builder.scope_index, name] = declared
+        return self.builder.parameter(
+            name,
+            kind,
+            declared=declared,
+            default=self.lower(default) if default else None,
+            type_text=type_text or self.text(type_node),
+            default_text=self.text(default),
+        )
+
+    def declare_result(self, type_node: Node | None) -> None:
+        """Declare the result of the open function, if the source does."""
+        if type_node is not None:
+            self.builder.declare_result(self.lower_type(type_node), self.text(type_node))
+
+    def declare_type_parameters(self, bounds: dict[str, list[Node]]) -> None:
+        """Declare type parameters, each with the types that it must extend."""
+        for name, types in bounds.items():
+            self.builder.type_parameter(name, self.builder.join([self.lower_type(bound) for bound in types]))
+
+    def assign_variable(self, name_node: Node, value: int) -> None:
+        """Assign to a bare name, which keeps its declared type."""
+        builder, name = self.builder, self.text(name_node)
+        index: int | None = builder.scope_index
+        while index is not None and (index, name) not in self._variable_types:
+            index = builder.scopes[index].parent
+        if index is not None and index == builder.enclosing_type():
+            builder.store(builder.receiver(), name, value, name_node)
+            return
+        previous = self.lower_name(name_node)
+        if index is not None and builder.scopes[index].kind != "class":
+            declared = self._variable_types[index, name]
+            builder.assign(
+                name, builder.declared(declared, value) if declared else self.builder.join([previous, value])
+            )
+
+    def split_member(self, node: Node) -> tuple[Node | None, Node | None]:
+        """The owner and the name of `owner.name`; no name for any other node."""
+        return None, None
+
+    def on_assignment_expression(self, node: Node) -> int:
+        target, value = field_of(node, "left"), self.lower_field(node, "right")
+        owner, name = self.split_member(target) if target else (None, None)
+        if name is not None:
+            self.store_member(self.lower(owner), name, value)
+        elif target is not None and target.type == "identifier":
+            self.assign_variable(target, value)
+        else:
+            self.lower(target)
+        return value
+
+    def store_member(self, owner: int, name: Node, value: int) -> None:
+        """`owner.name = value`."""
+        self.builder.store(owner, self.text(name), value, name)
+
+    def lower_member(self, node: Node) -> int:
+        """A handler for `owner.name`."""
+        owner, name = self.split_member(node)
+        return self.lower_path(name, self.lower(owner))
+
+    def lower_path(self, node: Node | None, owner: int | None = None) -> int:
+        """What a name refers to, within `owner` if there is one. It may be dotted and have type arguments."""
+        if node is None:
+            return OPAQUE
+        if node.type in self.generic_names:
+            return self.lower_path(first_child(node), owner)
+        if fields := self.qualified_names.get(node.type):
+            qualifier = field_of(node, fields[0])
+            owner = self.lower_path(qualifier, owner) if qualifier else self.builder.shared_namespace()
+            return self.lower_path(field_of(node, fields[1]), owner)
+        name = self.text(node)
+        if owner is not None:
+            return self.builder.attribute(owner, name, node)
+        if name in self._alias_parameters:
+            return self.builder.alias_parameter(self._alias_parameters.index(name))
+        return self.builder.name(name, node)
+
+    def find_last_part(self, node: Node | None) -> Node | None:
+        """The end of a dotted name or member access, with its type arguments."""
+        while node is not None and (fields := self.qualified_names.get(node.type)):
+            node = field_of(node, fields[1])
+        return node and (self.split_member(node)[1] or node)
+
+    def simple_name(self, node: Node | None) -> str:
+        """A name without its qualifier and type arguments."""
+        node = self.find_last_part(node)
+        if node is not None and node.type in self.generic_names:
+            return self.simple_name(first_child(node))
+        return self.text(node)
+
+    def lower_type_arguments(self, node: Node | None) -> list[int]:
+        """The type arguments at the end of a name."""
+        node = self.find_last_part(node)
+        if node is None or node.type not in self.generic_names:
+            return []
+        return [self.lower_type(child) for child in code_children(node.children[-1]) if child.type != "lifetime"]
+
+    def lower_named_type(self, node: Node) -> int:
+        """A handler for the name of a type."""
+        return self.builder.instance(self.builder.mark_type(self.lower_path(node)), self.lower_type_arguments(node))
+
+    def lower_type(self, node: Node | None) -> int:
+        """An instance of a type. Unlike `lower`, it takes any name for that of a type."""
+        if node is not None and (
+            node.type == "identifier" or node.type in self.qualified_names or node.type in self.generic_names
+        ):
+            return self.lower_named_type(node)
+        return self.lower(node)
+
+    def lower_type_field(self, node: Node) -> int:
+        """The type in the field `type`: a handler for pointers, references and nullable types."""
+        return self.lower_type(field_of(node, "type"))
+
+    def lower_builtin_type(self, node: Node) -> int:
+        """A handler for `int` and its like."""
+        return OPAQUE if self.text(node) == "object" else self.builder.constant(self.text(node))
+
+    def lower_cast(self, node: Node) -> int:
+        """A handler for casts."""
+        return self.builder.declared(self.lower_type_field(node), self.lower_field(node, "value"))
+
+    def lower_conditional(self, node: Node) -> int:
+        """A handler for a condition that chooses between two values."""
+        self.lower_field(node, "condition")
+        return self.builder.join([self.lower_field(node, "consequence"), self.lower_field(node, "alternative")])
+
+    def lower_value_block(self, node: Node) -> int:
+        """A handler for a block whose value is that of its last statement."""
+        with self.builder.block():
+            return self.lower_last(node)
+
+    def lower_return(self, node: Node) -> None:
+        """A handler for `return`."""
+        self.builder.add_return(self.lower_last(node))
+
+    def lower_body(self, body: Node | None) -> None:
+        """Lower the body of the open function, and return its value if it is an expression."""
+        if value := self.lower(body):
+            self.builder.add_return(value)
+
+    def lower_this(self, node: Node) -> int:
+        """A handler for `this`."""
+        return self.builder.receiver()
+
+    def lower_super(self, node: Node) -> int:
+        """A handler for `super`."""
+        return self.builder.receiver("super")
+
+    def on_type_identifier(self, node: Node) -> int:
+        return self.lower_named_type(node)
+
+    def on_identifier(self, node: Node) -> int:
+        return self.lower_name(node)
+
+    def on_binary_expression(self, node: Node) -> int:
+        operator = self.field_text(node, "operator")
+        left, right = self.lower_field(node, "left"), self.lower_field(node, "right")
+        if operator in _SHORT_CIRCUITS:
+            self.builder.count_branch()
+        if operator in _FALLBACKS:
+            return self.builder.join([left, right])
+        if operator in self.operators:
+            self.builder.call_operator(left, self.operators[operator], [right], node)
+        if operator in _COMPARISONS:
+            return self.builder.constant("bool")
+        return right if operator == "+" and right == self.builder.constant("string") else left
+
+    def on_tuple_expression(self, node: Node) -> int:
+        return self.builder.sequence("tuple", self.lower_each(node))
+
+    on_parenthesized_expression = Lowering.lower_last
+    on_return_statement = on_return_expression = lower_return
+    on_tuple_type = on_tuple_expression
+    on_for_statement = on_while_statement = on_do_statement = Lowering.lower_loop
+    on_comment = on_line_comment = on_block_comment = on_break_statement = on_continue_statement = Lowering.skip
+    on_string_literal = on_raw_string_literal = lower_literal("string")
+    on_character_literal = on_char_literal = lower_literal("char")
+    on_true = on_false = on_boolean_literal = lower_literal("bool")
+    on_null = on_null_literal = lower_literal("null")
+    on_integer_literal = lower_literal("int")
+    on_float_literal = lower_literal("double")

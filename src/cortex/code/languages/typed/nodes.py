@@ -1,0 +1,42 @@
+"""Finds the parts of a syntax node that its grammar gives no field name."""
+
+from tree_sitter import Node
+
+from cortex.code.form.lowering import code_children
+
+
+def find_child(node: Node | None, *types: str) -> Node | None:
+    """The first child of one of these types, which may be a keyword or punctuation."""
+    if node is not None:
+        for child in node.children:
+            if child.type in types:
+                return child
+    return None
+
+
+def find_children(node: Node | None, *types: str) -> list[Node]:
+    """All named children of these types."""
+    return [] if node is None else [child for child in node.named_children if child.type in types]
+
+
+def first_child(node: Node | None) -> Node | None:
+    """The first named child that is not a comment."""
+    return next(iter(code_children(node)), None)
+
+
+def last_child(node: Node | None) -> Node | None:
+    """The last named child that is not a comment."""
+    return next(reversed(code_children(node)), None)
+
+
+def child_after(node: Node | None, token: str) -> Node | None:
+    """The first named child after a token, such as the value after `=`."""
+    mark = find_child(node, token)
+    if mark is None:
+        return None
+    return next((child for child in code_children(node) if child.start_byte >= mark.end_byte), None)
+
+
+def field_of(node: Node | None, name: str) -> Node | None:
+    """The child in a field of a node that may itself be missing."""
+    return None if node is None else node.child_by_field_name(name)

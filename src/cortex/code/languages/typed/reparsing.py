@@ -1,0 +1,142 @@
+"""Parses again what a grammar cannot read as it stands: macros, conditional compilation and gaps in the grammar.
+
+Every rewrite keeps all offsets and line ends, so the tree still describes the original source.
+"""
+
+import re
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from tree_sitter import Node, Parser, Range, Tree
+
+from cortex.syntax.parsing import load_grammar, parse_source
+
+FRAGMENT_BYTES_MAX = 64 * 1024
+# Nested macros are parsed once for each level. All fragments together may be this many times the size of the file.
+FRAGMENT_PASSES_MAX = 4
+
+_SPACES = bytes(byte if byte in b"\r\n" else ord(" ") for byte in range(256))
+_CONDITIONAL = re.compile(rb"^[ \t]*#[ \t]*(if|el|endif)\w*((?:\\\r?\n|/(?!\*)|[^/\n])*)", re.MULTILINE)
+_MACRO = rb"\b(?:_?[A-Z][A-Z0-9]*_[A-Z0-9_]+|[A-Z]*(?:API|EXPORT|EXTERN|INLINE|CALL)|__[a-z]\w+)\b"
+_ARGUMENTS = rb"\((?:[^()\n]|\([^()\n]{0,80}\)){0,120}\)"
+_DIRECTIVE = rb"^[ \t]*#(?:\\\r?\n|.)*"
+_CLASS_MACRO = re.compile(rb"\b(?:class|struct) +([A-Z][A-Z0-9_]+(?:%s)?) +(?!final)\w+(?: final)?\s*[:{]" % _ARGUMENTS)
+_ATTRIBUTE_MACROS = re.compile(
+    b"|".join(
+        [
+            _DIRECTIVE,
+            rb"(%s\()[\w *]{1,80}(\))(?= +\w+ ?\()" % _MACRO,  # PUBLIC(int) name(
+            rb"(%s)(?=\s+(?!const\s+\w+\s*[,;=)])[\w:<>]+[ *&\n]+\(?[\w~])" % _MACRO,  # EXPORT int name
+            rb"(?:\*|\b(?:int|void|long|char) ) ?(%s)(?=\s+\w+ ?\()" % _MACRO,  # int CALL name(
+            rb"^(%s)[ \t\r]*$(?!\n\w+ ?\()" % _MACRO,  # BEGIN_NAMESPACE
+            rb"^[ \t]+(Q_OBJECT)\b",
+        ]
+    ),
+    re.MULTILINE,
+)
+_TRAILING_MACRO = re.compile(
+    rb"%s|^[ \t]*(?:if|else|for|while|return|case)\b.*|(?:[a-z_)])\s+(%s(?:%s)?)(?=\s*(?:[;{]|override))"
+    % (_DIRECTIVE, _MACRO, _ARGUMENTS),
+    re.MULTILINE,
+)
+_CLOSING_SPACE = re.compile(rb"(?<=[^\s{;,]) (?=\})")
+
+
+class FragmentParser:
+    """Parses the text of single nodes, such as the arguments of a macro, as statements."""
+
+    def __init__(self, source: bytes, language: str) -> None:
+        self._parser = Parser(load_grammar(language))
+        self._wrapped = b"{" + source[1:] + b";}"
+        self._bytes_left = FRAGMENT_PASSES_MAX * len(source)
+
+    def parse(self, node: Node) -> Node | None:
+        """The tree of `{ text; }`, in which the text keeps its place in the file. None past the limits."""
+        size, end = node.end_byte - node.start_byte, len(self._wrapped)
+        if size > min(FRAGMENT_BYTES_MAX, self._bytes_left) or node.start_byte == 0 or node.end_byte > end - 2:
+            return None
+        self._bytes_left -= size
+        row, column = node.end_point
+        closing = Range((row, column), (row, column + 2), end - 2, end)
+        self._parser.included_ranges = [Range((0, 0), (0, 1), 0, 1), node.range, closing]
+        return self._parser.parse(self._wrapped).root_node
+
+
+def parse_c(source: bytes, language: str) -> Tree:
+    """Parse C or C++ without a preprocessor."""
+    source = _CLASS_MACRO.sub(_blank_groups, _flatten_conditionals(source))
+    return _parse_best(source, language, _blank_attribute_macros)
+
+
+def parse_csharp(source: bytes, language: str) -> Tree:
+    """Parse C# with all branches of `#if`."""
+    return parse_source(_flatten_conditionals(source), language)
+
+
+def parse_kotlin(source: bytes, language: str) -> Tree:
+    """Parse Kotlin, whose grammar wants a semicolon or a line end after the last member of a class."""
+    return _parse_best(source, language, lambda text: _CLOSING_SPACE.sub(b";", text))
+
+
+def _parse_best(source: bytes, language: str, rewrite: Callable[[bytes], bytes]) -> Tree:
+    """Use the rewritten source only if it has fewer syntax errors, since a rewrite guesses."""
+    tree = parse_source(source, language)
+    if not tree.root_node.has_error or (rewritten := rewrite(source)) == source:
+        return tree
+    return min(tree, parse_source(rewritten, language), key=_count_broken_bytes)
+
+
+def _count_broken_bytes(tree: Tree) -> int:
+    count, pending = 0, [tree.root_node]
+    while pending:
+        node = pending.pop()
+        broken = [child for child in node.children if child.has_error]
+        if node.is_error:
+            count += node.end_byte - node.start_byte
+        count += node.has_error and not broken
+        pending += broken
+    return count
+
+
+def _blank_attribute_macros(source: bytes) -> bytes:
+    return _TRAILING_MACRO.sub(_blank_groups, _ATTRIBUTE_MACROS.sub(_blank_groups, source))
+
+
+def _blank_groups(match: re.Match[bytes]) -> bytes:
+    text = bytearray(match[0])
+    for number, group in enumerate(match.groups(), 1):
+        if group:
+            text[match.start(number) - match.start() : match.end(number) - match.start()] = group.translate(_SPACES)
+    return bytes(text)
+
+
+@dataclass
+class _Branch:
+    start: int
+    disabled: bool
+    follows_code: bool
+
+
+def _flatten_conditionals(source: bytes) -> bytes:
+    """Blank `#if` lines, so that all branches are read as code.
+
+    Also blanked are `#if 0`, and an alternative whose braces do not balance: it repeats those of the first branch.
+    """
+    text = bytearray(source)
+    branches: list[_Branch] = []
+    for directive in _CONDITIONAL.finditer(source):
+        start, end = directive.span()
+        follows_code = False
+        if directive[1] != b"if" and branches:
+            branch = branches.pop()
+            follows_code = branch.follows_code or not branch.disabled
+            if branch.disabled or (branch.follows_code and not _is_balanced(text[branch.start : start])):
+                start = branch.start
+        text[start:end] = text[start:end].translate(_SPACES)
+        if directive[1] != b"endif":
+            branches.append(_Branch(end, directive[2].partition(b"//")[0].strip() in (b"0", b"false"), follows_code))
+    return bytes(text)
+
+
+def _is_balanced(text: bytearray) -> bool:
+    return text.count(b"{") == text.count(b"}")

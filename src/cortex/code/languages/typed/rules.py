@@ -1,0 +1,173 @@
+"""How names and calls behave in Java, Kotlin, C#, C and C++."""
+
+import posixpath
+from collections.abc import Sequence
+from typing import ClassVar
+
+from cortex.code.form import keys
+from cortex.code.form.encoding import Form
+from cortex.code.form.expressions import ImportExpr
+from cortex.code.languages.typed import libraries
+from cortex.code.languages.typed.libraries import StandardLibrary, index_by_name
+from cortex.code.languages.typed.lowering import CONSTRUCTOR
+from cortex.code.resolve.rules import LanguageRules
+from cortex.code.resolve.tree_view import TreeView
+
+INCLUDED_FILES_MAX = 500
+_BUILTIN_TYPES = index_by_name(
+    {
+        "string": "string String str",
+        "bool": "bool boolean Boolean",
+        "char": "char Char Character",
+        "int": "int Int Integer Int32 int32_t i32",
+        "long": "long Long Int64 int64_t i64",
+        "float": "float Float f32",
+        "double": "double Double f64",
+    }
+)
+_WIDENING = ("char", "int", "long", "float", "double")
+
+
+class TypedRules(LanguageRules):
+    """What the statically typed languages share. A subclass names its `library`, which fills the tables."""
+
+    library: ClassVar[StandardLibrary]
+    # Methods that the language or its library calls wherever an instance goes.
+    implicit_methods: ClassVar[frozenset[str]] = frozenset()
+
+    constructors: ClassVar[tuple[str, ...]] = (CONSTRUCTOR,)
+    implicit_receiver = True
+    overloads = True
+    static_types = True
+    shared_namespaces = True
+    exports_wildcards = False
+
+    def __init_subclass__(cls) -> None:
+        cls.library_types = index_by_name(cls.library.types)
+        cls.library_results = index_by_name(cls.library.results)
+        cls.library_properties = index_by_name(cls.library.properties)
+        cls.element_callers = frozenset(cls.library.element_callers.split())
+        cls.library_callers = cls.element_callers.union(cls.library.other_callers.split())
+
+    def global_name(self, name: str) -> str | None:
+        """A name that the tree defines somewhere may be reached in a way that is not followed, so it is unknown."""
+        is_standard = name in self.library_types or name in _BUILTIN_TYPES
+        return name if is_standard or not self.tree.files_mentioning(keys.DEFINITION + name) else None
+
+    def literal_type_name(self, type_name: str) -> str:
+        return _BUILTIN_TYPES.get(type_name, type_name)
+
+    def accepts_type(self, declared: str, passed: str) -> bool:
+        if declared in _WIDENING and passed in _WIDENING:
+            return _WIDENING.index(passed) < _WIDENING.index(declared)
+        if passed == "string":
+            return declared in ("CharSequence", "Comparable", "string_view", "ReadOnlySpan")
+        if "array" in (declared, passed):
+            return declared in self.library_types or passed == "Array"
+        return declared not in ("string", "bool") and passed != "bool"
+
+    def is_outside_class(self, name: str) -> bool:
+        return name[:1].isupper() and "." not in name
+
+    def is_called_implicitly(self, name: str) -> bool:
+        return name in self.implicit_methods or name.startswith(("operator", "~"))
+
+
+class JvmRules(TypedRules):
+    """Java and Kotlin, which share their packages."""
+
+    family = "jvm"
+    library = libraries.JVM
+    vague_types = frozenset({"Object", "Any"})
+    protocols: ClassVar = {"call": ("invoke",), "iterate": ("iterator",), "next": ("next",)}
+    invoking_methods = frozenset({"invoke", "apply", "accept", "test", "get", "call"})
+    implicit_methods = frozenset(
+        {"toString", "equals", "hashCode", "compareTo", "iterator", "close", "contains", "set"}
+        | {"getValue", "setValue", "provideDelegate", "plusAssign", "minusAssign", "unaryPlus", "unaryMinus"}
+    )
+
+    def find_global_module(self, path: str, name: str) -> str | None:
+        """Java sees the top level of `Tools.kt` as the class `ToolsKt`."""
+        if not name.endswith("Kt"):
+            return None
+        file = name.removesuffix("Kt") + ".kt"
+        return find_nearest(path, [*self.tree.files_named(file), *self.tree.files_named(file[0].lower() + file[1:])])
+
+    def find_module(self, path: str, specifier: str) -> str | None:
+        return self.find_global_module(path, specifier.rpartition(".")[2])
+
+    def is_outside_class(self, name: str) -> bool:
+        return super().is_outside_class(name.rpartition(".")[2])
+
+
+class KotlinRules(JvmRules):
+    """Kotlin, which calls extension functions without a receiver too."""
+
+    implicit_extensions = True
+
+
+class CSharpRules(TypedRules):
+    """C#. All projects of a tree share their namespaces."""
+
+    family = "dotnet"
+    library = libraries.DOTNET
+    nested_namespaces = True
+    vague_types = frozenset({"Object", "dynamic"})
+    protocols: ClassVar = {"iterate": ("GetEnumerator",)}
+    invoking_methods = frozenset({"Invoke"})
+    implicit_methods = frozenset(
+        {"ToString", "Equals", "GetHashCode", "CompareTo", "GetEnumerator", "Dispose", "Deconstruct"}
+    )
+
+
+class CppRules(TypedRules):
+    """C++. The include paths of the build are not known, so a header is the nearest file whose path fits."""
+
+    family = "c"
+    library = libraries.CPP
+    nested_namespaces = True
+    protocols: ClassVar = {"call": ("operator()",), "dereference": ("operator->",)}
+    implicit_methods = frozenset({"begin", "end"})
+
+    def __init__(self, tree: TreeView) -> None:
+        super().__init__(tree)
+        self._includes: dict[str, list[str]] = {}
+
+    def find_module(self, path: str, specifier: str) -> str | None:
+        beside = posixpath.normpath(posixpath.join(posixpath.dirname(path), specifier))
+        if self.tree.has_file(beside):
+            return beside
+        namesakes = self.tree.files_named(posixpath.basename(specifier)) if "." in specifier else ()
+        return find_nearest(path, [file for file in namesakes if f"/{file}".endswith(f"/{specifier}")])
+
+    def find_defining_files(self, path: str, name: str) -> Sequence[str]:
+        """A file sees the `static` definitions of what it includes, directly or not."""
+        defining = set(self.tree.files_mentioning(keys.DEFINITION + name))
+        files, seen = [path], {path}
+        for file in files if defining else ():
+            if file in defining and file != path:
+                return [file]
+            if len(files) < INCLUDED_FILES_MAX:
+                fresh = [header for header in self._list_includes(file) if header not in seen]
+                seen.update(fresh)
+                files.extend(fresh)
+        return []
+
+    def _list_includes(self, path: str) -> list[str]:
+        if path not in self._includes:
+            form = Form(encoded) if (encoded := self.tree.read_form(path)) else None
+            imports = map(form.expression, form.listed(keys.IMPORTS)) if form else ()
+            headers = [self.find_module(path, one.specifier) for one in imports if isinstance(one, ImportExpr)]
+            self._includes[path] = [header for header in headers if header]
+        return self._includes[path]
+
+
+class CRules(CppRules):
+    """C, in which a call never means a struct."""
+
+    constructors = ()
+
+
+def find_nearest(path: str, files: Sequence[str]) -> str | None:
+    """The file that shares the most folders with `path`."""
+    return min(files, key=lambda file: (-len(posixpath.commonpath([path, file])), len(file), file), default=None)

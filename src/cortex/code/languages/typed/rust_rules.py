@@ -1,0 +1,169 @@
+"""Finds the crates and modules of Rust. A module is the path of its file."""
+
+import posixpath
+import re
+import tomllib
+from collections.abc import Iterator, Sequence
+from functools import cached_property
+
+import msgspec
+
+from cortex.code.form import keys
+from cortex.code.languages.typed import libraries
+from cortex.code.languages.typed.rules import TypedRules, find_nearest
+from cortex.code.resolve.tree_view import TreeView
+
+_ROOT_FILES = ("lib.rs", "main.rs")
+# Each file directly in one of these folders of a package is a crate.
+_TARGET_FOLDERS = ("tests", "examples", "benches", "src/bin")
+
+
+class _Target(msgspec.Struct, frozen=True):
+    name: str = ""
+    path: str = ""
+    package: str = ""
+
+
+class _Manifest(msgspec.Struct):
+    package: _Target = _Target()
+    lib: _Target = _Target()
+    bin: list[_Target] = []
+    dependencies: dict[str, _Target | str] = {}
+
+
+class RustRules(TypedRules):
+    """Modules are found by Cargo's layout of files, and crates by the manifests of the tree."""
+
+    family = "rust"
+    library = libraries.RUST
+    constructors = ()
+    implicit_receiver = False
+    inherits_overloads = False
+    shared_namespaces = False
+    exports_wildcards = True
+    member_separator = "::"
+    implicit_methods = frozenset(
+        {"fmt", "drop", "deref", "deref_mut", "from", "try_from", "from_str", "from_iter", "default", "next"}
+        | {"into_iter", "eq", "cmp", "partial_cmp", "hash", "poll", "serialize", "deserialize"}
+    )
+
+    def __init__(self, tree: TreeView) -> None:
+        super().__init__(tree)
+        self._roots: dict[str, str] = {}
+
+    def find_module(self, path: str, specifier: str) -> str | None:
+        if specifier.endswith(".rs"):
+            return self._find_file(posixpath.normpath(posixpath.join(posixpath.dirname(path), specifier)))
+        head, *rest = specifier.split("::")
+        module = self._step(path, head) or self.find_global_module(path, head)
+        for segment in rest:
+            module = module and self._step(module, segment)
+        # A module that is declared inside an inline one has a folder, but no file, above it.
+        return module or (self.find_submodule(path, "/".join(rest)) if head == "self" else None)
+
+    def _step(self, module: str, segment: str) -> str | None:
+        match segment:
+            case "self":
+                return module
+            case "crate":
+                return self._find_root(module)
+            case "super":
+                folder = posixpath.dirname(self._folder_of(module))
+                return self._find_file(f"{folder}.rs", f"{folder}/mod.rs") or self._find_root(module)
+        child = self.find_submodule(module, segment)
+        return None if child == module else child
+
+    def find_submodule(self, module: str, name: str) -> str | None:
+        stem = posixpath.join(self._folder_of(module), name.removeprefix("r#"))
+        return self._find_file(f"{stem}.rs", f"{stem}/mod.rs")
+
+    def find_global_module(self, path: str, name: str) -> str | None:
+        manifest = next((self._manifests[folder] for folder in _list_folders(path) if folder in self._manifests), None)
+        dependency = manifest and (manifest.dependencies.get(name) or manifest.dependencies.get(name.replace("_", "-")))
+        if isinstance(dependency, _Target) and dependency.package:
+            name = dependency.package.replace("-", "_")
+        return find_nearest(path, self._libraries.get(name, []))
+
+    def find_defining_files(self, path: str, name: str) -> Sequence[str]:
+        """A macro needs no import. Its file binds `name!` as an alias of the definition `name`."""
+        if not name.endswith("!"):
+            return []
+        defining = set(self.tree.files_mentioning(keys.DEFINITION + name[:-1]))
+        nearest = find_nearest(path, list(defining.intersection(self.tree.files_mentioning(keys.ALIAS + name[:-1]))))
+        return [nearest] if nearest else []
+
+    def import_words(self, path: str) -> Sequence[str]:
+        crates = [name for name, roots in self._libraries.items() if path in roots]
+        return [*super().import_words(path), *crates, "super", *(["crate"] if self._is_root(path) else [])]
+
+    def _find_file(self, *candidates: str) -> str | None:
+        return next(filter(self.tree.has_file, candidates), None)
+
+    def _folder_of(self, module: str) -> str:
+        """Where the files of a module's children lie."""
+        folder, name = posixpath.split(module)
+        return folder if name == "mod.rs" or self._is_root(module) else module.removesuffix(".rs")
+
+    def _is_root(self, path: str) -> bool:
+        folder, name = posixpath.split(path)
+        return name in _ROOT_FILES or path in self._declared_roots or folder in self._target_folders
+
+    def _find_root(self, path: str) -> str:
+        if path not in self._roots:
+            self._roots[path] = path if self._is_root(path) else self._search_root(path)
+        return self._roots[path]
+
+    def _search_root(self, path: str) -> str:
+        """Of a library and a program in one folder, take the one that declares the file's top module."""
+        for folder in _list_folders(path):
+            if roots := sorted(
+                file for file in self.tree.files_in(folder) if file.endswith(".rs") and self._is_root(file)
+            ):
+                top = path.removeprefix(folder).lstrip("/").partition("/")[0].removesuffix(".rs")
+                declaration = re.compile(rf"\bmod\s+{re.escape(top)}\b".encode(errors="replace"))
+                return next(
+                    (root for root in roots[:-1] if declaration.search(self.tree.read_file(root) or b"")), roots[-1]
+                )
+        return path
+
+    @cached_property
+    def _manifests(self) -> dict[str, _Manifest]:
+        return {
+            posixpath.dirname(path): _read_manifest(self.tree.read_file(path) or b"")
+            for path in sorted(self.tree.files_named("Cargo.toml"))
+        }
+
+    @cached_property
+    def _libraries(self) -> dict[str, list[str]]:
+        roots: dict[str, list[str]] = {}
+        for folder, manifest in self._manifests.items():
+            name = manifest.lib.name or manifest.package.name or posixpath.basename(folder)
+            if root := self._find_file(posixpath.normpath(posixpath.join(folder, manifest.lib.path or "src/lib.rs"))):
+                roots.setdefault(name.replace("-", "_"), []).append(root)
+        return roots
+
+    @cached_property
+    def _declared_roots(self) -> set[str]:
+        return {
+            posixpath.normpath(posixpath.join(folder, target.path))
+            for folder, manifest in self._manifests.items()
+            for target in (manifest.lib, *manifest.bin)
+        }
+
+    @cached_property
+    def _target_folders(self) -> set[str]:
+        return {posixpath.join(folder, target) for folder in self._manifests for target in _TARGET_FOLDERS}
+
+
+def _read_manifest(text: bytes) -> _Manifest:
+    try:
+        return msgspec.convert(tomllib.loads(text.decode(errors="replace")), _Manifest)
+    except (ValueError, RecursionError, msgspec.ValidationError):
+        # A manifest that is being edited: its crate goes by the name of its folder until it can be read again.
+        return _Manifest()
+
+
+def _list_folders(path: str) -> Iterator[str]:
+    while path:
+        path = posixpath.dirname(path)
+        yield path

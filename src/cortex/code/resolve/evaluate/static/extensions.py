@@ -1,0 +1,78 @@
+"""Finds the members that a type gets from elsewhere: extension functions, and functions stored in its fields."""
+
+from cortex.code.form import expressions as ex
+from cortex.code.form import keys
+from cortex.code.resolve.evaluate import values as v
+from cortex.code.resolve.evaluate.classes import find_owners, list_ancestors, list_types, listed_scopes
+from cortex.code.resolve.evaluate.members import find_foreign_base
+from cortex.code.resolve.evaluate.overloads import CONVERSION, MISMATCH, rate_argument
+from cortex.code.resolve.evaluate.solver import FOLLOWED_FILES_MAX, Solver, structure_query, value_query
+from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, Values, only, unite
+
+_RECEIVERS = (v.InstanceValue, v.OutsideValue, v.ConstantValue, v.TypeVariableValue, v.SignatureValue, *v.CONTAINERS)
+
+
+def find_extension_functions(solver: Solver, owners: Values, name: str, path: str) -> Values:
+    """The functions of a name whose receiver takes one of the owners. An unknown stands for those that may."""
+    files = solver.files_mentioning(keys.RECEIVER + name, path)
+    if not files:
+        return NOTHING
+    found = unite(
+        [
+            _bind_receiver(solver, function, owner)
+            for function in _list_extension_functions(solver, name, files[0])
+            if function.path == path or not _is_private(solver, function)
+            for owner in owners
+            if isinstance(owner, _RECEIVERS) and owner != v.NULL
+        ]
+    )
+    return found - UNKNOWN or found
+
+
+@structure_query
+def _list_extension_functions(solver: Solver, name: str, path: str) -> tuple[v.ScopeValue, ...]:
+    """Left out are those in an extension of a class of the tree, which are ordinary members of it."""
+    functions = []
+    for function in listed_scopes(solver, keys.RECEIVER + name, path):
+        parent = solver.scope(function).parent or 0
+        if solver.form(function.path).scope(parent).kind != "extension" or not find_owners(
+            solver, function.path, parent
+        ):
+            functions.append(function)
+    return tuple(functions)
+
+
+def _is_private(solver: Solver, function: v.ScopeValue) -> bool:
+    scope = solver.scope(function)
+    parent = solver.form(function.path).scope(scope.parent or 0)
+    return parent.kind == "function" or all(one.visibility == "file" for one in parent.bindings.get(scope.name, ()))
+
+
+def _bind_receiver(solver: Solver, function: v.ScopeValue, owner: v.AbstractValue) -> Values:
+    result = NOTHING
+    for declared in solver.evaluate_all(function.path, [one.declared for one in solver.scope(function).parameters[:1]]):
+        cost = rate_argument(solver, function.path, declared, owner)
+        # How outside types derive from each other is not known.
+        is_derived = isinstance(owner, v.InstanceValue) and find_foreign_base(solver, owner.type) is not None
+        if isinstance(declared, v.OutsideValue) and cost >= CONVERSION:
+            result |= UNKNOWN if cost < MISMATCH or is_derived else NOTHING
+        elif cost < (CONVERSION if isinstance(declared, v.ConstantValue) else MISMATCH):
+            return only(v.FunctionValue(function.path, function.scope, owner))
+    return result
+
+
+@value_query
+def find_stored_functions(solver: Solver, path: str, binding: int) -> Values:
+    """What the tree stores in a field whose type is that of a function."""
+    field = solver.form(path).expression(binding)
+    if not isinstance(field, ex.AssignExpr) or len(solver.files_mentioning(field.name, path)) > FOLLOWED_FILES_MAX:
+        return NOTHING
+    owners, stored = set(find_owners(solver, path, field.scope)), []
+    for file, index in solver.listed(field.name, path):
+        store = solver.form(file).expression(index)
+        if isinstance(store, ex.StoreExpr) and any(
+            isinstance(one, v.ClassValue) and not owners.isdisjoint(list_ancestors(solver, one))
+            for one in list_types(solver.evaluate_directly(file, store.owner))
+        ):
+            stored.append(solver.evaluate(file, store.value))
+    return frozenset(one for one in unite(stored) if isinstance(one, v.FunctionValue) or one == v.PARAMETER)

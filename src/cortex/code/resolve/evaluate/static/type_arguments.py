@@ -1,0 +1,56 @@
+"""Applies type arguments to classes, aliases and the generic types of a library."""
+
+from cortex.code.form import expressions as ex
+from cortex.code.form.keys import last_word
+from cortex.code.resolve.evaluate import values as v
+from cortex.code.resolve.evaluate.generics import instantiate, specialise
+from cortex.code.resolve.evaluate.solver import Solver
+from cortex.code.resolve.evaluate.values import UNKNOWN, Values, only, unite
+from cortex.code.resolve.rules import LibraryShape
+
+_ALIAS_PARAMETERS_MAX = 8
+
+
+def apply_type_arguments(solver: Solver, path: str, types: Values, arguments: tuple[Values, ...]) -> Values:
+    """The instances of some types with these arguments."""
+    return (
+        unite([_apply(solver, path, one, arguments) for one in select_by_arity(solver, types, len(arguments))])
+        or UNKNOWN
+    )
+
+
+def select_by_arity(solver: Solver, types: Values, count: int) -> Values:
+    """`Task` and `Task<T>` may be two classes."""
+    classes = {one for one in types if isinstance(one, v.ClassValue)}
+    others = {one for one in classes if solver.scope(one).type_parameters != count}
+    return types if others == classes else types - others
+
+
+def _apply(solver: Solver, path: str, generic: v.AbstractValue, arguments: tuple[Values, ...]) -> Values:
+    if isinstance(generic, v.AliasValue):
+        padded = (*arguments, *[UNKNOWN] * _ALIAS_PARAMETERS_MAX)
+        filled = {v.TypeVariableValue("", ex.ALIAS_SCOPE, place, ex.OPAQUE): one for place, one in enumerate(padded)}
+        return specialise(solver, generic.instances, None, filled)
+    if isinstance(generic, v.OutsideValue):
+        shape = solver.rules(path).library_types.get(last_word(generic.name))
+        if arguments or shape == "consumer":
+            return build_library_type(generic.name, shape, arguments)
+    return instantiate(solver, path, only(generic), arguments)
+
+
+def build_library_type(name: str, shape: LibraryShape | None, arguments: tuple[Values, ...]) -> Values:
+    """An instance of an outside generic type. One of no known shape is a collection of anything."""
+    match shape:
+        case "wrapper":
+            return arguments[0]
+        case "list" | "pointer":
+            return v.collect(name if shape == "list" else shape, arguments[0])
+        case "map" if len(arguments) > 1:
+            # The keys of a collection are what a loop over it gives, which in these languages are the entries.
+            return v.collect(name, arguments[1], only(v.TupleValue("tuple", arguments[:2])))
+        case "tuple":
+            return only(v.TupleValue(name, arguments))
+        case "function" | "consumer":
+            parameters, result = (arguments[:-1], arguments[-1]) if shape == "function" else (arguments, UNKNOWN)
+            return only(v.SignatureValue(parameters, result))
+    return v.collect(name, UNKNOWN)
