@@ -181,4 +181,7 @@ def test_only_a_few_trees_stay_open(
         repository.add_worktree(name).write({"a.py": define(name)})
 
     assert [[name] for name in "abca"] == [observer.names(name) for name in "abca"]
-    assert 2 == len(observer.workspace.trees.by_key)
+    workspace = observer.workspace
+    siblings = observer.ask(lambda view: {tree.name for tree in workspace.siblings(view.tree)})
+    assert ({"a", "b", "c"}, 2) == (siblings, len(workspace.trees.by_key))
+    assert repository.root in workspace.trees.by_key

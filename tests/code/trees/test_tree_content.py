@@ -12,6 +12,7 @@ from tests.code.trees.observer import Observer, define
 from tests.repositories import Repository
 
 from cortex.code.trees import blobs
+from cortex.code.units import UnitId
 from cortex.errors import Invalid, NotFound, TooLarge
 
 linux_only = pytest.mark.skipif(sys.platform != "linux", reason="needs the file names and file types of Linux")
@@ -223,3 +224,11 @@ def test_without_git_a_repository_is_read_as_a_folder(
         assert "git is not installed" in observer.describe()
 
     assert "(main at" in observer.describe()
+
+
+def test_a_script_without_a_suffix_has_edges(repository: Repository, observer: Observer) -> None:
+    repository.write({"lib.py": define("run"), "tool": "#!/usr/bin/env python3\nfrom lib import run\nrun()\n"})
+
+    edges = observer.ask(lambda view: view.resolver.callers(UnitId("lib.py", 1)).edges)
+
+    assert [("tool", "certain")] == [(edge.source.path, edge.certainty) for edge in edges]

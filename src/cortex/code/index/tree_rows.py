@@ -5,7 +5,7 @@ and tell it which changes are new.
 """
 
 from array import array
-from collections.abc import Iterable
+from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -14,7 +14,7 @@ from cortex.db.connect import Tx
 
 
 class TreeRow(NamedTuple):
-    """A row of the table `tree`."""
+    """A row of the table `tree`. `seen_at` is when a change was last seen."""
 
     id: int
     root: str
@@ -53,9 +53,12 @@ def start_tree(tx: Tx, root: Path, base: str | None) -> None:
     tx.execute("DELETE FROM entry WHERE tree = ?", (tree,))
 
 
-def save_changes(tx: Tx, root: Path, changes: Iterable[PathChange], revision: str) -> None:
+def save_changes(tx: Tx, root: Path, changes: Sequence[PathChange], revision: str) -> None:
     """Record changes of a folder and the revision that they lead to."""
-    tx.execute("UPDATE tree SET revision = ?, seen_at = unixepoch() WHERE root = ?", (revision, str(root)))
+    tx.execute(
+        "UPDATE tree SET revision = ?, seen_at = iif(?, unixepoch(), seen_at) WHERE root = ?",
+        (revision, len(changes), str(root)),
+    )
     for change in changes:
         oid, mode = (change.new.blob, change.new.mode) if change.new else (None, None)
         tx.execute(

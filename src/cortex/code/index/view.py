@@ -9,8 +9,10 @@ from cortex.code.index.blob_data import BlobKey
 from cortex.code.index.blob_rows import BlobRow
 from cortex.code.index.folders import FolderIndex
 from cortex.code.index.indexer import BlobIndexer, make_key
+from cortex.code.languages.registry import rules_for
 from cortex.code.resolve.cache import PROCESS_CACHE
 from cortex.code.resolve.resolver import Resolver
+from cortex.code.resolve.rules import LanguageRules
 from cortex.code.trees.model import FileEntry, SkippedPath, TreeInfo, name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.units import Unit
@@ -59,7 +61,7 @@ class IndexedTree:
     def resolver(self) -> Resolver:
         """The resolver for the tree's current content."""
         if self._resolver is None:
-            self._resolver = Resolver(self)
+            self._resolver = Resolver(self, self._find_rules)
         return self._resolver
 
     @property
@@ -185,6 +187,9 @@ class IndexedTree:
         if self._folder_index is None:
             self._folder_index = FolderIndex(self.files)
         return self._folder_index
+
+    def _find_rules(self, path: str) -> type[LanguageRules] | None:
+        return rules_for(path, self.read(path) if path in self._script_languages and path in self.sources else b"")
 
     def _list_paths(self, blobs: Iterable[int]) -> list[str]:
         return sorted(path for blob in blobs for path in self.paths_by_blob.get(blob, ()))

@@ -1,7 +1,8 @@
 """Finding the trees of one workspace by folder or name, and keeping the recently used ones open."""
 
 import os
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
+from contextlib import suppress
 from pathlib import Path
 
 from cortex.code.trees import git_layout, paths
@@ -26,6 +27,7 @@ class OpenTrees:
         self.git = Git(root, folders) if folders else None
         self.algorithm = git_layout.hash_algorithm(folders.common) if folders else "sha1"
         self.by_key: dict[Path | str, Tree] = {}
+        self._used_by_job: set[Path | str] = set()
         self._own_folder = git_layout.real_path(own_folder)
         self._read_kept = read_kept
         self._watch = watch
@@ -48,6 +50,14 @@ class OpenTrees:
             if folders and folders.common == common and _is_worktree(root, folders):
                 worktrees.append(Worktree(folders.tree_id, root.name, str(root), git_layout.read_branch(folders)))
         return worktrees
+
+    def read_git_activity(self, worktree: Worktree) -> float:
+        """When git last wrote a worktree's index, in seconds since the epoch; 0 if that is unknown."""
+        if self.git_folders:
+            with suppress(OSError):
+                private = self.git_folders.common / ("" if worktree.id == MAIN_TREE_ID else worktree.id)
+                return (private / "index").stat().st_mtime
+        return 0
 
     def open_root(self, root: Path) -> Tree:
         """The tree of a worktree's root. For a bare repository, that is its HEAD."""
@@ -104,6 +114,7 @@ class OpenTrees:
         """Note that a tree was used. A virtual tree is added in this way, with its id as the key."""
         self.by_key.pop(key, None)
         self.by_key[key] = tree
+        self._used_by_job.add(key)
         return tree
 
     def is_full(self) -> bool:
@@ -116,9 +127,17 @@ class OpenTrees:
         if tree := self.by_key.pop(key, None):
             tree.close()
 
-    def close_surplus(self) -> None:
-        """Close the trees whose folder is gone, and the least recently used ones beyond the limits."""
-        for key in list(self.by_key):
+    def make_room(self, spared: Container[Tree], dispensable: Iterable[Path | str]) -> None:
+        """Within a job, get back under the limits: close trees that it has not used, then the `dispensable` ones."""
+        unused = [key for key, tree in self.by_key.items() if key not in self._used_by_job and tree not in spared]
+        for key in [*unused, *dispensable]:
+            if self.is_full():
+                self.close_tree(key)
+
+    def close_surplus(self, spared: Container[Tree]) -> None:
+        """After a job, close the trees whose folder is gone, and the least recently used ones beyond the limits."""
+        self._used_by_job.clear()
+        for key in sorted(self.by_key, key=lambda key: self.by_key[key] in spared):
             if self.is_full() or (isinstance(key, Path) and not os.access(key, os.F_OK)):
                 self.close_tree(key)
         if self.git:

@@ -139,19 +139,18 @@ class Workspace(Resident):
         return view
 
     def siblings(self, tree: Tree, progress: Progress = silent) -> Iterator[Tree]:
-        """The other worktrees, refreshed, the most recently changed first. Each stays open until the next is taken."""
+        """The other worktrees, refreshed, the most recently active first. Each stays open until the next is taken."""
         seen_at = {row.root: row.seen_at for row in tree_rows.list_trees(self.index.db)}
-        for worktree in sorted(self.worktrees(), key=lambda worktree: -seen_at.get(worktree.root, 0)):
-            if Path(worktree.root) == tree.root:
-                continue
+        others = [worktree for worktree in self.worktrees() if Path(worktree.root) != tree.root]
+        others.sort(key=lambda other: -max(seen_at.get(other.root, 0), self.trees.read_git_activity(other)))
+        warm = self._list_warm_trees()
+        for worktree in others:
             open_before = set(self.trees.by_key)
             sibling = self.trees.open_root(Path(worktree.root))
             self.refresh(sibling, progress)
             yield sibling
-            if self.trees.is_full():
-                for key in self.trees.by_key.keys() - open_before:
-                    self._views.pop(self.trees.by_key[key], None)
-                    self.trees.close_tree(key)
+            self.trees.make_room(warm, self.trees.by_key.keys() - open_before)
+            self._prune_views()
 
     def changes(self, tree: Tree, against: Tree | None = None) -> list[PathChange]:
         """What a refreshed tree changed against another; by default against its HEAD."""
@@ -223,12 +222,18 @@ class Workspace(Resident):
                     listener(self, tree, changes)
 
     def _release_surplus(self) -> None:
-        self.trees.close_surplus()
+        self.trees.close_surplus(self._list_warm_trees())
+        self._prune_views()
+        self._chores = None
+
+    def _list_warm_trees(self) -> list[Tree]:
+        return list(self._views)[-WARM_TREES_MAX:]
+
+    def _prune_views(self) -> None:
         still_open = set(self.trees.by_key.values())
         self._views = {tree: view for tree, view in self._views.items() if tree in still_open}
         for view in list(self._views.values())[:-WARM_TREES_MAX]:
             view.drop_caches()
-        self._chores = None
 
     def _do_chores(self) -> Iterator[None]:
         """Background work in short steps. Any job starts it over."""
