@@ -20,6 +20,8 @@ class ExtraCommand:
     group: str
     place: str
     leads: bool = False
+    # The exit code of every error, for a command to which the usual codes mean something else.
+    error_code: int | None = None
 
     def load(self) -> click.Command:
         """Import the command."""
@@ -36,6 +38,7 @@ EXTRAS: tuple[ExtraCommand, ...] = (
     ExtraCommand("install", "Every day", "cortex.cli.commands.install:install", leads=True),
     ExtraCommand("uninstall", "Agents' clients", "cortex.cli.commands.install:uninstall"),
     ExtraCommand("hook", "Agents' clients", "cortex.cli.commands.hook:hook"),
+    ExtraCommand("merge-file", "Code", "cortex.cli.commands.merge_file:merge_files", error_code=255),
     ExtraCommand("restore", "Node", "cortex.cli.commands.maintenance:restore"),
     ExtraCommand("migrate", "Node", "cortex.cli.commands.maintenance:migrate"),
     ExtraCommand("witness serve", "Trust", "cortex.cli.commands.witness:serve"),

@@ -38,7 +38,9 @@ def _told(argv: list[str]) -> int:
         if sys.flags.dev_mode:
             traceback.print_exc()
         told = exit_codes.text_of_fault(error)
-    return _tell(told, as_json=_wants_json(argv) and sys.stdout is not None)
+    code = _tell(told, as_json=_wants_json(argv) and sys.stdout is not None)
+    found = direct([word for word in argv if word != "--json"])
+    return (found[0].error_code if found else None) or code
 
 
 def _run(argv: list[str]) -> int:

@@ -3,21 +3,28 @@
 import asyncio
 import re
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
 import click
-from msgspec import Struct, structs
+from msgspec import structs
 
 from cortex import settings
 from cortex.app import open_app
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, Globals, globals_of
+from cortex.cli.commands.install_results import (
+    GIT,
+    ChangedFile,
+    InstallResult,
+    UninstallResult,
+    print_installed,
+    print_uninstalled,
+)
 from cortex.cli.load_settings import load
-from cortex.cli.run import call_operation, print_result
+from cortex.cli.run import call_operation
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, Unavailable
-from cortex.integrations import clients, config_paths, file_backup, installation, reversible_edit
+from cortex.integrations import clients, config_paths, file_backup, git_driver, installation, reversible_edit
 from cortex.integrations.clients import ClientProgram, Files
 from cortex.integrations.find_clients import find_clients
 from cortex.integrations.mcp_entry import LaunchCommand
@@ -32,30 +39,6 @@ _PASSING = re.compile(r"/(archive|builds|environments)-v\d+/|/(\.cache|Caches|Ca
 _CLIENTS = click.Choice(list(clients.BY_NAME))
 _SCOPES = click.Choice(["user", "project"])
 _DRY_RUN = click.option("--dry-run", is_flag=True, help="Only show what would be written.")
-
-
-class ChangedFile(Struct, frozen=True, kw_only=True):
-    """A file of a host and what was done with it; `text` is what would be added to it."""
-
-    path: str
-    done: str
-    backup: str | None = None
-    text: str | None = None
-
-
-class InstallResult(Struct, frozen=True, kw_only=True):
-    """What was written for a host, under which name its agents write, and what is left to do."""
-
-    client: str
-    agent: str
-    files: list[ChangedFile]
-    todo: list[str]
-
-
-class InstallResults(InstallResult, frozen=True, kw_only=True):
-    """The result for each client in `installed`. The other fields are those of the last one."""
-
-    installed: list[InstallResult]
 
 
 class _Parts(NamedTuple):
@@ -77,13 +60,6 @@ class _Plan(NamedTuple):
     hooks: bool
 
 
-class UninstallResult(Struct, frozen=True, kw_only=True):
-    """What was undone, and for which clients."""
-
-    clients: list[str]
-    files: list[ChangedFile]
-
-
 @click.command(cls=CommandLine)
 @click.option(
     "--client",
@@ -98,6 +74,7 @@ class UninstallResult(Struct, frozen=True, kw_only=True):
 @click.option("--no-keep", is_flag=True, help="With --hooks: tell sessions what matters, and keep nothing of them.")
 @click.option("--skill", is_flag=True, help="Write a skill, which tells the model when to use the memory.")
 @click.option("--code", is_flag=True, help="Add code memory: its tools, a map at the start, and notes after edits.")
+@click.option("--git-merge", is_flag=True, help="Make git merge files by their syntax. Alone, it connects no client.")
 @click.option("--yes", is_flag=True, help="Without --client: connect the programs that are found, without asking.")
 @_DRY_RUN
 @click.pass_context
@@ -110,6 +87,7 @@ def install(
     no_keep: bool,
     skill: bool,
     code: bool,
+    git_merge: bool,
     yes: bool,
     dry_run: bool,
 ) -> int:
@@ -122,18 +100,35 @@ def install(
     loaded = load(given)
     if code and loaded.settings.code_enabled == "off":
         raise Invalid("code memory is turned off", "set code.enabled to on, or leave out --code")
+    git_config = git_driver.plan_driver(scope) if git_merge else None
+    if git_merge and not (client or any(parts)):
+        return print_installed(_install_driver(git_config, loaded, dry_run=dry_run), given)
     hosts = [clients.BY_NAME[name] for name in dict.fromkeys(client)] or _find_hosts(scope)
     # One client that is named is refused a part that it lacks; of several, each gets the parts that it has.
     plans = [_plan(host, scope, loaded, parts if len(client) == 1 else _supported(host, parts)) for host in hosts]
     if dry_run:
-        return _tell([_preview(plan) for plan in plans], given)
+        return print_installed([*_install_driver(git_config, loaded, dry_run=True), *map(_preview, plans)], given)
     if not (client or yes or _confirm(hosts, parts, given)):
         terminal.note(["nothing was written"])
         return 0
-    _tell(_apply(plans, scope, loaded.settings.home), given)
+    results = _apply(plans, scope, loaded.settings.home)
+    print_installed([*_install_driver(git_config, loaded, dry_run=False), *results], given)
     if not (client or given.json) and any(plan.host.hooks and not plan.hooks for plan in plans):
         terminal.note(["with --hooks, sessions are also told what is known, and what they did is kept"])
     return 0
+
+
+def _install_driver(config: Path | None, loaded: Loaded, *, dry_run: bool) -> list[InstallResult]:
+    if config is None:
+        return []
+    if dry_run:
+        text = "\n".join(f"{key} = {value}" for key, value in git_driver.list_driver_settings(_program()).items())
+        file = ChangedFile(path=str(config), done="to be written", text=text)
+    else:
+        is_changed = git_driver.install_driver(config, _program(), loaded.settings.home)
+        file = ChangedFile(path=str(config), done="added to" if is_changed else "as it should be")
+    todo = [] if dry_run else ["merge and rebase as usual; `cortex uninstall --git-merge` brings git's own merge back"]
+    return [InstallResult(client=GIT, agent="", files=[file], todo=todo)]
 
 
 def _find_hosts(scope: config_paths.Scope) -> list[ClientProgram]:
@@ -211,9 +206,12 @@ def _apply(plans: list[_Plan], scope: config_paths.Scope, home: Path) -> list[In
     help="The program to take it out of; may be repeated.  [default: every one]",
 )
 @click.option("--scope", type=_SCOPES, help="What is for all your projects, or for this one.  [default: everything]")
+@click.option("--git-merge", is_flag=True, help="Take the merge driver out of git. Alone, it leaves the clients.")
 @_DRY_RUN
 @click.pass_context
-def uninstall(ctx: click.Context, client: tuple[str, ...], scope: config_paths.Scope | None, *, dry_run: bool) -> int:
+def uninstall(
+    ctx: click.Context, client: tuple[str, ...], scope: config_paths.Scope | None, *, git_merge: bool, dry_run: bool
+) -> int:
     """Take Cortex out of the programs in which your agents work again.
 
     Files are put back as they were. Where somebody changed one since, only what Cortex wrote is taken out. Your memory
@@ -221,21 +219,21 @@ def uninstall(ctx: click.Context, client: tuple[str, ...], scope: config_paths.S
     """
     given = globals_of(ctx)
     home = load(given).settings.home
-    hosts, files = dict[str, ClientProgram](), list[ChangedFile]()
-    changes, damaged = _undoing(home, client, scope)
+    hosts, files = dict[str, None](), list[ChangedFile]()
+    changes, damaged = ([], []) if git_merge and not client else _undoing(home, client, scope)
     # All files were read and checked before the first one is written.
     for host, change in changes:
         if not dry_run:
             reversible_edit.write(home, change, private=True)
         if change.found != change.after:
-            hosts[host.name] = host
+            hosts[host.name] = None
             done = "removed" if change.after is None else "taken out of"
             files.append(ChangedFile(path=str(change.path), done=f"to be {done}" if dry_run else done))
-    if given.json:
-        print_result(UninstallResult(clients=list(hosts), files=files), as_json=True)
-    elif files:
-        left = [] if dry_run else [f"Cortex is out of {', '.join(host.title for host in hosts.values())}"]
-        terminal.say([*(line for file in files for line in _file(file)), *left])
+    for config in git_driver.uninstall_driver(scope, home, dry_run=dry_run) if git_merge or not client else ():
+        hosts[GIT] = None
+        files.append(ChangedFile(path=str(config), done="to be taken out of" if dry_run else "taken out of"))
+    if given.json or files:
+        print_uninstalled(UninstallResult(clients=list(hosts), files=files), given, dry_run=dry_run)
     elif not damaged:
         everywhere = "" if not client and scope is None else "; `cortex uninstall` alone looks everywhere"
         terminal.note([f"nothing of Cortex was there{everywhere}"])
@@ -348,33 +346,3 @@ def _todo(host: ClientProgram, scope: config_paths.Scope, changes: list[FileChan
         names = [change.path.name for change in changes if change.path.suffix in {".json", ".toml"}]
         steps.append(f"keep {' and '.join(names)} out of the repository: paths of this machine stand there")
     return steps
-
-
-def _tell(results: list[InstallResult], given: Globals) -> int:
-    if given.json:
-        return print_result(InstallResults(**structs.asdict(results[-1]), installed=results), as_json=True)
-    for result in results:
-        if len(results) == 1:
-            terminal.say(_lines(result))
-        else:
-            terminal.say([clients.BY_NAME[result.client].title, *(f"  {line}" for line in _lines(result))])
-    return 0
-
-
-def _lines(result: InstallResult) -> Iterator[str]:
-    for file in result.files:
-        yield from _file(file)
-    if result.todo:
-        yield f"its agents write as {result.agent}"
-    for step in result.todo:
-        yield f"now {step}"
-
-
-def _file(file: ChangedFile) -> Iterator[str]:
-    path = terminal.one_line(file.path)
-    if file.text is not None:
-        yield f"{path}:"
-        yield from terminal.block(file.text, "")
-        return
-    backup = "" if file.backup is None else f"  (as it was: {terminal.one_line(file.backup)})"
-    yield f"{file.done}  {path}{backup}"

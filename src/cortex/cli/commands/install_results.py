@@ -1,0 +1,86 @@
+"""What `cortex install` and `cortex uninstall` report."""
+
+from collections.abc import Iterator
+
+from msgspec import Struct, structs
+
+from cortex.cli import terminal
+from cortex.cli.click_classes import Globals
+from cortex.cli.run import print_result
+from cortex.integrations import clients
+
+# Stands for the merge driver where results name a client.
+GIT = "git"
+
+
+class ChangedFile(Struct, frozen=True, kw_only=True):
+    """A file of a host and what was done with it; `text` is what would be added to it."""
+
+    path: str
+    done: str
+    backup: str | None = None
+    text: str | None = None
+
+
+class InstallResult(Struct, frozen=True, kw_only=True):
+    """What was written for a host, under which name its agents write, and what is left to do."""
+
+    client: str
+    agent: str
+    files: list[ChangedFile]
+    todo: list[str]
+
+
+class InstallResults(InstallResult, frozen=True, kw_only=True):
+    """The result for each client in `installed`. The other fields are those of the last one."""
+
+    installed: list[InstallResult]
+
+
+class UninstallResult(Struct, frozen=True, kw_only=True):
+    """What was undone, and for which clients."""
+
+    clients: list[str]
+    files: list[ChangedFile]
+
+
+def print_installed(results: list[InstallResult], given: Globals) -> int:
+    if given.json:
+        return print_result(InstallResults(**structs.asdict(results[-1]), installed=results), as_json=True)
+    for result in results:
+        if len(results) == 1:
+            terminal.say(_lines(result))
+        else:
+            terminal.say([_name_client(result.client), *(f"  {line}" for line in _lines(result))])
+    return 0
+
+
+def print_uninstalled(result: UninstallResult, given: Globals, *, dry_run: bool) -> None:
+    if given.json:
+        print_result(result, as_json=True)
+        return
+    left = [] if dry_run else [f"Cortex is out of {', '.join(map(_name_client, result.clients))}"]
+    terminal.say([*(line for file in result.files for line in _describe_file(file)), *left])
+
+
+def _name_client(client: str) -> str:
+    return GIT if client == GIT else clients.BY_NAME[client].title
+
+
+def _lines(result: InstallResult) -> Iterator[str]:
+    for file in result.files:
+        yield from _describe_file(file)
+    if result.todo and result.agent:
+        yield f"its agents write as {result.agent}"
+    for step in result.todo:
+        yield f"now {step}"
+
+
+def _describe_file(file: ChangedFile) -> Iterator[str]:
+    path = terminal.one_line(file.path)
+    if file.text is not None:
+        yield f"{path}:"
+        yield from terminal.block(file.text, "")
+        return
+    backup = "" if file.backup is None else f"  (as it was: {terminal.one_line(file.backup)})"
+    yield f"{file.done}  {path}{backup}"

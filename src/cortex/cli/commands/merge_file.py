@@ -1,0 +1,185 @@
+"""`cortex merge-file`: the merge of one file in the form of `git merge-file`, and as git's merge driver."""
+
+import signal
+import stat
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import click
+import msgspec
+
+from cortex.cli import terminal
+from cortex.cli.click_classes import CommandLine, globals_of
+from cortex.errors import Invalid, NotFound, TooLarge, Unavailable
+from cortex.integrations import git_driver
+from cortex.merge.resolution import MarkerStyle, render_markers, resolve_all
+from cortex.merge.results import FileMerge, MergeConflict, MergeMethod, MergeWarning, Side
+from cortex.syntax.decoding import detect_encoding, is_binary
+from cortex.syntax.detection import detect_language
+from cortex.system.files import replace_file
+
+_CONFLICTS_IN_EXIT_CODE_MAX = 127
+_CONFLICTS_SHOWN_MAX = 20
+_MARKER_SIZE_MAX = 1_000
+_FILE_BYTES_MAX = 128 * 1024 * 1024
+# Processor time after which the process ends: the merge's own limit cannot interrupt a grammar's scanner.
+_KILL_SECONDS = 30
+# Git before 2.44 passes these placeholders on instead of branch names.
+_UNFILLED_LABELS = {"%X": "ours", "%S": "base", "%Y": "theirs"}
+
+
+class MergeFileReport(msgspec.Struct, frozen=True, kw_only=True):
+    """What `--json` prints. `text` is the result, if it was not written to the file and is not binary."""
+
+    path: str
+    clean: bool
+    method: MergeMethod
+    conflicts: list[MergeConflict]
+    warnings: tuple[MergeWarning, ...]
+    text: str | None
+
+
+@click.command("merge-file", cls=CommandLine)
+@click.argument("files", nargs=3, metavar="CURRENT BASE OTHER")
+@click.option("-p", "--stdout", "prints", is_flag=True, help="Print the result instead of writing it into CURRENT.")
+@click.option("--path", metavar="NAME", help="The file's real name, which tells its language.")
+@click.option("-L", "labels", metavar="LABEL", multiple=True, help="Labels of the markers: CURRENT, BASE, OTHER.")
+@click.option("--marker-size", type=click.IntRange(1, _MARKER_SIZE_MAX), default=7, help="The length of the markers.")
+@click.option("--diff3", "--zdiff3", is_flag=True, help="Show the base in each conflict too.")
+@click.option("--ours", is_flag=True, help="Resolve conflicts with CURRENT's lines.")
+@click.option("--theirs", is_flag=True, help="Resolve conflicts with OTHER's lines.")
+@click.option("-q", "--quiet", is_flag=True, help="Do not describe conflicts and warnings.")
+@click.option("--driver", is_flag=True, hidden=True)
+@click.pass_context
+def merge_files(
+    ctx: click.Context,
+    files: tuple[str, str, str],
+    path: str | None,
+    labels: tuple[str, ...],
+    marker_size: int,
+    *,
+    prints: bool,
+    diff3: bool,
+    ours: bool,
+    theirs: bool,
+    quiet: bool,
+    driver: bool,
+) -> int:
+    """Merge three versions of a file by their syntax.
+
+    Brings the changes from BASE to OTHER into CURRENT, as `git merge-file` does. The exit code is the number of
+    conflicts, at most 127, or 255 for an error.
+    """
+    side, labels = _choose_side(ours=ours, theirs=theirs), _complete_labels(labels, files)
+    current, base, other = map(_read_file, files)
+    path = path or next(filter(detect_language, files), files[0])
+    if driver and detect_language(path, current) is None:
+        return git_driver.EXIT_LEFT_TO_GIT
+    merge = _run_merge(base, current, other, path)
+    if driver and any(conflict.kind == "binary" for conflict in merge.conflicts):
+        terminal.note(_describe(merge, path))
+        return git_driver.EXIT_LEFT_TO_GIT
+    merge = resolve_all(merge, side) if side else merge
+    shows_base = diff3 or (driver and bool(merge.conflicts) and git_driver.is_base_shown())
+    content = render_markers(merge, MarkerStyle(*labels, size=marker_size, shows_base=shows_base))
+    if not prints:
+        _write_file(files[0], content)
+    if globals_of(ctx).json:
+        _print_json(merge, path, content if prints else None)
+    else:
+        terminal.note([] if quiet else _describe(merge, path))
+        terminal.emit(content if prints else b"")
+    if driver and merge.conflicts:
+        return git_driver.EXIT_CONFLICTS
+    return min(len(merge.conflicts), _CONFLICTS_IN_EXIT_CODE_MAX)
+
+
+def _choose_side(*, ours: bool, theirs: bool) -> Side | None:
+    if ours and theirs:
+        raise Invalid("--ours and --theirs exclude each other")
+    if ours:
+        return "ours"
+    return "theirs" if theirs else None
+
+
+def _complete_labels(labels: tuple[str, ...], files: tuple[str, str, str]) -> tuple[str, str, str]:
+    if len(labels) > len(files):
+        raise Invalid(f"-L is given {len(labels)} times", "there is one label each for CURRENT, BASE and OTHER")
+    ours, base, theirs = (_UNFILLED_LABELS.get(label, label) for label in (*labels, *files[len(labels) :]))
+    return ours, base, theirs
+
+
+def _run_merge(base: bytes, ours: bytes, theirs: bytes, path: str) -> FileMerge:
+    # `cortex --help` imports every command, and must not load the parser.
+    from cortex.merge.file import merge_file
+
+    with _end_if_stuck():
+        return merge_file(base, ours, theirs, path)
+
+
+@contextmanager
+def _end_if_stuck() -> Iterator[None]:
+    if sys.platform == "win32":
+        yield
+        return
+    signal.setitimer(signal.ITIMER_VIRTUAL, _KILL_SECONDS)
+    try:
+        yield
+    finally:
+        signal.setitimer(signal.ITIMER_VIRTUAL, 0)
+
+
+def _read_file(name: str) -> bytes:
+    try:
+        with Path(name).open("rb") as file:
+            content = file.read(_FILE_BYTES_MAX + 1)
+    except FileNotFoundError:
+        raise NotFound(f"there is no file {name}") from None
+    except OSError as error:
+        raise Unavailable(f"{name} cannot be read ({error.strerror})") from None
+    if len(content) > _FILE_BYTES_MAX:
+        raise TooLarge(f"{name} has more than {_FILE_BYTES_MAX:,} bytes", "merge it with `git merge-file`")
+    return content
+
+
+def _write_file(name: str, content: bytes) -> None:
+    """Replace the file at once, so that a crash leaves it as it was. Its mode stays, and a link is followed."""
+    try:
+        target = Path(name).resolve()
+        if not target.is_file():
+            raise Invalid(f"{name} is not a regular file", "print the result with -p")
+        with replace_file(target) as file:
+            file.write(content)
+            Path(file.name).chmod(stat.S_IMODE(target.stat().st_mode))
+    except OSError as error:
+        raise Unavailable(f"{name} cannot be written ({error.strerror})") from None
+
+
+def _print_json(merge: FileMerge, path: str, content: bytes | None) -> None:
+    report = MergeFileReport(
+        path=path.encode(errors="backslashreplace").decode(),
+        clean=not merge.conflicts,
+        method=merge.method,
+        conflicts=[
+            msgspec.structs.replace(conflict, base="", ours="", theirs="") if conflict.kind == "binary" else conflict
+            for conflict in merge.conflicts
+        ],
+        warnings=merge.warnings,
+        text=None if content is None or is_binary(content) else content.decode(detect_encoding(content), "replace"),
+    )
+    terminal.say_json(terminal.printable_json(msgspec.json.encode(report).decode()))
+
+
+def _describe(merge: FileMerge, path: str) -> Iterator[str]:
+    for conflict in merge.conflicts[:_CONFLICTS_SHOWN_MAX]:
+        unit = f" in {conflict.unit}" if conflict.unit else ""
+        yield terminal.one_line(f"{path}:{conflict.ours_lines.start}: conflict{unit}: {conflict.reason}")
+        if conflict.proposal is not None:
+            yield "  both edits fit:"
+            yield from terminal.block(conflict.proposal.removesuffix("\n"), "  | ")
+    if len(merge.conflicts) > _CONFLICTS_SHOWN_MAX:
+        yield terminal.one_line(f"{path}: {len(merge.conflicts)} conflicts in all")
+    for warning in merge.warnings:
+        yield terminal.one_line(f"{path}: warning: {warning.message}")

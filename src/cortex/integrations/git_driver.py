@@ -1,0 +1,139 @@
+"""Cortex as git's merge driver, in the configuration of one repository or of the user.
+
+It is set as `merge.default`, which git uses only for files without a `merge` attribute. So no attributes file is
+written, and the user's own attributes always win.
+"""
+
+import hashlib
+import json
+import os
+import shlex
+import shutil
+import subprocess
+from contextlib import suppress
+from pathlib import Path
+from typing import Literal
+
+from cortex.errors import Conflict, NotFound, Unavailable
+from cortex.system import private_files
+
+_Scope = Literal["user", "project"]
+
+# Not 1, with which Python also ends when Cortex is gone: git would show a conflict in a file without markers.
+EXIT_CONFLICTS = 100
+EXIT_LEFT_TO_GIT = 101
+
+_DRIVER = "cortex"
+_SECTION = f"merge.{_DRIVER}"
+_CREATED_FILE = f"{_SECTION}.createdFile"
+_GIT_SECONDS_MAX = 60
+# In Cortex's home: one small file for each configuration that has the driver, so that `uninstall` finds them all.
+_RECORDS_FOLDER = "git-merge"
+
+
+def plan_driver(scope: _Scope) -> Path:
+    """The configuration file to install into. Raises Conflict if the user has chosen another default driver."""
+    config = _locate_config(scope)
+    if config is None:
+        raise NotFound("this folder is not in a git repository", "run it in one, or leave out --scope project")
+    if config.exists() and not config.is_file():
+        raise Unavailable(f"git's configuration is {config}, which is not a regular file", "use --scope project")
+    where = "--global" if scope == "user" else "--local"
+    if (chosen := _run_git("config", where, "--includes", "--get", "merge.default")) not in {"", _DRIVER}:
+        hint = f"remove it first with `git config {where} --unset merge.default`"
+        raise Conflict(f"git already has the default merge driver {chosen}", hint)
+    return config
+
+
+def list_driver_settings(program: tuple[str, ...]) -> dict[str, str]:
+    """Git's settings, in the order of writing. If `program` fails in any way, git's own merge takes over."""
+    cortex = shlex.join(program).replace("%", "%%")
+    command = (
+        f"{cortex} merge-file --driver --path=%P --marker-size=%L -L %X -L %S -L %Y %A %O %B; "
+        f"case $? in 0) exit 0;; {EXIT_CONFLICTS}) exit 1;; {EXIT_LEFT_TO_GIT}) ;; "
+        "*) echo 'Cortex failed, so git merges' %P >&2;; esac; "
+        "git merge-file --marker-size=%L -L ours -L base -L theirs %A %O %B || exit 1"
+    )
+    return {f"{_SECTION}.driver": command, f"{_SECTION}.name": "Cortex", "merge.default": _DRIVER}
+
+
+def install_driver(config: Path, program: tuple[str, ...], home: Path) -> bool:
+    """Write the settings. Returns whether any was missing."""
+    record = _locate_record(config, home)
+    if not record.exists():
+        private_files.make(record, json.dumps(str(config)))
+    settings = list_driver_settings(program) | ({} if config.exists() else {_CREATED_FILE: "true"})
+    missing = {key: value for key, value in settings.items() if _configure(config, "--get", key) != value}
+    for key, value in missing.items():
+        _configure(config, "--replace-all", key, value)
+    return bool(missing)
+
+
+def uninstall_driver(scope: _Scope | None, home: Path, *, dry_run: bool) -> list[Path]:
+    """Remove the driver from a scope, or from everywhere. Returns the files that had it."""
+    scopes: list[_Scope] = [scope] if scope else ["user", "project"]
+    configs = {_locate_config(each) for each in scopes} if shutil.which("git") else set()
+    if scope is None:
+        configs |= {Path(json.loads(record.read_bytes())) for record in (home / _RECORDS_FOLDER).glob("*.json")}
+    installed = sorted(config for config in configs if config and _has_driver(config))
+    if not dry_run:
+        for config in installed:
+            _remove_settings(config)
+        for config in filter(None, configs):
+            _locate_record(config, home).unlink(missing_ok=True)
+        with suppress(OSError):  # Other records remain.
+            (home / _RECORDS_FOLDER).rmdir()
+    return installed
+
+
+def is_base_shown() -> bool:
+    """Whether git is set to show the base between conflict markers."""
+    return _run_git("config", "--get", "merge.conflictStyle") in {"diff3", "zdiff3"}
+
+
+def _has_driver(config: Path) -> bool:
+    return bool(_run_git("config", "--file", str(config), "--get", f"{_SECTION}.driver", may_fail=True))
+
+
+def _remove_settings(config: Path) -> None:
+    was_created = _configure(config, "--get", _CREATED_FILE)
+    if _configure(config, "--get", "merge.default") == _DRIVER:
+        _configure(config, "--unset-all", "merge.default", f"^{_DRIVER}$")
+    # Key by key, the command last: git refuses to merge at all if a driver has no command.
+    for key in (_CREATED_FILE, f"{_SECTION}.name", f"{_SECTION}.driver"):
+        if _configure(config, "--get", key):
+            _configure(config, "--unset-all", key)
+    if was_created and not config.stat().st_size:
+        config.unlink()
+
+
+def _locate_config(scope: _Scope) -> Path | None:
+    """The file to which `git config --global` or `--local` writes; None outside a repository."""
+    if scope == "project":
+        folder = _run_git("rev-parse", "--git-common-dir", may_fail=True)
+        return Path(folder, "config").resolve() if folder else None
+    if named := os.environ.get("GIT_CONFIG_GLOBAL"):
+        return Path(named).resolve()
+    home = Path(os.environ.get("HOME") or Path.home())
+    usual, in_xdg = home / ".gitconfig", Path(os.environ.get("XDG_CONFIG_HOME") or home / ".config", "git", "config")
+    return (in_xdg if in_xdg.exists() and not usual.exists() else usual).resolve()
+
+
+def _locate_record(config: Path, home: Path) -> Path:
+    return home / _RECORDS_FOLDER / f"{hashlib.sha256(bytes(config)).hexdigest()[:16]}.json"
+
+
+def _configure(config: Path, *words: str) -> str:
+    return _run_git("config", "--file", str(config), *words)
+
+
+def _run_git(*words: str, may_fail: bool = False) -> str:
+    """Git's output. It is empty for a setting that is not there, for which git ends with 1."""
+    try:
+        # git is found on PATH, as its user finds it.
+        done = subprocess.run(["git", *words], capture_output=True, check=False, timeout=_GIT_SECONDS_MAX)  # noqa: S603, S607
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise Unavailable(f"git cannot be run ({error})", "install git, or put it on PATH") from None
+    if done.returncode not in {0, 1} and not may_fail:
+        raise Unavailable(f"git {words[0]} failed: {done.stderr.decode(errors='replace').strip()}")
+    return os.fsdecode(done.stdout).removesuffix("\n")
