@@ -8,7 +8,7 @@ from array import array
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate
-from typing import Generic, TypeVar
+from typing import Generic, Literal, TypeVar
 from zlib import crc32
 
 from msgspec import Struct, msgpack
@@ -19,7 +19,8 @@ from cortex.code.form.scopes import FormBlock, FormScope, FormUnit
 
 # A link packs an operand and the distance to an expression that uses it into one number, so that links sort by operand.
 LINK_SHIFT = 32
-_DECODED_SCOPE_FACTOR = 9
+_SCOPE_BYTES = 1000
+_BINDING_BYTES = 300
 _FORM_OVERHEAD_BYTES = 3000
 
 _Record = TypeVar("_Record")
@@ -67,19 +68,34 @@ def encode_form(
             _encode_table(units),
             _encode_table([(key, lists[key]) for _, key in hashed]),
             array("I", [code for code, _ in hashed]).tobytes(),
-            array("Q", sorted(links)).tobytes(),
+            _pack_numbers("Q", sorted(links)),
         )
     )
 
 
 def _encode_table(records: Iterable[object]) -> _Table:
     encoded = list(map(_encode, records))
-    return _Table(array("I", accumulate(map(len, encoded), initial=0)).tobytes(), b"".join(encoded))
+    return _Table(_pack_numbers("I", accumulate(map(len, encoded), initial=0)), b"".join(encoded))
+
+
+def _pack_numbers(code: Literal["I", "Q"], numbers: Iterable[int]) -> bytes:
+    """Store all first bytes, then all second bytes, and so on: rising numbers then compress well."""
+    packed = array(code, numbers)
+    data = packed.tobytes()
+    return b"".join([data[place :: packed.itemsize] for place in range(packed.itemsize)])
+
+
+def _unpack_numbers(code: Literal["I", "Q"], planes: bytes) -> "array[int]":
+    data, width = bytearray(len(planes)), array(code).itemsize
+    count = len(planes) // width
+    for place in range(width):
+        data[place::width] = planes[place * count : (place + 1) * count]
+    return array(code, data)
 
 
 class _TableReader(Generic[_Record]):
     def __init__(self, table: _Table, decoder: "msgpack.Decoder[_Record]") -> None:
-        self._offsets = array("I", table.offsets)
+        self._offsets = _unpack_numbers("I", table.offsets)
         self._records = table.records
         self._decode = decoder.decode
         self.count = len(self._offsets) - 1
@@ -97,20 +113,21 @@ class Form:
         self.expression, self.expression_count = expressions.read, expressions.count
         self.unit, self.unit_count = units.read, units.count
         self.block = _TableReader(stored.blocks, _BLOCK).read
-        # What the form takes once all its scopes are decoded.
-        self.size_bytes = _FORM_OVERHEAD_BYTES + len(encoded) + _DECODED_SCOPE_FACTOR * len(stored.scopes.records)
+        # An estimate, which grows as scopes are decoded.
+        self.size_bytes = _FORM_OVERHEAD_BYTES + len(encoded)
         self._scopes = _TableReader(stored.scopes, _SCOPE)
         self.scope_count = self._scopes.count
         self._decoded_scopes: dict[int, FormScope] = {}
         self._lists = _TableReader(stored.lists, _LIST)
         self._list_hashes = array("I", stored.list_hashes)
-        self._links = array("Q", stored.links)
+        self._links = _unpack_numbers("Q", stored.links)
 
     def scope(self, index: int) -> FormScope:
         """Read a scope; the file's own is 0."""
         scope = self._decoded_scopes.get(index)
         if scope is None:
             scope = self._decoded_scopes[index] = self._scopes.read(index)
+            self.size_bytes += _SCOPE_BYTES + _BINDING_BYTES * (len(scope.bindings) + len(scope.stores))
         return scope
 
     def listed(self, key: str) -> list[int]:

@@ -10,6 +10,7 @@ from cortex.code.form.encoding import Form
 
 FORM_BYTES_MAX = 32 * 1024 * 1024
 MEMO_BYTES_MAX = 28 * 1024 * 1024
+_RECOUNTS_PER_TURNOVER = 16
 _ENTRY_BYTES = 200
 _RESULT_BYTES = 260
 _ITEM_BYTES = 90
@@ -44,6 +45,8 @@ class ResolverCache:
         self.form_bytes_max = form_bytes_max
         self.memo_bytes_max = memo_bytes_max
         self._tables: WeakKeyDictionary[MemoTable, None] = WeakKeyDictionary()
+        self._counted_bytes: dict[Hashable, int] = {}
+        self._additions = 0
         self._lock = threading.Lock()
 
     def add_form(self, key: Hashable, form: Form) -> None:
@@ -51,12 +54,26 @@ class ResolverCache:
         with self._lock:
             if self.forms.setdefault(key, form) is form:
                 self.form_bytes += form.size_bytes
-            while self.form_bytes > self.form_bytes_max and len(self.forms) > 1:
-                self.form_bytes -= self.forms.popitem(last=False)[1].size_bytes
+                self._counted_bytes[key] = form.size_bytes
+            self._additions += 1
+            if self._additions * _RECOUNTS_PER_TURNOVER >= len(self.forms):
+                self._recount_forms()
+            self._evict_forms()
+
+    def _recount_forms(self) -> None:
+        """Forms grow while they are read."""
+        self._counted_bytes = {key: form.size_bytes for key, form in self.forms.items()}
+        self.form_bytes, self._additions = sum(self._counted_bytes.values()), 0
+
+    def _evict_forms(self) -> None:
+        while self.form_bytes > self.form_bytes_max and len(self.forms) > 1:
+            self.form_bytes -= self._counted_bytes.pop(self.forms.popitem(last=False)[0])
 
     def trim_memos(self, current: MemoTable) -> None:
         """Empty memo tables until the rest fit: the least recently grown first, `current` last."""
         with self._lock:
+            self._recount_forms()
+            self._evict_forms()
             self._tables.pop(current, None)
             self._tables[current] = None
             tables = list(self._tables)

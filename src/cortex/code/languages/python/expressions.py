@@ -1,5 +1,7 @@
 """Lowers Python's expressions and the targets of its assignments."""
 
+import re
+
 from tree_sitter import Node
 
 from cortex.code.form import expressions as ex
@@ -11,15 +13,20 @@ from cortex.code.languages.python.annotations import AnnotationLowering
 
 _UNPACKING = frozenset({"pattern_list", "tuple_pattern", "list_pattern", "tuple", "list"})
 _STARRED = frozenset({"list_splat_pattern", "list_splat"})
-_MUTATORS = frozenset({"append", "appendleft", "add", "insert", "extend", "update", "setdefault"})
 _DIGITS_MAX = 9
+_OPERATIONS = frozenset(
+    {"binary_operator", "comparison_operator", "unary_operator", "not_operator", "parenthesized_expression"}
+)
+_SCALARS = frozenset({"integer", "float", "none", "true", "false"})
+# A long literal of nothing but numbers is not read item by item.
+_NUMBER_TABLE = re.compile(rb"[-\d\s,.()\[\]]{16,}")
 
 
 class PythonExpressions(Lowering):
-    """The part of Python's lowering that opens no unit."""
+    """The expressions other than calls and lambdas."""
 
+    on_parenthesized_expression = on_await = on_type = on_list_splat = Lowering.lower_last
     on_identifier = Lowering.lower_name
-    on_parenthesized_expression = on_await = on_type = Lowering.lower_last
     on_comment = Lowering.skip
 
     def __init__(self, source: bytes) -> None:
@@ -27,6 +34,10 @@ class PythonExpressions(Lowering):
         # By scope and name: where `global` and `nonlocal` send an assignment, and the annotation of a variable.
         self.outer_scopes: dict[tuple[int, str], int] = {}
         self.declared_types: dict[tuple[int, str], int] = {}
+        # The names that imports and definitions bind, in any scope.
+        self.defined_names: set[str] = set()
+        self._integers: dict[bytes, int] = {}
+        self._operand_lines: dict[str, int] = {}
 
     def lower_annotation(self, node: Node | None) -> int:
         """The value that an annotation describes. Calls in it, as in `Annotated[int, Depends(f)]`, are lowered too."""
@@ -50,10 +61,38 @@ class PythonExpressions(Lowering):
         return self.builder.constant("float")
 
     def on_integer(self, node: Node) -> int:
-        return self.builder.constant("int", self._read_integer(node))
+        text = self.source[node.start_byte : node.end_byte]
+        if text not in self._integers:
+            self._integers[text] = self.builder.constant("int", self._read_integer(node))
+        return self._integers[text]
+
+    def lower_operands(self, node: Node) -> None:
+        """Lower arithmetic and comparisons, whose values are not followed, for the calls and references in them.
+
+        They make up much of some files, so numbers, local variables and names that a line repeats are skipped.
+        """
+        scope = self.builder.scope
+        variables = scope.bindings if scope.kind == "function" else {}
+        pending = node.named_children[::-1]
+        while pending:
+            operand = pending.pop()
+            operand_type = operand.type
+            if operand_type in _OPERATIONS:
+                pending += operand.named_children[::-1]
+            elif operand_type == "identifier":
+                name = self.source[operand.start_byte : operand.end_byte].decode("utf-8", "replace")
+                if (name not in variables or name in self.defined_names) and self._operand_lines.get(name) != (
+                    line := operand.start_point[0]
+                ):
+                    self._operand_lines[name] = line
+                    self.builder.name(name, operand)
+            elif operand_type not in _SCALARS:
+                self.lower(operand)
+
+    on_comparison_operator = on_not_operator = lower_operands
 
     def on_unary_operator(self, node: Node) -> int | None:
-        return self.lower_children(node) if self._read_integer(node) is None else self.on_integer(node)
+        return self.lower_operands(node) if self._read_integer(node) is None else self.on_integer(node)
 
     def _read_integer(self, node: Node) -> int | None:
         text = self.source[node.start_byte : min(node.end_byte, node.start_byte + _DIGITS_MAX + 1)]
@@ -75,24 +114,19 @@ class PythonExpressions(Lowering):
 
     def on_attribute(self, node: Node) -> int:
         owner, name = node.child_by_field_name("object"), node.child_by_field_name("attribute")
-        return self.builder.attribute(self._lower_operand(owner), self.text(name), name or node)
+        return self.builder.attribute(self.lower(owner), self.text(name), name or node)
 
-    def _lower_operand(self, node: Node | None) -> int:
-        # The grammar reads `[*a.b()]` as `[(*a).b()]`.
+    def lower_item(self, node: Node, node_type: str) -> int:
+        if node_type == "identifier":
+            return self.lower_name(node)
+        if node_type == "integer":
+            return self.on_integer(node)
+        # The grammar reads `[*a.b()]` as `[(*a).b()]`, so the star is looked for in the text.
         value = self.lower(node)
-        expression = self.builder.expressions[value]
-        return expression.owner if isinstance(expression, ex.SpreadExpr) else value
-
-    def _lower_item(self, node: Node) -> int:
-        if self.source.startswith(b"*", node.start_byte):
-            return self.builder.spread(self._lower_operand(node))
-        return self.lower(node)
-
-    def on_list_splat(self, node: Node) -> int:
-        return self.builder.spread(self.lower_last(node))
+        return self.builder.spread(value) if self.source.startswith(b"*", node.start_byte) else value
 
     def on_subscript(self, node: Node) -> int:
-        owner = self._lower_operand(node.child_by_field_name("value"))
+        owner = self.lower(node.child_by_field_name("value"))
         keys = node.children_by_field_name("subscript")
         values = [self.lower(key) for key in keys]
         if len(keys) == 1 and keys[0].type == "slice":
@@ -112,7 +146,9 @@ class PythonExpressions(Lowering):
 
     def on_list(self, node: Node) -> int:
         type_name = "tuple" if node.type == "expression_list" else node.type
-        return self.builder.sequence(type_name, [self._lower_item(child) for child in code_children(node)])
+        if _NUMBER_TABLE.fullmatch(self.source, node.start_byte, node.end_byte):
+            return self.builder.sequence(type_name, [self.builder.spread(OPAQUE)])
+        return self.builder.sequence(type_name, [self.lower_item(child, child.type) for child in code_children(node)])
 
     on_tuple = on_set = on_expression_list = on_list
 
@@ -169,13 +205,13 @@ class PythonExpressions(Lowering):
                 self.narrow(node.child_by_field_name("left"))
             return self.builder.union([left, self.lower_field(node, "right")])
 
-    def on_binary_operator(self, node: Node) -> int:
-        builder = self.builder
-        operands = [self.lower_field(node, "left"), self.lower_field(node, "right")]
-        operator = self.field_text(node, "operator")
-        if operator == "+" and any(isinstance(builder.expressions[one], ex.SequenceExpr) for one in operands):
-            return builder.sequence("list", [builder.spread(one) for one in operands])
-        return builder.union(operands) if operator == "|" else OPAQUE
+    def on_binary_operator(self, node: Node) -> int | None:
+        left, operator, *_, right = node.children
+        if operator.type == "|":
+            return self.builder.union([self.lower(left), self.lower(right)])
+        if operator.type == "+" and (left.type in _UNPACKING or right.type in _UNPACKING):
+            return self.builder.sequence("list", [self.builder.spread(self.lower(one)) for one in (left, right)])
+        return self.lower_operands(node)
 
     def narrow(self, condition: Node | None) -> None:
         """Give a local variable the class that `isinstance` has found, for the rest of the open block."""
@@ -212,62 +248,6 @@ class PythonExpressions(Lowering):
         delegates = any(child.type == "from" for child in node.children)
         self.builder.add_yield(self.builder.element(value) if delegates else value)
 
-    def on_call(self, node: Node) -> int:
-        callee = self._lower_operand(node.child_by_field_name("function"))
-        argument_list = node.child_by_field_name("arguments") or node
-        arguments, keywords = self._lower_arguments(argument_list)
-        call = self.builder.call(callee, arguments, argument_list, keywords)
-        function = self.builder.expressions[callee]
-        if isinstance(function, ex.AttributeExpr) and function.name in _MUTATORS:
-            self._lower_mutation(function, arguments, keywords)
-        elif isinstance(function, ex.NameExpr | ex.AttributeExpr) and function.name == "cast" and len(arguments) == 2:
-            return self.builder.declared(self.lower_annotation(code_children(argument_list)[0]), call)
-        elif isinstance(function, ex.NameExpr) and not keywords:
-            return self._lower_builtin(function.name, arguments, node) or call
-        return call
-
-    def _lower_arguments(self, node: Node) -> tuple[list[int], list[tuple[str, int]]]:
-        if node.type == "generator_expression":
-            return [self.lower(node)], []
-        arguments, keywords = [], []
-        for child in node.named_children:
-            child_type = child.type
-            if child_type == "keyword_argument":
-                keywords.append((self.field_text(child, "name"), self.lower_field(child, "value")))
-            elif child_type == "dictionary_splat":
-                keywords.append(("", self.lower_last(child)))
-            elif child_type not in ("comment", "line_continuation"):
-                arguments.append(self._lower_item(child))
-        return arguments, keywords
-
-    def _lower_builtin(self, name: str, arguments: list[int], node: Node) -> int:
-        """The value of a built-in function that amounts to syntax; OPAQUE for any other."""
-        builder = self.builder
-        if name == "super" and not arguments:
-            return builder.receiver("super")
-        if name in ("dict", "list", "set") and not arguments and name not in builder.scopes[0].bindings:
-            return builder.mapping(name, ()) if name == "dict" else builder.sequence(name, ())
-        if name in ("getattr", "setattr") and len(arguments) >= 2:
-            key = builder.expressions[arguments[1]]
-            if isinstance(key, ex.ConstantExpr) and isinstance(key.value, str) and key.value.isidentifier():
-                if name == "getattr":
-                    return builder.union([builder.attribute(arguments[0], key.value, node), *arguments[2:]])
-                builder.store(arguments[0], key.value, arguments[-1], node)
-        return OPAQUE
-
-    def _lower_mutation(self, method: ex.AttributeExpr, arguments: list[int], keywords: list[tuple[str, int]]) -> None:
-        builder = self.builder
-        items: list[tuple[int | None, int]] = []
-        if method.name == "update":
-            items += [(builder.constant("str", name), value) for name, value in keywords if name]
-            for argument in arguments:
-                literal = builder.expressions[argument]
-                items += literal.pairs if isinstance(literal, ex.MappingExpr) else [(None, argument)]
-        elif arguments:
-            items.append((OPAQUE, builder.element(arguments[-1]) if method.name == "extend" else arguments[-1]))
-        for key, value in items:
-            builder.store_item(method.owner, key or OPAQUE, builder.subscript(value) if key is None else value)
-
     def assign_target(self, target: Node | None, value: int, visibility: Visibility = "scope") -> None:
         """Assign to a name, an attribute, an item, or a pattern of those."""
         if target is None:
@@ -300,6 +280,8 @@ class PythonExpressions(Lowering):
     def assign_name(self, name: str, value: int, visibility: Visibility = "scope") -> None:
         """Assign a variable, minding its annotation and `global` or `nonlocal`."""
         variable = (self.builder.scope_index, name)
+        if type(self.builder.expressions[value]) in (ex.ImportExpr, ex.DefinitionExpr):
+            self.defined_names.add(name)
         if variable in self.outer_scopes:
             self.builder.bind_in(self.outer_scopes[variable], name, value)
         else:

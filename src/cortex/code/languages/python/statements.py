@@ -9,7 +9,7 @@ from cortex.code.form.access_paths import last_name
 from cortex.code.form.expressions import OPAQUE
 from cortex.code.form.lowering import Lowering, code_children
 from cortex.code.languages.python.annotations import TYPE_CONSTRUCTORS, AnnotationLowering
-from cortex.code.languages.python.expressions import PythonExpressions
+from cortex.code.languages.python.calls import PythonCalls
 
 _EXITS = frozenset({"return_statement", "raise_statement", "continue_statement", "break_statement"})
 _SPACE = re.compile(r"[\s\\]")
@@ -20,7 +20,7 @@ def is_public(name: str) -> bool:
     return not name.startswith("_") or (name.startswith("__") and name.endswith("__"))
 
 
-class PythonStatements(PythonExpressions):
+class PythonStatements(PythonCalls):
     """The statements other than `def` and `class`."""
 
     on_else_clause = on_except_clause = Lowering.lower_block

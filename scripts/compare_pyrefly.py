@@ -1,0 +1,100 @@
+"""Compare the calls that Cortex finds in a Python project with those that the type checker pyrefly reports.
+
+    (cd PROJECT && pyrefly check . --report-glean REPORT)
+    python scripts/compare_pyrefly.py PROJECT REPORT [--verbose]
+
+Compared are pairs of a function and a function or class of the project that it calls, in the files that pyrefly has
+checked. pyrefly reports only calls that are written out, under the name that is written. So a lambda counts as the
+function around it, a constructor as its class, and of Cortex's certain edges those count whose line spells the callee.
+The second figure of precision leaves out that last condition.
+"""
+
+import argparse
+import json
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+from cortex.bench.code.call_cases import build_tree
+from cortex.code.resolve.resolver import Resolver
+from cortex.code.resolve.tree_view import MemoryTree
+from cortex.code.units import UnitId
+
+Call = tuple[str, str]
+
+
+def read_report(folder: Path) -> tuple[dict[str, str], set[Call]]:
+    """The module name of each checked file, and all calls."""
+    modules, calls = {}, set()
+    for file in folder.iterdir():
+        facts = {
+            one["predicate"]: [fact["key"] for fact in one["facts"]]
+            for one in json.loads(file.read_bytes())
+            if "predicate" in one
+        }
+        modules[facts["src.FileLanguage.1"][0]["file"]["key"]] = facts["python.Module.4"][-1]["name"]["key"]
+        for call in facts["python.CalleeToCaller.4"]:
+            calls.add((call["caller"]["key"].replace(".<locals>", ""), call["callee"]["key"].replace(".<locals>", "")))
+    return modules, calls
+
+
+def name_units(tree: MemoryTree, modules: dict[str, str], kinds: set[str]) -> dict[UnitId, str]:
+    return {
+        UnitId(path, ordinal): f"{modules[path]}.{unit.qualified_name.partition('.<lambda')[0]}"
+        for path, file in tree.parsed.items()
+        for ordinal, unit in enumerate(file.units)
+        if path in modules and unit.kind in kinds
+    }
+
+
+def find_calls(tree: MemoryTree, callers: dict[UnitId, str], callees: dict[UnitId, str]) -> Iterator[tuple[Call, bool]]:
+    """The certain calls, each with whether its line spells the callee or an alias under which the file imports it."""
+    resolver = Resolver(tree)
+    for path in sorted({unit.path for unit in callers}):
+        text = tree.contents[path].decode(errors="replace")
+        lines, aliases = text.split("\n"), dict(re.findall(r"\b(\w+) as (\w+)", text))
+        for edge in resolver.calls_in(path, level=0).edges:
+            if (
+                edge.certainty == "certain"
+                and edge.kind != "property"
+                and edge.source in callers
+                and edge.target in callees
+            ):
+                name = callees[edge.target].rpartition(".")[2]
+                is_spelled = any(f"{one}(" in lines[edge.line - 1] for one in (name, aliases.get(name, name)))
+                if is_spelled or not name.startswith("__"):
+                    yield (callers[edge.source], callees[edge.target]), is_spelled
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("project", type=Path)
+    parser.add_argument("report", type=Path)
+    parser.add_argument("--verbose", action="store_true", help="print each difference")
+    options = parser.parse_args()
+    modules, reported = read_report(options.report)
+    tree = build_tree(
+        {file.relative_to(options.project).as_posix(): file.read_bytes() for file in options.project.rglob("*.py")}
+    )
+    functions = set(name_units(tree, modules, {"function", "method"}).values())
+    callers = {
+        unit: name
+        for unit, name in name_units(tree, modules, {"function", "method", "lambda"}).items()
+        if name in functions
+    }
+    callees = name_units(tree, modules, {"function", "method", "class"})
+    defined = set(callees.values())
+    expected = {call for call in reported if call[0] in functions and call[1] in defined}
+    edges = list(find_calls(tree, callers, callees))
+    spelled, every = {call for call, is_spelled in edges if is_spelled}, {call for call, _ in edges}
+    for label, calls in (("only pyrefly", expected - spelled), ("only Cortex", spelled - expected)):
+        for caller, callee in sorted(calls) if options.verbose else ():
+            print(f"{label}: {caller} -> {callee}")
+    print(
+        f"{len(expected)} calls: precision {len(spelled & expected) / len(spelled):.3f} "
+        f"({len(every & expected) / len(every):.3f}), recall {len(spelled & expected) / len(expected):.3f}"
+    )
+
+
+if __name__ == "__main__":
+    main()
