@@ -20,7 +20,7 @@ from cortex.ops.agents.agents import AddAgent, ListAgents, ShowAgent
 from cortex.ops.agents.history import ReadAgentHistory
 from cortex.ops.agents.keys import AddAgentKey, RotateAgentKey
 from cortex.ops.agents.trust_level import RevokeAgent, TrustAgent
-from cortex.ops.catalog import BY_REQUEST, OPERATIONS
+from cortex.ops.catalog import BY_REQUEST, MEMORY_OPERATIONS
 from cortex.ops.cluster.check import CheckCluster
 from cortex.ops.cluster.conflicts import ListConflicts, SettleConflict
 from cortex.ops.cluster.membership import CreateJoinToken, InitCluster, JoinCluster, LeaveCluster
@@ -420,7 +420,7 @@ def test_the_scenario_covers_every_operation(tmp_path: Path) -> None:
 
     covered = {type(step(scene)) for step in STEPS}
 
-    assert {operation.request for operation in OPERATIONS} == covered
+    assert {operation.request for operation in MEMORY_OPERATIONS} == covered
 
 
 def test_python_and_the_command_line_answer_alike(folder: Path) -> None:
@@ -438,7 +438,7 @@ def test_python_and_the_command_line_answer_alike(folder: Path) -> None:
 def test_python_and_mcp_answer_alike(folder: Path) -> None:
     (folder / "one").mkdir()
     (folder / "two").mkdir()
-    shared = {operation.request for operation in OPERATIONS if operation.mcp is not None}
+    shared = {operation.request for operation in MEMORY_OPERATIONS if operation.mcp is not None}
 
     expected = perform("python", folder / "one", only=shared)
     found = perform("mcp", folder / "two")
@@ -449,7 +449,7 @@ def test_python_and_mcp_answer_alike(folder: Path) -> None:
 def test_a_node_answers_as_a_file_does(folder: Path) -> None:
     for name in ("file", "client", "url"):
         (folder / name).mkdir()
-    remote = {operation.request for operation in OPERATIONS} - ON_ITS_MACHINE
+    remote = {operation.request for operation in MEMORY_OPERATIONS} - ON_ITS_MACHINE
 
     expected = perform("begun", folder / "file", only=remote)
 

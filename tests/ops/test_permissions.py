@@ -12,15 +12,20 @@ from cortex.ops.permissions import SCOPES, Permissions, Scope
 IN_REACH: dict[Scope, str] = {
     "read": """
         transfer.export memory.search memory.recall fact.show cluster.conflicts fact.list fact.history graph.entities
-        graph.show graph.path project.list vote.read vote_ledger.history ledger.history memory.days
-        node.health agent.list memory.audit
-        transfer.documents memory.hook_facts
+        graph.show graph.path project.list vote.read vote_ledger.history ledger.history memory.days node.health
+        agent.list memory.audit transfer.documents memory.hook_facts code.search search.semantic code.similar
+        code.embed code.map code.show code.outline code.callers code.callees code.references code.hierarchy
+        code.impact code.tests code.dependencies code.cycles code.unused code.paths code.graph code.list_units
+        code.status workspace.list workspace.show workspace.verify
     """,
     "write": """
-        fact.store fact.store_batch transfer.import transfer.end_documents fact.revise cluster.settle fact.retract fact.forget memory.relate
-        vote.cast vote.cast_batch vote_ledger.prove ledger.prove
+        fact.store fact.store_batch transfer.import transfer.end_documents fact.revise cluster.settle fact.retract
+        fact.forget memory.relate vote.cast vote.cast_batch vote_ledger.prove ledger.prove code.index
     """,
-    "admin": "project.rename project.delete fact.forget_tagged fact.forget_many fact.retract_many",
+    "admin": """
+        project.rename project.delete fact.forget_tagged fact.forget_many fact.retract_many workspace.create
+        workspace.delete
+    """,
 }
 OF_THE_WHOLE: dict[Scope, str] = {
     "read": """
@@ -30,11 +35,11 @@ OF_THE_WHOLE: dict[Scope, str] = {
     """,
     "write": "event.submit hub.sync hub.info vote_ledger.checkpoint ledger.checkpoint",
     "admin": """
-        node.init node.doctor vote.resolve agent.add agent.trust agent.revoke agent.key agent.rotate
-        admin.show admin.lock admin.unlock admin.rotate policy.set policy.confirm_clock vote_ledger.init
-        vote_ledger.accept vote_ledger.resubmit vote_ledger.export ledger.accept ledger.export node.backup
-        node.reindex key.create key.list key.revoke memory.embed model.pull vote_ledger.exports
-        edge.invalidate cluster.init cluster.token cluster.join cluster.leave cluster.rejoin hub.set hub.unset
+        node.init node.doctor vote.resolve agent.add agent.trust agent.revoke agent.key agent.rotate admin.show
+        admin.lock admin.unlock admin.rotate policy.set policy.confirm_clock vote_ledger.init vote_ledger.accept
+        vote_ledger.resubmit vote_ledger.export ledger.accept ledger.export node.backup node.reindex key.create
+        key.list key.revoke memory.embed model.pull vote_ledger.exports edge.invalidate cluster.init cluster.token
+        cluster.join cluster.leave cluster.rejoin hub.set hub.unset code.stop
     """,
 }
 
