@@ -1,7 +1,7 @@
 """Finding the trees of one workspace by folder or name, and keeping the recently used ones open."""
 
 import os
-from collections.abc import Container, Iterable
+from collections.abc import Container, Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -134,10 +134,11 @@ class OpenTrees:
             if self.is_full():
                 self.close_tree(key)
 
-    def close_surplus(self, spared: Container[Tree]) -> None:
+    def close_surplus(self, spared: Sequence[Tree]) -> None:
         """After a job, close the trees whose folder is gone, and the least recently used ones beyond the limits."""
         self._used_by_job.clear()
-        for key in sorted(self.by_key, key=lambda key: self.by_key[key] in spared):
+        ranks = {tree: rank for rank, tree in enumerate(spared, 1)}  # these go last, in their order
+        for key in sorted(self.by_key, key=lambda key: ranks.get(self.by_key[key], 0)):
             if self.is_full() or (isinstance(key, Path) and not os.access(key, os.F_OK)):
                 self.close_tree(key)
         if self.git:
