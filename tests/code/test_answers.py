@@ -7,6 +7,7 @@ import pytest
 
 from cortex import token_count
 from cortex.code.answers import questions as ask
+from cortex.code.answers.budget import shorten_answer
 from cortex.code.answers.graph_search import find_components, find_shortest_loop
 from cortex.code.answers.text import format_answer
 from cortex.errors import Invalid, NotFound
@@ -188,6 +189,16 @@ def test_a_limit_cuts_the_list_but_not_the_counts(shop: Repository) -> None:
     answer = shop.ask(ask.FindCallers(name="checkout", limit=1))
 
     assert (1, 1, 2) == (len(answer.callers), answer.omitted, answer.edges.certain)
+
+
+def test_an_answer_that_is_shortened_for_a_model_stays_true(shop: Repository) -> None:
+    whole = shop.ask(ask.AssessImpact(name="add_tax"))
+
+    impact = shorten_answer(whole, lambda part: len(part.affected) < 2)
+    graph = shorten_answer(shop.ask(ask.DrawCodeGraph(format="dot")), lambda part: len(part.links) < 3)
+
+    assert (1, 3, whole.commands) == (len(impact.tests), impact.omitted, impact.commands)
+    assert (2, "}") == (graph.text.count("->"), graph.text[-1])
 
 
 def test_callees_and_references(shop: Repository) -> None:

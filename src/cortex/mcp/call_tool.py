@@ -137,6 +137,8 @@ async def _result(
     key = _recent.key(response, most, structured=form.structured)
     if (known := _recent.get(key, second)) is not None:
         return known
+    if output := BY_REQUEST[type(request)].output:
+        response = output.shorten(response, lambda part: _fits(part, now, form))
     fitted = _fit(response, now, form)
     if fitted.whole:
         result = _told(fitted.response, text.render(fitted.response, now), form)
@@ -165,15 +167,17 @@ def _told(response: Struct, shown: str, form: _Form) -> dict[str, Any]:
 
 
 def _fit(response: Struct, now: datetime, form: _Form) -> token_budget.TruncatedResponse:
-    most = form.tokens - form.reserved
-
     def fits(part: Struct) -> bool:
-        room = most if part is response else most - MCP_NOTE_TOKENS
-        if form.structured and not token_budget.within(msgspec.json.encode(json_schema.plain(part)).decode(), most):
-            return False
-        return token_budget.within(text.render(part, now), room)
+        return _fits(part, now, form, 0 if part is response else MCP_NOTE_TOKENS)
 
-    return token_budget.fit(response, fits, most)
+    return token_budget.fit(response, fits, form.tokens - form.reserved)
+
+
+def _fits(response: Struct, now: datetime, form: _Form, note_tokens: int = 0) -> bool:
+    most = form.tokens - form.reserved
+    if form.structured and not token_budget.within(msgspec.json.encode(json_schema.plain(response)).decode(), most):
+        return False
+    return token_budget.within(text.render(response, now), most - note_tokens)
 
 
 def _kept_of_page(operation: Operation, request: Request[Any], fitted: token_budget.TruncatedResponse) -> int | None:

@@ -87,6 +87,8 @@ class Output:
     notes: Callable[[Any], Iterable[str]] = lambda _response: ()
     # The value that --json prints.
     json: Callable[[Any], object] = lambda response: response
+    # The part of it that a test of size accepts, for a response that MCP's general way of cutting would make untrue.
+    shorten: Callable[[Any, Callable[[Any], bool]], Any] = lambda response, _fits: response
 
 
 @dataclass(frozen=True)

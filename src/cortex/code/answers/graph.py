@@ -9,7 +9,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from cortex.code.answers.dependencies import list_importers, list_imports
-from cortex.code.answers.graph_formats import format_dot, format_mermaid
+from cortex.code.answers.graph_formats import NOTATIONS
 from cortex.code.answers.inquiry import Inquiry, file_unit
 from cortex.code.answers.lookup import find_code_files, find_code_units
 from cortex.code.answers.questions import DrawCodeGraph, FindCallPaths
@@ -18,8 +18,6 @@ from cortex.code.answers.steps import UnitStep, describe_step, expand_containers
 from cortex.code.resolve.edges import CERTAINTIES, CodeEdge
 from cortex.code.resolve.resolver import GRAPH_LEVEL
 from cortex.code.units import MODULE_UNIT, UnitId
-
-_NOTATIONS = {"dot": format_dot, "mermaid": format_mermaid}
 
 
 class _Chain(NamedTuple):
@@ -33,7 +31,7 @@ class _Chain(NamedTuple):
 
 def draw_graph(inquiry: Inquiry, question: DrawCodeGraph) -> CodeGraph:
     """The graph of the whole tree, or of what leads to and from some units."""
-    wants_calls = question.calls and question.format not in _NOTATIONS
+    wants_calls = question.calls and question.format not in NOTATIONS
     if question.name is None:
         edges = _list_all_edges(inquiry, question)
     else:
@@ -48,7 +46,7 @@ def draw_graph(inquiry: Inquiry, question: DrawCodeGraph) -> CodeGraph:
         calls = _list_calls(inquiry, question, links)
         return inquiry.answer(CodeGraph, format=question.format, nodes=[], links=[], calls=calls)
     linked = [nodes[name] for name in sorted({name for link in links for name in (link.source, link.target)})]
-    text = _NOTATIONS[question.format](linked, links) if question.format in _NOTATIONS else None
+    text = NOTATIONS[question.format](linked, links) if question.format in NOTATIONS else None
     return inquiry.answer(CodeGraph, format=question.format, nodes=linked, links=links, text=text)
 
 

@@ -32,3 +32,6 @@ def format_mermaid(nodes: Sequence[CodeNode], links: Sequence[CodeLink]) -> str:
 
 def _escape_mermaid(name: str) -> str:
     return _MERMAID_SPECIAL.sub(lambda special: f"#{ord(special[0])};", flatten(name))
+
+
+NOTATIONS = {"dot": format_dot, "mermaid": format_mermaid}

@@ -12,7 +12,15 @@ from cortex.code.answers.inquiry import Inquiry, file_unit
 from cortex.code.answers.lookup import find_code_units
 from cortex.code.answers.questions import AssessImpact, FindTests
 from cortex.code.answers.results import CallReport, ChangeRisk, RelatedUnit, RiskLevel
-from cortex.code.answers.steps import UnitStep, describe_step, expand_containers, report_steps, step_back, walk_steps
+from cortex.code.answers.steps import (
+    UnitStep,
+    describe_step,
+    expand_containers,
+    report_steps,
+    select_followed,
+    step_back,
+    walk_steps,
+)
 from cortex.code.answers.testing import build_commands, is_fixture, is_test_case, is_test_code, is_test_file
 from cortex.code.answers.text import join_some
 from cortex.code.trees import paths
@@ -135,7 +143,7 @@ def _list_further_users(inquiry: Inquiry, unit_id: UnitId) -> list[UnitStep]:
     edges = list(inquiry.ask(inquiry.resolver.callers, unit_id, level=0))
     if not edges or unit.kind not in CALLABLE_KINDS:
         edges += [edge for edge in inquiry.ask(inquiry.resolver.references, unit_id) if edge.kind != "import"]
-    return step_back(inquiry, unit_id, edges) + _list_fixture_users(inquiry, unit_id)
+    return step_back(inquiry, unit_id, select_followed(inquiry, edges)) + _list_fixture_users(inquiry, unit_id)
 
 
 def _list_fixture_users(inquiry: Inquiry, fixture_id: UnitId) -> list[UnitStep]:

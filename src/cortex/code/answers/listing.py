@@ -1,12 +1,12 @@
 """Definitions, outlines, and source within a token budget."""
 
-from bisect import bisect_left
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import islice
 
 from msgspec.structs import asdict, replace
 
 from cortex import token_count
+from cortex.code.answers.budget import shorten_answer
 from cortex.code.answers.inquiry import Inquiry, is_anonymous
 from cortex.code.answers.lookup import find_units
 from cortex.code.answers.questions import ListUnits, OutlineCode, ShowCode
@@ -97,33 +97,11 @@ def _add_source(inquiry: Inquiry, unit: UnitDetails, first_line: int) -> UnitDet
 
 
 def _fit_budget(listing: UnitListing, max_tokens: int) -> UnitListing:
-    chars_max = max_tokens * _TOKEN_CHARS_MAX
-
-    def shorten(count: int, chars: int) -> UnitListing:
-        units = [_shorten_unit(unit, chars) for unit in listing.units[:count]]
-        return replace(listing, units=units, omitted=listing.omitted + len(listing.units) - len(units))
-
-    def fits(count: int, chars: int) -> bool:
-        text = "\n".join(format_uncut(shorten(count, chars)))
+    def fits(answer: UnitListing) -> bool:
+        chars_max = max_tokens * _TOKEN_CHARS_MAX
+        if sum(len(unit.source or "") for unit in answer.units) > chars_max:
+            return False
+        text = "\n".join(format_uncut(answer))
         return len(text) <= chars_max and token_count.count(text) < max_tokens
 
-    if fits(len(listing.units), chars_max):
-        return shorten(len(listing.units), chars_max)
-    count = max(1, _find_largest(len(listing.units), lambda count: fits(count, 0)))
-    return shorten(count, _find_largest(chars_max, lambda chars: fits(count, chars)))
-
-
-def _find_largest(most: int, fits: Callable[[int], bool]) -> int:
-    """The largest number up to `most` that fits, or 0."""
-    return bisect_left(range(1, most + 1), 1, key=lambda number: not fits(number))
-
-
-def _shorten_unit(unit: UnitDetails, chars: int) -> UnitDetails:
-    """The unit with at most `chars` characters of docstring and of source, the latter in whole lines."""
-    unit = replace(unit, docstring=abridge(unit.docstring, chars))
-    if unit.source is None or unit.source_line is None or len(unit.source) <= chars:
-        return unit
-    end = unit.source.rfind("\n", 0, chars + 1)
-    if end < 0:
-        return replace(unit, source=None, source_line=None, next_line=unit.source_line)
-    return replace(unit, source=unit.source[:end], next_line=unit.source_line + unit.source.count("\n", 0, end + 1))
+    return shorten_answer(listing, fits)

@@ -16,6 +16,9 @@ WALKED_UNITS_MAX = 2_000
 # A name such as `get` has hundreds of possible callers. Following them all would reach the whole tree.
 GUESSES_FOLLOWED_MAX = 10
 _CODE_CHARS_MAX = 100
+# Possible edges of these kinds rest on more than a name.
+_REASONED_RELATIONS = ("dispatch", "callback", "override", "decorated")
+_GUESSES_NOTE = "Possible edges of very common names were not followed further."
 
 
 class UnitStep(NamedTuple):
@@ -37,7 +40,7 @@ class UnitStep(NamedTuple):
     @property
     def is_guess(self) -> bool:
         """Whether nothing but the name connects the two units."""
-        return self.certainty == "possible" and self.relation not in ("dispatch", "callback", "override", "decorated")
+        return self.certainty == "possible" and self.relation not in _REASONED_RELATIONS
 
 
 def step_back(inquiry: Inquiry, origin: UnitId, edges: Iterable[CodeEdge]) -> list[UnitStep]:
@@ -113,6 +116,15 @@ def walk_steps(
     return list(steps.values())
 
 
+def select_followed(inquiry: Inquiry, edges: Sequence[CodeEdge]) -> Sequence[CodeEdge]:
+    """Those edges to one unit that a walk would follow. It saves making steps of hundreds of guesses."""
+    reasoned = [edge for edge in edges if edge.certainty != "possible" or edge.kind in _REASONED_RELATIONS]
+    if len(edges) - len(reasoned) <= GUESSES_FOLLOWED_MAX:
+        return edges
+    inquiry.notes.append(_GUESSES_NOTE)
+    return reasoned
+
+
 def report_steps(inquiry: Inquiry, steps: Sequence[UnitStep], limit: int, *, code: bool = False) -> list[RelatedUnit]:
     """Count the steps as edges of the answer, and describe the nearest and surest."""
     inquiry.edges.update(step.certainty for step in steps)
@@ -155,5 +167,5 @@ def _drop_many_guesses(inquiry: Inquiry, steps: list[UnitStep]) -> list[UnitStep
     guesses = Counter(step.via for step in steps if step.is_guess)
     followed = [step for step in steps if not step.is_guess or guesses[step.via] <= GUESSES_FOLLOWED_MAX]
     if len(followed) < len(steps):
-        inquiry.notes.append("Possible edges of very common names were not followed further.")
+        inquiry.notes.append(_GUESSES_NOTE)
     return followed

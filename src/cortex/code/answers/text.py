@@ -53,8 +53,7 @@ def format_footer(answer: CodeAnswer, *, with_edges: bool = True) -> list[str]:
     """What limits an answer, how sure it is, and which tree it is about."""
     lines = list(answer.notes)
     if answer.omitted:
-        limit = "token budget" if isinstance(answer, UnitListing) and answer.max_tokens else "limit"
-        lines.append(f"{answer.omitted:,} more not shown: raise the {limit} or ask more narrowly.")
+        lines.append(f"{answer.omitted:,} more not shown: over the limit or token budget.")
     if answer.partial:
         lines.append("Partial: the deadline passed. Ask again, or with a longer deadline.")
     if answer.unparsed:

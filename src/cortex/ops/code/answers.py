@@ -3,12 +3,13 @@
 from typing import Any, Literal
 
 from cortex.code.answers import questions
+from cortex.code.answers.budget import shorten_answer
 from cortex.code.answers.text import format_answer, format_footer, format_graph, select_graph_json
 from cortex.ops.code.declare import declare
 from cortex.ops.operation import Operation, Output, Tool
 
-_TEXT = Output(text=format_answer)
-_GRAPH = Output(text=format_graph, notes=format_footer, json=select_graph_json)
+_TEXT = Output(text=format_answer, shorten=shorten_answer)
+_GRAPH = Output(text=format_graph, notes=format_footer, json=select_graph_json, shorten=shorten_answer)
 
 
 def _declare_question(

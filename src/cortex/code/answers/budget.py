@@ -1,0 +1,76 @@
+"""Shortening an answer to a budget so that it stays true: it counts what is left out and says where source goes on."""
+
+from bisect import bisect_left
+from collections.abc import Callable
+from typing import TypeVar
+
+from msgspec import Struct
+from msgspec.structs import asdict, replace
+
+from cortex.code.answers.graph_formats import NOTATIONS
+from cortex.code.answers.results import CodeAnswer, CodeGraph, UnitDetails, UnitListing
+from cortex.quoting import abridge
+
+A = TypeVar("A", bound=CodeAnswer)
+
+# No budget has room for more items in one list.
+_ITEMS_MAX = 2**15
+
+
+def shorten_answer(answer: A, fits: Callable[[A], bool]) -> A:
+    """As much of the answer as fits, and at least one item of each list. Naming all units comes before their text."""
+    if fits(answer):
+        return answer
+    bare = _shorten_texts(answer, 0)
+    answer = _shorten_lists(answer, max(1, _find_largest(_ITEMS_MAX, lambda count: fits(_shorten_lists(bare, count)))))
+    units = answer.units if isinstance(answer, UnitListing) else []
+    longest = max((len(unit.source or "") + len(unit.docstring) for unit in units), default=0)
+    return _shorten_texts(answer, _find_largest(longest, lambda chars: fits(_shorten_texts(answer, chars))))
+
+
+def _find_largest(most: int, fits: Callable[[int], bool]) -> int:
+    """The largest number up to `most` that fits, or 0. Small numbers are tried first, since they are cheap to try."""
+    bound = 1
+    while bound < most and fits(bound):
+        bound *= 4
+    return bisect_left(range(1, min(bound, most) + 1), 1, key=lambda number: not fits(number))
+
+
+def _shorten_lists(answer: A, count: int) -> A:
+    if isinstance(answer, CodeGraph):
+        return replace(answer, **_shorten_graph(answer, count))
+    long = {
+        name: items
+        for name, items in asdict(answer).items()
+        if isinstance(items, list) and len(items) > count and isinstance(items[0], Struct)
+    }
+    omitted = answer.omitted + sum(len(items) - count for items in long.values())
+    return replace(answer, omitted=omitted, **{name: items[:count] for name, items in long.items()})
+
+
+def _shorten_graph(graph: CodeGraph, count: int) -> dict[str, object]:
+    if graph.calls is not None:
+        calls = list(graph.calls.items())
+        return {"calls": dict(calls[:count]), "omitted": graph.omitted + sum(len(rest) for _, rest in calls[count:])}
+    links = graph.links[:count]
+    linked = {name for link in links for name in (link.source, link.target)}
+    nodes = [node for node in graph.nodes if node.id in linked]
+    text = graph.text and NOTATIONS[graph.format](nodes, links)
+    return {"nodes": nodes, "links": links, "text": text, "omitted": graph.omitted + len(graph.links) - len(links)}
+
+
+def _shorten_texts(answer: A, chars: int) -> A:
+    if not isinstance(answer, UnitListing):
+        return answer
+    return replace(answer, units=[_shorten_unit(unit, chars) for unit in answer.units])
+
+
+def _shorten_unit(unit: UnitDetails, chars: int) -> UnitDetails:
+    """The unit with at most `chars` characters of docstring and of source, the latter in whole lines."""
+    unit = replace(unit, docstring=abridge(unit.docstring, chars))
+    if unit.source is None or unit.source_line is None or len(unit.source) <= chars:
+        return unit
+    end = unit.source.rfind("\n", 0, chars + 1)
+    if end < 0:
+        return replace(unit, source=None, source_line=None, next_line=unit.source_line)
+    return replace(unit, source=unit.source[:end], next_line=unit.source_line + unit.source.count("\n", 0, end + 1))
