@@ -17,8 +17,9 @@ NAME_WEIGHT = 4
 DOCSTRING_WEIGHT = 2
 
 ORDINAL_BITS = 20
-# For each unit: the key of its description (0 if it gets no vector), its length in terms, and its kind.
-UNIT_RECORD = struct.Struct("<qII")
+# For each unit: the key of its description (0 if it gets no vector), its length in terms, its kind, and whether
+# it is defined inside a function.
+UNIT_RECORD = struct.Struct("<qII?")
 
 _SUMMARY_CHARS_MAX = 300
 _CODE_BYTES_MAX = 600
@@ -38,12 +39,14 @@ class BlobDocuments(Struct, frozen=True):
 def make_documents(units: Sequence[Unit], source: bytes) -> BlobDocuments:
     """The documents of a file. Every word of `source` is in at least one of them."""
     units = units[: 1 << ORDINAL_BITS]
-    records = [UNIT_RECORD.pack(0, 0, 0)] * len(units)
+    records = [bytes(UNIT_RECORD.size)] * len(units)
     tokens = {}
     for ordinal, text in _divide_source(units, source).items():
         unit = units[ordinal]
         terms = _list_weighted_terms(unit, text)
-        records[ordinal] = UNIT_RECORD.pack(_hash_description(unit, source), len(terms), encode_kind(unit.kind))
+        key, parent = _hash_description(unit, source), units[unit.parent or MODULE_UNIT]
+        is_local = parent.kind in CALLABLE_KINDS and is_searchable(parent)
+        records[ordinal] = UNIT_RECORD.pack(key, len(terms), encode_kind(unit.kind), is_local)
         counted = [term if count == 1 else f"{term}!{count}" for term, count in Counter(terms).items()]
         tokens[ordinal] = " ".join(counted + list_shape_terms(text) if unit.kind in CALLABLE_KINDS else counted)
     return BlobDocuments(b"".join(records), tokens)

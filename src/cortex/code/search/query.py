@@ -35,7 +35,8 @@ class WordQuery(NamedTuple):
 
 def parse_query(query: str, files_by_language: Counter[str]) -> WordQuery:
     """In a tree of Python, "read a file in python" is about reading a file; elsewhere it is about Python too."""
-    text, languages, weights = query, set(), {}
+    text, languages = query, set()
+    weights: dict[str, float] = {}
     for mention in _LANGUAGE_NAME.finditer(query):
         named, topic = find_languages(mention[1]), text.replace(mention[0], "", 1).split()
         files = sum(files_by_language[language] for language in named)

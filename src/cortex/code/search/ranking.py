@@ -17,6 +17,8 @@ MEANING_SHARE = 0.6
 # A cosine up to this is worth nothing, and the best of a search is worth 1 if it reaches the second value.
 UNRELATED_COSINE = 0.15
 CLOSE_COSINE = 0.4
+# Likewise for words: where even the best unit has few of the query's words, meaning decides.
+CLOSE_WORDS = 0.6
 # A unit without a vector is taken to match by meaning this well, relative to its match by words.
 ASSUMED_MEANING = 0.6
 # The factor for each way in which a unit is less likely to be what was meant: a test, a document, a variable.
@@ -35,16 +37,16 @@ def weigh_units(table: UnitTable, query: WordQuery) -> Scores:
     languages = query.languages or _PROGRAMMING_LANGUAGES
     weights = np.ones(table.size, np.float32)
     weights[table.mark_files(lambda file: file.language not in languages)] *= SIDE_FACTOR
-    weights[np.isin(table.kinds, _SIDE_KINDS)] *= SIDE_FACTOR
+    weights[np.isin(table.kinds, _SIDE_KINDS) | table.is_local] *= SIDE_FACTOR
     if "test" not in query.weights:
         weights[table.mark_files(lambda file: file.is_test)] *= SIDE_FACTOR
     return weights
 
 
 def score_words(table: UnitTable, query: WordQuery, allowed: Mask) -> Scores:
-    """The match by words, from 0 to 1 for the best."""
+    """The match by words, from 0 to 1."""
     scores: Scores = table.score_words(query.weights, with_paths=True) * allowed
-    scores /= scores.max(initial=0) or 1
+    scores /= scores.max(initial=CLOSE_WORDS)
     return scores
 
 

@@ -75,4 +75,4 @@ def read_generation(db: Tx) -> int:
 
 
 def _list_keys(records: bytes | None) -> list[int]:
-    return [key for key, _length, _kind in UNIT_RECORD.iter_unpack(records or b"")]
+    return [record[0] for record in UNIT_RECORD.iter_unpack(records or b"")]

@@ -128,7 +128,7 @@ def _pick_urgent(inquiry: Inquiry, vectors: TreeVectors, search: SearchCode, cou
     else:
         query = parse_query(search.query, table.languages)
         best = pick_best(ranking.score_words(table, query, allowed) * ranking.weigh_units(table, query), count // 2)
-    urgent = np.concatenate([best, *table.list_newest(NEWEST_FILES)])
+    urgent: Positions = np.concatenate([best, *table.list_newest(NEWEST_FILES)])
     return urgent[pending[urgent]][:count]
 
 

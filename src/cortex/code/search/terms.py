@@ -60,8 +60,8 @@ def list_terms(text: bytes) -> list[str]:
 def list_shape_terms(code: bytes) -> list[str]:
     """Terms that copies of this code share even if every name differs: a MinHash of its lines' punctuation."""
     lines = code.translate(None, _NOT_PUNCTUATION).split()
-    windows = list(zip(lines, lines[1:], lines[2:], strict=False)) or [lines]
-    return [f"#{checksum:x}" for checksum in sorted(set(map(zlib.crc32, map(b" ".join, windows))))[:SHAPE_TERMS]]
+    windows = set(map(b" ".join, zip(lines, lines[1:], lines[2:], strict=False))) or {b" ".join(lines)}
+    return [f"#{checksum:x}" for checksum in sorted(map(zlib.crc32, windows))[:SHAPE_TERMS]]
 
 
 def _cache_identifier(identifier: bytes) -> tuple[str, ...]:
@@ -92,7 +92,7 @@ def _stem_word(word: str) -> str:
     spelled_out = _ABBREVIATIONS.get(word) or _ABBREVIATIONS.get(word.removesuffix("s"), word)
     with _stemming:
         tokens = _open_stemmer()(spelled_out.encode(), apsw.FTS5_TOKENIZE_DOCUMENT, None)
-    return "".join([token[2] for token in tokens]) or word
+    return "".join([stem for _start, _end, *stems in tokens for stem in stems]) or word
 
 
 @cache

@@ -23,7 +23,7 @@ Mask: TypeAlias = NDArray[np.bool_]
 BM25_K1 = 1.5
 BM25_B = 0.75
 
-_RECORD = np.dtype([("key", "<i8"), ("length", "<u4"), ("kind", "<u4")])
+_RECORD = np.dtype([("key", "<i8"), ("length", "<u4"), ("kind", "<u4"), ("is_local", "?")])
 
 
 class SearchedFile(NamedTuple):
@@ -42,7 +42,9 @@ class UnitTable:
     def __init__(self, view: IndexedTree, previous: "UnitTable | None" = None) -> None:
         known = {(file.blob, file.paths): file for file in previous.files} if previous else {}
         listing = sorted((tuple(sorted(paths)), blob) for blob, paths in view.paths_by_blob.items())
-        self.files = [known.get((blob, paths)) or _describe_file(view, blob, paths) for paths, blob in listing]
+        self.files: list[SearchedFile] = [
+            known.get((blob, paths)) or _describe_file(view, blob, paths) for paths, blob in listing
+        ]
         self.languages = Counter(file.language for file in self.files)
         self._db = view.db
         blobs = [file.blob for file in self.files]
@@ -52,6 +54,7 @@ class UnitTable:
         records = np.frombuffer(b"".join(stored[blob] for blob in blobs), _RECORD)
         self.size = len(records)
         self.keys, self.lengths, self.kinds = records["key"], records["length"], records["kind"]
+        self.is_local = records["is_local"]
         self._counts = np.array([len(stored[blob]) // _RECORD.itemsize for blob in blobs], np.int64)
         self._starts = self._counts.cumsum() - self._counts
         # -1 for the blobs of other trees. The last element stands for all higher ids.
@@ -79,8 +82,11 @@ class UnitTable:
         return np.array([condition(file) for file in self.files], np.bool_).repeat(self._counts)
 
     def score_words(self, weights: Mapping[str, float], *, with_paths: bool) -> Scores:
-        """The BM25 score of every unit. `with_paths`, a word of a file's path counts once in each of its units."""
-        scores = np.zeros(self.size, np.float32)
+        """The BM25 score of every unit, as a share of the most that these terms could give in this tree.
+
+        `with_paths`, a word of a file's path counts once in each of its units.
+        """
+        scores, most = np.zeros(self.size, np.float32), 0.0
         for term, weight in weights.items():
             counts = self._count_term(term)
             if with_paths:
@@ -89,6 +95,8 @@ class UnitTable:
             rarity = math.log(1 + (self._documents - len(found) + 0.5) / (len(found) + 0.5))
             damping = BM25_K1 * (1 - BM25_B + BM25_B * self.lengths[found] / self._mean_length)
             scores[found] += weight * rarity * counts[found] / (counts[found] + damping)
+            most += weight * rarity if len(found) else 0
+        scores /= most or 1
         return scores
 
     def _count_term(self, term: str) -> Scores:
