@@ -49,3 +49,16 @@ def parse_source(source: bytes, language: str, seconds_max: float = PARSE_SECOND
         )
     except ValueError as error:
         raise ParseError(f"parsing the file as {language} took more than {seconds_max:g} s") from error
+
+
+def count_broken_bytes(tree: Tree) -> int:
+    """How much of a file the parser skipped or missed: a measure by which two readings of it compare."""
+    count, pending = 0, [tree.root_node]
+    while pending:
+        node = pending.pop()
+        broken = [child for child in node.children if child.has_error]
+        if node.is_error:
+            count += node.end_byte - node.start_byte
+        count += node.has_error and not broken
+        pending += broken
+    return count

@@ -11,6 +11,7 @@ from cortex.code.form.lowering import Lowering
 LOGICAL_OPERATORS = frozenset({"&&", "||", "??", "and", "or"})
 _TITLE_LENGTH_MAX = 100
 _DIGITS_MAX = 9
+_VARIABLES = ("identifier", "variable_name")
 _PLAIN_TEXT = ("_fragment", "_content", "escape_sequence")
 
 
@@ -47,7 +48,11 @@ class ExpressionLowering(Lowering):
         operator = self.field_text(node, "operator")
         left = self.lower_field(node, "left")
         if operator not in LOGICAL_OPERATORS:
-            self.lower_field(node, "right")
+            right = self.lower_field(node, "right")
+            if operator == "instanceof" and node.children[0].type in _VARIABLES and self.builder.scope_index:
+                # From here on the variable may be used as an instance of the class.
+                widened = self.builder.union([left, self.builder.instance(right)])
+                self.builder.bind(self.text(node.children[0]), widened, "block")
             return self.builder.constant("primitive")
         self.builder.count_branch()
         right = self.lower_alternatives([node.child_by_field_name("right")])
@@ -79,7 +84,7 @@ class ExpressionLowering(Lowering):
         with self.builder.block():
             for test in find_children(condition, "binary_expression"):
                 variable = test.children[0]
-                if variable.type in ("identifier", "variable_name") and find_children(test, "instanceof"):
+                if variable.type in _VARIABLES and find_children(test, "instanceof"):
                     narrowed = self.builder.instance(self.lower_field(test, "right"))
                     self.builder.bind(self.text(variable), narrowed, "block")
             self.lower_field(node, field)

@@ -4,12 +4,14 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
+from msgspec.structs import replace
 from tree_sitter import Tree
 
 from cortex.code.form.lowering import Lowering
 from cortex.code.languages.go.lowering import GoLowering
 from cortex.code.languages.go.rules import GoRules
 from cortex.code.languages.javascript.lowering import JavaScriptLowering
+from cortex.code.languages.javascript.parsing import parse_javascript
 from cortex.code.languages.javascript.rules import JavaScriptRules
 from cortex.code.languages.outlines.markdown import read_markdown
 from cortex.code.languages.outlines.outline import OutlineFormat, outline_file
@@ -35,10 +37,15 @@ from cortex.errors import ParseError
 from cortex.syntax.decoding import normalize_source
 from cortex.syntax.detection import detect_language
 from cortex.syntax.parsing import parse_source
+from cortex.syntax.recovery import has_broken_nesting, recover_tree
 
 DATA_BYTES_MAX = 128 * 1024
 DATA_UNITS_MAX = 100
 MARKUP_BYTES_MAX = 256 * 1024
+# Their macros look like syntax errors too often for a search for broken statements to pay.
+_PREPROCESSED = ("c", "cpp")
+# Here any error may come from an unclosed string far above it.
+_MULTILINE_STRINGS = ("ruby", "php")
 
 
 class LanguageSupport(NamedTuple):
@@ -51,9 +58,9 @@ class LanguageSupport(NamedTuple):
 
 WITH_EDGES: dict[str, LanguageSupport] = {
     "python": LanguageSupport(PythonLowering, PythonRules),
-    "javascript": LanguageSupport(JavaScriptLowering, JavaScriptRules),
-    "typescript": LanguageSupport(JavaScriptLowering, JavaScriptRules),
-    "tsx": LanguageSupport(JavaScriptLowering, JavaScriptRules),
+    "javascript": LanguageSupport(JavaScriptLowering, JavaScriptRules, parse_javascript),
+    "typescript": LanguageSupport(JavaScriptLowering, JavaScriptRules, parse_javascript),
+    "tsx": LanguageSupport(JavaScriptLowering, JavaScriptRules, parse_javascript),
     "go": LanguageSupport(GoLowering, GoRules),
     "ruby": LanguageSupport(RubyLowering, RubyRules),
     "php": LanguageSupport(PhpLowering, PhpRules),
@@ -85,7 +92,18 @@ def lower_file(data: bytes, language: str) -> ParsedFile:
     support = WITH_EDGES.get(language)
     if support is None:
         raise ParseError(f"code memory does not read {language}")
-    return support.lowering(source).run(support.parse(source, language).root_node)
+    tree = support.parse(source, language)
+    parsed = support.lowering(source).run(tree.root_node)
+    may_hide_units = tree.root_node.has_error if language in _MULTILINE_STRINGS else has_broken_nesting(tree)
+    if language in _PREPROCESSED or not may_hide_units:
+        return parsed
+    recovered = recover_tree(source, lambda text: support.parse(text, language))
+    if recovered is None:
+        return parsed
+    mended = replace(support.lowering(source).run(recovered.tree.root_node), error_lines=recovered.error_lines)
+    # Leaving out a statement must uncover a unit and must not cost most of them: the statement may be a whole class.
+    before, after = ({unit.qualified_name for unit in file.units} for file in (parsed, mended))
+    return mended if after - before and 2 * len(after) >= len(before) else parsed
 
 
 def rules_for(path: str, head: bytes = b"") -> type[LanguageRules] | None:

@@ -20,6 +20,7 @@ from cortex.code.resolve.evaluate.classes import list_ancestors, listed_scopes
 from cortex.code.resolve.evaluate.solver import Site, Solver
 from cortex.code.resolve.evaluate.targets import find_targets
 from cortex.code.resolve.evaluate.values import UNKNOWNS
+from cortex.code.resolve.handovers import is_handed_over, is_inert_use
 from cortex.code.resolve.hierarchy import list_overriders, may_dispatch
 
 # A call on an unknown receiver whose name more files define gets one edge without a target, not one to each.
@@ -95,14 +96,24 @@ def find_caller_edges(solver: Solver, definition: Definition) -> Iterator[CodeEd
         is_followed if search.named == [definition] and isinstance(definition, v.FunctionValue) else has_callers
     ):
         # The value went where it could not be followed, so the places that hand it on stand for the calls.
-        for site in search.escapes:
-            yield _CallSite(solver, site).link(definition, "possible", "callback")
+        yield from _link_handovers(search, has_callers=has_callers)
     if not has_callers and solver.rules(definition.path).is_called_implicitly(solver.scope(definition).name):
         for cls in list_declaring_classes(solver, definition):
             for edge in find_caller_edges(solver, cls):
                 yield replace(
                     edge, target=solver.unit_id(definition.path, definition.scope), certainty="possible", kind="call"
                 )
+
+
+def _link_handovers(search: CallSearch, *, has_callers: bool) -> Iterator[CodeEdge]:
+    solver, definition = search.solver, search.definition
+    for site in search.escapes:
+        if not is_inert_use(solver, site):
+            yield _CallSite(solver, site).link(definition, "possible", "callback")
+    path, scope = definition.path, solver.scope(definition)
+    if not has_callers and is_handed_over(solver, (path, scope.start)):
+        source, target = solver.unit_id(path, scope.parent or 0), solver.unit_id(path, definition.scope)
+        yield CodeEdge(source, target, solver.form(path).unit(scope.unit).line, "possible", "callback")
 
 
 def _link_candidate(call: _CallSite, search: CallSearch) -> list[CodeEdge]:
@@ -124,7 +135,19 @@ def _may_run_instead(solver: Solver, target: v.AbstractValue, method: Definition
         return name not in solver.rules(method.path).constructors and any(
             v.OutsideValue(base) in list_ancestors(solver, cls) for cls in owners
         )
-    return isinstance(target, v.FunctionValue) and may_dispatch(solver, target, method)
+    return isinstance(target, v.FunctionValue) and (
+        may_dispatch(solver, target, method) or _may_implement(solver, target, method)
+    )
+
+
+def _may_implement(solver: Solver, called: v.FunctionValue, method: Definition) -> bool:
+    """Whether `called` is a method of a structural interface, and `method` its namesake in an object literal."""
+    form, scope = solver.form(method.path), solver.scope(method)
+    return (
+        scope.name == solver.scope(called).name
+        and any("structural" in solver.scope(cls).flags for cls in list_declaring_classes(solver, called))
+        and any(isinstance(form.expression(index), ex.MappingExpr) for index in form.consumers(scope.start))
+    )
 
 
 def find_callee_edges(

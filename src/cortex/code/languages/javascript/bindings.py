@@ -106,7 +106,7 @@ class JavaScriptBindingLowering(JavaScriptTypeLowering):
         elif node.type == "member_expression":
             self.builder.store(self.lower_field(node, "object"), self.field_text(node, "property"), value, node)
         elif node.type == "subscript_expression":
-            self.builder.store_item(self.lower_field(node, "object"), self.lower_field(node, "index"), value)
+            self._store_item(node, value)
         else:
             self.lower(node)
 
@@ -115,6 +115,12 @@ class JavaScriptBindingLowering(JavaScriptTypeLowering):
             self.builder.assign(name, value)
         else:
             self.builder.bind(name, value, visibility if self.builder.block_index else "scope")
+
+    def _store_item(self, target: Node, value: int) -> None:
+        owner, index = self.lower_field(target, "object"), target.child_by_field_name("index")
+        self.builder.store_item(owner, self.lower(index), value)
+        if index is not None and index.type == "string":
+            self.builder.store(owner, self.string_value(index), value, index)
 
     def _destructure(self, pattern: Node, value: int, visibility: Visibility | None) -> None:
         position = 0

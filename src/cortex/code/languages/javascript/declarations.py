@@ -291,7 +291,7 @@ class JavaScriptDeclarationLowering(JavaScriptBindingLowering):
         statement, decorators = find_statement(node), self._lower_decorators(node)
         with self.merging(name):
             self._describe(builder.variable(kind, name, value, statement, target), statement, decorators)
-        if "module.exports" in self.text(initial)[: len("exports = module.exports")]:
+        if initial is not None and self.source.startswith((b"exports =", b"module.exports"), initial.start_byte):
             self.mark_exported(target)
 
     def _lower_initial_value(self, node: Node, name: str, target: Node | None, this: str) -> int:
@@ -300,12 +300,10 @@ class JavaScriptDeclarationLowering(JavaScriptBindingLowering):
         if initial is None:
             return declared if node.child_by_field_name("type") else self.lower_null(node)
         value = self.lower_named(initial, name, node, target, this)
-        # A function, a filled object and a new instance say more than the type that they are declared with.
-        if self.find_definition(initial) or (initial.type == "object" and initial.named_child_count):
-            return value
-        if initial.type == "new_expression" and not this:
-            return self.builder.declared(value, declared)
-        return self.builder.declared(declared, value)
+        typed = self.builder.declared(declared, value)
+        # A function or a filled object says more than its declared type, which only types the function's parameters.
+        is_explicit = self.find_definition(initial) or (initial.type == "object" and initial.named_child_count)
+        return value if is_explicit else typed
 
     def _lower_around(self, node: Node, definition: Node) -> None:
         """Lower the casts and wrappers of a definition, without the definition."""

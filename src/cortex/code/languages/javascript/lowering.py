@@ -137,8 +137,8 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         value = builder.call(constructor, self.lower_each(node.child_by_field_name("arguments")), node)
         if types:
             return self.apply_type(name, types, node)
-        if name in MAPPING_TYPES | SEQUENCE_TYPES:
-            return builder.declared(value, self.apply_type(name, [OPAQUE], node))
+        if name in MAPPING_TYPES | SEQUENCE_TYPES and not code_children(node.child_by_field_name("arguments")):
+            return builder.sequence(name, [])
         return value
 
     def on_jsx_opening_element(self, node: Node) -> None:
@@ -236,13 +236,13 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         return self.builder.instance(extended)
 
     def _lower_special_call(self, node: Node, callee: str, arguments: list[Node]) -> int | None:
-        """Lower a call that imports a module, extends a prototype or declares a test; None for any other."""
+        """Lower a call that imports, derives an object, extends a prototype or declares a test; None for any other."""
         first = arguments[0]
         if callee in ("require", "import") and first.type == "string":
             self.is_module = True
             return self.builder.import_module(self.string_value(first), node)
-        if len(arguments) == 1:
-            return None
+        if callee == "Object.create" or (callee == "Object.assign" and first.type == "object"):
+            return self.builder.mapping("Object", [(None, self.lower(argument)) for argument in arguments])
         if callee in (*_SETS_BASE, "Object.assign") and len(arguments) == 2:
             target = self.text(first)
             if _DOTTED_NAME.fullmatch(target) and (target.endswith(_PROTOTYPE) or callee.endswith("inherits")):
@@ -270,7 +270,7 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
             # The owner may instead be an object with a method of that name.
             builder.call(owner, passed, member, kind="operator")
         elif values and name in ("push", "unshift", "add", "set"):
-            builder.store_item(owner, OPAQUE, values[-1])
+            builder.store_item(owner, values[0] if name == "set" else OPAQUE, values[-1])
         return builder.call(builder.attribute(owner, name, member), values, member)
 
     def _lower_argument(self, node: Node, owner: int, method: str) -> int:

@@ -17,7 +17,7 @@ class PhpRules(LanguageRules):
     constructors = ("__construct",)
     shared_namespaces = True
     protocols = {"call": ("__invoke",), "subscript": ("offsetGet",), "iterate": ("getIterator",)}
-    vague_types = frozenset({"Closure", "stdClass"})
+    vague_types = frozenset({"Closure", "stdClass", "Throwable"})
     library_results = index_results(
         {
             "subject": "array_filter array_reverse array_slice array_unique Closure.fromCallable",

@@ -8,11 +8,11 @@ from cortex.code.resolve.rules import LanguageRules
 
 KERNEL_METHODS = split_names("""
     abort block_given? catch exit fail format freeze loop p pp print printf puts raise rand require sleep sprintf
-    system throw warn Array Float Integer String
+    system throw warn __FILE__ __LINE__ __dir__ __method__ Array Float Integer String
 """)
 _CORE_CLASSES = split_names("""
-    ARGV ArgumentError Array Class Comparable Date Dir ENV Enumerable Exception File FileUtils Float Hash IO Integer
-    JSON Kernel Math Monitor Mutex NotImplementedError Object Pathname Process Queue Range Regexp RuntimeError Set
+    ARGV ArgumentError Array Class Comparable Date Dir ENV Enumerable File FileUtils Float Hash IO Integer
+    JSON Kernel Math Monitor Mutex NotImplementedError Pathname Process Queue Range Regexp RuntimeError Set
     StandardError String StringIO Symbol Thread Time URI YAML
 """)
 _HOOKS = split_names("""
@@ -29,7 +29,7 @@ class RubyRules(LanguageRules):
     constructors = ("initialize",)
     implicit_receiver = True
     shared_namespaces = True
-    vague_types = frozenset({"Object", "Comparable", "Enumerable"})
+    vague_types = frozenset({"Comparable", "Enumerable"})
     own_class_names = frozenset({"class"})
     library_results = index_results(
         {

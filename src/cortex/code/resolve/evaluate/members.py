@@ -15,9 +15,8 @@ from cortex.code.resolve.evaluate.classes import (
     listed_scopes,
 )
 from cortex.code.resolve.evaluate.generics import specialise
-from cortex.code.resolve.evaluate.literals import read_literal
 from cortex.code.resolve.evaluate.modules import find_module_member, find_namespace_member
-from cortex.code.resolve.evaluate.solver import Site, Solver, structure_query
+from cortex.code.resolve.evaluate.solver import Site, Solver, structure_query, value_query
 from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, Values, only, unite
 
 _OUTSIDE_NAME_PARTS_MAX = 8
@@ -113,9 +112,24 @@ def _find_builtin_member(
         and isinstance(owner, v.LiteralValue)
         and isinstance(solver.form(owner.path).expression(owner.expression), ex.MappingExpr)
     ):
-        stored = frozenset(v.BindingValue(*site) for site in _find_stores(solver, owner, name, path))
-        return read_literal(solver, owner, name) | stored or UNKNOWN
+        return _find_property(solver, owner, name, path) or UNKNOWN
     return _find_outside_member(solver, owner, rules.literal_type_name(owner.type), name, path)
+
+
+@value_query
+def _find_property(solver: Solver, literal: v.LiteralValue, name: str, path: str) -> Values:
+    """A member of an object literal. What lies under a computed key does not count: it would be every member."""
+    form = solver.form(literal.path)
+    mapping = form.expression(literal.expression)
+    assert isinstance(mapping, ex.MappingExpr)
+    stored = frozenset(v.BindingValue(*site) for site in _find_stores(solver, literal, name, path))
+    inherited = NOTHING
+    for key, value in reversed(mapping.pairs):
+        if key is None and not stored:
+            inherited |= find_members(solver, solver.evaluate(literal.path, value), name, path)
+        elif key and isinstance(constant := form.expression(key), ex.ConstantExpr) and constant.value == name:
+            return stored | inherited | solver.evaluate(literal.path, value)
+    return stored | inherited
 
 
 def _find_outside_member(solver: Solver, owner: v.AbstractValue, type_name: str, name: str, path: str) -> Values:

@@ -107,9 +107,9 @@ def _read_library_elements(solver: Solver, path: str, call: ex.CallExpr) -> Valu
 
 
 def _infer_from_callee(solver: Solver, function: v.FunctionValue, position: int) -> Values:
-    """The type that a lambda's parameter gets from the function to which the lambda is passed."""
+    """The type that a lambda's parameter gets from the place where the lambda is passed, assigned or returned."""
     path, definition = function.path, solver.scope(function).start
-    found = []
+    found = [_read_parameter_type(solver, one, position) for one in _find_declared_types(solver, path, definition)]
     for index in solver.form(path).consumers(definition):
         call = solver.form(path).expression(index)
         if not isinstance(call, ex.CallExpr) or call.kind != "call" or definition not in list_arguments(call):
@@ -126,6 +126,17 @@ def _infer_from_callee(solver: Solver, function: v.FunctionValue, position: int)
                 expected = _find_expected_type(solver, path, call, callee, definition)
                 found += [_read_parameter_type(solver, one, position) for one in expected]
     return unite(found)
+
+
+def _find_declared_types(solver: Solver, path: str, definition: int) -> Values:
+    """The declared type of the variable or result that a function becomes."""
+    form, declared = solver.form(path), []
+    for consumer in map(form.expression, form.consumers(definition)):
+        if isinstance(consumer, ex.DeclaredExpr):
+            declared.append(consumer.declared)
+        elif isinstance(consumer, ex.ReturnExpr):
+            declared.append(form.scope(consumer.scope).declared_result)
+    return solver.evaluate_all(path, declared)
 
 
 def _find_expected_type(solver: Solver, path: str, call: ex.CallExpr, callee: v.FunctionValue, argument: int) -> Values:

@@ -1,0 +1,50 @@
+"""Tells a function that is handed to other code, which may call it, from one that is only exported or named."""
+
+from cortex.code.form import expressions as ex
+from cortex.code.form.access_paths import last_name
+from cortex.code.resolve.evaluate import values as v
+from cortex.code.resolve.evaluate.solver import Site, Solver
+
+_CARRIERS = (ex.MappingExpr, ex.SequenceExpr, ex.UnionExpr, ex.DeclaredExpr)
+
+
+def is_inert_use(solver: Solver, site: Site) -> bool:
+    """Whether a use of a function only exports it, or reads a property that the tree has given it."""
+    form, rules = solver.form(site[0]), solver.rules(site[0])
+    if not rules.module_value:
+        return False
+    match _list_destinations(solver, site)[-1:]:
+        case [ex.AssignExpr(name=name, scope=0)]:
+            is_alias = isinstance(form.expression(form.consumers(site[1])[0]), ex.AssignExpr)
+            return is_alias or name in (rules.default_export, rules.module_value)
+        case [ex.StoreExpr(owner=owner)]:
+            return last_name(form.expression, owner) == rules.module_value
+        case [ex.AttributeExpr(name=name)]:
+            return "." + name not in rules.library_results
+    return False
+
+
+def is_handed_over(solver: Solver, site: Site) -> bool:
+    """Whether a function is passed, returned or stored on a foreign object in the very place that defines it."""
+    for destination in _list_destinations(solver, site):
+        if isinstance(destination, ex.CallExpr) and destination.kind == "call":
+            return True
+        if isinstance(destination, ex.ReturnExpr | ex.StoreItemExpr):
+            return True
+        if isinstance(destination, ex.StoreExpr):
+            owners = solver.evaluate(site[0], destination.owner)
+            return any(isinstance(owner, v.UnknownValue | v.OutsideValue) for owner in owners)
+    return False
+
+
+def _list_destinations(solver: Solver, site: Site) -> list[ex.Expression]:
+    """The expressions that a value goes to, by itself or inside literals."""
+    form, carriers, destinations = solver.form(site[0]), [site[1]], []
+    for carrier in carriers:
+        for index in form.consumers(carrier):
+            expression = form.expression(index)
+            if not isinstance(expression, _CARRIERS):
+                destinations.append(expression)
+            elif index not in carriers:
+                carriers.append(index)
+    return destinations

@@ -1,0 +1,135 @@
+"""The units of TypeScript, JavaScript, Go, Ruby and PHP, and what call graphs do not show of their edges."""
+
+import pytest
+
+from cortex.bench.code.call_cases import build_tree, read_cases
+from cortex.code.languages.registry import lower_file
+from cortex.code.resolve.resolver import Resolver
+from cortex.code.units import Unit, UnitId
+from cortex.syntax.detection import detect_language
+
+METHODS = {
+    "typescript": ("class Cart {\n/** Adds up. */\n@logged\n%s { if (a && b) f(); } }", "total(a: A, b = 1): number"),
+    "javascript": ("// Adds up.\n%s { return a ? b ?? 1 : 2; };", "Cart.prototype.total = function (a, b)"),
+    "go": ("package a\n// Adds up.\n%s { for a || b {} }", "func (a *Cart) total(b int) error"),
+    "ruby": ("class Cart\n  # Adds up.\n  %s\n    # why\n    f if a && b\n  end\nend", "def total(a, b: 1)"),
+    "php": ("<?php class Cart {\n/**\n * Adds up.\n */\n%s { if ($a or $b) f(); } }", "function total(A $a, $b): int"),
+}
+UNFINISHED = {
+    "a.ts": "class A {\n  first() {\n    %s\n  }\n  last() {\n    this.first()\n  }\n}\n",
+    "a.go": "package a\ntype A int\nfunc (a A) first() {\n\t%s\n}\nfunc (a A) last() {\n\ta.first()\n}\n",
+    "a.rb": "class A\n  def first\n    %s\n  end\n  def last\n    first\n  end\nend\n",
+    "a.php": "<?php\nclass A\n{\n  function first()\n  {\n    %s\n  }\n  function last()\n  {\n    $this->first();\n  }\n}\n",
+}
+
+
+def read_units(text: str, language: str) -> dict[str, Unit]:
+    return {unit.qualified_name: unit for unit in lower_file(text.encode(), language).units[1:]}
+
+
+def list_callers(files: dict[str, str], name: str) -> list[tuple[str, str]]:
+    """The callers of a unit of the first file, with their certainty."""
+    tree, path = build_tree({path: text.encode() for path, text in files.items()}), next(iter(files))
+    ordinal = [unit.qualified_name for unit in tree.parsed[path].units].index(name)
+    resolver = Resolver(tree)
+    return [
+        (resolver.qualified_name(edge.source), edge.certainty) for edge in resolver.callers(UnitId(path, ordinal)).edges
+    ]
+
+
+@pytest.mark.parametrize("language", METHODS)
+def test_a_method_has_its_signature_comment_parameters_and_complexity(language: str) -> None:
+    template, signature = METHODS[language]
+
+    unit = read_units(template % signature, language)["Cart.total"]
+
+    assert ("method", signature, "Adds up.", 3) == (unit.kind, unit.signature, unit.docstring, unit.complexity)
+    assert ["a", "b"] == [parameter.name.lstrip("$") for parameter in unit.parameters]
+
+
+@pytest.mark.parametrize("language", METHODS)
+def test_a_renamed_method_keeps_its_body_hash(language: str) -> None:
+    text = METHODS[language][0] % METHODS[language][1]
+
+    renamed = read_units(text.replace("total", "sum"), language)["Cart.sum"]
+
+    assert read_units(text, language)["Cart.total"].body_hash == renamed.body_hash
+
+
+@pytest.mark.parametrize("path", UNFINISHED)
+@pytest.mark.parametrize("statement", ["if (x) {", "f(a,", 'x = "abc', "x = [", "}"])
+def test_an_unfinished_statement_keeps_the_units_and_calls_after_it(path: str, statement: str) -> None:
+    text = UNFINISHED[path] % statement
+
+    assert [("a.A.last", "certain")] == list_callers({path: text}, "A.first")
+    assert lower_file(text.encode(), detect_language(path) or "").error_lines
+
+
+@pytest.mark.parametrize("language", METHODS)
+def test_a_file_with_a_piece_missing_is_still_read(language: str) -> None:
+    for case in read_cases(language):
+        path, source = list(case.files.items())[-1]
+        for start in range(0, len(source), 61):
+            damaged = source[:start] + source[start + 4 :]
+
+            assert all(unit.end_byte <= len(damaged) for unit in lower_file(damaged, detect_language(path) or "").units)
+
+
+def test_typescript_that_is_newer_than_its_grammar_has_no_errors() -> None:
+    text = "export type * from './a'\ninterface A<in out T> {\n  <K>(a: K): T\n  // or\n  <K>(): void\n}\n"
+
+    assert [] == lower_file(text.encode(), "typescript").error_lines
+
+
+@pytest.mark.parametrize("export", ["export { a as c }", "export default a", "module.exports = { a }", "exports.c = a"])
+def test_an_export_marks_its_unit_and_is_not_a_call(export: str) -> None:
+    text = f"function a() {{}}\nfunction b() {{}}\n{export}"
+
+    assert ["a"] == [name for name, unit in read_units(text, "javascript").items() if unit.exported]
+    assert [] == list_callers({"m.js": text}, "a")
+
+
+@pytest.mark.parametrize(
+    ("body", "name"),
+    [
+        ("serve({ hooks: { done() {} } })", "run.hooks.done"),
+        ("socket.onopen = () => {}", "run.socket.onopen"),
+        ("return function handle() {}", "run.handle"),
+    ],
+)
+def test_a_function_that_is_handed_to_unknown_code_is_possibly_called(body: str, name: str) -> None:
+    assert [("a.run", "possible")] == list_callers({"a.js": f"function run(socket) {{ {body} }}"}, name)
+
+
+def test_an_object_literal_may_implement_an_interface() -> None:
+    text = "interface Shape { area(): void }\nconst dot: Shape = { area() {} }\nfunction f(s: Shape) { s.area() }"
+
+    assert [("a.f", "possible")] == list_callers({"a.ts": text}, "dot.area")
+
+
+def test_a_function_gets_the_parameter_types_that_its_place_declares() -> None:
+    text = """
+        class Context { send() {} }
+        type Handler = (c: Context) => void
+        const home: Handler = c => c.send()
+        const make = (): Handler => function inner(c) { c.send() }
+    """
+
+    assert [("a.home", "certain"), ("a.make.inner", "certain")] == list_callers({"a.ts": text}, "Context.send")
+
+
+def test_what_is_stored_under_a_computed_key_is_not_every_method() -> None:
+    source = b"function f() {}\nconst app = { start() {} }\napp[key] = f\napp.start()"
+
+    assert {"a": ["a.app.start"]} == Resolver(build_tree({"a.js": source})).call_graph().calls
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["{", "[1]", "[" * 5_000, '{"extends": "./tsconfig", "name": 1, "exports": 2, "compilerOptions": {"paths": [3]}}'],
+    ids=["cut", "list", "deep", "circular"],
+)
+def test_a_broken_configuration_leaves_relative_imports_working(text: str) -> None:
+    files = {"a.ts": "export default function f() {}", "b.ts": "import g from './a'; import f from 'a'; g(); f()"}
+
+    assert [("b", "certain")] == list_callers(files | {"tsconfig.json": text, "package.json": text}, "f")
