@@ -1,8 +1,6 @@
-"""Turns the targets of calls into edges, in both directions, and says how sure each is."""
+"""Turns the targets of calls into edges, and says how sure each is."""
 
 from collections.abc import Iterator
-
-from msgspec.structs import replace
 
 from cortex.code.form import expressions as ex
 from cortex.code.form import keys
@@ -10,17 +8,15 @@ from cortex.code.form.access_paths import last_name
 from cortex.code.resolve.edges import Certainty, CodeEdge, EdgeKind
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.call_sites import (
-    CallSearch,
     Definition,
     is_local,
     list_declaring_classes,
     select_definition,
 )
-from cortex.code.resolve.evaluate.classes import list_ancestors, listed_scopes
+from cortex.code.resolve.evaluate.classes import listed_scopes
 from cortex.code.resolve.evaluate.solver import Site, Solver
 from cortex.code.resolve.evaluate.targets import find_targets
 from cortex.code.resolve.evaluate.values import UNKNOWNS
-from cortex.code.resolve.handovers import is_handed_over, is_inert_use
 from cortex.code.resolve.hierarchy import list_overriders, may_dispatch
 
 # A call on an unknown receiver whose name more files define gets one edge without a target, not one to each.
@@ -30,8 +26,8 @@ _Access = ex.CallExpr | ex.NameExpr | ex.AttributeExpr | ex.StoreExpr
 _ROLE_KINDS: dict[str, EdgeKind] = {"wrapped": "decorated", "callback": "callback", "passed": "callback"}
 
 
-class _CallSite:
-    """A call, or an access that may run a property."""
+class SiteLinker:
+    """Makes the edges that start at a call, or at an access that may run a property."""
 
     def __init__(self, solver: Solver, site: Site) -> None:
         self.solver, (self.path, self.index) = solver, site
@@ -44,7 +40,7 @@ class _CallSite:
     def link(
         self, target: Definition | None, certainty: Certainty, kind: EdgeKind = "call", name: str = ""
     ) -> CodeEdge:
-        unit = target and self.solver.unit_id(target.path, target.scope)
+        unit = None if target is None else self.solver.unit_id(target.path, target.scope)
         if kind == "call" and isinstance(target, v.ClassValue):
             kind = "instantiate"
         elif kind == "call" and not isinstance(self.access, ex.CallExpr):
@@ -83,73 +79,6 @@ def _suits_access(flags: tuple[str, ...], access: _Access) -> bool:
     return "setter" in flags if isinstance(access, ex.StoreExpr) else "setter" not in flags or "property" in flags
 
 
-def find_caller_edges(solver: Solver, definition: Definition) -> Iterator[CodeEdge]:
-    """The calls of a function, or the instantiations of a class."""
-    search = CallSearch(solver, definition)
-    has_callers = is_followed = False
-    for site in search.find_calls():
-        for edge in _link_candidate(_CallSite(solver, site), search):
-            has_callers = True
-            is_followed |= site in search.indirect and edge.certainty != "possible"
-            yield edge
-    if not search.flow.is_complete or not (
-        is_followed if search.named == [definition] and isinstance(definition, v.FunctionValue) else has_callers
-    ):
-        # The value went where it could not be followed, so the places that hand it on stand for the calls.
-        yield from _link_handovers(search, has_callers=has_callers)
-    if not has_callers and solver.rules(definition.path).is_called_implicitly(solver.scope(definition).name):
-        for cls in list_declaring_classes(solver, definition):
-            for edge in find_caller_edges(solver, cls):
-                yield replace(
-                    edge, target=solver.unit_id(definition.path, definition.scope), certainty="possible", kind="call"
-                )
-
-
-def _link_handovers(search: CallSearch, *, has_callers: bool) -> Iterator[CodeEdge]:
-    solver, definition = search.solver, search.definition
-    for site in search.escapes:
-        if not is_inert_use(solver, site):
-            yield _CallSite(solver, site).link(definition, "possible", "callback")
-    path, scope = definition.path, solver.scope(definition)
-    if not has_callers and is_handed_over(solver, (path, scope.start)):
-        source, target = solver.unit_id(path, scope.parent or 0), solver.unit_id(path, definition.scope)
-        yield CodeEdge(source, target, solver.form(path).unit(scope.unit).line, "possible", "callback")
-
-
-def _link_candidate(call: _CallSite, search: CallSearch) -> list[CodeEdge]:
-    solver, definition = call.solver, search.definition
-    targets = find_targets(solver, call.path, call.index)
-    if entered := select_definition(targets, definition):
-        return [call.link_entered(target) for target in entered]
-    if any(_may_run_instead(solver, target, definition) for target in targets):
-        return [call.link(definition, "possible", "dispatch")]
-    if call.is_unresolved(targets) and any(map(call.may_name, search.named)):
-        return [call.link(definition, "possible")]
-    return []
-
-
-def _may_run_instead(solver: Solver, target: v.AbstractValue, method: Definition) -> bool:
-    if isinstance(target, v.OutsideValue):
-        base, _, name = target.name.rpartition(".")
-        owners = list_declaring_classes(solver, method) if name == solver.scope(method).name else ()
-        return name not in solver.rules(method.path).constructors and any(
-            v.OutsideValue(base) in list_ancestors(solver, cls) for cls in owners
-        )
-    return isinstance(target, v.FunctionValue) and (
-        may_dispatch(solver, target, method) or _may_implement(solver, target, method)
-    )
-
-
-def _may_implement(solver: Solver, called: v.FunctionValue, method: Definition) -> bool:
-    """Whether `called` is a method of a structural interface, and `method` its namesake in an object literal."""
-    form, scope = solver.form(method.path), solver.scope(method)
-    return (
-        scope.name == solver.scope(called).name
-        and any("structural" in solver.scope(cls).flags for cls in list_declaring_classes(solver, called))
-        and any(isinstance(form.expression(index), ex.MappingExpr) for index in form.consumers(scope.start))
-    )
-
-
 def find_callee_edges(
     solver: Solver, path: str, scope: int, *, nested: bool, possible: bool = True
 ) -> Iterator[CodeEdge]:
@@ -162,7 +91,7 @@ def find_callee_edges(
             and _may_call(solver, path, expression)
         ):
             solver.check_deadline()
-            call, targets = _CallSite(solver, (path, index)), find_targets(solver, path, index)
+            call, targets = SiteLinker(solver, (path, index)), find_targets(solver, path, index)
             yield from (call.link_entered(one) for one in targets if isinstance(one, Definition))
             yield from (call.link(None, "outside", name=one.name) for one in targets if isinstance(one, v.OutsideValue))
             if possible:
@@ -183,7 +112,7 @@ def _may_call(solver: Solver, path: str, access: _Access) -> bool:
     return bool(solver.files_mentioning(keys.ACCESSOR + access.name, path))
 
 
-def _link_possible_callees(call: _CallSite, targets: v.Values) -> Iterator[CodeEdge]:
+def _link_possible_callees(call: SiteLinker, targets: v.Values) -> Iterator[CodeEdge]:
     solver = call.solver
     for target in targets:
         if isinstance(target, v.FunctionValue) and target.receiver is not None:
@@ -200,7 +129,7 @@ def _link_possible_callees(call: _CallSite, targets: v.Values) -> Iterator[CodeE
             )
 
 
-def _list_namesakes(call: _CallSite) -> list[Definition]:
+def _list_namesakes(call: SiteLinker) -> list[Definition]:
     solver, key = call.solver, keys.DEFINITION + call.name
     if len(solver.files_mentioning(key, call.path)) > NAMESAKES_MAX:
         return []

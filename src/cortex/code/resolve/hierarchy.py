@@ -3,12 +3,19 @@
 from collections.abc import Iterator
 
 from cortex.code.form import keys
-from cortex.code.form.expressions import DefinitionExpr
+from cortex.code.form.expressions import AttributeExpr, DefinitionExpr
 from cortex.code.resolve.edges import CodeEdge, EdgeKind
 from cortex.code.resolve.evaluate import classes
 from cortex.code.resolve.evaluate.call_sites import Definition, is_constructor, list_declaring_classes
 from cortex.code.resolve.evaluate.solver import Solver, structure_query
-from cortex.code.resolve.evaluate.values import AbstractValue, ClassValue, FunctionValue, InstanceValue, OutsideValue
+from cortex.code.resolve.evaluate.values import (
+    AbstractValue,
+    ClassValue,
+    FunctionValue,
+    InstanceValue,
+    OutsideValue,
+    SuperValue,
+)
 
 
 def find_base_edges(solver: Solver, cls: Definition) -> Iterator[CodeEdge]:
@@ -70,7 +77,10 @@ def list_overriders(solver: Solver, method: Definition) -> tuple[FunctionValue, 
     return tuple(
         other
         for cls in list_declaring_classes(solver, method)
-        for subtype in (*classes.list_descendants(solver, cls), *_list_implementations(solver, cls))
+        for subtype in (
+            *classes.list_heirs_defining(solver, cls, solver.scope(method).name),
+            *_list_implementations(solver, cls),
+        )
         for other in _list_counterparts(solver, subtype, method)
     )
 
@@ -84,18 +94,49 @@ def may_dispatch(solver: Solver, called: FunctionValue, method: Definition) -> b
         receiver = receiver.type
     elif not isinstance(receiver, ClassValue) or "class_method" not in solver.scope(called).flags:
         return False
-    return _has_same_shape(solver, called, method) and receiver in _list_receiver_types(solver, method)
+    return _has_same_shape(solver, called, method) and _is_reached_through(solver, method, receiver)
+
+
+def may_replace_member(solver: Solver, path: str, access: AttributeExpr, method: Definition) -> bool:
+    """Whether, without static types, an access may reach a method although its owner's class has another member.
+
+    A subclass may replace a field with a property, and may put another base next in line for `super`.
+    """
+    if solver.rules(path).static_types or not (declaring := list_declaring_classes(solver, method)):
+        return False
+    owners = solver.evaluate(path, access.owner)
+    instances = [one for one in owners if isinstance(one, InstanceValue) and one.origin != "constructed"]
+    return any(_is_reached_through(solver, method, one.type) for one in instances) or any(
+        _may_follow(solver, one.type, declaring[0], access.name) for one in owners if isinstance(one, SuperValue)
+    )
+
+
+def _may_follow(solver: Solver, first: ClassValue, second: ClassValue, name: str) -> bool:
+    own = set(classes.find_own_bindings(solver, second, name))
+    for heir in classes.list_few_descendants(solver, second) or ():
+        order = classes.list_ancestors(solver, heir)
+        if first in order and not own.isdisjoint(
+            classes.find_class_bindings(solver, heir, name, order.index(first) + 1)
+        ):
+            return True
+    return False
+
+
+def _is_reached_through(solver: Solver, method: Definition, declared: ClassValue) -> bool:
+    declaring = list_declaring_classes(solver, method)
+    if any(declared in classes.list_ancestors(solver, cls)[1:] for cls in declaring):
+        return True
+    return declared in _list_receiver_types(solver, method)
 
 
 @structure_query
 def _list_receiver_types(solver: Solver, method: Definition) -> tuple[AbstractValue, ...]:
-    """The declared types through which a method is reached. A mixin's include the other bases of its subclasses."""
+    """The types, beside its class's bases, through which a method is reached: interfaces, and a mixin's partners."""
     name = solver.scope(method).name
     types: list[AbstractValue] = []
     for cls in list_declaring_classes(solver, method):
         own = classes.find_class_bindings(solver, cls, name, 0)
-        types += classes.list_ancestors(solver, cls)[1:]
-        for heir in (cls, *classes.list_descendants(solver, cls)):
+        for heir in (cls, *(classes.list_few_descendants(solver, cls) or ())):
             if set(own) <= set(classes.find_class_bindings(solver, heir, name, 0)):
                 types += [
                     one

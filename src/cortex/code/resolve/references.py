@@ -10,7 +10,7 @@ from cortex.code.resolve.evaluate.call_sites import Definition, find_definition_
 from cortex.code.resolve.evaluate.functions import evaluate_bindings
 from cortex.code.resolve.evaluate.names import NamedExpression, look_up
 from cortex.code.resolve.evaluate.solver import Site, Solver
-from cortex.code.resolve.hierarchy import may_dispatch
+from cortex.code.resolve.hierarchy import may_dispatch, may_replace_member
 from cortex.code.units import UnitId
 
 _REEXPORTS_MAX = 20
@@ -30,12 +30,24 @@ def find_reference_edges(solver: Solver, unit: UnitId, definition: Definition | 
             if definition
             else _rate_variable(solver, found, (unit.path, declared.expression))
         )
-        if certainty is None and use.name == declared.name and not found.isdisjoint(v.UNKNOWNS):
+        if certainty is None and use.name == declared.name and _is_doubtful(solver, path, use, found, definition):
             certainty = "possible"
         if certainty is not None:
             yield CodeEdge(
                 solver.unit_id(path, use.scope), unit, use.line, certainty, _classify(solver, path, index, use)
             )
+
+
+def _is_doubtful(
+    solver: Solver, path: str, use: NamedExpression, found: v.Values, definition: Definition | None
+) -> bool:
+    if not found.isdisjoint(v.UNKNOWNS):
+        return True
+    return (
+        definition is not None
+        and isinstance(use, ex.AttributeExpr)
+        and may_replace_member(solver, path, use, definition)
+    )
 
 
 def _rate_definition(solver: Solver, found: v.Values, definition: Definition) -> Certainty | None:

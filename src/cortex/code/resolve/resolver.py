@@ -8,7 +8,8 @@ from cortex.code.form.keys import join_names
 from cortex.code.languages import registry
 from cortex.code.resolve import hierarchy
 from cortex.code.resolve.cache import PROCESS_CACHE, ResolverCache
-from cortex.code.resolve.call_edges import find_callee_edges, find_caller_edges
+from cortex.code.resolve.call_edges import find_callee_edges
+from cortex.code.resolve.caller_edges import find_caller_edges
 from cortex.code.resolve.edges import CERTAINTIES, CallGraph, CodeEdge, EdgeList
 from cortex.code.resolve.evaluate.call_sites import Definition
 from cortex.code.resolve.evaluate.evaluators import EVALUATORS

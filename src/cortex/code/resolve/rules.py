@@ -56,6 +56,8 @@ class LanguageRules:
     own_class_names: ClassVar[frozenset[str]] = frozenset()
     # Any function that a class holds takes the instance as its first argument, wherever it was defined.
     binds_functions: ClassVar[bool] = False
+    # Functions that take a class and never instantiate it.
+    type_tests: ClassVar[frozenset[str]] = frozenset()
     # A bare name in a method may be a member of the enclosing classes or of their bases.
     implicit_receiver: ClassVar[bool] = False
     # It may also be an extension function of those classes.

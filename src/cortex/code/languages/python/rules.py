@@ -44,6 +44,7 @@ class PythonRules(LanguageRules):
     constructors = ("__init__", "__new__")
     own_class_names = frozenset({"cls", "type", "__class__"})
     binds_functions = True
+    type_tests = frozenset({"isinstance", "issubclass", "super", "cast"})
     hoisting = False
     protocols = {
         "call": ("__call__",),

@@ -16,6 +16,9 @@ from cortex.code.resolve.evaluate.values import Values
 
 Definition = v.FunctionValue | v.ClassValue
 
+FLOW_STEPS_MAX = 400
+QUICK_FLOW_STEPS_MAX = 80
+
 _PROTOCOL_CALL_KINDS = {
     "call": ("call", "decorate"),
     "iterate": ("iterate",),
@@ -79,17 +82,24 @@ def find_definition_uses(solver: Solver, definition: Definition) -> Iterator[Sit
 class CallSearch:
     """The candidates for the calls of one definition.
 
-    After `find_calls`, `escapes` holds the places that use it as a value, and `indirect` the candidates that were
-    found by following those.
+    After `find_calls`, `escapes` holds the places that use it as a value, `doubtful_escapes` those that use a namesake
+    of an unknown owner, and `indirect` the candidates that were found by following the former. A search that only
+    serves to evaluate a parameter is not `thorough`.
     """
 
-    def __init__(self, solver: Solver, definition: Definition) -> None:
+    def __init__(self, solver: Solver, definition: Definition, *, thorough: bool) -> None:
+        self.thorough = thorough
         self.solver = solver
         self.definition = definition
         self.escapes: list[Site] = []
+        self.doubtful_escapes: list[Site] = []
         self.indirect: set[Site] = set()
         self.named = _list_named_definitions(solver, definition)
-        self.flow = ValueFlow(solver, [solver.scope(one).name for one in self.named if not is_local(solver, one)])
+        self.flow = ValueFlow(
+            solver,
+            [solver.scope(one).name for one in self.named if not is_local(solver, one)],
+            FLOW_STEPS_MAX if thorough else QUICK_FLOW_STEPS_MAX,
+        )
 
     def find_calls(self) -> Iterator[Site]:
         """Each candidate once, the likeliest first."""
@@ -121,11 +131,15 @@ class CallSearch:
                 self.flow.add(path, use)
 
     def _escapes(self, definition: Definition, path: str, use: int, consumer: ex.Expression) -> bool:
-        if isinstance(consumer, ex.AttributeExpr) and isinstance(definition, v.ClassValue):
+        solver, read = self.solver, self.solver.form(path).expression
+        if isinstance(definition, v.ClassValue) and (self.flow.is_full or isinstance(consumer, ex.AttributeExpr)):
             return False
-        expression = self.solver.form(path).expression(use)
-        is_attribute = isinstance(expression, ex.AttributeExpr)
-        values = self.solver.evaluate(path, use) if is_attribute else self.solver.evaluate_directly(path, use)
+        if isinstance(consumer, ex.CallExpr) and last_name(read, consumer.callee) in solver.rules(path).type_tests:
+            return False
+        is_attribute = isinstance(read(use), ex.AttributeExpr)
+        values = solver.evaluate(path, use) if is_attribute else solver.evaluate_directly(path, use)
+        if is_attribute and not isinstance(consumer, ex.AttributeExpr) and not values.isdisjoint(v.UNKNOWNS):
+            self.doubtful_escapes.append((path, use))
         return bool(select_definition(values, definition))
 
     def _find_unnamed_calls(self) -> Iterator[Site]:
@@ -152,7 +166,7 @@ class CallSearch:
         files = list(dict.fromkeys([cls.path, *[path for path, _ in uses]]))
         if len(files) > FOLLOWED_FILES_MAX:
             self.flow.is_complete = False
-        for path in files[:FOLLOWED_FILES_MAX]:
+        for path in files[:FOLLOWED_FILES_MAX] if self.thorough else ():
             for kind in kinds:
                 yield from ((path, index) for index in _list_object_calls(self.solver, path, kind))
 

@@ -22,6 +22,7 @@ from cortex.code.resolve.evaluate.values import (
 )
 
 ANCESTORS_MAX = 100
+FEW_DESCENDANTS_MAX = 30
 
 
 def list_types(values: Values) -> list[AbstractValue]:
@@ -129,6 +130,32 @@ def list_descendants(solver: Solver, cls: ClassValue) -> tuple[ClassValue, ...]:
         seen.update(fresh)
         family.extend(fresh)
     return tuple(family[1:])
+
+
+def list_few_descendants(solver: Solver, cls: ClassValue) -> tuple[ClassValue, ...] | None:
+    """The subclasses at any depth, or None if there are too many to look at in passing."""
+    family = _list_small_family(solver, cls)
+    return family[1:] if family else None
+
+
+@structure_query
+def _list_small_family(solver: Solver, cls: ClassValue) -> tuple[ClassValue, ...]:
+    family = [cls]
+    for member in family:
+        files = solver.files_mentioning(keys.BASE + solver.scope(member).name, member.path)
+        if len(family) + len(files) > FEW_DESCENDANTS_MAX:
+            return ()
+        family.extend([one for one in list_subclasses(solver, member) if one not in family])
+    return tuple(family)
+
+
+def list_heirs_defining(solver: Solver, cls: ClassValue, name: str) -> tuple[ClassValue, ...]:
+    """Subclasses among which are all that define a method. A large family is searched by the method's name."""
+    if (few := list_few_descendants(solver, cls)) is not None:
+        return few
+    methods = listed_scopes(solver, keys.DEFINITION + name, cls.path)
+    owners = {owner for one in methods for owner in find_owners(solver, one.path, solver.scope(one).parent or 0)}
+    return tuple(one for one in sorted(owners) if cls in list_ancestors(solver, one)[1:])
 
 
 def find_own_bindings(solver: Solver, cls: ClassValue, name: str) -> list[Site]:

@@ -13,24 +13,31 @@ from cortex.code.resolve.evaluate.solver import FOLLOWED_FILES_MAX, Site, Solver
 from cortex.code.resolve.evaluate.targets import find_targets
 from cortex.code.resolve.evaluate.values import FunctionValue, OutsideValue, Values
 
-FLOW_STEPS_MAX = 600
 _CALLS_AHEAD_MAX = 3
 
 
 class ValueFlow:
     """One walk. Each step counts the calls ahead: how often its expression must be called to give the value."""
 
-    def __init__(self, solver: Solver, searched_names: Iterable[str]) -> None:
+    def __init__(self, solver: Solver, searched_names: Iterable[str], steps_max: int) -> None:
         self.solver = solver
         self.is_complete = True
+        # The calls whose callee may be the value, as against those that take it as an argument.
+        self.called: set[Site] = set()
+        self._steps_max = steps_max
         self._pending: deque[tuple[str, int, int]] = deque()
         self._seen: set[tuple[str, int, int]] = set()
         self._searched = {(name, 0) for name in searched_names}
 
+    @property
+    def is_full(self) -> bool:
+        """Whether the walk takes no more steps."""
+        return len(self._seen) >= self._steps_max
+
     def add(self, path: str, index: int, calls_ahead: int = 0) -> None:
         """Note an expression that may hold the value."""
         step = (path, index, calls_ahead)
-        if len(self._seen) >= FLOW_STEPS_MAX or calls_ahead > _CALLS_AHEAD_MAX:
+        if self.is_full or calls_ahead > _CALLS_AHEAD_MAX:
             self.is_complete = False
         elif step not in self._seen:
             self._seen.add(step)
@@ -47,14 +54,20 @@ class ValueFlow:
                 if not isinstance(expression, ex.CallExpr):
                     self._follow(path, index, consumer, ahead)
                     continue
+                self._follow_call(path, index, consumer, ahead)
                 if not ahead:
                     yield path, consumer
-                if index in list_arguments(expression):
-                    self._follow_argument(path, index, consumer, ahead)
-                elif expression.kind in ("enter", "iterate"):
-                    self.add(path, consumer, ahead)
-                elif ahead:
-                    self.add(path, consumer, ahead - 1)
+
+    def _follow_call(self, path: str, index: int, consumer: int, ahead: int) -> None:
+        call = self.solver.call(path, consumer)
+        if index in list_arguments(call):
+            self._follow_argument(path, index, consumer, ahead)
+        elif call.kind in ("enter", "iterate"):
+            self.add(path, consumer, ahead)
+        elif ahead:
+            self.add(path, consumer, ahead - 1)
+        else:
+            self.called.add((path, consumer))
 
     def _follow(self, path: str, index: int, consumer: int, ahead: int) -> None:
         form = self.solver.form(path)
@@ -121,7 +134,7 @@ class ValueFlow:
             return
         else:
             files = self.solver.files_mentioning(name, path)
-            if len(files) > FOLLOWED_FILES_MAX:
+            if self.is_full or len(files) > FOLLOWED_FILES_MAX:
                 files, self.is_complete = (), False
             else:
                 self._searched.add((name, ahead))

@@ -10,7 +10,7 @@ from cortex.code.resolve.evaluate.classes import (
     find_class_bindings,
     find_owners,
     list_ancestors,
-    list_descendants,
+    list_few_descendants,
     list_types,
     listed_scopes,
 )
@@ -20,7 +20,6 @@ from cortex.code.resolve.evaluate.solver import Site, Solver, structure_query, v
 from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, Values, only, unite
 
 _OUTSIDE_NAME_PARTS_MAX = 8
-_SEARCHED_SUBCLASSES_MAX = 60
 _NAME_SEPARATOR = re.compile(r"[.:/\\]")
 
 _Object = v.ClassValue | v.InstanceValue | v.SuperValue
@@ -205,7 +204,7 @@ def _find_stores(
 
 def _find_in_subclasses(solver: Solver, owner: _Object, name: str, *, is_declared: bool) -> tuple[Site, ...]:
     """A base class may use a member that only its subclasses provide."""
-    if not isinstance(owner, v.InstanceValue) or owner.origin == "constructed":
+    if not isinstance(owner, v.InstanceValue) or owner.origin != "receiver":
         return ()
     if not is_declared and find_foreign_base(solver, owner.type) is not None:
         return ()
@@ -214,7 +213,5 @@ def _find_in_subclasses(solver: Solver, owner: _Object, name: str, *, is_declare
 
 @structure_query
 def _list_subclass_bindings(solver: Solver, cls: v.ClassValue, name: str) -> tuple[Site, ...]:
-    descendants = list_descendants(solver, cls)
-    if len(descendants) > _SEARCHED_SUBCLASSES_MAX:
-        return ()
+    descendants = list_few_descendants(solver, cls) or ()
     return tuple(sorted({site for one in descendants for site in find_class_bindings(solver, one, name, 0)}))

@@ -3,6 +3,7 @@
 from itertools import islice
 
 from cortex.code.form import expressions as ex
+from cortex.code.form.access_paths import last_name
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.arguments import infer_type_arguments, list_arguments, match_arguments, read_argument
 from cortex.code.resolve.evaluate.call_sites import (
@@ -12,6 +13,7 @@ from cortex.code.resolve.evaluate.call_sites import (
     list_declaring_classes,
     select_definition,
 )
+from cortex.code.resolve.evaluate.classes import list_few_descendants
 from cortex.code.resolve.evaluate.containers import read_elements
 from cortex.code.resolve.evaluate.functions import evaluate_bindings, is_final
 from cortex.code.resolve.evaluate.generics import find_receivers, specialise
@@ -20,7 +22,7 @@ from cortex.code.resolve.evaluate.solver import FOLLOWED_FILES_MAX, Site, Solver
 from cortex.code.resolve.evaluate.targets import find_targets
 from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, UNKNOWNS, Values, only, unite, widen
 
-FOLLOWED_CALLS_MAX = 200
+FOLLOWED_CALLS_MAX = 60
 
 
 def evaluate_parameter(solver: Solver, path: str, _index: int, expression: ex.ParameterExpr) -> Values:
@@ -63,7 +65,7 @@ def _find_passed(solver: Solver, function: v.FunctionValue, position: int) -> Va
         entered = select_definition(find_targets(solver, path, index), function)
         passed += [
             _read_passed(solver, (path, index), one, position) for one in entered if isinstance(one, v.FunctionValue)
-        ]
+        ] or [UNKNOWN]
     return widen(unite(passed))
 
 
@@ -84,17 +86,31 @@ def _read_passed(solver: Solver, site: Site, function: v.FunctionValue, position
 
 
 def _list_entering_calls(solver: Solver, function: v.FunctionValue) -> tuple[Site, ...]:
-    """The calls that enter a function; none where there are too many to follow."""
-    for named in list_declaring_classes(solver, function) if is_constructor(solver, function) else (function,):
-        if (
-            not is_local(solver, named)
-            and len(solver.files_mentioning(solver.scope(named).name, named.path)) > FOLLOWED_FILES_MAX
-        ):
-            return ()
-    candidates = list(islice(CallSearch(solver, function).find_calls(), FOLLOWED_CALLS_MAX + 1))
+    """The calls that enter a function, or may; none where there are too many to follow."""
+    if _is_widely_used(solver, function):
+        return ()
+    candidates = list(islice(CallSearch(solver, function, thorough=False).find_calls(), FOLLOWED_CALLS_MAX + 1))
     if len(candidates) > FOLLOWED_CALLS_MAX:
         return ()
-    return tuple(site for site in candidates if select_definition(find_targets(solver, *site), function))
+    return tuple(site for site in candidates if _may_enter(solver, site, function))
+
+
+def _may_enter(solver: Solver, site: Site, function: v.FunctionValue) -> bool:
+    targets = find_targets(solver, *site)
+    is_named = last_name(solver.form(site[0]).expression, site[1]) == solver.scope(function).name
+    return bool(select_definition(targets, function)) or (is_named and not targets.isdisjoint(UNKNOWNS))
+
+
+def _is_widely_used(solver: Solver, function: v.FunctionValue) -> bool:
+    names = [] if is_local(solver, function) else [solver.scope(function).name]
+    protocols = solver.rules(function.path).protocols.values()
+    if is_constructor(solver, function) or any(solver.scope(function).name in methods for methods in protocols):
+        names = []
+        for cls in list_declaring_classes(solver, function):
+            if (descendants := list_few_descendants(solver, cls)) is None:
+                return True
+            names += [solver.scope(one).name for one in (cls, *descendants)]
+    return len({path for name in names for path in solver.files_mentioning(name, function.path)}) > FOLLOWED_FILES_MAX
 
 
 def _read_library_elements(solver: Solver, path: str, call: ex.CallExpr) -> Values:

@@ -1,6 +1,7 @@
 """The context of all evaluation: one state of one tree, with its forms, its languages' rules and its memo."""
 
 from collections.abc import Callable, Hashable, Iterator, Mapping
+from contextlib import contextmanager
 from functools import wraps
 from typing import Any, TypeVar, cast
 
@@ -25,7 +26,7 @@ from cortex.code.resolve.tree_view import TreeView
 from cortex.code.units import UnitId
 
 # A value is not followed under a name that more files mention. What it might reach stays possible.
-FOLLOWED_FILES_MAX = 60
+FOLLOWED_FILES_MAX = 20
 
 RulesLookup = Callable[[str], type[LanguageRules] | None]
 Evaluators = Mapping[type[Expression], Callable[["Solver", str, int, Any], Values]]
@@ -91,6 +92,15 @@ class Solver(QueryRunner):
     def evaluate_directly(self, path: str, index: int) -> Values:
         """The values of an expression without following any parameter."""
         return self.at_level(0, Solver.evaluate, path, index)
+
+    @contextmanager
+    def without_parameters(self) -> Iterator[None]:
+        """Work at level 0 for a while. Not for use inside a query, which has `at_level`."""
+        level, self.level = self.level, 0
+        try:
+            yield
+        finally:
+            self.level = level
 
     def form(self, path: str) -> Form:
         """The form of a file; an empty one if it has none."""

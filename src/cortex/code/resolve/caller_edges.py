@@ -1,0 +1,150 @@
+"""Finds the callers of a function or class, and possible ones wherever the search had to stop."""
+
+from collections.abc import Iterator
+from itertools import islice
+
+from msgspec.structs import replace
+
+from cortex.code.form import expressions as ex
+from cortex.code.resolve.call_edges import SiteLinker
+from cortex.code.resolve.edges import CodeEdge
+from cortex.code.resolve.evaluate import values as v
+from cortex.code.resolve.evaluate.call_sites import (
+    CallSearch,
+    Definition,
+    list_declaring_classes,
+    select_definition,
+)
+from cortex.code.resolve.evaluate.classes import list_ancestors, list_few_descendants
+from cortex.code.resolve.evaluate.solver import Site, Solver
+from cortex.code.resolve.evaluate.targets import find_targets
+from cortex.code.resolve.handovers import is_handed_over, is_inert_use
+from cortex.code.resolve.hierarchy import may_dispatch, may_replace_member
+
+# Following a parameter means finding the callers of another function. A question does that for this many calls by
+# name, and for as many that the value was followed to. The other calls stay possible.
+FOLLOWED_CANDIDATES_MAX = 12
+STAND_IN_EDGES_MAX = 50
+
+
+def find_caller_edges(solver: Solver, definition: Definition) -> Iterator[CodeEdge]:
+    """The calls of a function, or the instantiations of a class."""
+    finder = _CallerFinder(solver, definition)
+    with solver.without_parameters():
+        yield from finder.link_candidates()
+    yield from finder.follow_parameters()
+    with solver.without_parameters():
+        yield from finder.link_stand_ins()
+
+
+class _CallerFinder:
+    """The three steps of one question."""
+
+    def __init__(self, solver: Solver, definition: Definition) -> None:
+        self.solver, self.definition = solver, definition
+        self.search = CallSearch(solver, definition, thorough=True)
+        self._followed_max = FOLLOWED_CANDIDATES_MAX if solver.level else 0
+        self._postponed_named: list[Site] = []
+        self._postponed_indirect: list[Site] = []
+        self._unresolved_indirect: list[Site] = []
+        self._has_callers = self._has_indirect_callers = False
+
+    def link_candidates(self) -> Iterator[CodeEdge]:
+        for site in self.search.find_calls():
+            targets = find_targets(self.solver, *site)
+            is_indirect = site in self.search.indirect
+            if v.PARAMETER in targets:
+                postponed = self._postponed_indirect if is_indirect else self._postponed_named
+                if len(postponed) < self._followed_max:
+                    postponed.append(site)
+                    continue
+                self.search.flow.is_complete &= not is_indirect
+            yield from self._link(site, targets)
+
+    def follow_parameters(self) -> Iterator[CodeEdge]:
+        for site in self._postponed_named + self._postponed_indirect:
+            yield from self._link(site, find_targets(self.solver, *site))
+
+    def link_stand_ins(self) -> Iterator[CodeEdge]:
+        """Where the value could not be followed, the places that hand it on stand for the calls."""
+        solver, definition, search = self.solver, self.definition, self.search
+        is_function = search.named == [definition] and isinstance(definition, v.FunctionValue)
+        if not self._has_callers or (is_function and not (search.flow.is_complete and self._has_indirect_callers)):
+            yield from _link_handovers(search, has_callers=self._has_callers)
+        if self._has_callers:
+            return
+        for site in ([] if search.escapes else self._unresolved_indirect + search.doubtful_escapes)[
+            :STAND_IN_EDGES_MAX
+        ]:
+            yield SiteLinker(solver, site).link(definition, "possible", "callback")
+        if solver.rules(definition.path).is_called_implicitly(solver.scope(definition).name):
+            yield from islice(_link_instantiations(solver, definition), STAND_IN_EDGES_MAX)
+
+    def _link(self, site: Site, targets: v.Values) -> list[CodeEdge]:
+        call = SiteLinker(self.solver, site)
+        edges = _link_candidate(call, targets, self.search)
+        self._has_callers |= bool(edges)
+        if site in self.search.indirect:
+            self._has_indirect_callers |= any(edge.certainty != "possible" for edge in edges)
+            if site in self.search.flow.called and call.is_unresolved(targets):
+                self._unresolved_indirect.append(site)
+        return edges
+
+
+def _link_instantiations(solver: Solver, method: Definition) -> Iterator[CodeEdge]:
+    """An operator or the runtime may call a special method wherever an instance goes."""
+    target = solver.unit_id(method.path, method.scope)
+    for cls in list_declaring_classes(solver, method):
+        for heir in (cls, *(list_few_descendants(solver, cls) or ())):
+            for edge in find_caller_edges(solver, heir):
+                yield replace(edge, target=target, certainty="possible", kind="call")
+
+
+def _link_handovers(search: CallSearch, *, has_callers: bool) -> Iterator[CodeEdge]:
+    solver, definition = search.solver, search.definition
+    for site in search.escapes:
+        if not is_inert_use(solver, site):
+            yield SiteLinker(solver, site).link(definition, "possible", "callback")
+    path, scope = definition.path, solver.scope(definition)
+    if not has_callers and is_handed_over(solver, (path, scope.start)):
+        source, target = solver.unit_id(path, scope.parent or 0), solver.unit_id(path, definition.scope)
+        yield CodeEdge(source, target, solver.form(path).unit(scope.unit).line, "possible", "callback")
+
+
+def _link_candidate(call: SiteLinker, targets: v.Values, search: CallSearch) -> list[CodeEdge]:
+    solver, definition = call.solver, search.definition
+    if entered := select_definition(targets, definition):
+        return [call.link_entered(target) for target in entered]
+    if any(_may_run_instead(solver, target, definition) for target in targets):
+        return [call.link(definition, "possible", "dispatch")]
+    if call.is_unresolved(targets) and any(map(call.may_name, search.named)):
+        return [call.link(definition, "possible")]
+    if (
+        isinstance(call.callee, ex.AttributeExpr)
+        and call.may_name(definition)
+        and may_replace_member(solver, call.path, call.callee, definition)
+    ):
+        return [call.link(definition, "possible", "dispatch")]
+    return []
+
+
+def _may_run_instead(solver: Solver, target: v.AbstractValue, method: Definition) -> bool:
+    if isinstance(target, v.OutsideValue):
+        base, _, name = target.name.rpartition(".")
+        owners = list_declaring_classes(solver, method) if name == solver.scope(method).name else ()
+        return name not in solver.rules(method.path).constructors and any(
+            v.OutsideValue(base) in list_ancestors(solver, cls) for cls in owners
+        )
+    return isinstance(target, v.FunctionValue) and (
+        may_dispatch(solver, target, method) or _may_implement(solver, target, method)
+    )
+
+
+def _may_implement(solver: Solver, called: v.FunctionValue, method: Definition) -> bool:
+    """Whether `called` is a method of a structural interface, and `method` its namesake in an object literal."""
+    form, scope = solver.form(method.path), solver.scope(method)
+    return (
+        scope.name == solver.scope(called).name
+        and any("structural" in solver.scope(cls).flags for cls in list_declaring_classes(solver, called))
+        and any(isinstance(form.expression(index), ex.MappingExpr) for index in form.consumers(scope.start))
+    )
