@@ -133,3 +133,26 @@ def test_a_broken_configuration_leaves_relative_imports_working(text: str) -> No
     files = {"a.ts": "export default function f() {}", "b.ts": "import g from './a'; import f from 'a'; g(); f()"}
 
     assert [("b", "certain")] == list_callers(files | {"tsconfig.json": text, "package.json": text}, "f")
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"src/a.js": "export function Pay() {}", "b.js": "import { Pay } from '@/a'; function f() { Pay() }"},
+        {"shop/a.go": "package shop\nfunc Pay() {}", "b.go": 'package b\nimport "x.org/shop"\nfunc f() { shop.Pay() }'},
+    ],
+)
+def test_an_import_that_may_lead_into_the_tree_gives_a_possible_caller(files: dict[str, str]) -> None:
+    assert [("b.f", "possible")] == list_callers(files, "Pay")
+
+
+def test_an_object_inside_a_type_of_a_library_is_possibly_called() -> None:
+    text = "import { Ref } from 'vue'; class A { go() {} }; function f(a: Ref<A>) { a.value.go() }"
+
+    assert [("a.f", "possible")] == list_callers({"a.ts": text}, "A.go")
+
+
+def test_a_function_with_two_names_is_one_unit() -> None:
+    text = "res.set = res.header = function () {}; A.prototype.on = A.prototype.listen = function () {}"
+
+    assert ["res.header", "A.listen"] == list(read_units(text, "javascript"))

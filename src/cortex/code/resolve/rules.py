@@ -80,6 +80,8 @@ class LanguageRules:
     default_export: ClassVar[str] = ""
     # A module that binds this name is imported as that value, as with `module.exports`.
     module_value: ClassVar[str] = ""
+    # The members of an outside name with this many parts are unknown: they may hold objects of the tree.
+    outside_name_parts_max: ClassVar[int] = 8
     # The methods behind syntax, for the keys `call`, `subscript`, `iterate`, `next`, `enter` and `exit`.
     protocols: ClassVar[Mapping[str, tuple[str, ...]]] = {}
     # Outside types that say nothing about a value, such as `any`, by the names that `global_name` or imports give.
@@ -107,6 +109,10 @@ class LanguageRules:
     def find_module(self, path: str, specifier: str) -> str | None:
         """The module that the file `path` imports by `specifier`; None if it is outside the tree."""
         return None
+
+    def may_be_inside(self, specifier: str) -> bool:
+        """Whether a module that was not found may be in the tree all the same. Calls into it give possible edges."""
+        return False
 
     def module_files(self, module: str) -> Sequence[str]:
         """The files whose top-level names are the members of a module."""

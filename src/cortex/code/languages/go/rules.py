@@ -50,6 +50,10 @@ class GoRules(LanguageRules):
             return None
         return f"{folder}/{_WITH_TESTS if folder == dirname(path) else ''}"
 
+    def may_be_inside(self, specifier: str) -> bool:
+        """Without a go.mod the tree's own import path is not known."""
+        return not self._roots and bool(self.tree.folders_named(specifier.rpartition("/")[2]))
+
     def module_files(self, module: str) -> Sequence[str]:
         folder, _, tests = module.rpartition("/")
         files = sorted(path for path in self.tree.files_in(folder) if path.endswith(".go"))

@@ -138,9 +138,10 @@ class JavaScriptDeclarationLowering(JavaScriptBindingLowering):
         self, node: Node | None, name: str, declaration: Node, name_node: Node | None = None, this: str = ""
     ) -> int:
         definition = self.find_definition(node)
-        if node is None or definition is None:
-            is_object = node is not None and node.type == "object"
-            qualifies = name != DEFAULT_EXPORT and (is_object or self.builder.scope.kind != "function")
+        if node is None or node.type == "assignment_expression":
+            return self.lower(node)
+        if definition is None:
+            qualifies = name != DEFAULT_EXPORT and (node.type == "object" or self.builder.scope.kind != "function")
             with self.builder.qualifier(name if qualifies else ""):
                 return self.lower(node)
         if name == DEFAULT_EXPORT:

@@ -144,19 +144,17 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
     def on_jsx_opening_element(self, node: Node) -> None:
         """A component is called with its attributes as one object. A tag in lower case is no component."""
         pairs: list[tuple[int | None, int]] = []
-        handlers = []
         for attribute in node.children_by_field_name("attribute"):
             if attribute.type == "jsx_attribute":
                 pairs.append((self._lower_key(attribute.children[0]), self.lower_last(attribute)))
                 if self.source.startswith(b"on", attribute.start_byte):
-                    handlers.append(pairs[-1][1])
+                    framework = self.builder.attribute(self.builder.constant("JSX"), "handler", attribute)
+                    self.builder.call(framework, [pairs[-1][1]], attribute)
             else:
                 pairs += [(None, self.lower_last(spread)) for spread in code_children(attribute)]
         name = self.field_text(node, "name")
         if name[:1].isupper() or "." in name:
             self.builder.call(self.lower_field(node, "name"), [self.builder.mapping("Object", pairs)], node)
-        if handlers:
-            self.builder.call(self.builder.attribute(self.builder.constant("JSX"), "handler", node), handlers, node)
 
     on_jsx_self_closing_element = on_jsx_opening_element
 
@@ -204,8 +202,10 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         owner_name, _, name = self.text(left).rpartition(".")
         class_name = owner_name.removesuffix(_PROTOTYPE)
         if name != "constructor" and (class_name != owner_name or class_name in self.constructor_functions):
+            this = "class" if class_name == owner_name else "instance"
+            chained = self.lower(right) if right.type == "assignment_expression" else None
             with builder.extension(class_name, self.lower_dotted_name(class_name, left)):
-                value = self.lower_named(right, name, node, member, "class" if class_name == owner_name else "instance")
+                value = self.lower_named(right, name, node, member, this) if chained is None else chained
                 builder.bind(name, value)
             return value
         if owner_name in _EXPORTS:
@@ -214,7 +214,8 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         owner = self.lower_field(left, "object")
         if self.find_definition(right):
             builder.bind(_name_this(node), owner, "file")
-        with builder.qualifier("" if owner_name in (*_EXPORTS, "this") else owner_name):
+        qualifies = owner_name not in (*_EXPORTS, "this") and right.type != "assignment_expression"
+        with builder.qualifier(owner_name if qualifies else ""):
             value = self.lower_named(right, name, node, member, _name_this(node))
         builder.store(owner, name, value, member)
         return value

@@ -21,6 +21,9 @@ _GLOBALS = split_names("""
     setInterval setTimeout structuredClone
     after afterAll afterEach before beforeAll beforeEach describe expect it jest test vi
 """)
+# Methods that the language, the browser, React or Angular calls.
+_HOOKS = frozenset({"toString", "toJSON", "valueOf", "render", "connectedCallback", "disconnectedCallback"})
+_HOOK_PREFIXES = ("[", "componentDid", "componentWill", "shouldComponent", "getDerivedState", "ngOn", "ngAfter")
 
 
 class JavaScriptRules(LanguageRules):
@@ -30,6 +33,7 @@ class JavaScriptRules(LanguageRules):
     items_are_attributes = True
     default_export = DEFAULT_EXPORT
     module_value = MODULE_EXPORTS
+    outside_name_parts_max = 3
     library_results = index_results(
         {
             "subject": """.bind .filter .slice .sort .toSorted .reverse .concat .catch .finally
@@ -53,6 +57,15 @@ class JavaScriptRules(LanguageRules):
 
     def find_module(self, path: str, specifier: str) -> str | None:
         return self._finder.find_file(path, specifier)
+
+    def may_be_inside(self, specifier: str) -> bool:
+        """An alias of a bundler, such as `@/cart` or `components/cart`."""
+        first, slash, _ = specifier.partition("/")
+        is_folder = bool(slash and self.tree.folders_named(first.removeprefix("@")))
+        return is_folder or specifier.startswith((".", "/", "@/", "~", "#", "$"))
+
+    def is_called_implicitly(self, name: str) -> bool:
+        return name in _HOOKS or name.startswith(_HOOK_PREFIXES)
 
     def global_name(self, name: str) -> str | None:
         """Any other name may be a function that another script of the same page declares."""

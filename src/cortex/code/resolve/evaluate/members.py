@@ -19,7 +19,6 @@ from cortex.code.resolve.evaluate.modules import find_module_member, find_namesp
 from cortex.code.resolve.evaluate.solver import Site, Solver, structure_query, value_query
 from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, Values, only, unite
 
-_OUTSIDE_NAME_PARTS_MAX = 8
 _NAME_SEPARATOR = re.compile(r"[.:/\\]")
 
 _Object = v.ClassValue | v.InstanceValue | v.SuperValue
@@ -144,7 +143,7 @@ def _find_outside_member(solver: Solver, owner: v.AbstractValue, type_name: str,
             return frozenset(extensions)
     parts = type_name.split(".")
     # A loop such as `node = node.parent` would make ever longer names.
-    if len(parts) >= _OUTSIDE_NAME_PARTS_MAX or name in parts[2:]:
+    if len(parts) >= solver.rules(path).outside_name_parts_max or name in parts[2:]:
         return UNKNOWN
     return only(v.OutsideValue(f"{type_name}.{name}"))
 

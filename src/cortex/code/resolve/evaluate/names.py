@@ -50,7 +50,7 @@ def _look_up_import(solver: Solver, path: str, statement: ex.ImportExpr) -> Valu
         if not any(isinstance(one, v.OutsideValue) for one in inner):
             return find_members(solver, inner, statement.name, path)
     if not solver.rules(path).shared_namespaces:
-        return only(v.OutsideValue(full_name))
+        return UNKNOWN if solver.rules(path).may_be_inside(statement.specifier) else only(v.OutsideValue(full_name))
     found = only(v.NamespaceValue(""))
     for name in full_name.split("."):
         owners = [
