@@ -10,7 +10,7 @@ def save(home: Path) -> None:
     start_command(home, "hook", "--waiting", "--unless-busy")
 
 
-def start_command(folder: Path, *arguments: str) -> None:
+def start_command(folder: Path, *arguments: str, output: int = subprocess.DEVNULL) -> None:
     """Start `cortex` with these arguments in a folder."""
     # -P: a module in the working directory, which is somebody's project, must not stand in for one of ours.
     words = [sys.executable, "-P", "-m", "cortex", *arguments]
@@ -18,5 +18,5 @@ def start_command(folder: Path, *arguments: str) -> None:
     if sys.platform == "win32":  # it has no sessions
         flags = subprocess.DETACHED_PROCESS | subprocess.CREATE_NEW_PROCESS_GROUP
     subprocess.Popen(  # noqa: S603 - our own words
-        words, cwd=folder, stdin=nowhere, stdout=nowhere, stderr=nowhere, start_new_session=True, creationflags=flags
+        words, cwd=folder, stdin=nowhere, stdout=output, stderr=nowhere, start_new_session=True, creationflags=flags
     )

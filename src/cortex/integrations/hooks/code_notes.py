@@ -5,8 +5,11 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from cortex import settings
-from cortex.integrations.hooks import edits, events, sessions
+import msgspec
+
+from cortex import ids, settings
+from cortex.errors import Unavailable
+from cortex.integrations.hooks import edits, events, folders, sessions
 from cortex.integrations.hooks.events import Event
 from cortex.settings import project_detection
 
@@ -37,12 +40,17 @@ def _update_session(event: Event, action: str | None) -> bool:
         starts = action == "recall" and not is_resumed and not sessions.is_second(session, f"start {event.source}")
         if starts or action == "compact":
             session.told, session.lacks_map = [], True
+            _locate_late_map(event).unlink(missing_ok=True)
         return session.lacks_map
 
 
 def _fetch_map(event: Event, flags: dict[str, str], deadline: float) -> str:
-    questions = _open_questions(event, event.folder, flags, deadline)
-    text = "" if questions is None else questions.draw_map(start_index=events.action_for(event.name) == "recall")
+    late_map = _locate_late_map(event)
+    if late_map.exists():
+        text = _read_late_map(late_map)
+    else:
+        questions = _open_questions(event, event.folder, flags, deadline)
+        text = "" if questions is None else questions.draw_map(late_map)
     if text is None:
         return ""
     sessions.forget_old(settings.home())
@@ -50,6 +58,22 @@ def _fetch_map(event: Event, flags: dict[str, str], deadline: float) -> str:
         session.lacks_map = False
         # A host that also runs the hooks of another asks twice at the same time.
         return text if sessions.add_told(session, [zlib.crc32(b"map")]) else ""
+
+
+def _locate_late_map(event: Event) -> Path:
+    return folders.make_folder(settings.home(), "sessions") / f"{ids.uuid8(event.session + event.subagent)}.map"
+
+
+def _read_late_map(path: Path) -> str | None:
+    """The map that a command wrote; None while it still runs. Raises Unavailable where it failed."""
+    try:
+        answer = msgspec.json.decode(path.read_bytes())
+    except msgspec.DecodeError:
+        return None
+    path.unlink(missing_ok=True)
+    if "error" in answer:
+        raise Unavailable(f"no map of the code: {answer['error']['message']}")
+    return str(answer["text"])
 
 
 def _session_state(event: Event) -> AbstractContextManager[sessions.Session]:

@@ -35,28 +35,28 @@ class HookQuestions:
             may_register=may_register,
         )
 
-    def draw_map(self, *, start_index: bool) -> str | None:
-        """The map, empty where there is none; None where the index is not ready."""
+    def draw_map(self, late_map: Path) -> str | None:
+        """The map, empty where there is none. None if it takes too long: a command then writes it to `late_map`."""
         try:
-            answer = self._ask(DrawCodeMap())
+            answer = self._ask(DrawCodeMap(), detached=not self._caller.may_register)
         except TimeoutError:
-            if start_index and self._caller.may_register:
-                # The job may not have reached a worker that was still starting, or there is none.
-                options = f"--db={self._settings.db}", f"--project={self._caller.project}"
-                background.start_command(self._folder, *options, "code", "index")
+            if self._caller.may_register:  # the command would adopt any folder
+                options = f"--db={self._settings.db}", f"--project={self._caller.project}", "--json"
+                with late_map.open("wb") as file:
+                    background.start_command(self._folder, "code", "map", *options, output=file.fileno())
             return None
         return answer.text if answer else ""
 
     def describe_edit(self, paths: list[Path]) -> list[str]:
         """What the edit of these files touches; without any, that of the files that changed last."""
         try:
-            answer = self._ask(DescribeEdit(paths=[str(path) for path in paths[:EDITED_FILES_MAX]]))
+            answer = self._ask(DescribeEdit(paths=[str(path) for path in paths[:EDITED_FILES_MAX]]), detached=True)
         except TimeoutError:
             return []
         return answer.lines if answer else []
 
-    def _ask(self, job: Job[R]) -> R | None:
-        """The result; None in a plain folder that is no workspace. Raises TimeoutError, and the worker goes on."""
+    def _ask(self, job: Job[R], *, detached: bool) -> R | None:
+        """The result; None in a plain folder that is no workspace. Raises TimeoutError."""
         outcomes: queue.SimpleQueue[R | Exception] = queue.SimpleQueue()
 
         def leave_if_long(done: int, total: int, _label: str) -> None:
@@ -65,7 +65,7 @@ class HookQuestions:
 
         def run() -> None:
             try:
-                outcomes.put(self._client.run(job, self._caller, leave_if_long, detached=True))
+                outcomes.put(self._client.run(job, self._caller, leave_if_long, detached=detached))
             except Exception as error:  # noqa: BLE001 - raised again in the thread that waits
                 outcomes.put(error)
 

@@ -1,0 +1,149 @@
+"""Which tree each face asks about, which tools it has, and that a face without code memory imports none."""
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import httpx2
+import pytest
+from tests.mcp.client import INITIALIZE, connected, spawned
+
+import cortex
+from cortex.cli.command_tree import lines
+from cortex.code.worker import launch
+from cortex.mcp import initialize, tools
+from cortex.requests import ListWorkspaces
+from nodes import running
+from repositories import CodeHome, Repository
+
+INLINE = {"CORTEX_CODE_WORKER": "off"}
+
+USE_THE_MEMORY = """
+import sys, cortex, cortex.requests, cortex.node, cortex.mcp.transports.stdio_local, cortex.integrations.hooks.command
+from cortex.cli.main import main
+from cortex.mcp.tools import EVERYTHING, ToolCatalog
+assert main(["store", "Orders ship on Friday"]) == main(["search", "orders"]) == 0
+with cortex.open() as memory:
+    memory.search("orders")
+ToolCatalog().offer(cortex.settings.load(flags={"mcp_tools": "trust"}), EVERYTHING)
+print([name for name in sys.modules if name.startswith(("cortex.code", "cortex.ops.code", "cortex.syntax", "tree_sitter"))])
+"""
+
+
+def test_the_memory_imports_nothing_of_code_memory(repository: Repository) -> None:
+    environ = repository.home.environ | {"CORTEX_EMBEDDER_KIND": "none"}
+
+    printed = subprocess.check_output(
+        [sys.executable, "-c", USE_THE_MEMORY], cwd=repository.root, env=environ, text=True
+    )
+
+    assert "[]" == printed.splitlines()[-1]
+    assert not repository.home.settings.code_folder.exists()
+
+
+def test_no_command_of_the_memory_hides_one_that_is_loaded_later() -> None:
+    early = {line.words for line in lines(with_code=False)}
+
+    assert set() == {words[0] for words in early} & {line.words[0] for line in lines() if line.words not in early}
+
+
+def test_a_command_needs_no_init_and_leaves_a_worker_until_it_is_stopped(tmp_path: Path) -> None:
+    with CodeHome(tmp_path / "home", code_worker="on") as home:
+        repository = Repository(tmp_path / "shop", home).write({"a.py": "def f(): pass"}).commit()
+
+        indexed, stopped = repository.run_cli("code", "index"), repository.run_cli("code", "stop", "--json")
+
+        assert (0, 1) == (indexed.returncode, len(json.loads(stopped.stdout)["pids"]))
+        assert not home.settings.db.exists()
+
+
+def test_jobs_run_in_the_calling_process_where_no_worker_starts(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(launch, "COMMAND", (sys.executable, "-c", "raise PermissionError"))
+
+    with CodeHome(tmp_path, code_worker="on") as home:
+        assert [] == home.ask(ListWorkspaces()).workspaces
+
+
+def test_code_memory_can_be_turned_off(tmp_path: Path) -> None:
+    with CodeHome(tmp_path, code_enabled="off") as home, pytest.raises(cortex.Unavailable, match="turned off"):
+        home.ask(ListWorkspaces())
+
+
+def test_python_follows_the_working_directory(
+    repository: Repository, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    other = repository.commit().add_worktree("task")
+
+    with cortex.open(tmp_path / "memory.db", code_worker="off", embedder_kind="none") as memory:
+        for folder in (repository.root, other.root):
+            monkeypatch.chdir(folder)
+            assert str(folder) == memory.code_status().tree.root
+
+
+def test_an_mcp_client_is_answered_for_its_folder_or_the_one_it_moved_to(
+    repository: Repository, tmp_path: Path
+) -> None:
+    repository.write({"a.py": "def first(): pass"}).commit()
+    other = repository.add_worktree("task").write({"a.py": "def second(): pass"})
+    variables = {
+        "CLAUDE_PROJECT_DIR": str(repository.root),
+        "CORTEX_PROJECT": "named",
+        "CORTEX_MCP_TOOLS": "memory,code",
+    }
+
+    with spawned(tmp_path / "home", **INLINE, **variables) as client:
+        instructions = client.initialize()["result"]["instructions"]
+        listed = {tool["name"] for tool in client.ask("tools/list")["result"]["tools"]}
+        here = client.text("cortex_code_list_units", {"path": "a.py"})
+        there = client.text("cortex_code_list_units", {"path": "a.py", "tree": str(other.root)})
+
+    assert f"{initialize.INSTRUCTIONS}\n{initialize.CODE_INSTRUCTIONS}" == instructions[: tools.MCP_TEXT_CHARS_MAX]
+    assert {"cortex_store", "cortex_code_callers"} == listed & {"cortex_store", "cortex_code_callers", "cortex_votes"}
+    assert ("first" in here, "second" in there) == (True, True)
+
+
+def test_the_earlier_tools_work_unlisted_and_in_the_workspace_just_created(
+    repository: Repository, tmp_path: Path
+) -> None:
+    root = tmp_path / "new"
+
+    with connected(tmp_path / "home", CLAUDE_PROJECT_DIR=str(repository.root), **INLINE) as client:
+        client.call("cortex.workspace.create", {"name": "new", "root_path": str(root), "workspace_type": "python"})
+        Repository(root, repository.home, git=False).write({"a.py": "def fresh(): pass"})
+        units = client.text("cortex.code.list_units", {"path": "/a.py"})
+        other = client.ask("tools/call", {"name": "cortex_code_callers", "arguments": {}})
+
+    assert "fresh" in units
+    assert "Unknown tool" in other["error"]["message"]
+
+
+def call_over_http(url: str, key: str, tool: str, **arguments: str) -> str:
+    headers = {"authorization": f"Bearer {key}", "accept": "application/json, text/event-stream"}
+    with httpx2.Client(headers=headers, params={"tools": "code"}, trust_env=False, timeout=120) as http:
+        hello = http.post(f"{url}/mcp", json={"jsonrpc": "2.0", "id": 1, "method": "initialize", "params": INITIALIZE})
+        assert json.dumps(initialize.CODE_INSTRUCTIONS) in hello.text
+        call = {"jsonrpc": "2.0", "id": 2, "method": "tools/call", "params": {"name": tool, "arguments": arguments}}
+        return http.post(f"{url}/mcp", json=call, headers={"mcp-session-id": hello.headers["mcp-session-id"]}).text
+
+
+def test_a_key_reaches_only_registered_workspaces_of_its_projects(repository: Repository, tmp_path: Path) -> None:
+    root = str(repository.write({"a.py": "def charge(): pass"}).root)
+
+    with running(tmp_path, **INLINE) as node, cortex.open(node.url, key=node.key, project="shop") as admin:
+        reader, stranger = (
+            admin.create_key(name=name, scopes=["read"], projects=[name]).secret for name in ("shop", "other")
+        )
+        unregistered = call_over_http(node.url, reader, "cortex.code.list_units", path="a.py", tree=root)
+        refused = call_over_http(node.url, reader, "cortex.workspace.create", name="shop", root_path=root)
+        admin.workspace_create("shop", root)
+        seen, hidden = (
+            call_over_http(node.url, key, "cortex.code.list_units", path="a.py") for key in (reader, stranger)
+        )
+
+    assert "not_found" in unregistered
+    assert "forbidden" in refused
+    assert "charge" in seen
+    assert "not_found" in hidden
