@@ -278,6 +278,14 @@ class FormBuilder(ExpressionBuilder):
             for binding in bindings:
                 if binding.visibility == "scope":
                     self._lists[keys.MEMBER + keys.join_names(namespace, name)].append(binding.expression)
+                elif binding.visibility == "file" and self._is_definition(binding.expression):
+                    self._lists[keys.FILE_MEMBER + keys.join_names(namespace, name)].append(binding.expression)
+
+    def _is_definition(self, binding: int) -> bool:
+        assignment = self.expressions[binding]
+        return isinstance(assignment, ex.AssignExpr) and bool(
+            assignment.unit or isinstance(self.expressions[assignment.value], ex.DefinitionExpr)
+        )
 
     def _add_unit(self, kind: str, name: str, node: Node, name_node: Node | None, body: Node | None) -> int:
         """Add a unit, which the next expression declares."""

@@ -12,6 +12,7 @@ DEFINITION = "!"  # functions, classes and top-level variables of the name
 EXTENSION = "+"  # extensions of a type of the name
 IMPORT = "<"  # imports whose specifier ends in the word
 MEMBER = ":"  # definitions of a shared namespace, by their full dotted name
+FILE_MEMBER = ";"  # those that only their own file sees, and the files that include it
 NAMESPACE = "{"  # declarations of the shared namespace, or of one inside it
 RECEIVER = "&"  # extension functions of the name
 REQUIREMENT = "?"  # methods of the name in structural interfaces

@@ -17,9 +17,19 @@ ParameterKind = Literal["positional", "keyword", "rest", "keyword_rest", "receiv
 # structural:   an interface that every type with its methods implements.
 # partial:      a class that shares its members with the other partial classes of its name and namespace.
 # extension:    a function that is called like a method of the type of its first parameter.
+# override:     declared to replace a method of a base, which may be outside the tree.
 # transparent:  a wrapper that stands for the function that it wraps.
 ScopeFlag = Literal[
-    "static", "class_method", "property", "setter", "declaration", "structural", "partial", "extension", "transparent"
+    "static",
+    "class_method",
+    "property",
+    "setter",
+    "declaration",
+    "structural",
+    "partial",
+    "extension",
+    "override",
+    "transparent",
 ]
 
 # scope: the whole scope, and other files.  file: not other files.  block: the current block only.

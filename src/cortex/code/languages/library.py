@@ -1,8 +1,9 @@
 """Compact tables of what a language's standard library does."""
 
 from collections.abc import Mapping
+from typing import TypeVar
 
-from cortex.code.resolve.rules import LibraryResult
+_Meaning = TypeVar("_Meaning")
 
 
 def split_names(names: str) -> frozenset[str]:
@@ -10,6 +11,6 @@ def split_names(names: str) -> frozenset[str]:
     return frozenset(names.split())
 
 
-def index_results(names_by_result: Mapping[LibraryResult, str]) -> dict[str, LibraryResult]:
-    """A table for `LanguageRules.library_results`."""
+def index_results(names_by_result: Mapping[_Meaning, str]) -> dict[str, _Meaning]:
+    """A table by name, such as `LanguageRules.library_results`."""
     return {name: result for result, names in names_by_result.items() for name in names.split()}

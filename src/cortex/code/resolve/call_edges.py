@@ -14,6 +14,7 @@ from cortex.code.resolve.evaluate.call_sites import (
     select_definition,
 )
 from cortex.code.resolve.evaluate.classes import listed_scopes
+from cortex.code.resolve.evaluate.overloads import has_rival
 from cortex.code.resolve.evaluate.solver import Site, Solver
 from cortex.code.resolve.evaluate.targets import find_targets
 from cortex.code.resolve.evaluate.values import UNKNOWNS
@@ -52,6 +53,12 @@ class SiteLinker:
     def link_entered(self, target: Definition) -> CodeEdge:
         role = target.role if isinstance(target, v.FunctionValue) else "direct"
         certainty: Certainty = "certain"
+        if (
+            isinstance(target, v.FunctionValue)
+            and self.solver.rules(self.path).overloads
+            and has_rival(self.solver, target, find_targets(self.solver, self.path, self.index))
+        ):
+            return self.link(target, "possible", "overload")
         if role == "passed":
             certainty = "possible"
         elif self.solver.level and not select_definition(

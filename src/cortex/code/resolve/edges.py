@@ -21,6 +21,7 @@ EdgeKind = Literal[
     "decorated",  # a call that reaches the target through its decorator's wrapper
     "callback",  # the target is passed on as a value
     "dispatch",  # a call of a method that the target overrides
+    "overload",  # a call whose arguments fit another overload just as well
     "read",
     "write",
     "import",

@@ -15,6 +15,8 @@ from cortex.code.resolve.evaluate.call_sites import Definition
 from cortex.code.resolve.evaluate.evaluators import EVALUATORS
 from cortex.code.resolve.evaluate.memo import ResolutionTimeout
 from cortex.code.resolve.evaluate.solver import RulesLookup, Solver
+from cortex.code.resolve.evaluate.static.namesakes import find_declared_function
+from cortex.code.resolve.evaluate.values import FunctionValue
 from cortex.code.resolve.imports import find_import_edges, find_importer_edges
 from cortex.code.resolve.references import find_reference_edges
 from cortex.code.resolve.tree_view import TreeView
@@ -22,7 +24,7 @@ from cortex.code.units import MODULE_UNIT, UnitId
 
 GRAPH_LEVEL = 3
 # The call graph names the functions that call expressions enter.
-_GRAPH_KINDS = frozenset({"call", "callback", "dispatch"})
+_GRAPH_KINDS = frozenset({"call", "callback", "dispatch", "overload"})
 
 
 class Resolver:
@@ -93,7 +95,9 @@ class Resolver:
         for path in sorted(self._solver.tree.paths()):
             found = self._answer(_find_file_calls, (path, possible), deadline, GRAPH_LEVEL)
             for edge in found.edges:
-                if edge.kind in _GRAPH_KINDS and (edge.certainty != "possible" or (possible and edge.target)):
+                # Overloads share their name, so the graph need not know which of them is meant.
+                is_wanted = edge.certainty != "possible" or edge.kind == "overload" or (possible and edge.target)
+                if edge.kind in _GRAPH_KINDS and is_wanted:
                     callee = self.qualified_name(edge.target) if edge.target else edge.name
                     calls.setdefault(self.qualified_name(_find_running_unit(self._solver, edge.source)), set()).add(
                         callee
@@ -146,7 +150,10 @@ def _find_scope(solver: Solver, unit: UnitId) -> int | None:
 def _find_definition(solver: Solver, unit: UnitId) -> Definition | None:
     scope = _find_scope(solver, unit)
     values = solver.evaluate(unit.path, solver.form(unit.path).scope(scope).start) if scope else ()
-    return next((one for one in values if isinstance(one, Definition)), None)
+    definition = next((one for one in values if isinstance(one, Definition)), None)
+    if isinstance(definition, FunctionValue) and "declaration" in solver.scope(definition).flags:
+        return find_declared_function(solver, definition)
+    return definition
 
 
 def _find_running_unit(solver: Solver, unit: UnitId) -> UnitId:

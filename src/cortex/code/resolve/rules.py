@@ -1,7 +1,7 @@
 """What a language tells the resolver: how its modules are found, and how its names and calls behave."""
 
 import posixpath
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import ClassVar, Literal
 
 from cortex.code.form import keys
@@ -130,8 +130,12 @@ class LanguageRules:
         """The module that a name stands for where nothing binds it, such as a Rust crate."""
         return None
 
+    def find_included_files(self, path: str) -> Collection[str]:
+        """The files whose text is part of a file, itself among them; none in a language without `#include`."""
+        return ()
+
     def find_defining_files(self, path: str, name: str) -> Sequence[str]:
-        """The files whose top-level definition of a name a file sees where nothing binds it, private or not."""
+        """The files whose top-level definition of a name a file sees where nothing binds it, such as a macro."""
         return ()
 
     def global_name(self, name: str) -> str | None:

@@ -1,6 +1,7 @@
 """The expressions that only the statically typed languages need."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 
 from tree_sitter import Node
 
@@ -68,6 +69,21 @@ class TypedBuilder(FormBuilder):
         """The class of an instance, by its name where that is at hand: the search for callers goes by names."""
         expression = self.expressions[instance]
         return expression.type if isinstance(expression, ex.InstanceExpr) else self.type_of(instance)
+
+    def has_type_arguments(self, instance: int) -> bool:
+        """Whether an expression is an instance of a generic type."""
+        expression = self.expressions[instance]
+        return isinstance(expression, ex.InstanceExpr) and bool(expression.arguments)
+
+    @contextmanager
+    def top_level(self) -> Iterator[None]:
+        """Leave all open scopes for a while, as a preprocessor's definitions do."""
+        place = self.scope_index, self.block_index
+        self.move_to(0, 0)
+        try:
+            yield
+        finally:
+            self.move_to(*place)
 
     def own_instance(self) -> int:
         """An instance of the type whose body is open."""

@@ -9,9 +9,10 @@ from tree_sitter import Node
 from cortex.code.form.expressions import OPAQUE
 from cortex.code.form.lowering import code_children
 from cortex.code.form.scopes import ScopeFlag, Visibility
+from cortex.code.languages.expression_lowering import find_children
 from cortex.code.languages.typed.c_declarators import Declarator, read_declarator, split_qualifiers
 from cortex.code.languages.typed.c_expressions import CExpressionLowering, position_field
-from cortex.code.languages.typed.nodes import field_of, find_child, find_children, first_child, last_child
+from cortex.code.languages.typed.nodes import field_of, find_child, first_child, last_child
 from cortex.code.languages.typed.reparsing import FragmentParser
 from cortex.code.units import Unit
 
@@ -30,6 +31,7 @@ class CLowering(CExpressionLowering):
         self._fragments = FragmentParser(source, "cpp" if self.has_classes else "c")
         self._template_parameters: list[str] = []
         self._in_unnamed_namespace = False
+        self._field_types: dict[tuple[int | None, str], Node | None] = {}
         self._private_scopes: set[int] = set()
 
     def read_modifiers(self, node: Node) -> list[str]:
@@ -41,6 +43,8 @@ class CLowering(CExpressionLowering):
         return find_children(node, "attribute_declaration", "attribute_specifier")
 
     def visibility_of(self, node: Node) -> Visibility:
+        if node.type.startswith("preproc_"):
+            return "file"
         is_global = self.builder.scope.namespace is not None
         return (
             "file" if is_global and (self._in_unnamed_namespace or "static" in self.read_modifiers(node)) else "scope"
@@ -56,11 +60,12 @@ class CLowering(CExpressionLowering):
 
     def on_preproc_def(self, node: Node) -> None:
         if body := field_of(node, "value"):
-            self.declare(node, field_of(node, "name"), OPAQUE, self._lower_macro_body(body), "constant")
+            with self.builder.top_level():
+                self.declare(node, field_of(node, "name"), OPAQUE, self._lower_macro_body(body), "constant")
 
     def on_preproc_function_def(self, node: Node) -> None:
         body = field_of(node, "value")
-        with self.define_function("macro", node, field_of(node, "name"), body):
+        with self.builder.top_level(), self.define_function("macro", node, field_of(node, "name"), body):
             self.declare_parameters(node)
             self.builder.add_return(self._lower_macro_body(body) if body else OPAQUE)
 
@@ -102,6 +107,11 @@ class CLowering(CExpressionLowering):
     def _declare_class_header(self, node: Node) -> None:
         if node.type == "class_specifier":
             self._private_scopes.add(self.builder.scope.unit)
+        for field in find_children(field_of(node, "body"), "field_declaration"):
+            for name in find_children(field, "field_identifier"):
+                self._field_types[self.builder.scope_index, self.text(name)] = find_child(
+                    field, "type_identifier", "qualified_identifier", "template_type"
+                )
         for base in code_children(find_child(node, "base_class_clause")):
             if base.type != "access_specifier":
                 self.builder.add_base(self.lower_type(base))
@@ -211,8 +221,13 @@ class CLowering(CExpressionLowering):
                 # The grammar cannot tell `Lock lock(mutex);` from a prototype.
                 parameters = code_children(field_of(declarator.function, "parameters"))
                 self.declare_local(
-                    declarator.name, self.construct(base, list(map(self._lower_as_argument, parameters)), node)
+                    declarator.name, self._create_variable(node, base, list(map(self._lower_as_argument, parameters)))
                 )
+
+    def _create_variable(self, node: Node, declared: int, arguments: list[int]) -> int:
+        if self.has_classes and self.builder.scope.kind == "function":
+            self.builder.call_operator(declared, "~" + self.simple_name(field_of(node, "type")), [], node)
+        return self.construct(declared, arguments, node)
 
     def _lower_as_argument(self, parameter: Node) -> int:
         value, declarator = self.lower_path(field_of(parameter, "type")), field_of(parameter, "declarator")
@@ -236,7 +251,7 @@ class CLowering(CExpressionLowering):
             if not (declarator.layers or is_extern or find_child(node, "primitive_type")) and (
                 source or node.type == "declaration"
             ):
-                self.construct(declared, items, node)
+                self._create_variable(node, declared, items)
         if declarator.name and declarator.name.type == "structured_binding_declarator":
             self.declare_bindings(declarator.name, value)
         else:
@@ -258,6 +273,11 @@ class CppLowering(CLowering):
 
     has_classes = True
     operators: ClassVar = {symbol: f"operator{symbol}" for symbol in ("+", "-", "*", "/", "==", "!=", "<", "<<", ">>")}
+
+    def call_binary_operator(self, name: str, left: int, right: int, node: Node) -> None:
+        super().call_binary_operator(name, left, right, node)
+        if left and right and right != self.builder.constant("int"):
+            self.builder.invoke(self.builder.name(name, node), [left, right], node, kind="operator")
 
     def on_namespace_definition(self, node: Node) -> None:
         name, body = self.field_text(node, "name").replace("::", "."), field_of(node, "body")
@@ -302,10 +322,11 @@ class CppLowering(CLowering):
 
     def on_field_initializer(self, node: Node) -> None:
         name, arguments = first_child(node), self.lower_each(last_child(node))
-        # The name is that of a base class or of a field.
-        self.construct(
-            self.lower_type(name) if self.simple_name(name)[:1].isupper() else self.lower_path(name), arguments, node
-        )
+        # The name is that of a base class, or of a field whose type is only known if this file has declared it.
+        if name is not None and self.simple_name(name)[:1].isupper():
+            self.construct(self.lower_named_type(name), arguments, node)
+        elif field_type := self._field_types.get((self.builder.enclosing_type(), self.text(name))):
+            self.construct(self.lower_type(field_type), arguments, node)
         if len(arguments) == 1:
             self.builder.store(self.builder.receiver(), self.text(name), arguments[0], node)
 

@@ -7,9 +7,10 @@ from tree_sitter import Node
 
 from cortex.code.form.expressions import OPAQUE
 from cortex.code.form.lowering import code_children
+from cortex.code.languages.expression_lowering import find_children
 from cortex.code.languages.typed.c_declarators import read_declarator
 from cortex.code.languages.typed.lowering import TypedLowering, lower_literal
-from cortex.code.languages.typed.nodes import field_of, find_child, find_children, last_child
+from cortex.code.languages.typed.nodes import field_of, find_child, last_child
 
 _FACTORIES = ("make_unique", "make_shared")
 
@@ -35,9 +36,12 @@ class CExpressionLowering(TypedLowering):
             if layer.type.endswith("function_declarator"):
                 base = self.builder.function_type(self.lower_each(field_of(layer, "parameters")), base)
             elif base == self.builder.constant("char") and not layer.type.endswith("reference_declarator"):
-                base = self.builder.constant("string")
+                base = self.builder.constant("char*")
             elif base == self.builder.constant("void"):
                 base = OPAQUE
+            elif layer.type == "array_declarator" and self.builder.has_type_arguments(base):
+                # Any other array is taken for its element, but subscripting a container would go one level too deep.
+                base = self.builder.array_of(base)
             self.lower_field(layer, "size")
         return base
 
@@ -188,7 +192,7 @@ class CExpressionLowering(TypedLowering):
     on_cast_expression = TypedLowering.lower_cast
     on_conditional_expression = TypedLowering.lower_conditional
     on_this = TypedLowering.lower_this
-    on_concatenated_string = lower_literal("string")
+    on_string_literal = on_concatenated_string = lower_literal("char*")
     on_sizeof_expression = lower_literal("int")
 
 

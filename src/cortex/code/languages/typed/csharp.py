@@ -7,8 +7,9 @@ from tree_sitter import Node
 from cortex.code.form.expressions import OPAQUE
 from cortex.code.form.lowering import code_children
 from cortex.code.form.scopes import ParameterKind, ScopeFlag
+from cortex.code.languages.expression_lowering import find_children
 from cortex.code.languages.typed.lowering import TypedLowering, lower_literal
-from cortex.code.languages.typed.nodes import child_after, field_of, find_child, find_children, first_child, last_child
+from cortex.code.languages.typed.nodes import child_after, field_of, find_child, first_child, last_child
 
 INDEXER = "this[]"
 _TYPE_KINDS = {"interface_declaration": "interface", "struct_declaration": "struct", "enum_declaration": "enum"}
@@ -193,8 +194,9 @@ class CSharpLowering(TypedLowering):
             return self.lower(node)
         return self._create(node, self.builder.class_of(expected))
 
-    def on_return_statement(self, node: Node) -> None:
+    def on_return_statement(self, node: Node) -> int:
         self.builder.add_return(self._lower_expecting(last_child(node), self.builder.scope.declared_result))
+        return OPAQUE
 
     def on_foreach_statement(self, node: Node) -> None:
         element = self.builder.element(self.lower_field(node, "right"))

@@ -6,8 +6,9 @@ from tree_sitter import Node
 
 from cortex.code.form.expressions import OPAQUE
 from cortex.code.form.lowering import code_children
+from cortex.code.languages.expression_lowering import find_children
 from cortex.code.languages.typed.lowering import TypedLowering, lower_literal
-from cortex.code.languages.typed.nodes import field_of, find_child, find_children, first_child, last_child
+from cortex.code.languages.typed.nodes import field_of, find_child, first_child, last_child
 
 _TYPE_KINDS = {
     "interface_declaration": "interface",
@@ -32,7 +33,7 @@ class JavaLowering(TypedLowering):
 
     def read_modifiers(self, node: Node) -> list[str]:
         modifiers = find_child(node, "modifiers")
-        return [child.type for child in modifiers.children] if modifiers else []
+        return [self.text(child) for child in modifiers.children] if modifiers else []
 
     def find_annotations(self, node: Node) -> list[Node]:
         return find_children(find_child(node, "modifiers"), "annotation", "marker_annotation")
@@ -118,6 +119,12 @@ class JavaLowering(TypedLowering):
         for declarator in node.children_by_field_name("declarator"):
             value = self.lower_field(declarator, "value")
             self.declare(node, field_of(declarator, "name"), self._add_dimensions(declarator, declared), value, kind)
+            self._declare_lombok_getter(node, self.field_text(declarator, "name"), declared)
+
+    def _declare_lombok_getter(self, node: Node, name: str, declared: int) -> None:
+        annotations = {*self.builder.unit.decorators, *(word.lstrip("@") for word in self.read_modifiers(node))}
+        if node.type == "field_declaration" and not annotations.isdisjoint({"Getter", "Data", "Value"}):
+            self.builder.bind(name_accessor("get", name), self.builder.generated_function(declared))
 
     def on_resource(self, node: Node) -> None:
         value = self.builder.declared(self.lower_type_field(node), self.lower(last_child(node)))
@@ -214,3 +221,8 @@ class JavaLowering(TypedLowering):
     on_this = TypedLowering.lower_this
     on_super = TypedLowering.lower_super
     on_module_declaration = TypedLowering.skip
+
+
+def name_accessor(verb: str, name: str) -> str:
+    """The name of the getter or setter of a property."""
+    return verb + name[:1].upper() + name[1:]

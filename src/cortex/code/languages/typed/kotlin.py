@@ -5,8 +5,10 @@ from tree_sitter import Node
 from cortex.code.form.expressions import OPAQUE
 from cortex.code.form.lowering import code_children
 from cortex.code.form.scopes import ScopeFlag, Visibility
-from cortex.code.languages.typed.kotlin_expressions import TYPES, KotlinExpressionLowering, name_accessor
-from cortex.code.languages.typed.nodes import child_after, field_of, find_child, find_children, first_child, last_child
+from cortex.code.languages.expression_lowering import find_children
+from cortex.code.languages.typed.java import name_accessor
+from cortex.code.languages.typed.kotlin_expressions import TYPES, KotlinExpressionLowering
+from cortex.code.languages.typed.nodes import child_after, field_of, find_child, first_child, last_child
 from cortex.code.units import Unit
 
 
@@ -178,7 +180,10 @@ class KotlinLowering(KotlinExpressionLowering):
 
     def on_property_delegate(self, node: Node) -> int:
         delegate = self.lower_last(node)
-        return delegate if self.text(first_child(last_child(node))) == "lazy" else OPAQUE
+        if self.text(first_child(last_child(node))) == "lazy":
+            return delegate
+        self.builder.call_operator(delegate, "provideDelegate", [OPAQUE, OPAQUE], node)
+        return self.builder.call_operator(delegate, "getValue", [OPAQUE, OPAQUE], node)
 
     def _read_generics(self, node: Node) -> dict[str, list[Node]]:
         bounds: dict[str, list[Node]] = {}

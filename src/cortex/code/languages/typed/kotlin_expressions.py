@@ -6,8 +6,10 @@ from tree_sitter import Node
 
 from cortex.code.form.expressions import OPAQUE, TRAILING_ARGUMENT
 from cortex.code.form.lowering import code_children
+from cortex.code.languages.expression_lowering import find_children
+from cortex.code.languages.typed.java import name_accessor
 from cortex.code.languages.typed.lowering import TypedLowering, lower_literal
-from cortex.code.languages.typed.nodes import child_after, field_of, find_child, find_children, first_child, last_child
+from cortex.code.languages.typed.nodes import child_after, field_of, find_child, first_child, last_child
 
 TYPES = ("user_type", "nullable_type", "function_type", "parenthesized_type", "non_nullable_type")
 _LITERALS = {"true": "bool", "false": "bool", "null": "null"}
@@ -146,7 +148,7 @@ class KotlinExpressionLowering(TypedLowering):
         owner, *keys = self.lower_each(node)
         return self.builder.read_item(owner, "get", keys, node)
 
-    def on_for_statement(self, node: Node) -> None:
+    def on_for_statement(self, node: Node | None) -> None:
         element = self.builder.element(self.lower(child_after(node, "in")))
         with self.builder.block(loop=True):
             self.declare_pattern(find_child(node, "variable_declaration", "multi_variable_declaration"), element)
@@ -215,8 +217,3 @@ class KotlinExpressionLowering(TypedLowering):
     on_lambda_parameters = TypedLowering.skip
     on_number_literal = lower_literal("int")
     on_multiline_string_literal = lower_literal("string")
-
-
-def name_accessor(verb: str, name: str) -> str:
-    """The name that the getter or setter of a property has in Java."""
-    return verb + name[:1].upper() + name[1:]

@@ -1,11 +1,9 @@
 """The containers and functions of the standard libraries through which types are followed."""
 
 from collections.abc import Mapping
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from cortex.code.resolve.rules import LibraryResult, LibraryShape
-
-_Meaning = TypeVar("_Meaning")
 
 
 class StandardLibrary(NamedTuple):
@@ -16,11 +14,6 @@ class StandardLibrary(NamedTuple):
     properties: Mapping[LibraryResult, str]
     element_callers: str
     other_callers: str
-
-
-def index_by_name(table: Mapping[_Meaning, str]) -> dict[str, _Meaning]:
-    """Turn a table around."""
-    return {name: meaning for meaning, names in table.items() for name in names.split()}
 
 
 JVM = StandardLibrary(

@@ -10,6 +10,7 @@ from cortex.code.form.expressions import OPAQUE
 from cortex.code.form.lowering import Lowering, code_children
 from cortex.code.form.scopes import ParameterKind, ScopeFlag, Visibility
 from cortex.code.languages.comments import read_doc_comment
+from cortex.code.languages.expression_lowering import ExpressionLowering
 from cortex.code.languages.typed.builder import TypedBuilder
 from cortex.code.languages.typed.nodes import field_of, first_child
 from cortex.code.units import Unit
@@ -30,7 +31,7 @@ def lower_literal(type_name: str) -> Callable[[Lowering, Node], int]:
     return lower
 
 
-class TypedLowering(Lowering):
+class TypedLowering(ExpressionLowering):
     """A lowering in which the value of a type's node is an instance of that type."""
 
     # Node types of a dotted name, with the fields of its qualifier and of its last part.
@@ -99,6 +100,8 @@ class TypedLowering(Lowering):
         name = name or self.text(name_node)
         if self.builder.scope.kind == "class" and "static" in self.read_modifiers(node):
             flags = [*flags, "static"]
+        if not {"override", "@Override"}.isdisjoint(self.read_modifiers(node)):
+            flags = [*flags, "override"]
         with self.builder.function(kind, name, node, name_node, body, flags) as function:
             self.describe(self.builder.unit, node)
             yield
@@ -208,6 +211,9 @@ class TypedLowering(Lowering):
             builder.assign(
                 name, builder.declared(declared, value) if declared else self.builder.join([previous, value])
             )
+            if builder.scopes[index].kind != "function":
+                bindings = builder.scopes[index].bindings[name]
+                bindings[-1].visibility = bindings[0].visibility
 
     def split_member(self, node: Node) -> tuple[Node | None, Node | None]:
         """The owner and the name of `owner.name`; no name for any other node."""
@@ -294,19 +300,10 @@ class TypedLowering(Lowering):
         """A handler for casts."""
         return self.builder.declared(self.lower_type_field(node), self.lower_field(node, "value"))
 
-    def lower_conditional(self, node: Node) -> int:
-        """A handler for a condition that chooses between two values."""
-        self.lower_field(node, "condition")
-        return self.builder.join([self.lower_field(node, "consequence"), self.lower_field(node, "alternative")])
-
     def lower_value_block(self, node: Node) -> int:
         """A handler for a block whose value is that of its last statement."""
         with self.builder.block():
             return self.lower_last(node)
-
-    def lower_return(self, node: Node) -> None:
-        """A handler for `return`."""
-        self.builder.add_return(self.lower_last(node))
 
     def lower_body(self, body: Node | None) -> None:
         """Lower the body of the open function, and return its value if it is an expression."""
@@ -327,6 +324,10 @@ class TypedLowering(Lowering):
     def on_identifier(self, node: Node) -> int:
         return self.lower_name(node)
 
+    def call_binary_operator(self, name: str, left: int, right: int, node: Node) -> None:
+        """Call the function behind an operator, if the project has one for these operands."""
+        self.builder.call_operator(left, name, [right], node)
+
     def on_binary_expression(self, node: Node) -> int:
         operator = self.field_text(node, "operator")
         left, right = self.lower_field(node, "left"), self.lower_field(node, "right")
@@ -335,7 +336,7 @@ class TypedLowering(Lowering):
         if operator in _FALLBACKS:
             return self.builder.join([left, right])
         if operator in self.operators:
-            self.builder.call_operator(left, self.operators[operator], [right], node)
+            self.call_binary_operator(self.operators[operator], left, right, node)
         if operator in _COMPARISONS:
             return self.builder.constant("bool")
         return right if operator == "+" and right == self.builder.constant("string") else left
@@ -344,7 +345,7 @@ class TypedLowering(Lowering):
         return self.builder.sequence("tuple", self.lower_each(node))
 
     on_parenthesized_expression = Lowering.lower_last
-    on_return_statement = on_return_expression = lower_return
+    on_return_statement = on_return_expression = ExpressionLowering.lower_return
     on_tuple_type = on_tuple_expression
     on_for_statement = on_while_statement = on_do_statement = Lowering.lower_loop
     on_comment = on_line_comment = on_block_comment = on_break_statement = on_continue_statement = Lowering.skip

@@ -14,11 +14,6 @@ def find_child(node: Node | None, *types: str) -> Node | None:
     return None
 
 
-def find_children(node: Node | None, *types: str) -> list[Node]:
-    """All named children of these types."""
-    return [] if node is None else [child for child in node.named_children if child.type in types]
-
-
 def first_child(node: Node | None) -> Node | None:
     """The first named child that is not a comment."""
     return next(iter(code_children(node)), None)

@@ -29,15 +29,24 @@ _ATTRIBUTE_MACROS = re.compile(
             rb"(%s)(?=\s+(?!const\s+\w+\s*[,;=)])[\w:<>]+[ *&\n]+\(?[\w~])" % _MACRO,  # EXPORT int name
             rb"(?:\*|\b(?:int|void|long|char) ) ?(%s)(?=\s+\w+ ?\()" % _MACRO,  # int CALL name(
             rb"^(%s)[ \t\r]*$(?!\n\w+ ?\()" % _MACRO,  # BEGIN_NAMESPACE
-            rb"^[ \t]+(Q_OBJECT)\b",
+            rb"^[ \t]*(?:(Q_OBJECT)\b|(signals:|Q_SIGNALS:)|\w+ (slots|Q_SLOTS):)",
+            rb"\bva_arg ?\(\*?\w+(,[\w *]+)\)",
+            rb"\bnew [\w:]+ ?(\*+)\[",
         ]
     ),
     re.MULTILINE,
 )
 _TRAILING_MACRO = re.compile(
-    rb"%s|^[ \t]*(?:if|else|for|while|return|case)\b.*|(?:[a-z_)])\s+(%s(?:%s)?)(?=\s*(?:[;{]|override))"
+    rb"%s|^[ \t]*(?:if|else|for|while|return|case)\b.*|[a-z_)\]]\s+(%s(?:%s)?)(?=\s*(?:[;{,]|: |override))"
     % (_DIRECTIVE, _MACRO, _ARGUMENTS),
     re.MULTILINE,
+)
+_KEYWORD_MACRO = re.compile(
+    rb"#[ \t]*define[ \t]+(\w+)[ \t]+(?:static|extern|_*(?:force)?inline|__attribute__|__declspec)"
+)
+_DIRECTIVE_OR_WORD = re.compile(rb"%s|(\w+)" % _DIRECTIVE, re.MULTILINE)
+_SOFT_KEYWORD = re.compile(
+    rb"\b(?:inline|open|data|value|inner|sealed|final|actual|expect|operator|annotation|suspend)(?= =|\.)"
 )
 _CLOSING_SPACE = re.compile(rb"(?<=[^\s{;,]) (?=\})")
 
@@ -74,8 +83,13 @@ def parse_csharp(source: bytes, language: str) -> Tree:
 
 
 def parse_kotlin(source: bytes, language: str) -> Tree:
-    """Parse Kotlin, whose grammar wants a semicolon or a line end after the last member of a class."""
-    return _parse_best(source, language, lambda text: _CLOSING_SPACE.sub(b";", text))
+    """Parse Kotlin."""
+    return _parse_best(source, language, _mend_kotlin)
+
+
+def _mend_kotlin(source: bytes) -> bytes:
+    """The grammar wants a semicolon or line end after the last member of a class, and takes no modifier for a name."""
+    return _SOFT_KEYWORD.sub(lambda word: word[0].upper(), _CLOSING_SPACE.sub(b";", source))
 
 
 def _parse_best(source: bytes, language: str, rewrite: Callable[[bytes], bytes]) -> Tree:
@@ -99,6 +113,8 @@ def _count_broken_bytes(tree: Tree) -> int:
 
 
 def _blank_attribute_macros(source: bytes) -> bytes:
+    if keywords := set(_KEYWORD_MACRO.findall(source)):
+        source = _DIRECTIVE_OR_WORD.sub(lambda word: _blank_groups(word) if word[1] in keywords else word[0], source)
     return _TRAILING_MACRO.sub(_blank_groups, _ATTRIBUTE_MACROS.sub(_blank_groups, source))
 
 

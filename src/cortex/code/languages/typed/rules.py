@@ -1,20 +1,22 @@
 """How names and calls behave in Java, Kotlin, C#, C and C++."""
 
 import posixpath
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import ClassVar
 
 from cortex.code.form import keys
 from cortex.code.form.encoding import Form
 from cortex.code.form.expressions import ImportExpr
+from cortex.code.languages.library import index_results
+from cortex.code.languages.paths import count_shared_folders, join_path
 from cortex.code.languages.typed import libraries
-from cortex.code.languages.typed.libraries import StandardLibrary, index_by_name
+from cortex.code.languages.typed.libraries import StandardLibrary
 from cortex.code.languages.typed.lowering import CONSTRUCTOR
 from cortex.code.resolve.rules import LanguageRules
 from cortex.code.resolve.tree_view import TreeView
 
 INCLUDED_FILES_MAX = 500
-_BUILTIN_TYPES = index_by_name(
+_BUILTIN_TYPES = index_results(
     {
         "string": "string String str",
         "bool": "bool boolean Boolean",
@@ -43,9 +45,9 @@ class TypedRules(LanguageRules):
     exports_wildcards = False
 
     def __init_subclass__(cls) -> None:
-        cls.library_types = index_by_name(cls.library.types)
-        cls.library_results = index_by_name(cls.library.results)
-        cls.library_properties = index_by_name(cls.library.properties)
+        cls.library_types = index_results(cls.library.types)
+        cls.library_results = index_results(cls.library.results)
+        cls.library_properties = index_results(cls.library.properties)
         cls.element_callers = frozenset(cls.library.element_callers.split())
         cls.library_callers = cls.element_callers.union(cls.library.other_callers.split())
 
@@ -60,11 +62,11 @@ class TypedRules(LanguageRules):
     def accepts_type(self, declared: str, passed: str) -> bool:
         if declared in _WIDENING and passed in _WIDENING:
             return _WIDENING.index(passed) < _WIDENING.index(declared)
-        if passed == "string":
-            return declared in ("CharSequence", "Comparable", "string_view", "ReadOnlySpan")
+        if passed in ("string", "char*"):
+            return declared in ("string", "CharSequence", "Comparable", "string_view", "ReadOnlySpan")
         if "array" in (declared, passed):
             return declared in self.library_types or passed == "Array"
-        return declared not in ("string", "bool") and passed != "bool"
+        return declared not in ("string", "char*", "bool") and passed != "bool"
 
     def is_outside_class(self, name: str) -> bool:
         return name[:1].isupper() and "." not in name
@@ -131,27 +133,26 @@ class CppRules(TypedRules):
 
     def __init__(self, tree: TreeView) -> None:
         super().__init__(tree)
+        self._closure: tuple[str, set[str]] = "", set()
         self._includes: dict[str, list[str]] = {}
 
     def find_module(self, path: str, specifier: str) -> str | None:
-        beside = posixpath.normpath(posixpath.join(posixpath.dirname(path), specifier))
+        beside = join_path(posixpath.dirname(path), specifier)
         if self.tree.has_file(beside):
             return beside
         namesakes = self.tree.files_named(posixpath.basename(specifier)) if "." in specifier else ()
         return find_nearest(path, [file for file in namesakes if f"/{file}".endswith(f"/{specifier}")])
 
-    def find_defining_files(self, path: str, name: str) -> Sequence[str]:
-        """A file sees the `static` definitions of what it includes, directly or not."""
-        defining = set(self.tree.files_mentioning(keys.DEFINITION + name))
-        files, seen = [path], {path}
-        for file in files if defining else ():
-            if file in defining and file != path:
-                return [file]
-            if len(files) < INCLUDED_FILES_MAX:
-                fresh = [header for header in self._list_includes(file) if header not in seen]
-                seen.update(fresh)
-                files.extend(fresh)
-        return []
+    def find_included_files(self, path: str) -> Collection[str]:
+        if self._closure[0] != path:
+            files, seen = [path], {path}
+            for file in files:
+                if len(files) < INCLUDED_FILES_MAX:
+                    fresh = [header for header in self._list_includes(file) if header not in seen]
+                    seen.update(fresh)
+                    files.extend(fresh)
+            self._closure = path, seen
+        return self._closure[1]
 
     def _list_includes(self, path: str) -> list[str]:
         if path not in self._includes:
@@ -170,4 +171,4 @@ class CRules(CppRules):
 
 def find_nearest(path: str, files: Sequence[str]) -> str | None:
     """The file that shares the most folders with `path`."""
-    return min(files, key=lambda file: (-len(posixpath.commonpath([path, file])), len(file), file), default=None)
+    return min(files, key=lambda file: (-count_shared_folders(path, file), len(file), file), default=None)

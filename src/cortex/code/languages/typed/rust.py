@@ -7,7 +7,8 @@ from tree_sitter import Node
 from cortex.code.form.expressions import OPAQUE
 from cortex.code.form.lowering import code_children
 from cortex.code.form.scopes import FormScope, ScopeFlag
-from cortex.code.languages.typed.nodes import field_of, find_child, find_children, first_child
+from cortex.code.languages.expression_lowering import find_children
+from cortex.code.languages.typed.nodes import field_of, find_child, first_child
 from cortex.code.languages.typed.rust_expressions import RustExpressionLowering
 from cortex.code.units import Unit
 
@@ -200,6 +201,8 @@ class RustLowering(RustExpressionLowering):
         implements_trait = owner.kind == "extension" and bool(owner.bases)
         # A trait can be implemented for an outside type, where only the name of a method leads to it.
         flags: list[ScopeFlag] = ["static"] if receiver is None else ["extension"] if implements_trait else []
+        if implements_trait:
+            flags.append("override")
         with self.define_function(self.function_kind, node, field_of(node, "name"), body, flags):
             self.builder.unit.exported |= implements_trait
             self.declare_type_parameters(self._read_generics(node))

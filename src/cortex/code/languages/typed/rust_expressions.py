@@ -6,8 +6,9 @@ from tree_sitter import Node
 
 from cortex.code.form.expressions import OPAQUE
 from cortex.code.form.lowering import code_children
+from cortex.code.languages.expression_lowering import find_children
 from cortex.code.languages.typed.lowering import TypedLowering
-from cortex.code.languages.typed.nodes import field_of, find_child, find_children, first_child, last_child
+from cortex.code.languages.typed.nodes import field_of, find_child, first_child, last_child
 from cortex.code.languages.typed.reparsing import FragmentParser
 
 _WRAPPING_VARIANTS = {"Some": "Option", "Ok": "Result"}
@@ -90,7 +91,11 @@ class RustExpressionLowering(TypedLowering):
         self.lower_field(node, "alternative")
         if "_>" not in self.field_text(node, "type"):
             value = self.builder.declared(declared, value)
-        self._declare_pattern(field_of(node, "pattern"), value)
+        pattern, before = field_of(node, "pattern"), node.prev_sibling
+        if pattern and before and before.type == "attribute_item" and self.text(pattern) in self.builder.scope.bindings:
+            # Under `#[cfg]`, this is an alternative to the earlier declaration.
+            value = self.builder.join([self.lower_name(pattern), value])
+        self._declare_pattern(pattern, value)
 
     def _declare_pattern(self, node: Node | None, value: int) -> None:
         if node is None:

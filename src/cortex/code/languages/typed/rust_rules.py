@@ -3,12 +3,13 @@
 import posixpath
 import re
 import tomllib
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from functools import cached_property
 
 import msgspec
 
 from cortex.code.form import keys
+from cortex.code.languages.paths import join_path, list_ancestors
 from cortex.code.languages.typed import libraries
 from cortex.code.languages.typed.rules import TypedRules, find_nearest
 from cortex.code.resolve.tree_view import TreeView
@@ -53,7 +54,7 @@ class RustRules(TypedRules):
 
     def find_module(self, path: str, specifier: str) -> str | None:
         if specifier.endswith(".rs"):
-            return self._find_file(posixpath.normpath(posixpath.join(posixpath.dirname(path), specifier)))
+            return self._find_file(join_path(posixpath.dirname(path), specifier))
         head, *rest = specifier.split("::")
         module = self._step(path, head) or self.find_global_module(path, head)
         for segment in rest:
@@ -78,7 +79,7 @@ class RustRules(TypedRules):
         return self._find_file(f"{stem}.rs", f"{stem}/mod.rs")
 
     def find_global_module(self, path: str, name: str) -> str | None:
-        manifest = next((self._manifests[folder] for folder in _list_folders(path) if folder in self._manifests), None)
+        manifest = next((self._manifests[folder] for folder in list_ancestors(path) if folder in self._manifests), None)
         dependency = manifest and (manifest.dependencies.get(name) or manifest.dependencies.get(name.replace("_", "-")))
         if isinstance(dependency, _Target) and dependency.package:
             name = dependency.package.replace("-", "_")
@@ -115,7 +116,7 @@ class RustRules(TypedRules):
 
     def _search_root(self, path: str) -> str:
         """Of a library and a program in one folder, take the one that declares the file's top module."""
-        for folder in _list_folders(path):
+        for folder in list_ancestors(path):
             if roots := sorted(
                 file for file in self.tree.files_in(folder) if file.endswith(".rs") and self._is_root(file)
             ):
@@ -138,14 +139,14 @@ class RustRules(TypedRules):
         roots: dict[str, list[str]] = {}
         for folder, manifest in self._manifests.items():
             name = manifest.lib.name or manifest.package.name or posixpath.basename(folder)
-            if root := self._find_file(posixpath.normpath(posixpath.join(folder, manifest.lib.path or "src/lib.rs"))):
+            if root := self._find_file(join_path(folder, manifest.lib.path or "src/lib.rs")):
                 roots.setdefault(name.replace("-", "_"), []).append(root)
         return roots
 
     @cached_property
     def _declared_roots(self) -> set[str]:
         return {
-            posixpath.normpath(posixpath.join(folder, target.path))
+            join_path(folder, target.path)
             for folder, manifest in self._manifests.items()
             for target in (manifest.lib, *manifest.bin)
         }
@@ -161,9 +162,3 @@ def _read_manifest(text: bytes) -> _Manifest:
     except (ValueError, RecursionError, msgspec.ValidationError):
         # A manifest that is being edited: its crate goes by the name of its folder until it can be read again.
         return _Manifest()
-
-
-def _list_folders(path: str) -> Iterator[str]:
-    while path:
-        path = posixpath.dirname(path)
-        yield path

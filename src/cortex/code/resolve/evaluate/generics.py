@@ -98,7 +98,8 @@ def _narrow_to_receiver(solver: Solver, value: v.InstanceValue, receiver: v.Abst
 
 
 def _find_own_argument(solver: Solver, variable: v.TypeVariableValue, receiver: v.AbstractValue | None) -> Values:
-    return _read_argument(solver, variable, receiver) or only(variable)
+    argument = _read_argument(solver, variable, receiver)
+    return only(variable) if not argument or (argument == UNKNOWN and variable.bound) else argument
 
 
 def _find_base_argument(solver: Solver, variable: v.TypeVariableValue, receiver: v.AbstractValue | None) -> Values:

@@ -70,7 +70,8 @@ class _LibraryCall:
         return read_bindings(self.solver, unite(members)) | self.operand(2) | (names & only(v.PARAMETER))
 
     def mapped(self) -> Values:
-        functions = self.solver.evaluate_all(self.path, self.call.arguments)
+        trailing = [value for name, value in self.call.keywords if name == ex.TRAILING_ARGUMENT]
+        functions = self.solver.evaluate_all(self.path, trailing or self.call.arguments)
         results = unite([find_result(self.solver, one) for one in functions if isinstance(one, v.FunctionValue)])
         results |= {v.InstanceValue(one, "constructed") for one in functions if isinstance(one, v.ClassValue)}
         return collect("list", results or UNKNOWN | (functions & only(v.PARAMETER)))

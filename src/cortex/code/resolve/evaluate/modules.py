@@ -92,8 +92,9 @@ def find_module(solver: Solver, path: str, statement: ex.ImportExpr) -> ModuleVa
 def find_namespace_member(solver: Solver, namespace: str, name: str, asking_path: str) -> Values:
     """The definitions of a name in a shared namespace, or else the namespace of that name inside it."""
     full_name = keys.join_names(namespace, name)
-    if solver.files_mentioning(keys.MEMBER + full_name, asking_path):
-        return _choose_definitions(solver, full_name, asking_path)
+    is_defined = any(solver.files_mentioning(key + full_name, asking_path) for key in (keys.MEMBER, keys.FILE_MEMBER))
+    if is_defined and (found := _choose_definitions(solver, full_name, asking_path)):
+        return found
     return (
         only(NamespaceValue(full_name)) if solver.files_mentioning(keys.NAMESPACE + full_name, asking_path) else NOTHING
     )
@@ -101,14 +102,25 @@ def find_namespace_member(solver: Solver, namespace: str, name: str, asking_path
 
 @value_query
 def _choose_definitions(solver: Solver, full_name: str, asking_path: str) -> Values:
-    """One repository may hold several programs that define the same name. The nearest definitions count."""
+    """One repository may hold several programs that define the same name. Included or nearest ones count."""
     sites = list(solver.listed(keys.MEMBER + full_name, asking_path))
+    included, key = solver.rules(asking_path).find_included_files(asking_path), keys.FILE_MEMBER + full_name
+    sites += [
+        (file, index)
+        for file in solver.files_mentioning(key, asking_path)
+        if file in included
+        for index in solver.form(file).listed(key)
+    ]
     flags = {site: defined_flags(solver.form(site[0]), site[1]) for site in sites}
     sites = [site for site in sites if "declaration" not in flags[site]] or sites
     rivals: dict[tuple[str, ...], list[Site]] = {}
     for site in sites:
         rivals.setdefault(_spell_signature(solver, site), []).append(site)
-    return frozenset(BindingValue(*site) for group in rivals.values() for site in _keep_nearest(group, asking_path))
+    return frozenset(
+        BindingValue(*site)
+        for group in rivals.values()
+        for site in [one for one in group if one[0] in included] or _keep_nearest(group, asking_path)
+    )
 
 
 def _spell_signature(solver: Solver, binding: Site) -> tuple[str, ...]:

@@ -11,6 +11,7 @@ from cortex.code.resolve.evaluate.values import Values
 from cortex.code.resolve.rules import LanguageRules
 
 # Costs of passing an argument. The same type costs 0, and a base class its distance.
+_NESTED_MAX = 9
 CONVERSION = 20
 _UNDECIDED = 30
 _REST = 40
@@ -30,14 +31,31 @@ def choose_overloads(solver: Solver, path: str, call: ex.CallExpr, callees: Valu
             groups.setdefault((solver.scope(callee).name, callee.receiver), []).append(callee)
     for group in groups.values():
         costs = {function: _rate_function(solver, path, call, function) for function in group}
-        # Syntax only implies a call of a method that takes its operands.
-        best = (
-            min(*costs.values(), _WRONG_COUNT - 1)
-            if call.kind == "operator" and len(group) == 1 and not _is_separate(solver, group[0])
-            else min(costs.values())
-        )
+        best = min(costs.values())
+        if call.kind == "operator" and group[0].receiver is None:
+            # An operator outside of classes is a candidate for every use of its symbol, so an operand must fit exactly.
+            best = min(best, _UNDECIDED + _NESTED_MAX)
+        elif call.kind == "operator" and len(group) == 1 and not _is_separate(solver, group[0]):
+            best = min(best, _WRONG_COUNT - 1)
         callees -= {function for function in group if costs[function] > best}
     return callees
+
+
+def list_parameter_types(solver: Solver, function: v.FunctionValue) -> list[Values]:
+    """The declared types of a function's parameters."""
+    return [solver.evaluate(function.path, parameter.declared) for parameter in solver.scope(function).parameters]
+
+
+def has_rival(solver: Solver, function: v.FunctionValue, chosen: Values) -> bool:
+    """Whether an overload with other parameters was chosen too, of which only one is really called."""
+    return any(
+        isinstance(other, v.FunctionValue)
+        and other != function
+        and (solver.scope(other).name, other.receiver) == (solver.scope(function).name, function.receiver)
+        and not solver.scope(other).name.startswith("<")
+        and list_parameter_types(solver, other) != list_parameter_types(solver, function)
+        for other in chosen
+    )
 
 
 def _is_separate(solver: Solver, function: v.FunctionValue) -> bool:
@@ -67,7 +85,37 @@ def _rate_function(solver: Solver, path: str, call: ex.CallExpr, function: v.Fun
 
 
 def _rate_values(solver: Solver, path: str, declared: Values, passed: Values) -> int:
-    return min([rate_argument(solver, path, wanted, one) for wanted in declared for one in passed], default=_UNDECIDED)
+    costs = [
+        rate_argument(solver, path, wanted, one) + min(_NESTED_MAX, _count_differences(wanted, one, 0))
+        for wanted in declared
+        for one in passed
+    ]
+    return min(costs, default=_UNDECIDED)
+
+
+def _count_differences(declared: v.AbstractValue, passed: v.AbstractValue, depth: int) -> int:
+    """In how many places the type arguments of two types differ, which decides between otherwise equal overloads."""
+    wanted, given = _list_type_arguments(declared), _list_type_arguments(passed)
+    if not wanted or not given or depth >= v.TYPE_DEPTH_MAX:
+        return int(
+            depth > 0
+            and declared != passed
+            and not isinstance(declared, v.TypeVariableValue)
+            and passed not in v.UNKNOWNS
+        )
+    return abs(len(wanted) - len(given)) + sum(
+        min([_count_differences(one, other, depth + 1) for one in first for other in second], default=0)
+        for first, second in zip(wanted, given, strict=False)
+    )
+
+
+def _list_type_arguments(value: v.AbstractValue) -> tuple[Values, ...]:
+    match value:
+        case v.InstanceValue(arguments=arguments) | v.TupleValue(items=arguments):
+            return arguments
+        case v.SignatureValue():
+            return value.result, *value.parameters
+    return (value.elements,) if isinstance(value, v.CollectionValue) else ()
 
 
 def rate_argument(solver: Solver, path: str, declared: v.AbstractValue, passed: v.AbstractValue) -> int:

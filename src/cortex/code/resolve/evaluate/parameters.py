@@ -128,16 +128,13 @@ def _infer_from_callee(solver: Solver, function: v.FunctionValue, position: int)
     found = [_read_parameter_type(solver, one, position) for one in _find_declared_types(solver, path, definition)]
     for index in solver.form(path).consumers(definition):
         call = solver.form(path).expression(index)
+        if isinstance(call, ex.DeclaredExpr):
+            found += [_read_parameter_type(solver, one, position) for one in solver.evaluate(path, call.declared)]
         if not isinstance(call, ex.CallExpr) or call.kind != "call" or definition not in list_arguments(call):
             continue
         for callee in find_targets(solver, path, index):
-            if isinstance(callee, v.OutsideValue) and (callers := solver.rules(path).element_callers) is not None:
-                if position >= 0 and "." + callee.name.rpartition(".")[2] in callers:
-                    elements = _read_library_elements(solver, path, call)
-                    is_spread = len(solver.scope(function).parameters) > 1
-                    found.append(read_elements(solver, elements, position) if is_spread else elements)
-            elif isinstance(callee, v.OutsideValue) and position == 0:
-                found.append(_read_library_elements(solver, path, call))
+            if isinstance(callee, v.OutsideValue):
+                found.append(_infer_from_library(solver, function, position, call, callee))
             elif isinstance(callee, v.FunctionValue) and callee.role == "direct":
                 expected = _find_expected_type(solver, path, call, callee, definition)
                 found += [_read_parameter_type(solver, one, position) for one in expected]
@@ -153,6 +150,18 @@ def _find_declared_types(solver: Solver, path: str, definition: int) -> Values:
         elif isinstance(consumer, ex.ReturnExpr):
             declared.append(form.scope(consumer.scope).declared_result)
     return solver.evaluate_all(path, declared)
+
+
+def _infer_from_library(
+    solver: Solver, function: v.FunctionValue, position: int, call: ex.CallExpr, callee: v.OutsideValue
+) -> Values:
+    callers = solver.rules(function.path).element_callers
+    if callers is None:
+        return _read_library_elements(solver, function.path, call) if position == 0 else NOTHING
+    if position == ex.LAMBDA_RECEIVER or "." + callee.name.rpartition(".")[2] not in callers:
+        return NOTHING
+    elements = _read_library_elements(solver, function.path, call)
+    return read_elements(solver, elements, position) if len(solver.scope(function).parameters) > 1 else elements
 
 
 def _find_expected_type(solver: Solver, path: str, call: ex.CallExpr, callee: v.FunctionValue, argument: int) -> Values:

@@ -6,7 +6,10 @@ from cortex.code.form import expressions as ex
 from cortex.code.form import keys
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.bindings import assigned_expression
-from cortex.code.resolve.evaluate.classes import listed_scopes
+from cortex.code.resolve.evaluate.classes import find_owners, has_same_parameters, listed_scopes
+from cortex.code.resolve.evaluate.functions import evaluate_bindings
+from cortex.code.resolve.evaluate.members import find_defined_member
+from cortex.code.resolve.evaluate.overloads import list_parameter_types
 from cortex.code.resolve.evaluate.solver import Solver
 from cortex.code.resolve.evaluate.values import Values
 
@@ -18,16 +21,36 @@ def select_by_use(
 ) -> Values:
     """Those of the bindings that suit a use; all of them if none does."""
     roles = {one: _find_role(solver, one) for one in found}
-    wanted: tuple[_Role, ...] = ("variable", "type", "import")
+    # In a language without constructors, a type is rarely a value.
+    types: tuple[_Role, ...] = ("type",) if solver.rules(path).constructors else ()
+    wanted: tuple[_Role, ...] = ("variable", *types, "import")
     if isinstance(use, ex.NameExpr) and use.is_type:
         wanted = ("type", "import")
     elif not isinstance(use, ex.StoreExpr) and use.is_called:
-        wanted = ("function", "import", "type") if solver.rules(path).constructors else ("function", "import")
+        wanted = ("function", *types, "import")
     for choice in (wanted, ("function",)):
         if chosen := frozenset(one for one in found if roles[one] in choice):
             return chosen
     prototypes = [one for one in found if roles[one] == "prototype" and isinstance(one, v.BindingValue)]
     return v.unite([_find_qualified_definitions(solver, one) for one in prototypes]) or found
+
+
+def find_declared_function(solver: Solver, prototype: v.FunctionValue) -> v.FunctionValue:
+    """The definition that belongs to a prototype; the prototype itself if the tree has none."""
+    path, scope = prototype.path, solver.scope(prototype)
+    namespace = solver.form(path).scope(scope.parent or 0).namespace
+    owners = find_owners(solver, path, scope.parent or 0) if namespace is None else [v.NamespaceValue(namespace)]
+    form = solver.form(path)
+    names = [one.name for one in map(form.expression, form.consumers(scope.start)) if isinstance(one, ex.AssignExpr)]
+    members = v.unite([find_defined_member(solver, owner, name, path) for owner in owners for name in names])
+    use = ex.NameExpr(scope.name, 0, 0, 0, is_called=True)
+    matches = [
+        (one.path, one.scope)
+        for one in evaluate_bindings(solver, select_by_use(solver, path, use, members))
+        if isinstance(one, v.FunctionValue)
+        and has_same_parameters(list_parameter_types(solver, one), list_parameter_types(solver, prototype))
+    ]
+    return v.FunctionValue(*min(matches)) if matches else prototype
 
 
 def may_be_called(solver: Solver, found: Values) -> bool:
