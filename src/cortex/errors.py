@@ -21,7 +21,7 @@
     │   ├── WrongLog          a ballot or event for another log
     │   ├── VersionConflict   a file is not at the expected version
     │   ├── LockConflict      another agent holds the lock
-    │   ├── MergeConflict     two changes cannot be merged
+    │   ├── MergeFailed       two changes cannot be merged
     │   ├── SyncConflict      files on disk changed since they were read
     │   ├── SessionExpired    the session's time is over
     │   └── ClockAhead        a time further ahead than a sound clock could be
@@ -160,7 +160,7 @@ class LockConflict(Conflict):
     kind = "lock_conflict"
 
 
-class MergeConflict(Conflict):
+class MergeFailed(Conflict):
     kind = "merge_conflict"
 
 
@@ -204,7 +204,7 @@ BY_KIND: dict[str, type[CortexError]] = {
         OutOfScope,
         VersionConflict,
         LockConflict,
-        MergeConflict,
+        MergeFailed,
         SyncConflict,
         SessionExpired,
         TimedOut,

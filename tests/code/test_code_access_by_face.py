@@ -6,14 +6,19 @@ import sys
 from pathlib import Path
 
 import httpx2
+import msgspec
 import pytest
 from tests.mcp.client import INITIALIZE, connected, spawned
 
 import cortex
 from cortex.cli.command_tree import lines
+from cortex.code.jobs import WorkspaceJob
 from cortex.code.worker import launch
 from cortex.mcp import initialize, tools
-from cortex.requests import ListWorkspaces
+from cortex.memory.project_access import ProjectAccess
+from cortex.ops.catalog import OPERATIONS
+from cortex.ops.permissions import Permissions
+from cortex.requests import CreateWorkspace, ListWorkspaces
 from nodes import running
 from repositories import CodeHome, Repository
 
@@ -147,3 +152,23 @@ def test_a_key_reaches_only_registered_workspaces_of_its_projects(repository: Re
     assert "forbidden" in refused
     assert "charge" in seen
     assert "not_found" in hidden
+
+
+def test_to_a_key_for_other_projects_every_job_answers_as_if_the_workspace_were_not_there(
+    repository: Repository,
+) -> None:
+    stranger = Permissions("admin", ProjectAccess(("other",)), key="k")
+    jobs = [each.request for each in OPERATIONS if issubclass(each.request, WorkspaceJob)]
+
+    def refusal(job: type[WorkspaceJob[msgspec.Struct]]) -> str:
+        required = {field.name: "charge" for field in msgspec.structs.fields(job) if field.required}
+        with pytest.raises(cortex.CortexError) as refused:
+            repository.ask(job(**required | {"workspace": "shop"}), folder=None, grant=stranger, project="other")
+        return str(refused.value)
+
+    before = list(map(refusal, jobs))
+    repository.write({"a.py": "def charge(): pass"}).ask(CreateWorkspace(name="shop"))
+
+    assert before == list(map(refusal, jobs))
+    assert sum("there is no workspace" in text for text in before) >= 15
+    assert [] == repository.ask(ListWorkspaces(), folder=None, grant=stranger).workspaces

@@ -11,7 +11,9 @@ from cortex.ops.operation import Operation
 def test_every_operation_that_is_declared_is_in_the_catalog() -> None:
     modules = [importlib.import_module(found.name) for found in pkgutil.walk_packages(ops.__path__, "cortex.ops.")]
 
-    declared = {value.name for module in modules for value in vars(module).values() if isinstance(value, Operation)}
+    values = [value for module in modules for value in vars(module).values()]
+    values += [item for value in values if isinstance(value, tuple) for item in value]
+    declared = {value.name for value in values if isinstance(value, Operation)}
 
     assert declared == {operation.name for operation in OPERATIONS}
 

@@ -40,7 +40,7 @@ S = TypeVar("S")
 Scope: TypeAlias = Callable[[Tx], AbstractContextManager[S]]
 
 
-class Job(NamedTuple):
+class WriteJob(NamedTuple):
     """A function of a transaction, or of what its scope makes of that, and where its result goes."""
 
     run: Callable[[Any], Any]
@@ -54,7 +54,7 @@ class Job(NamedTuple):
 class JobResult(NamedTuple):
     """What a job came to inside the transaction; true for its caller only once that is committed."""
 
-    job: Job
+    job: WriteJob
     result: Any
     error: Exception | None = None
 
@@ -81,7 +81,7 @@ class Writer:
         self._connect = connect
         self._schema = schema
         self._batch_ops = batch_ops
-        self._queue: queue.SimpleQueue[Job | None] = queue.SimpleQueue()
+        self._queue: queue.SimpleQueue[WriteJob | None] = queue.SimpleQueue()
         self._connection: apsw.Connection | None = None
         self._thread = threading.Thread(target=self._work, name="cortex-writer", daemon=True)
         self._lock = threading.Lock()
@@ -103,7 +103,7 @@ class Writer:
                 raise Unavailable(f"{self._path} is closed", "open it again")
             if self._queue.qsize() >= limits.QUEUE_OPS_MAX:
                 raise Unavailable(f"{limits.QUEUE_OPS_MAX} writes are waiting", "try again", retry_after_ms=100)
-            self._queue.put(Job(run, scope, loop, future, tracing.current_span()))
+            self._queue.put(WriteJob(run, scope, loop, future, tracing.current_span()))
         return future
 
     @property
@@ -148,7 +148,9 @@ class Writer:
             return [JobResult(job, None, failure) for job in drain.taken or list(drain)]
 
     def _transaction(
-        self, jobs: "Iterator[Job] | list[Job] | _Drain", attempt: Callable[[Tx, Iterable[Job]], Iterator[JobResult]]
+        self,
+        jobs: "Iterator[WriteJob] | list[WriteJob] | _Drain",
+        attempt: Callable[[Tx, Iterable[WriteJob]], Iterator[JobResult]],
     ) -> list[JobResult]:
         connection = self._begin()
         begun, at_ns = time.perf_counter(), time.time_ns()
@@ -248,16 +250,16 @@ class Writer:
 class _Drain:
     """The jobs of a batch: the first, then whatever is queued, within the bounds of a batch."""
 
-    def __init__(self, source: "queue.SimpleQueue[Job | None]", first: Job, most: int) -> None:
+    def __init__(self, source: "queue.SimpleQueue[WriteJob | None]", first: WriteJob, most: int) -> None:
         self._source = source
         self._first = first
         self._most = most
-        self.taken: list[Job] = []
+        self.taken: list[WriteJob] = []
         self.closed = False
 
-    def __iter__(self) -> Iterator[Job]:
+    def __iter__(self) -> Iterator[WriteJob]:
         deadline = time.monotonic() + BATCH_WORK_MS / 1000
-        job: Job | None = self._first
+        job: WriteJob | None = self._first
         while job is not None:
             if not job.future.cancelled():
                 self.taken.append(job)
@@ -271,7 +273,7 @@ class _Drain:
         self.closed = True
 
 
-def _plainly(connection: Tx, jobs: Iterable[Job]) -> Iterator[JobResult]:
+def _plainly(connection: Tx, jobs: Iterable[WriteJob]) -> Iterator[JobResult]:
     try:
         for scope, following in itertools.groupby(jobs, attrgetter("scope")):
             with scope(connection) as given:
@@ -283,7 +285,7 @@ def _plainly(connection: Tx, jobs: Iterable[Job]) -> Iterator[JobResult]:
         raise _RefusedError from error
 
 
-def _guarded(connection: Tx, jobs: Iterable[Job]) -> Iterator[JobResult]:
+def _guarded(connection: Tx, jobs: Iterable[WriteJob]) -> Iterator[JobResult]:
     for job in jobs:
         connection.execute("SAVEPOINT operation")
         try:

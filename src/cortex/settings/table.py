@@ -100,7 +100,7 @@ class Settings(Struct, frozen=True, kw_only=True):
     code_enabled: Literal["on", "off"] = "on"
     code_worker: Literal["on", "off"] = "on"
     code_idle_seconds: int = 900
-    code_memory_mb: int = 130
+    code_memory_mb: int = 110
     code_file_kb: int = 1_024
     code_deadline_ms: int = 5_000
 
@@ -245,7 +245,7 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("code.worker", "config", value_types.SWITCH, "on", "off runs code jobs in the calling process"),
     Setting("code.idle_seconds", "config", value_types.SECONDS, 900, "how long an unused code worker stays"),
     Setting(
-        "code.memory_mb", "config", value_types.CODE_MEMORY, 130, "memory from which the code worker empties caches"
+        "code.memory_mb", "config", value_types.CODE_MEMORY, 110, "memory from which the code worker empties caches"
     ),
     Setting("code.file_kb", "config", value_types.CODE_FILE, 1_024, "the largest file that is indexed"),
     Setting("code.deadline_ms", "config", value_types.CODE_DEADLINE, 5_000, "time after which an answer is partial"),
