@@ -1,7 +1,7 @@
 """The requests, jobs and results of search. Clients import this module, so it imports nothing heavy."""
 
 import re
-from typing import Annotated, Literal, TypeAlias
+from typing import Annotated, ClassVar, Literal, TypeAlias
 
 from msgspec import Meta, Struct
 
@@ -148,6 +148,8 @@ class ExchangeVectors(CodeQuestion[TextBatch], frozen=True, kw_only=True):
 
 class RunCodeSearch(CodeQuestion[CodeHits], frozen=True, kw_only=True):
     """Answer a search whose mode is decided. Without a `space`, no vectors are used."""
+
+    deadline_factor: ClassVar[int] = 3
 
     search: SearchCode
     space: VectorSpace | None = None

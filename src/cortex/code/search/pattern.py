@@ -15,6 +15,7 @@ from cortex.errors import Invalid
 
 _HOLE = re.compile(rb"\$(?:\$\$)?(?P<name>[A-Z][A-Z\d_]*|_)\b|\$\$\$")
 _WORD = re.compile(rb"[\w\x80-\xff]+")
+_OPERATOR = re.compile(rb"(?<= )(?:[-+*/%<>=!:]=?=?|&&|\|\||=>)(?= )")
 _WORD_PAIR = re.compile(rb"[\w\x80-\xff]{2}")
 _STRING = re.compile(rb""""(?:\\.|[^"\\])*"|(?<![&<])'(?:\\.|[^'\\])*'""")
 _STRING_OR_SPACE = re.compile(rb"(%s)|\s+" % _STRING.pattern)
@@ -64,13 +65,13 @@ class _State(NamedTuple):
 
 
 class CodePattern:
-    """A checked pattern. Every match contains all of its `words`."""
+    """A checked pattern. Every match contains all of its `words`, which include operators."""
 
     def __init__(self, pattern: str) -> None:
         text = pattern.strip().removesuffix(";").rstrip().encode()
         _check_pattern(text)
         self._text = text.translate(_SAME_QUOTES)
-        self.words: list[bytes] = _WORD.findall(_HOLE.sub(b" ", text))
+        self.words: list[bytes] = _WORD.findall(_HOLE.sub(b" ", text)) + _OPERATOR.findall(text)
         self._prefix = first[0] if (first := _WORD.fullmatch(re.split(rb"[(.]", text)[0])) else b""
         self._has_statements = b"\n" in text or b";" in text
         self._may_omit_body = _STARTS_WITH_KEYWORD.match(text) is not None
