@@ -49,6 +49,7 @@ SHOP = {
         "@flask.route('/')\ndef page(): pass\n"
         "class Page(flask.View):\n    def dispatch(self): pass\n"
         "class Base:\n    url = ''\nclass Site(Base):\n    @property\n    def url(self): pass\nSite()\n"
+        "class Scale:\n    def factor(self): pass\nflask.parse(Scale).unit.factor()\n"
         "class Dead:\n    def __len__(self): pass\n    def rest(self): pass\n"
     ),
     "broken.py": "def f(:\n    )) hidden ((\n",
@@ -163,6 +164,7 @@ def test_callers_come_with_their_line_their_certainty_and_the_tree(shop: Reposit
         ("nightly", "JOBS"),
         ("hidden", "broken.py"),
         ("release", "not followed in shell"),
+        ("factor", "shop/loose.py"),
         ("main", "entry point"),
     ],
 )

@@ -17,8 +17,9 @@ from cortex.code.answers.steps import (
     step_forward,
     walk_steps,
 )
-from cortex.code.answers.unused import find_exemption
+from cortex.code.answers.unused import find_doubtful_mentions, find_exemption
 from cortex.code.resolve.edges import CodeEdge
+from cortex.code.trees.model import name_some
 from cortex.code.units import MODULE_UNIT, TYPE_KINDS, UnitId
 
 # With more matches, the same possible callers would fill the answer many times over.
@@ -113,6 +114,8 @@ def _report_callers(inquiry: Inquiry, units: list[UnitId], depth: int, limit: in
         for unit in units[:limit]:
             if unit.ordinal != MODULE_UNIT and (reason := find_exemption(inquiry, unit)):
                 inquiry.notes.append(f"{inquiry.locate(unit).address} may be called implicitly: {reason}.")
+            if files := find_doubtful_mentions(inquiry, unit):
+                inquiry.notes.append(f"Its name is used, on what seem to be other objects, in {name_some(files)}.")
     steps = walk_steps(
         inquiry, calls, lambda unit: step_back(inquiry, unit, inquiry.ask(inquiry.resolver.callers, unit)), depth
     )

@@ -100,6 +100,8 @@ def find_dangling_uses(
         }
         edges = [now for edge in list_use_edges(inquiry, resolver, change.id) for now in former.relocate(edge, name)]
         dangling = [edge for edge in edges if (edge.source.path, edge.line) not in repaired]
+        using = {edge.source.path for edge in dangling if edge.kind != "import"}
+        dangling = [edge for edge in dangling if edge.kind != "import" or edge.source.path not in using]
         steps += merge_edges(
             change.describe().address, ((inquiry.find_owner(edge.source, edge.line), edge) for edge in dangling)
         )

@@ -113,6 +113,8 @@ def _collect_edges(
             source = inquiry.find_owner(edge.source, edge.line) if calls else file_unit(edge.source.path)
             if edge.target is None or edge.certainty == "possible" or (not calls and source == edge.target):
                 continue
+            if edge.kind == "type_import" and edge.source.path.endswith(".rs"):
+                continue  # `mod child;` only declares the child
             edges[source, edge.target].append(edge)
             if edge.target.path not in seen:
                 seen.add(edge.target.path)

@@ -3,6 +3,7 @@
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
+from itertools import islice
 from typing import NamedTuple
 from weakref import WeakKeyDictionary
 
@@ -13,7 +14,7 @@ from cortex.code.answers.questions import DescribeEdit
 from cortex.code.answers.results import EditNotes
 from cortex.code.answers.steps import UnitStep, list_calls_from
 from cortex.code.answers.testing import is_test_code
-from cortex.code.answers.text import join_some
+from cortex.code.answers.text import format_name, join_some
 from cortex.code.trees.model import FileEntry
 from cortex.code.trees.tree import Tree
 from cortex.code.units import MODULE_UNIT, UnitId
@@ -21,6 +22,8 @@ from cortex.errors import Invalid
 from cortex.quoting import label
 
 CHANGED_UNITS_MAX = 40
+# Only the most recently active worktrees are compared: some repositories have hundreds.
+SIBLINGS_MAX = 12
 _RECENT_FILES_MAX = 20
 _CLAUSES_MAX = 3
 _PLACES_MAX = 3
@@ -105,7 +108,7 @@ def _describe_collisions(inquiry: Inquiry, changes: Sequence[UnitChange], users:
         return ""
     concerns = _list_concerns(inquiry, changes, users)
     trees: dict[tuple[int, str], list[str]] = defaultdict(list)
-    for sibling in inquiry.until_deadline(inquiry.workspace.siblings(inquiry.view.tree)):
+    for sibling in inquiry.until_deadline(islice(inquiry.workspace.siblings(inquiry.view.tree), SIBLINGS_MAX)):
         for change in _list_foreign_changes(inquiry, sibling, concerns):
             path, name = change.id.path, change.unit.qualified_name
             concern = concerns[path][name]
@@ -158,8 +161,8 @@ def _list_foreign_changes(
 
 
 def _name_place(inquiry: Inquiry, step: UnitStep) -> str:
-    name, place = inquiry.get_unit(step.unit).qualified_name, f"{_quote(step.site)}:{step.lines[0]}"
-    return "possibly " * (step.certainty == "possible") + (f"{_quote(name)} ({place})" if name else place)
+    name, place = format_name(inquiry.locate(step.unit)), f"{_quote(step.site)}:{step.lines[0]}"
+    return "possibly " * (step.certainty == "possible") + (f"{name} ({place})" if step.unit.ordinal else place)
 
 
 def _join_clauses(clauses: Sequence[str]) -> str:

@@ -22,8 +22,8 @@ from cortex.code.answers.steps import (
     walk_steps,
 )
 from cortex.code.answers.testing import build_commands, is_fixture, is_test_case, is_test_code, is_test_file
-from cortex.code.answers.text import join_some
 from cortex.code.trees import paths
+from cortex.code.trees.model import name_some
 from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, UnitId
 from cortex.errors import Invalid
 from cortex.plurals import counted
@@ -125,7 +125,7 @@ def _list_uncommitted(inquiry: Inquiry) -> tuple[list[UnitChange], list[UnitStep
         raise Invalid(f"{tree.root} is not in git, so it has no uncommitted changes", "name a unit or a file")
     old_blobs = {file.path: file.old.blob if file.old else None for file in inquiry.workspace.changes(tree)}
     if others := [path for path in old_blobs if not inquiry.has_edges(path)]:
-        inquiry.notes.append(f"Also changed, and not followed: {join_some(others)}.")
+        inquiry.notes.append(f"Also changed, and not followed: {name_some(others)}.")
     inquiry.check_files(old_blobs)
     changes = [
         change

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 
 from cortex.code.answers.inquiry import Inquiry, file_unit
 from cortex.code.answers.text import join_some
-from cortex.code.units import TYPE_KINDS, UnitId
+from cortex.code.units import TYPE_KINDS, Unit, UnitId
 from cortex.errors import CortexError, NotFound, TimedOut
 
 SUGGESTIONS_MAX = 5
@@ -28,7 +28,7 @@ def find_units(inquiry: Inquiry, name: str) -> list[UnitId]:
         units = _find_anywhere(inquiry, name) if name else []
     if not units:
         raise _explain_miss(inquiry, name)
-    return units
+    return [unit for unit in units if not unit.ordinal or not _is_namesake(inquiry.get_unit(unit))] or units
 
 
 def find_code_units(inquiry: Inquiry, name: str) -> list[UnitId]:
@@ -46,6 +46,12 @@ def find_code_files(inquiry: Inquiry, name: str | None) -> list[str]:
     else:
         paths = _find_path(inquiry, name) or {unit.path for unit in find_code_units(inquiry, name)}
     return sorted(filter(inquiry.has_edges, paths))
+
+
+def _is_namesake(unit: Unit) -> bool:
+    """Whether the unit only repeats the name of another: a prototype, or a constructor such as `Cart.Cart`."""
+    is_named_after_class = unit.qualified_name.split(".")[-2:] == [unit.name, unit.name]
+    return unit.kind == "declaration" or (unit.kind == "constructor" and is_named_after_class)
 
 
 def _find_anywhere(inquiry: Inquiry, name: str) -> list[UnitId]:

@@ -23,8 +23,8 @@ from cortex.code.units import MODULE_UNIT, TYPE_KINDS, Unit
 from cortex.quoting import label
 
 # Up to this many files are all read. Of more, those that define the most mentioned names.
-_READ_FILES_MAX = 300
-_RANKED_NAMES_MAX = 1_500
+_READ_FILES_MAX = 120
+_RANKED_NAMES_MAX = 800
 # A name that more files define says nothing about any of them.
 _DEFINING_FILES_MAX = 4
 _NAMES_PER_FILE_MAX = 6
@@ -45,7 +45,11 @@ def draw_map(inquiry: Inquiry, question: DrawCodeMap) -> CodeMap:
     if not files:
         return inquiry.answer(CodeMap, text="")
     primary = [path for path in files if not is_test_code(path) and _SECONDARY_FOLDERS.isdisjoint(path.split("/"))]
-    landmarks = _rank_definitions(inquiry, primary or files)
+    landmarks = inquiry.view.memo.get(draw_map) if question.path is None else None
+    if landmarks is None:
+        landmarks = _rank_definitions(inquiry, primary or files)
+        if question.path is None and not inquiry.partial:
+            inquiry.view.memo[draw_map] = landmarks
     languages = Counter(map(inquiry.view.language, files)).most_common(4)
     lines = [
         escape_line(f"Code map of {inquiry.view.info.describe()}{'; partial' * inquiry.partial}"),
@@ -99,11 +103,13 @@ def _rank_definitions(inquiry: Inquiry, files: Sequence[str]) -> list[_Landmark]
         near.update(*map(find_importers, keys.import_words(posixpath.splitext(path)[0])))
         scores = {}
         for unit in _list_top_level(view.units(path)):
-            users = near.intersection(view.files_mentioning(unit.name)) - set(view.files_defining(unit.name))
+            if users := near.intersection(view.files_mentioning(unit.name)) - {path}:
+                users.difference_update(view.files_defining(unit.name))
             # Tests count less than the product, and a large class says more about the code than a one-line helper.
             use = 0.2 * (1 + len(users)) + len(users & primary)
             name = label(unit.name, _NAME_CHARS_MAX)
-            scores[name] = use * min(unit.end_line - unit.line + 1, 200) ** 0.3 * (1 if unit.exported else 0.3)
+            is_prominent = unit.exported and unit.kind != "constant"
+            scores[name] = use * min(unit.end_line - unit.line + 1, 200) ** 0.3 * (1 if is_prominent else 0.3)
         best = sorted(scores, key=lambda name: -scores[name])[:_NAMES_PER_FILE_MAX]
         landmarks += [_Landmark(scores[name], path, name) for name in best]
     return _discount_repeats(landmarks)
@@ -122,7 +128,7 @@ def _discount_repeats(landmarks: Sequence[_Landmark]) -> list[_Landmark]:
 def _list_top_level(units: Sequence[Unit]) -> Iterator[Unit]:
     for unit in units:
         is_top_level = units[unit.parent or MODULE_UNIT].kind in ("module", "namespace")
-        if is_top_level and unit.kind in (*TYPE_KINDS, "function") and not unit.name.startswith(("_", "<")):
+        if is_top_level and unit.kind in (*TYPE_KINDS, "function", "constant") and not unit.name.startswith(("_", "<")):
             yield unit
 
 

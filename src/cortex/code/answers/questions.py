@@ -21,7 +21,7 @@ MAP_TOKENS = 600
 DEADLINE_MS_MAX = 3_600_000
 EDITED_FILES_MAX = 1_000
 
-_Text = Annotated[str, Meta(min_length=1, max_length=4096)]
+_Text = Annotated[str, Meta(min_length=1, max_length=4_000)]
 UnitName = Annotated[_Text, Meta(description="charge, Invoice.charge, path:name, path:line, a file or a folder.")]
 TreePath = Annotated[_Text, Meta(description="A file or folder.")]
 Depth = Annotated[int, Meta(description="How many edges to follow.", ge=1, le=DEPTH_MAX)]

@@ -15,9 +15,9 @@ from cortex.code.units import CALLABLE_KINDS, Unit
 
 # With more tests a command names their files, and with more files it runs the whole suite.
 NAMED_TESTS_MAX = 6
-NAMED_FILES_MAX = 25
+NAMED_FILES_MAX = 40
 
-_TEST_FILE = re.compile(r"(^|/)(test_[^/]*|tests?|[^/]*([._-](test|spec)s?|Tests?|Spec|[a-z]IT))\.\w+$")
+_TEST_FILE = re.compile(r"(^|/)(test_[^/]*|tests?|[^/]*([._-](test|spec)s?|Tests?|[a-z]IT))\.\w+$")
 _TEST_FOLDER = re.compile(r"(^|/)(tests?|spec|__tests__|testdata|[\w.]*\.Tests)/|(^|/)conftest\.py$")
 _TEST_NAME = re.compile(r"test|Test|TEST|Benchmark|Example|Fuzz")
 _TEST_MARKER = re.compile(r"[@#\[]*([\w.]+(::|\.))?(test|rstest|\w*Test|TestMethod|TestCase|Fact|Theory)\b(?!\.)")
@@ -36,7 +36,7 @@ _Runner = Callable[[Sequence[UnitLocation], str, bytes], list[str]]
 
 def is_test_file(path: str) -> bool:
     """Whether a test runner would collect the file by its name."""
-    return _TEST_FILE.search(path) is not None
+    return _TEST_FILE.search(path) is not None and not ("src/main/" in path and path.endswith((".java", ".kt")))
 
 
 def is_test_code(path: str) -> bool:

@@ -97,7 +97,9 @@ def join_some(names: Sequence[str], most: int = _NAMES_MAX) -> str:
 
 def format_name(unit: results.UnitLocation) -> str:
     """A unit's name, quoted where it is free text, such as a heading or the title of a test."""
-    return label(unit.qualified_name, 120) if unit.qualified_name else "(top level)"
+    # The titles of the enclosing test suites would take the whole line.
+    name = unit.name if '("' in unit.qualified_name else unit.qualified_name
+    return label(name.replace('"', "'"), 120) if name else "(top level)"
 
 
 def _remark(*words: str | None) -> str:

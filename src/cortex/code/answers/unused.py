@@ -59,6 +59,8 @@ def find_unused(inquiry: Inquiry, question: FindUnused) -> UnusedReport:
             continue
         elif name in named or name.startswith(prefixes):
             exempt["named in a string, configuration or unparsed file"] += 1
+        elif find_doubtful_mentions(inquiry, unit):
+            exempt["a method of its name is used"] += 1
         else:
             unused.append(unit)
             covered.update(inquiry.list_members(unit))
@@ -88,6 +90,18 @@ def find_exemption(inquiry: Inquiry, unit_id: UnitId) -> str | None:
     if not all(map(_INERT_DECORATOR.match, unit.decorators)):
         return "decorated"
     return _find_inherited_exemption(inquiry, unit_id)
+
+
+def find_doubtful_mentions(inquiry: Inquiry, unit_id: UnitId) -> list[str]:
+    """The files that use the name of a method that no other class of the tree has.
+
+    The resolver gives no edge where it takes the receiver for a library's object, but a library can return ours.
+    """
+    unit = inquiry.get_unit(unit_id)
+    if unit.kind not in ("method", "property"):
+        return []
+    namesakes = {inquiry.get_unit(other).qualified_name for other in inquiry.find_named(unit.name)}
+    return inquiry.view.files_mentioning(unit.name) if len(namesakes) == 1 else []
 
 
 def _find_inherited_exemption(inquiry: Inquiry, unit_id: UnitId) -> str | None:
