@@ -114,7 +114,7 @@ def test_paths_count_from_the_current_folder_and_stay_in_the_tree(shop: Reposito
 @pytest.mark.parametrize(
     ("name", "hint"),
     [
-        ("chekout", "checkout"),
+        ("checkoot", "checkout"),
         ("Cart.checkout", "shop/cart.py:checkout"),
         ("biling.py", "shop/billing.py"),
         ("cart.py:99", "last line is 5"),

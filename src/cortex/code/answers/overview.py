@@ -74,7 +74,8 @@ def _describe_folders(files: Sequence[str], primary: Sequence[str]) -> Iterator[
     for parent in sorted(weights, key=lambda folder: (-weights[folder], folder)):
         inner = children[parent]
         # A few names say little about a folder with a hundred alike.
-        if 1 < len(inner) <= 4 * _SUBFOLDERS_MAX and weights[parent] * 10 >= len(primary):
+        is_telling = len(inner) <= 4 * _SUBFOLDERS_MAX or weights[parent] == len(primary)
+        if len(inner) > 1 and is_telling and weights[parent] * 10 >= len(primary):
             named = [f"{label(posixpath.basename(one), _NAME_CHARS_MAX)} {sizes[one]}" for one in inner]
             yield f"{label(parent or '.')}/: {join_some(named, _SUBFOLDERS_MAX)}"
 
