@@ -229,7 +229,7 @@ class GoLowering(GoTypeLowering):
     def _assign(self, name: str, target: Node, value: int) -> None:
         """A variable keeps its type. What it is given matters only where that is a function type."""
         bindings = self.builder.scope.bindings.get(name, [])
-        if bindings and all(binding.visibility == "scope" for binding in bindings):
+        if bindings and bindings[0].visibility == bindings[-1].visibility == "scope":
             self.builder.bind(name, self.builder.declared(bindings[0].expression, value))
         else:
             self._declare_local(name, self.builder.declared(self.lower(target), value))

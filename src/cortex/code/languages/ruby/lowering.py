@@ -277,6 +277,7 @@ class RubyLowering(RubyDeclarationLowering):
         ):
             if title is not None and title.type in ("constant", "scope_resolution"):
                 described = self.lower(title)
-                builder.bind("described_class", builder.function_type([], described))
+                builder.bind("described_class", described)
+                self.body.variables.add("described_class")
                 builder.bind("subject", builder.function_type([], builder.instance(described)))
             self.lower_field(block, "body")
