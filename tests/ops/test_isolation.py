@@ -27,7 +27,7 @@ from cortex.errors import CortexError
 from cortex.memory.project_access import ProjectAccess
 from cortex.memory.search import scoped_bm25
 from cortex.ops.agents.agents import ListAgents
-from cortex.ops.catalog import OPERATIONS
+from cortex.ops.catalog import MEMORY_OPERATIONS
 from cortex.ops.cluster.conflicts import ListConflicts, SettleConflict
 from cortex.ops.context import Context
 from cortex.ops.facts.audit import AuditFacts
@@ -328,7 +328,7 @@ ASKED: dict[str, list[Request[Any]]] = {
 
 
 def test_every_operation_that_limited_callers_may_use_is_asked_here() -> None:
-    assert {operation.name for operation in OPERATIONS if operation.confined} == ASKED.keys()
+    assert {operation.name for operation in MEMORY_OPERATIONS if operation.confined} == ASKED.keys()
 
 
 @pytest.mark.parametrize("name", ASKED)
