@@ -7,13 +7,15 @@ from typing import Any
 from weakref import WeakKeyDictionary
 
 from cortex.code.form.encoding import Form
+from cortex.code.resolve.edges import CodeEdge
 
-FORM_BYTES_MAX = 32 * 1024 * 1024
-MEMO_BYTES_MAX = 28 * 1024 * 1024
+FORM_BYTES_MAX = 24 * 1024 * 1024
+MEMO_BYTES_MAX = 36 * 1024 * 1024
 _RECOUNTS_PER_TURNOVER = 16
 _ENTRY_BYTES = 200
 _RESULT_BYTES = 260
 _ITEM_BYTES = 90
+_EDGE_BYTES = 160
 
 
 class MemoTable:
@@ -21,7 +23,9 @@ class MemoTable:
 
     def __init__(self) -> None:
         self.results: dict[Hashable, Any] = {}
+        self.answers: dict[Hashable, tuple[CodeEdge, ...]] = {}
         self.size_bytes = 0
+        self._answer_bytes = 0
         self._distinct: dict[Hashable, Any] = {}
 
     def put(self, key: Hashable, result: frozenset[Any] | tuple[Any, ...]) -> None:
@@ -32,8 +36,17 @@ class MemoTable:
         self.results[key] = shared
         self.size_bytes += _ENTRY_BYTES
 
-    def clear(self) -> None:
-        self.results, self._distinct, self.size_bytes = {}, {}, 0
+    def put_answer(self, key: Hashable, edges: tuple[CodeEdge, ...]) -> None:
+        self.answers[key] = edges
+        size = 2 * _ENTRY_BYTES + _EDGE_BYTES * len(edges)
+        self.size_bytes += size
+        self._answer_bytes += size
+
+    def shrink(self, answer_bytes_max: int) -> None:
+        """Drop the intermediate results. Answers save the most work for their size, so they stay if they fit."""
+        if self._answer_bytes > answer_bytes_max:
+            self.answers, self._answer_bytes = {}, 0
+        self.results, self._distinct, self.size_bytes = {}, {}, self._answer_bytes
 
 
 class ResolverCache:
@@ -81,7 +94,7 @@ class ResolverCache:
             for table in tables:
                 if excess > 0:
                     excess -= table.size_bytes
-                    table.clear()
+                    table.shrink(self.memo_bytes_max * 2 // 3 if table is current else 0)
 
     def clear(self) -> None:
         """Drop all forms and empty all memo tables."""

@@ -9,6 +9,7 @@ from cortex.code.form import expressions as ex
 from cortex.code.resolve.call_edges import SiteLinker
 from cortex.code.resolve.edges import CodeEdge
 from cortex.code.resolve.evaluate import values as v
+from cortex.code.resolve.evaluate.bindings import reads_top_level
 from cortex.code.resolve.evaluate.call_sites import (
     CallSearch,
     Definition,
@@ -47,23 +48,44 @@ class _CallerFinder:
         self._postponed_named: list[Site] = []
         self._postponed_indirect: list[Site] = []
         self._unresolved_indirect: list[Site] = []
+        self._top_level_targets: dict[tuple[str, str], v.Values] = {}
         self._has_callers = self._has_indirect_callers = False
 
     def link_candidates(self) -> Iterator[CodeEdge]:
         for site in self.search.find_calls():
-            targets = find_targets(self.solver, *site)
-            is_indirect = site in self.search.indirect
+            call, is_indirect = SiteLinker(self.solver, site), site in self.search.indirect
+            targets = find_targets(self.solver, *site) if is_indirect else self._find_named_targets(call)
             if v.PARAMETER in targets:
                 postponed = self._postponed_indirect if is_indirect else self._postponed_named
                 if len(postponed) < self._followed_max:
                     postponed.append(site)
                     continue
                 self.search.flow.is_complete &= not is_indirect
-            yield from self._link(site, targets)
+            yield from self._link(call, targets)
+
+    def _find_named_targets(self, call: SiteLinker) -> v.Values:
+        """The calls of one top-level name in a file's functions all enter the same, so only the first is evaluated."""
+        solver, rules = self.solver, self.solver.rules(call.path)
+        is_plain = (
+            isinstance(call.access, ex.CallExpr)
+            and call.access.kind == "call"
+            and not rules.overloads
+            and not rules.implicit_receiver
+        )
+        if not (
+            is_plain and isinstance(call.callee, ex.NameExpr) and reads_top_level(solver.form(call.path), call.callee)
+        ):
+            return find_targets(solver, call.path, call.index)
+        if (call.path, call.name) not in self._top_level_targets:
+            targets = find_targets(solver, call.path, call.index)
+            if any(isinstance(one, v.FunctionValue) and one.role in ("callback", "passed") for one in targets):
+                return targets
+            self._top_level_targets[call.path, call.name] = targets
+        return self._top_level_targets[call.path, call.name]
 
     def follow_parameters(self) -> Iterator[CodeEdge]:
         for site in self._postponed_named + self._postponed_indirect:
-            yield from self._link(site, find_targets(self.solver, *site))
+            yield from self._link(SiteLinker(self.solver, site), find_targets(self.solver, *site))
 
     def link_stand_ins(self) -> Iterator[CodeEdge]:
         """Where the value could not be followed, the places that hand it on stand for the calls."""
@@ -80,8 +102,8 @@ class _CallerFinder:
         if solver.rules(definition.path).is_called_implicitly(solver.scope(definition).name):
             yield from islice(_link_instantiations(solver, definition), STAND_IN_EDGES_MAX)
 
-    def _link(self, site: Site, targets: v.Values) -> list[CodeEdge]:
-        call = SiteLinker(self.solver, site)
+    def _link(self, call: SiteLinker, targets: v.Values) -> list[CodeEdge]:
+        site = call.path, call.index
         edges = _link_candidate(call, targets, self.search)
         self._has_callers |= bool(edges)
         if site in self.search.indirect:
@@ -117,7 +139,7 @@ def _link_candidate(call: SiteLinker, targets: v.Values, search: CallSearch) -> 
         return [call.link_entered(target) for target in entered]
     if any(_may_run_instead(solver, target, definition) for target in targets):
         return [call.link(definition, "possible", "dispatch")]
-    if call.is_unresolved(targets) and any(map(call.may_name, search.named)):
+    if (call.is_unresolved(targets) or _is_held_outside(call, targets)) and any(map(call.may_name, search.named)):
         return [call.link(definition, "possible")]
     if (
         isinstance(call.callee, ex.AttributeExpr)
@@ -126,6 +148,13 @@ def _link_candidate(call: SiteLinker, targets: v.Values, search: CallSearch) -> 
     ):
         return [call.link(definition, "possible", "dispatch")]
     return []
+
+
+def _is_held_outside(call: SiteLinker, targets: v.Values) -> bool:
+    """In `request.user.greet()` with `request` of an outside class, `user` may still be an object of the tree."""
+    rules = call.solver.rules(call.path)
+    owners = [part for one in targets if isinstance(one, v.OutsideValue) for part in one.name.split(".")[:-2]]
+    return not rules.static_types and any(map(rules.is_outside_class, owners))
 
 
 def _may_run_instead(solver: Solver, target: v.AbstractValue, method: Definition) -> bool:

@@ -115,7 +115,7 @@ class Resolver:
     ) -> EdgeList:
         solver, key = self._solver, (find, level, arguments)
         with self._lock:
-            if (known := solver.table.results.get(key)) is not None:
+            if (known := solver.table.answers.get(key)) is not None:
                 return EdgeList(known)
             solver.level, solver.deadline = level, deadline
             found: list[CodeEdge] = []
@@ -124,7 +124,7 @@ class Resolver:
             except ResolutionTimeout:
                 return EdgeList(_order_edges(found), partial=True)
             edges = _order_edges(found)
-            solver.table.put(key, edges)
+            solver.table.put_answer(key, edges)
             solver.trim_memos()
             return EdgeList(edges)
 

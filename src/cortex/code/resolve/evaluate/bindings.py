@@ -77,3 +77,20 @@ def find_latest_store(form: Form, owner: int, step: str) -> int | None:
         if any(latest < binding.expression < owner for binding in bindings.get("".join(steps[:length]), ())):
             return None
     return latest
+
+
+def reads_top_level(form: Form, use: ex.NameExpr) -> bool:
+    """Whether a function reads a name that no scope but the file's can supply, if classes supply none."""
+    scope = form.scope(use.scope)
+    if scope.kind != "function":
+        return False
+    while scope.parent is not None:
+        if (
+            use.name in scope.bindings
+            or scope.wildcards
+            or scope.kind == "namespace"
+            or (scope.block and not scope.parent)
+        ):
+            return False
+        scope = form.scope(scope.parent)
+    return True

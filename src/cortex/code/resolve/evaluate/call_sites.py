@@ -118,10 +118,13 @@ class CallSearch:
         solver = self.solver
         scope = solver.scope(definition)
         is_accessor = "property" in scope.flags or "setter" in scope.flags
-        self.flow.add(definition.path, scope.start)
+        needs_owner = is_accessor and not solver.rules(definition.path).implicit_receiver
+        ignored = (ex.ImportExpr, ex.NameExpr) if needs_owner else (ex.ImportExpr,)
+        if not is_accessor:
+            self.flow.add(definition.path, scope.start)
         for path, use in find_definition_uses(solver, definition):
             form = solver.form(path)
-            if isinstance(form.expression(use), ex.ImportExpr):
+            if isinstance(form.expression(use), ignored):
                 continue
             consumers = [(index, form.expression(index)) for index in form.consumers(use)]
             calls = [index for index, one in consumers if isinstance(one, ex.CallExpr) and one.callee == use]
