@@ -6,7 +6,8 @@ import subprocess
 import sys
 import threading
 import time
-from contextlib import nullcontext, suppress
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import msgspec
@@ -23,8 +24,8 @@ PARSER_BYTES_MAX = 256 << 20
 IDLE_SECONDS_MAX = 300
 
 # A syntax tree takes up to a hundred times the bytes of its source, and a process does not give them back. So large
-# files are parsed one at a time, and a process that has grown is replaced.
-_LARGE_FILE_BYTES = 192 << 10
+# files are parsed alone, and a process that has grown is replaced.
+_LARGE_FILE_BYTES = 256 << 10
 _BUSY_PARSER_MB_MAX = 44
 _IDLE_PARSER_MB_MAX = 34
 _MAIN_MODULE = "cortex.code.index.parser_process"
@@ -77,14 +78,14 @@ class ParserPool:
         self._used_at = time.monotonic()
         self._lock = threading.Lock()
         self._slots = threading.Semaphore(PARSERS_MAX)
-        self._large_file_slot = threading.Lock()
+        self._slot_queue = threading.Lock()
 
     def derive(self, content: bytes, language: str) -> DerivedBlob:
         """Parse one file within the limits. A crash counts against the file only if a new process crashes too."""
         is_large = len(content) > _LARGE_FILE_BYTES
         request = msgspec.msgpack.encode((content, language))
         detail = "the parser crashed or ran out of memory"
-        with self._large_file_slot if is_large else nullcontext(), self._slots:
+        with self._reserve(alone=is_large):
             for get_parser in (self._take, self._start):
                 parser = get_parser()
                 if answer := parser.exchange(request):
@@ -105,7 +106,7 @@ class ParserPool:
                 self._slots.release()
 
     def shrink(self) -> None:
-        """After a run, keep one small process for the next edit."""
+        """Of the idle processes, keep one small one for the next file."""
         with self._lock:
             idle, self._idle = self._idle, []
         for parser in idle:
@@ -125,6 +126,17 @@ class ParserPool:
         """End the processes if none was needed for a while."""
         if time.monotonic() - self._used_at > IDLE_SECONDS_MAX:
             self.close()
+
+    @contextmanager
+    def _reserve(self, *, alone: bool) -> Iterator[None]:
+        """Wait for the right to run one process; `alone`, until it is the only one."""
+        with ExitStack() as slots:
+            with self._slot_queue:
+                for _ in range(PARSERS_MAX if alone else 1):
+                    slots.enter_context(self._slots)
+            if alone:
+                self.shrink()
+            yield
 
     def _start(self) -> _Parser:
         return _Parser(self._seconds_max, self._bytes_max)
