@@ -82,7 +82,7 @@ class UnitTable:
         return np.array([condition(file) for file in self.files], np.bool_).repeat(self._counts)
 
     def score_words(self, weights: Mapping[str, float], *, with_paths: bool) -> Scores:
-        """The BM25 score of every unit, as a share of the most that these terms could give in this tree.
+        """The BM25 score of every unit, as a share of the most that these terms could give.
 
         `with_paths`, a word of a file's path counts once in each of its units.
         """
@@ -95,7 +95,8 @@ class UnitTable:
             rarity = math.log(1 + (self._documents - len(found) + 0.5) / (len(found) + 0.5))
             damping = BM25_K1 * (1 - BM25_B + BM25_B * self.lengths[found] / self._mean_length)
             scores[found] += weight * rarity * counts[found] / (counts[found] + damping)
-            most += weight * rarity if len(found) else 0
+            if len(found) or weight >= 1:  # lighter terms are guesses, such as two words joined
+                most += weight * rarity
         scores /= most or 1
         return scores
 
