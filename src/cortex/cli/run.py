@@ -25,6 +25,7 @@ from cortex.ops.context import Context
 from cortex.ops.facts.projects import ListProjects, RenameProject
 from cortex.ops.facts.read import FactPage
 from cortex.ops.invoke import decode, invoke
+from cortex.ops.node.code_files import has_only_code
 from cortex.ops.operation import FileUse, Operation, Request
 from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.search import SearchResult
@@ -191,7 +192,7 @@ def _context(use: FileUse, settings: Settings) -> Iterator[Context]:
                 end()
         return
     # A mistyped --db is told where something is to be read there: an empty file would only hide it.
-    app = open_app(settings, face="cli", create=use == "made")
+    app = open_app(settings, face="cli", create=use == "made" or has_only_code(settings))
     try:
         yield app.context
     finally:

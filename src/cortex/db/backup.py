@@ -1,6 +1,11 @@
 """Copies of a file while it is in use, and putting one back: both verified before they count."""
 
+import os
+import tempfile
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
+from typing import BinaryIO
 
 import apsw
 
@@ -10,26 +15,55 @@ from cortex.system.files import new_file_at
 
 # With the journal in the main file, a copy is one file.
 _SINGLE_FILE = "PRAGMA journal_mode = DELETE"
+# Two bytes of the SQLite header say whether a file needs a write-ahead log.
+_JOURNAL_MODE_OFFSET, _ROLLBACK_JOURNAL = 18, b"\1\1"
+# The one table that only backups have: the work files of code memory, in parts.
+PACKED_WORK_FILES = "CREATE TABLE packed_work_file (workspace TEXT NOT NULL, data BLOB NOT NULL) STRICT"
 
 
-def copy_to(tx: Tx, target: Path) -> None:
+def copy_to(tx: Tx, target: Path, extend: Callable[[Tx], None] | None = None) -> None:
     """Write a consistent copy of the open file to `target` (mode 0600), synced and checked before it takes that name.
 
+    `extend` may add to the copy.
     Raises Conflict where `target` exists, Unavailable where it cannot be written, Corrupt where the copy is damaged.
     """
     with new_file_at(target) as temporary:
-        _copy(tx, temporary)
+        _copy(tx, temporary, extend)
 
 
-def _copy(source: Tx, temporary: Path) -> None:
+def _copy(source: Tx, temporary: Path, extend: Callable[[Tx], None] | None) -> None:
     target = apsw.Connection(str(temporary))
     try:
         with target.backup("main", source, "main") as backup:
             backup.step(-1)
-        target.execute(_SINGLE_FILE)
+        target.execute(_SINGLE_FILE).fetchall()
+        if extend:
+            extend(target)
         check_integrity(target, str(temporary))
     finally:
         target.close()
+
+
+@contextmanager
+def open_unnamed_copy(source: Tx, folder: Path, extend: Callable[[Tx], None] | None = None) -> Iterator[BinaryIO]:
+    """A copy of the open file, made in `folder` and unlinked while still empty, so that a kill leaves no plain text."""
+    with ExitStack() as stack:
+        handle, name = tempfile.mkstemp(prefix=".copy-", dir=folder)
+        stack.callback(Path(name).unlink, missing_ok=True)
+        file = stack.enter_context(os.fdopen(handle, "rb+"))
+        with closing(apsw.Connection(name)) as target:
+            target.execute("PRAGMA journal_mode = OFF").fetchall()
+            with suppress(PermissionError):  # Windows cannot unlink an open file
+                Path(name).unlink()
+            overwrite(target, source)
+            file.seek(_JOURNAL_MODE_OFFSET)
+            file.write(_ROLLBACK_JOURNAL)
+            file.flush()
+            if extend:
+                target.release_memory()  # drops the cached header, which asks for a write-ahead log
+                extend(target)
+        file.seek(0)
+        yield file
 
 
 def overwrite(target: Tx, source: Tx) -> None:

@@ -7,14 +7,16 @@ from typing import Any
 
 import apsw
 
+from cortex.db.backup import PACKED_WORK_FILES
 from cortex.db.connect import Tx
 from cortex.db.migrate import Migration, apply
 
 _OBJECTS = "SELECT type, name, tbl_name, sql FROM sqlite_schema"
 
-# SQLite's own statistics are the only tables that may come and go. Their names alone say nothing: a row of any kind can
-# be given one.
-_STATISTICS = {
+# SQLite's statistics and a backup's work files are the only tables that may come and go. Their names alone say nothing:
+# a row of any kind can be given one.
+_OPTIONAL = {
+    ("table", "packed_work_file", "packed_work_file", PACKED_WORK_FILES),
     ("table", "sqlite_stat1", "sqlite_stat1", "CREATE TABLE sqlite_stat1(tbl,idx,stat)"),
     ("table", "sqlite_stat4", "sqlite_stat4", "CREATE TABLE sqlite_stat4(tbl,idx,neq,nlt,ndlt,sample)"),
 }
@@ -23,7 +25,7 @@ _STATISTICS = {
 def differences(tx: Tx, migrations: tuple[Migration, ...]) -> list[str]:
     """What differs, one line each; empty for a file as the migrations make it."""
     expected = {(kind, name): rest for kind, name, *rest in _made(migrations)}
-    rows = [row for row in tx.execute(_OBJECTS) if row not in _STATISTICS]
+    rows = [row for row in tx.execute(_OBJECTS) if row not in _OPTIONAL]
     found = {(kind, name): rest for kind, name, *rest in rows}
     times = Counter((row[0], row[1]) for row in rows)
     return [

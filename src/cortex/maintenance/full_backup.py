@@ -5,27 +5,28 @@ Names say what a file is, not where it was: `database`, `setting/NAME` for a fil
 """
 
 from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing
+from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
 import apsw
 from msgspec import Struct
 
+from cortex.app import open_app
 from cortex.db import backup, migrate
-from cortex.db.connect import Tx, connect
+from cortex.db.connect import connect
 from cortex.db.sqlite_errors import translate
 from cortex.errors import Unavailable
 from cortex.maintenance.archive import write_archive
 from cortex.maintenance.work_folder import make_work_folder
+from cortex.ops.node.code_files import add_work_files, has_only_code
 from cortex.progress import Progress
 from cortex.settings import CONFIG_FILE, SETTINGS, Settings, value_types
 from cortex.system.files import UNFINISHED, new_file
 
 DATABASE = "database"
 RECEIPTS = ".receipts"
-# Two bytes of the SQLite header say whether a file needs a write-ahead log.
-_JOURNAL_MODE_OFFSET, _ROLLBACK_JOURNAL = 18, b"\1\1"
 IN_HOME = (CONFIG_FILE, "admin", "agents", "custody")
 # Not `<db>.cluster`: a member's identity and etcd's data must never go back in time. A restored member joins again.
 BESIDE_DATABASE = ("folders", "hub/hub.json", "hub/ca.pem")
@@ -47,6 +48,8 @@ class FullBackup(Struct, frozen=True, kw_only=True):
 
 def back_up_all(settings: Settings, target: Path, passphrase: str, progress: Progress) -> FullBackup:
     """Write the new file `target`. The database may be in use; its plain copy never lies in the target's folder."""
+    if has_only_code(settings):
+        open_app(settings, face="cli", create=True).close()
     named = {name: path for name in CARRIED_SETTINGS if (path := setting_path(settings, name)) is not None}
     written: list[str] = []
 
@@ -54,7 +57,8 @@ def back_up_all(settings: Settings, target: Path, passphrase: str, progress: Pro
         # Receipts before the database and keys after it: every receipt has its vote, and every agent its key.
         receipts = [entry for entry in _list_files(settings) if entry[0].endswith(RECEIPTS)]
         yield from receipts
-        with _open_unnamed_copy(source, scratch) as copy:
+        backup.check_integrity(source, source.filename)
+        with backup.open_unnamed_copy(source, scratch, partial(add_work_files, settings)) as copy:
             yield DATABASE, copy
         others = [entry for entry in _list_files(settings) if not entry[0].endswith(RECEIPTS)]
         others += [(f"setting/{name}", path) for name, path in named.items() if path.is_file()]
@@ -65,27 +69,11 @@ def back_up_all(settings: Settings, target: Path, passphrase: str, progress: Pro
         with closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as source:
             migrate.pending_migrations(source, str(settings.db), migrate.load_migrations())  # refuses foreign files
             with make_work_folder(settings.db) as folder, new_file(target) as out:
-                write_archive(out, list_entries(folder / DATABASE), passphrase, progress)
+                write_archive(out, list_entries(folder), passphrase, progress)
     except apsw.Error as error:
         raise translate(error, str(settings.db)) from error
     missing = [str(path) for name, path in named.items() if f"setting/{name}" not in written]
     return FullBackup(path=str(target.absolute()), bytes=target.stat().st_size, files=len(written), missing=missing)
-
-
-@contextmanager
-def _open_unnamed_copy(source: Tx, scratch: Path) -> Iterator[BinaryIO]:
-    """A copy of the database in a file that is unlinked while still empty, so that a kill leaves no plain text."""
-    backup.check_integrity(source, source.filename)
-    with scratch.open("xb+") as file:
-        with closing(apsw.Connection(str(scratch))) as target:
-            target.execute("PRAGMA journal_mode = OFF").fetchall()
-            with suppress(PermissionError):  # Windows cannot unlink an open file; it goes with the work folder
-                scratch.unlink()
-            backup.overwrite(target, source)
-        file.seek(_JOURNAL_MODE_OFFSET)
-        file.write(_ROLLBACK_JOURNAL)
-        file.seek(0)
-        yield file
 
 
 def setting_path(settings: Settings, name: str) -> Path | None:

@@ -46,7 +46,7 @@ def restore_all(settings: Settings, source: Path, passphrase: str, progress: Pro
             undo.pop_all()
     except OSError as error:
         raise Unavailable(f"{error.filename or source}: {error.strerror}", "mend that, then restore again") from None
-    replaced = [str(path) for path in kept if path is not None]
+    replaced = [str(path) for path in kept if path is not None] + restored.files_before
     return structs.replace(restored, source=str(source), files=count, files_before=replaced, settings_changed=changes)
 
 

@@ -1,7 +1,9 @@
 """Putting a backup of the database in the place of the current file, also where that cannot be opened."""
 
 import os
+from collections.abc import Callable
 from contextlib import ExitStack, closing
+from functools import partial
 from pathlib import Path
 from typing import Annotated
 
@@ -55,6 +57,7 @@ class Restored(Struct, frozen=True, kw_only=True):
     files: Annotated[int | None, Meta(description="Files of keys and settings in a backup with --all.")] = None
     files_before: Annotated[list[str], Meta(description="Copies of the different files that they replaced.")] = []
     settings_changed: Annotated[list[str], Meta(description="Paths in the settings that were adapted.")] = []
+    workspaces: Annotated[int, Meta(description="Workspaces of code memory whose work files were restored.")] = 0
 
 
 def restore(settings: Settings, source: Path, progress: Progress) -> Restored:
@@ -74,7 +77,9 @@ def restore(settings: Settings, source: Path, progress: Progress) -> Restored:
     try:
         with ExitStack() as stack:
             copy, votes_note = _copied(stack, settings, source, progress)
+            installers = _unpack_work_files(settings, copy, progress)
             kept, sound = _put(settings, copy)
+            work_files_before = [install() for install in installers]
         hnsw.delete(settings.db)  # of what was there before; nothing uses it any more
         with closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as restored:
             restored.execute("BEGIN")
@@ -102,7 +107,23 @@ def restore(settings: Settings, source: Path, progress: Progress) -> Restored:
         untold=known.untold,
         note=f"{unsaved}: `cortex ledger verify` may take the restored file for a rollback" if unsaved else None,
         votes_note=votes_note,
+        workspaces=len(work_files_before),
+        files_before=[str(path) for path in work_files_before if path is not None],
     )
+
+
+def _unpack_work_files(settings: Settings, copy: Path, progress: Progress) -> list[Callable[[], Path | None]]:
+    """Take the work files of code memory out of the copy and check them. Returns what installs each."""
+    with closing(connect(copy, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
+        if not tx.table_exists("main", "packed_work_file"):
+            return []
+        from cortex.code.workspaces.backup import install_work_file, unpack_work_files  # only for such a backup
+
+        try:
+            unpacked = unpack_work_files(tx, copy.with_name("code"), progress)
+        except OSError as error:
+            raise Unavailable(f"{copy.parent} cannot be written ({error.strerror})", "nothing was changed") from None
+    return [partial(install_work_file, settings.code_folder, path) for path in unpacked]
 
 
 def _copied(stack: ExitStack, settings: Settings, source: Path, progress: Progress) -> tuple[Path, str | None]:

@@ -80,7 +80,7 @@ def _lines(restored: Restored) -> Iterator[str]:
     from cortex.cli.output import plain  # help does not need it
 
     apart = ["forgotten", "forgotten_ids", "undone", "undone_more", "untold", "files_before", "settings_changed"]
-    yield from plain.part(restored, apart if restored.files else [*apart, "files"])
+    yield from plain.part(restored, apart + [name for name in ("files", "workspaces") if not getattr(restored, name)])
     yield from (f"a replaced file is kept as {one_line(path)}" for path in restored.files_before)
     yield from (f"setting {one_line(change)}" for change in restored.settings_changed)
     yield from _forgotten(restored)

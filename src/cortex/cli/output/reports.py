@@ -17,9 +17,18 @@ from cortex.plurals import counted
 
 def status(found: Status, screen: Screen) -> Iterator[str]:
     """The figures of the file, then the votes log and the last verification of each log."""
-    yield from plain.part(found, ["votes_log", "verified", "hub", "suggestion"])
+    yield from plain.part(found, ["votes_log", "verified", "hub", "suggestion", "workspaces"])
     yield ""
     yield from plain.details([*_votes_log(found.votes_log), *_verified(found.verified, screen)])
+    if found.workspaces:
+        yield ""
+        yield from plain.details(
+            (
+                f"workspace {one.name}",
+                f"{one.root}, index {one.index_bytes / 1e6:.1f} MB, work file {one.work_bytes / 1e6:.1f} MB",
+            )
+            for one in found.workspaces
+        )
     if found.hub is not None:
         yield ""
         yield from hub.render_status(found.hub, screen)

@@ -21,12 +21,13 @@ from cortex.memory.changes import derived_data
 from cortex.ops import fields
 from cortex.ops.agents import signing
 from cortex.ops.context import Context
-from cortex.ops.node import api_keys, model_advice
+from cortex.ops.node import api_keys, code_files, model_advice
 from cortex.ops.operation import Cli, Request, Tool, operation
 from cortex.ops.sync.hub_status import HubStatus, read_device_status
 from cortex.ops.verification import run_history
 from cortex.ops.verification.run_history import LastRun
 from cortex.ops.votes import policies
+from cortex.settings import Settings
 from cortex.system.files import stat_or_none
 from cortex.trust import checkpoint_signing as votes_signing
 from cortex.trust import export
@@ -148,6 +149,7 @@ class Status(Struct, frozen=True, kw_only=True):
     verified: list[LastRun]
     suggestion: str | None = None
     hub: HubStatus | None = None
+    workspaces: list[code_files.WorkspaceFigures] = []
 
 
 class ReadStatus(Request[Status], frozen=True, kw_only=True):
@@ -187,6 +189,7 @@ async def status(ctx: Context, request: ReadStatus) -> Status:
             verified=run_history.last_runs(tx),
             hub=read_device_status(tx, ctx),
             suggestion=model_advice.suggest_multilingual(tx, ctx),
+            workspaces=code_files.measure_workspaces(ctx.settings),
         )
 
     return await ctx.database.read(read)
@@ -254,11 +257,11 @@ class Backup(Request[BackedUp], frozen=True, kw_only=True):
 )
 async def make_backup(ctx: Context, request: Backup) -> BackedUp:
     """Copy the file while it is in use, and check the copy. The signing key is not part of it."""
-    return await ctx.database.read(lambda tx: _copy(tx, Path(request.target)))
+    return await ctx.database.read(lambda tx: _copy(tx, Path(request.target), ctx.settings))
 
 
-def _copy(tx: Tx, target: Path) -> BackedUp:
-    backup.copy_to(tx, target)
+def _copy(tx: Tx, target: Path, settings: Settings) -> BackedUp:
+    backup.copy_to(tx, target, partial(code_files.add_work_files, settings))
     return BackedUp(path=str(target.absolute()), bytes=_bytes(target))
 
 

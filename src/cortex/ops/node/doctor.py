@@ -25,7 +25,7 @@ from cortex.ops.agents import signing
 from cortex.ops.cluster.status import read_status
 from cortex.ops.context import Context
 from cortex.ops.facts.erase import scrub
-from cortex.ops.node import model_advice
+from cortex.ops.node import code_files, model_advice
 from cortex.ops.operation import Cli, Request, operation
 from cortex.ops.sync.hub import diagnose_hub
 from cortex.ops.verification import run_history
@@ -84,7 +84,8 @@ async def doctor(ctx: Context, request: Diagnose) -> Diagnosis:
     """
     versions = f"Cortex {__version__}, Python {sys.version.split()[0]}, SQLite {apsw.sqlite_lib_version()}"
     checks = [_good("version", versions)]
-    for name, check in _CHECKS.items():
+    optional = {"code memory": _check_code} if code_files.count_workspaces(ctx.settings) else {}
+    for name, check in (_CHECKS | optional).items():
         try:
             checks.append(await check(ctx, name))
         except CortexError as error:
@@ -352,6 +353,10 @@ async def _check_cluster(ctx: Context, name: str) -> Check:
     if status.state in {"single", "ok"}:
         return _good(name, found)
     return _bad(name, found, "`cortex cluster status` shows the members, and docs/runbook.md what to do")
+
+
+async def _check_code(ctx: Context, name: str) -> Check:
+    return _good(name, await asyncio.to_thread(code_files.check_workspaces, ctx.settings, ctx.progress))
 
 
 _CHECKS = {

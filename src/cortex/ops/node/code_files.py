@@ -1,0 +1,77 @@
+"""The files of code memory in `status`, `doctor` and `backup`.
+
+Code memory is imported inside the functions: a process loads none of it unless there is a workspace.
+"""
+
+from contextlib import closing
+from pathlib import Path
+
+from msgspec import Struct
+
+from cortex.db.connect import Tx
+from cortex.errors import Corrupt
+from cortex.plurals import counted
+from cortex.progress import Progress
+from cortex.settings import Settings
+
+
+class WorkspaceFigures(Struct, frozen=True, kw_only=True):
+    """A workspace of code memory, and the sizes of its two files."""
+
+    name: str
+    root: str
+    index_bytes: int
+    work_bytes: int
+
+
+def count_workspaces(settings: Settings) -> int:
+    """How many work files lie beside the database."""
+    return sum(1 for _ in settings.code_folder.glob("[!.]*/work.db"))
+
+
+def has_only_code(settings: Settings) -> bool:
+    """Whether the default memory was never made, although code memory is in use."""
+    is_unmade = settings.db == settings.home / "cortex.db" and not settings.node_key_path.exists()
+    return is_unmade and count_workspaces(settings) > 0
+
+
+def measure_workspaces(settings: Settings) -> list[WorkspaceFigures]:
+    """The workspaces whose work files can be read."""
+    if not count_workspaces(settings):
+        return []
+    from cortex.code.index.index_file import INDEX_FILE_NAME  # only where there is a workspace
+    from cortex.code.storage import measure_database
+    from cortex.code.workspaces import registry, work_file
+
+    return [
+        WorkspaceFigures(
+            name=record.name,
+            root=record.root,
+            index_bytes=measure_database(settings.code_folder / record.id / INDEX_FILE_NAME),
+            work_bytes=measure_database(settings.code_folder / record.id / work_file.WORK_FILE_NAME),
+        )
+        for record in registry.list_workspaces(settings.code_folder).workspaces
+    ]
+
+
+def check_workspaces(settings: Settings, progress: Progress) -> str:
+    """One line on the work files. Raises Corrupt for a damaged one; a damaged index is rebuilt when it is used."""
+    from cortex.code.workspaces import registry, verification, work_file  # only where there is a workspace
+
+    listed = registry.list_workspaces(settings.code_folder)
+    problems = list(listed.unreadable)
+    for record in listed.workspaces:
+        with closing(work_file.open_work_file(settings.code_folder / record.id / work_file.WORK_FILE_NAME)) as db:
+            problems += verification.check_work_file(db, progress)[1]
+    if problems:
+        raise Corrupt("; ".join(problems[:3]), "restore a backup with `cortex restore FROM`")
+    gone = [f"; the folder of {record.name} is gone" for record in listed.workspaces if not Path(record.root).is_dir()]
+    return f"{counted(len(listed.workspaces), 'workspace')}, every work file is sound{''.join(gone)}"
+
+
+def add_work_files(settings: Settings, target: Tx) -> None:
+    """Pack the work files into the backup `target`."""
+    if count_workspaces(settings):
+        from cortex.code.workspaces.backup import pack_work_files  # only where there is a workspace
+
+        pack_work_files(settings.code_folder, target)

@@ -1,0 +1,100 @@
+"""Backup, restore, doctor and status with the files of code memory."""
+
+import asyncio
+import json
+import shutil
+from contextlib import closing
+
+import apsw
+import pytest
+from tests.repositories import CodeHome
+
+from cortex import maintenance
+from cortex.app import open_app
+from cortex.code.trees.blobs import hash_blob
+from cortex.code.workspaces import work_file
+from cortex.code.workspaces.jobs import IndexCode, ListWorkspaces
+from cortex.errors import Corrupt
+from cortex.ops.node.database_file import Backup
+from cortex.ops.node.doctor import Diagnose
+from cortex.progress import silent
+
+
+@pytest.fixture
+def work_path(repository):
+    repository.write({"a.py": "def charge(): pass\n"}).commit().ask(IndexCode())
+    repository.home.close()
+    (path,) = repository.home.settings.code_folder.glob("*/work.db")
+    keep(path, b"first")
+    return path
+
+
+def keep(path, content):
+    with closing(work_file.open_work_file(path)) as db:
+        work_file.keep_content(db, hash_blob(content, "sha1"), content)
+
+
+def holds(path, content):
+    with closing(work_file.open_work_file(path)) as db:
+        return work_file.read_content(db, hash_blob(content, "sha1")) == content
+
+
+def call(repository, request):
+    with closing(open_app(repository.home.settings, face="cli", create=True)) as app:
+        return asyncio.run(app.call(request))
+
+
+def test_status_lists_workspaces_before_any_fact_is_stored(repository, work_path):
+    (workspace,) = json.loads(repository.run_cli("status", "--json").stdout)["workspaces"]
+
+    assert ("shop", str(repository.root)) == (workspace["name"], workspace["root"])
+    assert workspace["index_bytes"] > 0
+
+
+def test_a_restore_replaces_an_open_work_file_and_keeps_what_came_since(repository, work_path, tmp_path):
+    call(repository, Backup(target=str(tmp_path / "copy.db")))
+    repository.ask(IndexCode())
+    keep(work_path, b"second")
+
+    restored = maintenance.restore(repository.home.settings, tmp_path / "copy.db", silent)
+
+    assert (1, True, False) == (restored.workspaces, holds(work_path, b"first"), holds(work_path, b"second"))
+    assert holds(tmp_path / restored.files_before[0], b"second")
+    assert 1 == repository.ask(IndexCode()).source_files
+
+
+def test_a_full_backup_brings_workspaces_to_another_home(repository, work_path, tmp_path):
+    maintenance.back_up_all(repository.home.settings, tmp_path / "all.bak", "a long passphrase", silent)
+
+    with CodeHome(tmp_path / "other") as other:
+        maintenance.restore_all(other.settings, tmp_path / "all.bak", "a long passphrase", silent)
+
+        assert ["shop"] == [record.name for record in other.ask(ListWorkspaces()).workspaces]
+        assert holds(other.settings.code_folder / work_path.parent.name / "work.db", b"first")
+
+
+def test_a_damaged_work_file_is_reported_and_a_restore_mends_it(repository, work_path, tmp_path):
+    call(repository, Backup(target=str(tmp_path / "copy.db")))
+    work_path.write_bytes(b"junk" * 4096)
+    assert ["code memory"] == [check.name for check in call(repository, Diagnose()).checks if not check.ok]
+    with pytest.raises(Corrupt, match=r"work\.db"):
+        call(repository, Backup(target=str(tmp_path / "second.db")))
+
+    maintenance.restore(repository.home.settings, tmp_path / "copy.db", silent)
+
+    assert call(repository, Diagnose()).ok
+    assert holds(work_path, b"first")
+
+
+@pytest.mark.parametrize("damage", ["workspace = '../out'", "data = zeroblob(8192)", "data = x''"])
+def test_a_backup_with_a_bad_work_file_changes_nothing(repository, work_path, tmp_path, damage):
+    call(repository, Backup(target=str(tmp_path / "copy.db")))
+    with closing(apsw.Connection(str(tmp_path / "copy.db"))) as db:
+        db.execute(f"UPDATE packed_work_file SET {damage}")
+    shutil.rmtree(work_path.parent)
+
+    with pytest.raises(Corrupt):
+        maintenance.restore(repository.home.settings, tmp_path / "copy.db", silent)
+
+    assert not work_path.exists()
+    assert [] == list(repository.home.settings.home.glob("*.before-restore-*"))
