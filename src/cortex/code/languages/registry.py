@@ -23,11 +23,12 @@ from cortex.code.languages.python.lowering import PythonLowering
 from cortex.code.languages.python.rules import PythonRules
 from cortex.code.languages.ruby.lowering import RubyLowering
 from cortex.code.languages.ruby.rules import RubyRules
-from cortex.code.languages.typed.c import CLowering, CppLowering
+from cortex.code.languages.typed.c import CLowering
+from cortex.code.languages.typed.cpp import CppLowering
 from cortex.code.languages.typed.csharp import CSharpLowering
 from cortex.code.languages.typed.java import JavaLowering
 from cortex.code.languages.typed.kotlin import KotlinLowering
-from cortex.code.languages.typed.reparsing import parse_c, parse_csharp, parse_kotlin
+from cortex.code.languages.typed.reparsing import has_unmatched_brackets, parse_c, parse_csharp, parse_kotlin
 from cortex.code.languages.typed.rules import CppRules, CRules, CSharpRules, JvmRules, KotlinRules
 from cortex.code.languages.typed.rust import RustLowering
 from cortex.code.languages.typed.rust_rules import RustRules
@@ -95,7 +96,7 @@ def lower_file(data: bytes, language: str) -> ParsedFile:
     tree = support.parse(source, language)
     parsed = support.lowering(source).run(tree.root_node)
     may_hide_units = tree.root_node.has_error if language in _MULTILINE_STRINGS else has_broken_nesting(tree)
-    if language in _PREPROCESSED or not may_hide_units:
+    if not may_hide_units or (language in _PREPROCESSED and not has_unmatched_brackets(source)):
         return parsed
     recovered = recover_tree(source, lambda text: support.parse(text, language))
     if recovered is None:

@@ -14,7 +14,7 @@ from cortex.code.resolve.evaluate.call_sites import (
     select_definition,
 )
 from cortex.code.resolve.evaluate.classes import listed_scopes
-from cortex.code.resolve.evaluate.overloads import has_rival
+from cortex.code.resolve.evaluate.overloads import has_rival, may_take_arguments
 from cortex.code.resolve.evaluate.solver import Site, Solver
 from cortex.code.resolve.evaluate.targets import find_targets
 from cortex.code.resolve.evaluate.values import UNKNOWNS
@@ -75,6 +75,13 @@ class SiteLinker:
         """Whether this call, which could not be resolved, may be one of a definition, going by its name."""
         solver, scope = self.solver, self.solver.scope(definition)
         if self.name != scope.name or not _suits_access(scope.flags, self.access):
+            return False
+        if (
+            solver.rules(self.path).overloads
+            and isinstance(self.access, ex.CallExpr)
+            and isinstance(definition, v.FunctionValue)
+            and not may_take_arguments(solver, self.access, definition)
+        ):
             return False
         if is_local(solver, definition):
             return self.path == definition.path and isinstance(self.callee, ex.NameExpr)

@@ -17,10 +17,11 @@ from cortex.code.resolve.evaluate.call_sites import (
     select_definition,
 )
 from cortex.code.resolve.evaluate.classes import list_ancestors, list_few_descendants
+from cortex.code.resolve.evaluate.members import find_foreign_base
 from cortex.code.resolve.evaluate.solver import Site, Solver
 from cortex.code.resolve.evaluate.targets import find_targets
 from cortex.code.resolve.handovers import is_handed_over, is_inert_use
-from cortex.code.resolve.hierarchy import may_dispatch, may_replace_member
+from cortex.code.resolve.hierarchy import list_overridden, may_dispatch, may_replace_member
 
 # Following a parameter means finding the callers of another function. A question does that for this many calls by
 # name, and for as many that the value was followed to. The other calls stay possible.
@@ -99,6 +100,8 @@ class _CallerFinder:
             :STAND_IN_EDGES_MAX
         ]:
             yield SiteLinker(solver, site).link(definition, "possible", "callback")
+        if "override" in solver.scope(definition).flags:
+            yield from _link_outside_dispatch(solver, definition)
         if solver.rules(definition.path).is_called_implicitly(solver.scope(definition).name):
             yield from islice(_link_instantiations(solver, definition), STAND_IN_EDGES_MAX)
 
@@ -111,6 +114,17 @@ class _CallerFinder:
             if site in self.search.flow.called and call.is_unresolved(targets):
                 self._unresolved_indirect.append(site)
         return edges
+
+
+def _link_outside_dispatch(solver: Solver, method: Definition) -> Iterator[CodeEdge]:
+    """Outside code may call a method that overrides one of its own. The unit around it stands for those calls."""
+    owners = list_declaring_classes(solver, method)
+    if not list_overridden(solver, method) and all(find_foreign_base(solver, cls) for cls in owners):
+        source, target = (
+            solver.unit_id(method.path, solver.scope(method).parent or 0),
+            solver.unit_id(method.path, method.scope),
+        )
+        yield CodeEdge(source, target, solver.form(method.path).unit(target.ordinal).line, "possible", "dispatch")
 
 
 def _link_instantiations(solver: Solver, method: Definition) -> Iterator[CodeEdge]:

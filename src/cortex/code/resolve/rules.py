@@ -72,6 +72,10 @@ class LanguageRules:
     shared_namespaces: ClassVar[bool] = False
     # Code in the namespace `a.b` sees the members of `a`. It always sees those of the root.
     nested_namespaces: ClassVar[bool] = False
+    # A called name that nothing binds is looked up in the namespaces of the arguments' classes.
+    searches_argument_namespaces: ClassVar[bool] = False
+    # The defaults of parameters may stand in a prototype instead of the definition.
+    has_prototypes: ClassVar[bool] = False
     # What a module gets by `import_all` can be imported from it in turn.
     exports_wildcards: ClassVar[bool] = True
     # `mapping.name` reads the item "name".

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import ClassVar
 
 from tree_sitter import Node
 
@@ -12,12 +11,12 @@ from cortex.code.form.scopes import ScopeFlag, Visibility
 from cortex.code.languages.expression_lowering import find_children
 from cortex.code.languages.typed.c_declarators import Declarator, read_declarator, split_qualifiers
 from cortex.code.languages.typed.c_expressions import CExpressionLowering, position_field
+from cortex.code.languages.typed.lowering import extend_unit
 from cortex.code.languages.typed.nodes import field_of, find_child, first_child, last_child
 from cortex.code.languages.typed.reparsing import FragmentParser
 from cortex.code.units import Unit
 
 _TYPE_KINDS = {"class_specifier": "class", "enum_specifier": "enum"}
-_TEST_MACROS = frozenset({"TEST", "TEST_F", "TEST_P", "TYPED_TEST", "TYPED_TEST_P"})
 
 
 class CLowering(CExpressionLowering):
@@ -29,6 +28,7 @@ class CLowering(CExpressionLowering):
         super().__init__(source)
         self.builder.share_scope()
         self._fragments = FragmentParser(source, "cpp" if self.has_classes else "c")
+        self._template: Node | None = None
         self._template_parameters: list[str] = []
         self._in_unnamed_namespace = False
         self._field_types: dict[tuple[int | None, str], Node | None] = {}
@@ -54,6 +54,11 @@ class CLowering(CExpressionLowering):
         if self.builder.units[unit.parent or 0].kind in ("class", "struct"):
             return unit.parent not in self._private_scopes
         return not self._in_unnamed_namespace and "static" not in self.read_modifiers(node)
+
+    def describe(self, unit: Unit, node: Node) -> None:
+        super().describe(unit, node)
+        if self._template is not None and self._template.end_byte - node.end_byte in (0, 1):
+            extend_unit(unit, self._template)
 
     def on_preproc_include(self, node: Node) -> None:
         self.builder.import_module(self.field_text(node, "path").strip('"<>'), node)
@@ -177,13 +182,17 @@ class CLowering(CExpressionLowering):
                 self._declare_template_parameters()
                 self.declare_parameters(declarator.function)
                 type_node = last_child(find_child(declarator.function, "trailing_return_type")) or type_node
-                pointers = "*" * sum(layer.type == "pointer_declarator" for layer in declarator.layers)
+                qualifiers = "".join(self.text(word) + " " for word in find_children(node, "type_qualifier"))
+                pointers = "".join(self.text(find_child(layer, "*", "&", "&&")) for layer in declarator.layers)
                 self.builder.declare_result(
                     self.apply_layers(self.lower_type(type_node), declarator.layers[:-1]),
-                    self.text(type_node) + pointers,
+                    qualifiers + self.text(type_node) + pointers,
                 )
+                unit = self.builder.unit
+                if type_node is not None and type_node.end_point[0] + 1 < unit.name_line:
+                    unit.signature = f"{unit.return_type} {unit.signature}"
                 if is_prototype:
-                    self.builder.unit.kind = "declaration"
+                    unit.kind = "declaration"
                 self.lower(find_child(node, "field_initializer_list"))
                 self.lower_children(body)
 
@@ -252,6 +261,9 @@ class CLowering(CExpressionLowering):
                 source or node.type == "declaration"
             ):
                 self._create_variable(node, declared, items)
+        if self.has_classes and node.type == "field_declaration" and not declarator.layers:
+            # Some constructor runs for a field. Using its class as a value makes that a possible call.
+            self.builder.call(OPAQUE, [self.builder.class_of(declared)], node, kind="operator")
         if declarator.name and declarator.name.type == "structured_binding_declarator":
             self.declare_bindings(declarator.name, value)
         else:
@@ -266,79 +278,3 @@ class CLowering(CExpressionLowering):
 
     on_union_specifier = on_enum_specifier = on_class_specifier = on_struct_specifier
     on_field_declaration = on_declaration
-
-
-class CppLowering(CLowering):
-    """Adds namespaces, templates, constructors and operators. It also reads every `.h` file."""
-
-    has_classes = True
-    operators: ClassVar = {symbol: f"operator{symbol}" for symbol in ("+", "-", "*", "/", "==", "!=", "<", "<<", ">>")}
-
-    def call_binary_operator(self, name: str, left: int, right: int, node: Node) -> None:
-        super().call_binary_operator(name, left, right, node)
-        if left and right and right != self.builder.constant("int"):
-            self.builder.invoke(self.builder.name(name, node), [left, right], node, kind="operator")
-
-    def on_namespace_definition(self, node: Node) -> None:
-        name, body = self.field_text(node, "name").replace("::", "."), field_of(node, "body")
-        if name and not find_child(node, "inline"):
-            with self.builder.namespace(name, node, body, shared=True):
-                self.lower(body)
-            return
-        before = self._in_unnamed_namespace
-        self._in_unnamed_namespace = before or not name
-        self.lower(body)
-        self._in_unnamed_namespace = before
-
-    def on_namespace_alias_definition(self, node: Node) -> None:
-        target = self.builder.shared_namespace(self.text(last_child(node)).replace("::", ".").lstrip("."))
-        self.builder.bind(self.field_text(node, "name"), target)
-
-    def on_using_declaration(self, node: Node) -> None:
-        target = last_child(node)
-        if find_child(node, "namespace", "enum"):
-            self.builder.import_all(self.lower_path(target))
-        elif self.builder.scope.kind != "class":
-            self.builder.bind(self.simple_name(target), self.lower_path(target), "file")
-
-    def on_alias_declaration(self, node: Node) -> None:
-        self.declare_alias(node, field_of(node, "name"), field_of(node, "type"), self._template_parameters)
-
-    def on_template_declaration(self, node: Node) -> None:
-        for parameter in code_children(field_of(node, "parameters")):
-            name = field_of(parameter, "declarator") or find_child(parameter, "type_identifier")
-            self._template_parameters.append(self.text(name))
-        self.lower(last_child(node))
-        self._template_parameters = []
-
-    def on_access_specifier(self, node: Node) -> None:
-        if self.text(node) == "private":
-            self._private_scopes.add(self.builder.scope.unit)
-        else:
-            self._private_scopes.discard(self.builder.scope.unit)
-
-    def on_friend_declaration(self, node: Node) -> None:
-        self.lower(find_child(node, "function_definition"))
-
-    def on_field_initializer(self, node: Node) -> None:
-        name, arguments = first_child(node), self.lower_each(last_child(node))
-        # The name is that of a base class, or of a field whose type is only known if this file has declared it.
-        if name is not None and self.simple_name(name)[:1].isupper():
-            self.construct(self.lower_named_type(name), arguments, node)
-        elif field_type := self._field_types.get((self.builder.enclosing_type(), self.text(name))):
-            self.construct(self.lower_type(field_type), arguments, node)
-        if len(arguments) == 1:
-            self.builder.store(self.builder.receiver(), self.text(name), arguments[0], node)
-
-    def on_function_definition(self, node: Node) -> None:
-        header, body = field_of(node, "declarator"), field_of(node, "body")
-        match code_children(field_of(header, "parameters")):
-            case [suite, name] if self.text(field_of(header, "declarator")) in _TEST_MACROS:
-                with (
-                    self.builder.extension(self.text(suite), self.lower_name(suite)),
-                    self.builder.function("test", self.text(name), node, name, body),
-                ):
-                    self.describe(self.builder.unit, node)
-                    self.lower_children(body)
-            case _:
-                super().on_function_definition(node)

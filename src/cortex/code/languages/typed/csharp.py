@@ -1,5 +1,6 @@
 """Lowers C#."""
 
+import re
 from typing import ClassVar
 
 from tree_sitter import Node
@@ -10,7 +11,9 @@ from cortex.code.form.scopes import ParameterKind, ScopeFlag
 from cortex.code.languages.expression_lowering import find_children
 from cortex.code.languages.typed.lowering import TypedLowering, lower_literal
 from cortex.code.languages.typed.nodes import child_after, field_of, find_child, first_child, last_child
+from cortex.code.units import Unit
 
+_SUMMARY_TAG = re.compile(r"</?(?:summary|remarks|para)>")
 INDEXER = "this[]"
 _TYPE_KINDS = {"interface_declaration": "interface", "struct_declaration": "struct", "enum_declaration": "enum"}
 
@@ -36,6 +39,10 @@ class CSharpLowering(TypedLowering):
 
     def find_annotations(self, node: Node) -> list[Node]:
         return [one for group in find_children(node, "attribute_list") for one in find_children(group, "attribute")]
+
+    def describe(self, unit: Unit, node: Node) -> None:
+        super().describe(unit, node)
+        unit.docstring = _SUMMARY_TAG.sub("", unit.docstring).strip()
 
     def split_member(self, node: Node) -> tuple[Node | None, Node | None]:
         if node.type in ("member_access_expression", "member_binding_expression"):

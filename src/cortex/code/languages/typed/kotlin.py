@@ -8,12 +8,15 @@ from cortex.code.form.scopes import ScopeFlag, Visibility
 from cortex.code.languages.expression_lowering import find_children
 from cortex.code.languages.typed.java import name_accessor
 from cortex.code.languages.typed.kotlin_expressions import TYPES, KotlinExpressionLowering
+from cortex.code.languages.typed.lowering import extend_unit
 from cortex.code.languages.typed.nodes import child_after, field_of, find_child, first_child, last_child
 from cortex.code.units import Unit
 
 
 class KotlinLowering(KotlinExpressionLowering):
     """An extension takes its receiver as the parameter `this`."""
+
+    comment_gaps = frozenset({"annotated_expression"})
 
     def __init__(self, source: bytes) -> None:
         super().__init__(source)
@@ -23,7 +26,16 @@ class KotlinLowering(KotlinExpressionLowering):
         return [self.text(modifier) for modifier in code_children(find_child(node, "modifiers"))]
 
     def find_annotations(self, node: Node) -> list[Node]:
-        return find_children(find_child(node, "modifiers"), "annotation")
+        annotations, stray = [], _find_stray_annotations(node)
+        while stray and (inner := find_child(stray, "annotated_expression")):
+            annotations += find_children(stray, "annotation")
+            stray = inner
+        return [*annotations, *filter(None, [stray]), *find_children(find_child(node, "modifiers"), "annotation")]
+
+    def describe(self, unit: Unit, node: Node) -> None:
+        super().describe(unit, node)
+        if stray := _find_stray_annotations(node):
+            extend_unit(unit, stray)
 
     def is_exported(self, node: Node, unit: Unit) -> bool:
         return {"private", "internal"}.isdisjoint(self.read_modifiers(node))
@@ -223,3 +235,9 @@ def _find_receiver_type(node: Node, name: Node | None) -> Node | None:
 def _list_base_clauses(node: Node) -> list[Node]:
     specifiers = code_children(find_child(node, "delegation_specifiers"))
     return [find_child(one, "constructor_invocation", "explicit_delegation") or one for one in specifiers]
+
+
+def _find_stray_annotations(node: Node) -> Node | None:
+    """Outside of classes the grammar may read `@Name("text")` before a declaration as an expression."""
+    previous = node.prev_sibling
+    return previous if previous and previous.type == "annotated_expression" else None

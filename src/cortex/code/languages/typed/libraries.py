@@ -107,7 +107,8 @@ RUST = StandardLibrary(
         "subject": """.clone .to_owned .to_vec .as_ref .as_mut .as_deref .as_slice .as_str .borrow .borrow_mut .cloned
             .copied .ok .ok_or .ok_or_else .or .or_else .map_err .context .with_context .take .skip .rev .filter .chain
             .peekable .by_ref .collect .entry Box.new Box.pin std::sync.Arc.new std::sync.Arc.clone std::rc.Rc.new
-            std::rc.Rc.clone std::sync.Mutex.new std::sync.RwLock.new std::cell.RefCell.new std::mem.take""",
+            std::rc.Rc.clone std::sync.Mutex.new std::sync.RwLock.new std::cell.RefCell.new std.mem.take
+            std.sync.Arc.new std.rc.Rc.new""",
         "one_element": ".unwrap .expect .unwrap_or .unwrap_or_else .unwrap_or_default",
         "one_value": ".or_insert .or_insert_with .or_default",
         "elements": """.iter .iter_mut .into_iter .drain .next .peek .find .first .last .last_mut .pop .pop_front

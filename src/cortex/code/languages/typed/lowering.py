@@ -31,6 +31,11 @@ def lower_literal(type_name: str) -> Callable[[Lowering, Node], int]:
     return lower
 
 
+def extend_unit(unit: Unit, first: Node) -> None:
+    """Let a unit begin at an attribute or template header that the grammar puts outside of its node."""
+    unit.line, unit.start_byte = first.start_point[0] + 1, first.start_byte
+
+
 class TypedLowering(ExpressionLowering):
     """A lowering in which the value of a type's node is an instance of that type."""
 
@@ -104,6 +109,8 @@ class TypedLowering(ExpressionLowering):
             flags = [*flags, "override"]
         with self.builder.function(kind, name, node, name_node, body, flags) as function:
             self.describe(self.builder.unit, node)
+            if self.builder.unit.signature.startswith("("):
+                self.builder.unit.signature = name + self.builder.unit.signature
             yield
         self.builder.bind(CONSTRUCTOR if kind == "constructor" else name, function, self.visibility_of(node))
 
@@ -202,9 +209,12 @@ class TypedLowering(ExpressionLowering):
         index: int | None = builder.scope_index
         while index is not None and (index, name) not in self._variable_types:
             index = builder.scopes[index].parent
-        if index is not None and index == builder.enclosing_type():
+        owner = builder.enclosing_type()
+        if owner is not None and index in (None, owner):
+            # A name that is not declared so far may be a field of a base, of another file or of a later line.
             builder.store(builder.receiver(), name, value, name_node)
-            return
+            if index is not None:
+                return
         previous = self.lower_name(name_node)
         if index is not None and builder.scopes[index].kind != "class":
             declared = self._variable_types[index, name]

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from tree_sitter import Node, Parser, Range, Tree
 
-from cortex.syntax.parsing import load_grammar, parse_source
+from cortex.syntax.parsing import count_broken_bytes, load_grammar, parse_source
 
 FRAGMENT_BYTES_MAX = 64 * 1024
 # Nested macros are parsed once for each level. All fragments together may be this many times the size of the file.
@@ -31,14 +31,22 @@ _ATTRIBUTE_MACROS = re.compile(
             rb"^(%s)[ \t\r]*$(?!\n\w+ ?\()" % _MACRO,  # BEGIN_NAMESPACE
             rb"^[ \t]*(?:(Q_OBJECT)\b|(signals:|Q_SIGNALS:)|\w+ (slots|Q_SLOTS):)",
             rb"\bva_arg ?\(\*?\w+(,[\w *]+)\)",
+            rb"\((\w+::)\*\w+\)",  # void (Cart::*method)()
+            rb"^[ \t]+(\w{0,40}(?:for_?each|FOR_?EACH)\w{0,40} ?%s)(?=\s*\{)" % _ARGUMENTS,
             rb"\bnew [\w:]+ ?(\*+)\[",
         ]
     ),
     re.MULTILINE,
 )
 _TRAILING_MACRO = re.compile(
-    rb"%s|^[ \t]*(?:if|else|for|while|return|case)\b.*|[a-z_)\]]\s+(%s(?:%s)?)(?=\s*(?:[;{,]|: |override))"
-    % (_DIRECTIVE, _MACRO, _ARGUMENTS),
+    b"|".join(
+        [
+            _DIRECTIVE,
+            rb"^[ \t]*(?:if|else|for|while|return|case)\b.*",
+            rb"(?:[)\]]|const)\s+(%s(?:%s)?)(?=\s*(?:[;{]|: |override))" % (_MACRO, _ARGUMENTS),  # f() NO_THROW;
+            rb"\b((?:[A-Z]+_){0,3}(?:GUARDED_BY%s|UNUSED\b(?!\())|__(?:unused|user|iomem)\b)" % _ARGUMENTS,
+        ]
+    ),
     re.MULTILINE,
 )
 _KEYWORD_MACRO = re.compile(
@@ -48,6 +56,11 @@ _DIRECTIVE_OR_WORD = re.compile(rb"%s|(\w+)" % _DIRECTIVE, re.MULTILINE)
 _SOFT_KEYWORD = re.compile(
     rb"\b(?:inline|open|data|value|inner|sealed|final|actual|expect|operator|annotation|suspend)(?= =|\.)"
 )
+_NOT_CODE = re.compile(rb"""%s|//.*|/\*(?s:.*?)(?:\*/|\Z)|"(?:\\.|[^"\n])*"?|'\\?.'""" % _DIRECTIVE, re.MULTILINE)
+# From the brace that opens a function to the one in the first column, if there is one. Labels need no indentation.
+_INDENTED_BODY = re.compile(rb"(?:(?<=\) )|(?<=const )|(?<=[\n)]))\{\r?\n(?:(?:[ \t\r#/].*|\w+:\r?|)\n)*+(\}(?!;))?")
+_MEMBER_HEADER = re.compile(rb"[ \t]++(?:\{|\w[^(\n]*\()")
+_EMPTY_DEFAULT = re.compile(rb"= \{\}(?=[,)])")
 _CLOSING_SPACE = re.compile(rb"(?<=[^\s{;,]) (?=\})")
 
 
@@ -74,7 +87,24 @@ class FragmentParser:
 def parse_c(source: bytes, language: str) -> Tree:
     """Parse C or C++ without a preprocessor."""
     source = _CLASS_MACRO.sub(_blank_groups, _flatten_conditionals(source))
-    return _parse_best(source, language, _blank_attribute_macros)
+    tree = _parse_best(source, language, _blank_attribute_macros)
+    if tree.root_node.has_error and has_unmatched_brackets(source):
+        return _parse_best(_INDENTED_BODY.sub(_blank_unfinished_body, source), language, _blank_attribute_macros)
+    return tree
+
+
+def _blank_unfinished_body(body: re.Match[bytes]) -> bytes:
+    """Leave one stray character, so that the function still has a syntax error."""
+    is_member = _MEMBER_HEADER.match(body.string, body.string.rfind(b"\n", 0, body.start()) + 1)
+    if not body[1] or is_member or not has_unmatched_brackets(body[0]):
+        return body[0]
+    return b"{" + body[0][1:-1].translate(_SPACES).replace(b" ", b"@", 1) + b"}"
+
+
+def has_unmatched_brackets(source: bytes) -> bool:
+    """Whether C or C++ is really unfinished. Most of its syntax errors only come from macros."""
+    code = _NOT_CODE.sub(b"", _flatten_conditionals(source))
+    return not _is_balanced(code) or code.count(b"(") != code.count(b")")
 
 
 def parse_csharp(source: bytes, language: str) -> Tree:
@@ -97,22 +127,11 @@ def _parse_best(source: bytes, language: str, rewrite: Callable[[bytes], bytes])
     tree = parse_source(source, language)
     if not tree.root_node.has_error or (rewritten := rewrite(source)) == source:
         return tree
-    return min(tree, parse_source(rewritten, language), key=_count_broken_bytes)
-
-
-def _count_broken_bytes(tree: Tree) -> int:
-    count, pending = 0, [tree.root_node]
-    while pending:
-        node = pending.pop()
-        broken = [child for child in node.children if child.has_error]
-        if node.is_error:
-            count += node.end_byte - node.start_byte
-        count += node.has_error and not broken
-        pending += broken
-    return count
+    return min(tree, parse_source(rewritten, language), key=count_broken_bytes)
 
 
 def _blank_attribute_macros(source: bytes) -> bytes:
+    source = _EMPTY_DEFAULT.sub(b"= 00", source)
     if keywords := set(_KEYWORD_MACRO.findall(source)):
         source = _DIRECTIVE_OR_WORD.sub(lambda word: _blank_groups(word) if word[1] in keywords else word[0], source)
     return _TRAILING_MACRO.sub(_blank_groups, _ATTRIBUTE_MACROS.sub(_blank_groups, source))
@@ -154,5 +173,5 @@ def _flatten_conditionals(source: bytes) -> bytes:
     return bytes(text)
 
 
-def _is_balanced(text: bytearray) -> bool:
+def _is_balanced(text: bytes | bytearray) -> bool:
     return text.count(b"{") == text.count(b"}")

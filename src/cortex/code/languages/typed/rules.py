@@ -127,6 +127,8 @@ class CppRules(TypedRules):
 
     family = "c"
     library = libraries.CPP
+    has_prototypes = True
+    searches_argument_namespaces = True
     nested_namespaces = True
     protocols: ClassVar = {"call": ("operator()",), "dereference": ("operator->",)}
     implicit_methods = frozenset({"begin", "end"})

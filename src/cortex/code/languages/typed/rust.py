@@ -8,6 +8,7 @@ from cortex.code.form.expressions import OPAQUE
 from cortex.code.form.lowering import code_children
 from cortex.code.form.scopes import FormScope, ScopeFlag
 from cortex.code.languages.expression_lowering import find_children
+from cortex.code.languages.typed.lowering import extend_unit
 from cortex.code.languages.typed.nodes import field_of, find_child, first_child
 from cortex.code.languages.typed.rust_expressions import RustExpressionLowering
 from cortex.code.units import Unit
@@ -50,8 +51,7 @@ class RustLowering(RustExpressionLowering):
     def describe(self, unit: Unit, node: Node) -> None:
         super().describe(unit, node)
         if unit.decorators:
-            first = self._find_attribute_items(node)[0]
-            unit.line, unit.start_byte = first.start_point[0] + 1, first.start_byte
+            extend_unit(unit, self._find_attribute_items(node)[0])
 
     def on_attribute(self, node: Node) -> None:
         self.lower_field(node, "arguments")

@@ -48,7 +48,13 @@ class RustExpressionLowering(TypedLowering):
 
     def on_macro_invocation(self, node: Node) -> int:
         name = self.simple_name(field_of(node, "macro"))
-        self.builder.invoke(self.builder.name(name + "!", node), [], node)
+        qualifier = field_of(field_of(node, "macro"), "path")
+        macro = (
+            self.builder.attribute(self.lower_path(qualifier), name + "!", node)
+            if qualifier
+            else self.builder.name(name + "!", node)
+        )
+        self.builder.invoke(macro, [], node)
         value = OPAQUE if name in _QUOTING_MACROS else self.lower_tokens(find_child(node, "token_tree"))
         if name == "format":
             return self.builder.constant("string")
@@ -129,13 +135,17 @@ class RustExpressionLowering(TypedLowering):
             self._declare_pattern(parts[0], self.builder.element(value))
             return
         named, qualifier = self.lower_path(path), field_of(path, "path")
-        if self.simple_name(qualifier)[:1].isupper():
-            owner, prefix = self.builder.instance(self.lower_path(qualifier)), self.simple_name(path) + "."
-        else:
-            owner, prefix = OPAQUE if self.text(path) == "Err" else self.builder.instance(named), ""
+        names_enum = self.simple_name(qualifier)[:1].isupper()
+        enum = self.builder.instance(self.lower_path(qualifier)) if names_enum else value
         for position, part in enumerate(parts):
             name = field_of(part, "name") if part.type == "field_pattern" else None
-            field = self.builder.attribute(owner, prefix + (self.text(name) or str(position)), part)
+            key, field = self.text(name) or str(position), OPAQUE
+            if self.text(path) != "Err":
+                # A bare name is that of a struct, or of an imported variant.
+                of_struct = OPAQUE if names_enum else self.builder.attribute(self.builder.instance(named), key, part)
+                field = self.builder.declared(
+                    of_struct, self.builder.attribute(enum, f"{self.simple_name(path)}.{key}", part)
+                )
             self._declare_pattern(field_of(part, "pattern") or name or part, field)
 
     def on_if_expression(self, node: Node) -> int:
@@ -196,7 +206,10 @@ class RustExpressionLowering(TypedLowering):
         )
 
     def on_scoped_identifier(self, node: Node) -> int:
-        return self.lower_path(node)
+        qualifier = field_of(node, "path")
+        return (
+            self.lower_path(field_of(node, "name"), self.lower_path(qualifier)) if qualifier else self.lower_path(node)
+        )
 
     on_let_condition = on_let_declaration
     on_array_type = on_array_expression

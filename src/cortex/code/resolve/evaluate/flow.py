@@ -94,7 +94,7 @@ class ValueFlow:
     def _follow_container(self, path: str, index: int, consumer: int, ahead: int) -> None:
         form, rules = self.solver.form(path), self.solver.rules(path)
         expression = form.expression(consumer)
-        if not isinstance(expression, ex.AttributeExpr):
+        if not isinstance(expression, ex.AttributeExpr) or expression.name in rules.invoking_methods:
             self.add(path, consumer, ahead)
         elif "." + expression.name in rules.library_results:
             self.add(path, consumer, ahead + 1)

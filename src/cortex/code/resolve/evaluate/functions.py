@@ -30,12 +30,17 @@ def _evaluate_binding(solver: Solver, binding: v.BindingValue) -> Values:
 def read_bindings(solver: Solver, found: Values) -> Values:
     """Evaluate the bindings that a look-up has found, and run the properties among them."""
     values = evaluate_bindings(solver, found)
-    members = [one for one in values if isinstance(one, v.FunctionValue) and one.receiver is not None]
+    members = [one for one in values if isinstance(one, v.FunctionValue) and is_accessor_bound(solver, one)]
     getters = [one for one in members if "property" in solver.scope(one).flags]
     setters = [one for one in members if "setter" in solver.scope(one).flags]
     if not getters and not setters:
         return values
     return values.difference(getters, setters) | unite([find_result(solver, getter) for getter in getters])
+
+
+def is_accessor_bound(solver: Solver, function: v.FunctionValue) -> bool:
+    """Whether reading a function runs it if it is a property. Some languages have properties outside of classes."""
+    return function.receiver is not None or solver.rules(function.path).implicit_extensions
 
 
 def find_protocol_methods(solver: Solver, owner: v.AbstractValue, protocol: str) -> list[v.FunctionValue]:

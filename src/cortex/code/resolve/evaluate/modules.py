@@ -18,6 +18,7 @@ from cortex.code.resolve.evaluate.values import (
     Values,
     only,
 )
+from cortex.code.resolve.rules import LanguageRules
 
 _FILES_READ_DIRECTLY_MAX = 3
 _ALIASES_MAX = 64
@@ -37,7 +38,17 @@ def find_module_member(solver: Solver, module: ModuleValue | ScopeValue, name: s
                 pending.append(exported)
     if isinstance(module, ModuleValue) and (submodule := module.rules.find_submodule(module.module, name)) is not None:
         return only(ModuleValue(module.rules, submodule))
-    return NOTHING
+    return find_unimported(solver, module.rules, module.module, name) if isinstance(module, ModuleValue) else NOTHING
+
+
+def find_unimported(solver: Solver, rules: LanguageRules, path: str, name: str) -> Values:
+    """The definitions that a file sees without importing them, such as macros."""
+    files = rules.find_defining_files(path, name)
+    return frozenset(
+        BindingValue(file, one.expression)
+        for file in files
+        for one in solver.form(file).scope(0).bindings.get(name, ())
+    )
 
 
 @structure_query

@@ -8,9 +8,9 @@ from cortex.code.resolve.evaluate.bindings import assigned_expression, reaching_
 from cortex.code.resolve.evaluate.functions import evaluate_bindings, read_bindings
 from cortex.code.resolve.evaluate.generics import find_receivers
 from cortex.code.resolve.evaluate.members import find_defined_member, find_members
-from cortex.code.resolve.evaluate.modules import find_module, find_module_member, find_namespace_member
+from cortex.code.resolve.evaluate.modules import find_module, find_module_member, find_namespace_member, find_unimported
 from cortex.code.resolve.evaluate.solver import Solver, value_query
-from cortex.code.resolve.evaluate.static.extensions import find_extension_functions
+from cortex.code.resolve.evaluate.static.extensions import find_by_arguments, find_extension_functions
 from cortex.code.resolve.evaluate.static.namesakes import may_be_called, select_by_use
 from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, Values, only, unite
 
@@ -25,6 +25,8 @@ def look_up(solver: Solver, path: str, index: int, expression: NamedExpression) 
         return _look_up_import(solver, path, expression)
     if isinstance(expression, ex.NameExpr):
         found = _look_up_name(solver, path, index, expression)
+        if found == UNKNOWN and expression.is_called and solver.rules(path).searches_argument_namespaces:
+            found = find_by_arguments(solver, path, index, expression.name) or found
     else:
         owners = solver.evaluate(path, expression.owner)
         found = find_members(solver, owners, expression.name, path)
@@ -32,7 +34,8 @@ def look_up(solver: Solver, path: str, index: int, expression: NamedExpression) 
             extensions := find_extension_functions(solver, owners, expression.name, path)
         ):
             members = frozenset(one for one in found if isinstance(one, v.BindingValue))
-            found = members | (extensions - UNKNOWN) | (owners & v.UNKNOWNS) or UNKNOWN
+            added = NOTHING if members and not solver.rules(path).inherits_overloads else extensions - UNKNOWN
+            found = members | added | (owners & v.UNKNOWNS) or UNKNOWN
     return select_by_use(solver, path, expression, found) if solver.rules(path).overloads else found
 
 
@@ -186,14 +189,9 @@ def _find_global(solver: Solver, path: str, name: str) -> Values:
 
 
 def _find_without_import(solver: Solver, path: str, name: str) -> Values:
-    """What other files make visible: by a global import, by being included, or as a macro."""
+    """What other files make visible: by a global import, or as a macro."""
     rules = solver.rules(path)
     for site in solver.listed(keys.GLOBAL_IMPORTS, path) if rules.shared_namespaces else ():
         if found := _find_visible_members(solver, solver.evaluate(*site), name, path):
             return found
-    files = rules.find_defining_files(path, name)
-    return frozenset(
-        v.BindingValue(file, one.expression)
-        for file in files
-        for one in solver.form(file).scope(0).bindings.get(name, ())
-    )
+    return find_unimported(solver, rules, path, name)

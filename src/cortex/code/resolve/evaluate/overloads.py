@@ -46,6 +46,14 @@ def list_parameter_types(solver: Solver, function: v.FunctionValue) -> list[Valu
     return [solver.evaluate(function.path, parameter.declared) for parameter in solver.scope(function).parameters]
 
 
+def may_take_arguments(solver: Solver, call: ex.CallExpr, function: v.FunctionValue) -> bool:
+    """Whether the number of arguments suits a function, which may or may not get its receiver among them."""
+    parameters, count = solver.scope(function).parameters, len(call.arguments) + len(call.keywords)
+    required = sum(one.kind == "positional" and one.default is None for one in parameters)
+    is_enough = count >= required or solver.rules(function.path).has_prototypes
+    return is_enough and (count <= len(parameters) or any(one.kind == "rest" for one in parameters))
+
+
 def has_rival(solver: Solver, function: v.FunctionValue, chosen: Values) -> bool:
     """Whether an overload with other parameters was chosen too, of which only one is really called."""
     return any(

@@ -8,7 +8,12 @@ from cortex.code.form.encoding import Form
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.arguments import list_arguments
 from cortex.code.resolve.evaluate.bindings import assigned_expression
-from cortex.code.resolve.evaluate.functions import evaluate_bindings, find_protocol_methods, run_protocol
+from cortex.code.resolve.evaluate.functions import (
+    evaluate_bindings,
+    find_protocol_methods,
+    is_accessor_bound,
+    run_protocol,
+)
 from cortex.code.resolve.evaluate.members import find_defined_member, find_foreign_base
 from cortex.code.resolve.evaluate.names import look_up
 from cortex.code.resolve.evaluate.overloads import choose_overloads
@@ -53,7 +58,7 @@ def _find_accessors(
         one
         for one in evaluate_bindings(solver, look_up(solver, path, index, access))
         if isinstance(one, v.UnknownValue)
-        or (isinstance(one, v.FunctionValue) and one.receiver and flag in solver.scope(one).flags)
+        or (isinstance(one, v.FunctionValue) and is_accessor_bound(solver, one) and flag in solver.scope(one).flags)
     )
 
 

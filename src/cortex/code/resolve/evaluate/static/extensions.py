@@ -5,6 +5,7 @@ from cortex.code.form import keys
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.classes import find_owners, list_ancestors, list_types, listed_scopes
 from cortex.code.resolve.evaluate.members import find_foreign_base
+from cortex.code.resolve.evaluate.modules import find_namespace_member
 from cortex.code.resolve.evaluate.overloads import CONVERSION, MISMATCH, rate_argument
 from cortex.code.resolve.evaluate.solver import FOLLOWED_FILES_MAX, Solver, structure_query, value_query
 from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, Values, only, unite
@@ -51,7 +52,9 @@ def _is_private(solver: Solver, function: v.ScopeValue) -> bool:
 def _bind_receiver(solver: Solver, function: v.ScopeValue, owner: v.AbstractValue) -> Values:
     result = NOTHING
     for declared in solver.evaluate_all(function.path, [one.declared for one in solver.scope(function).parameters[:1]]):
-        cost = rate_argument(solver, function.path, declared, owner)
+        cost = rate_argument(
+            solver, function.path, _replace_by_bound(solver, declared), _replace_by_bound(solver, owner)
+        )
         # How outside types derive from each other is not known.
         is_derived = isinstance(owner, v.InstanceValue) and find_foreign_base(solver, owner.type) is not None
         if isinstance(declared, v.OutsideValue) and cost >= CONVERSION:
@@ -59,6 +62,27 @@ def _bind_receiver(solver: Solver, function: v.ScopeValue, owner: v.AbstractValu
         elif cost < (CONVERSION if isinstance(declared, v.ConstantValue) else MISMATCH):
             return only(v.FunctionValue(function.path, function.scope, owner))
     return result
+
+
+def find_by_arguments(solver: Solver, path: str, callee: int, name: str) -> Values:
+    """The functions of a name in the namespaces of the classes that a call passes."""
+    calls = [
+        one
+        for one in map(solver.form(path).expression, solver.form(path).consumers(callee))
+        if isinstance(one, ex.CallExpr)
+    ]
+    namespaces = {
+        solver.form(cls.path).scope(solver.scope(cls).parent or 0).namespace
+        for call in calls
+        for cls in list_types(solver.evaluate_all(path, call.arguments))
+        if isinstance(cls, v.ClassValue)
+    }
+    return unite([find_namespace_member(solver, namespace, name, path) for namespace in namespaces if namespace])
+
+
+def _replace_by_bound(solver: Solver, value: v.AbstractValue) -> v.AbstractValue:
+    bounds = solver.evaluate(value.path, value.bound) if isinstance(value, v.TypeVariableValue) else NOTHING
+    return next(iter(bounds)) if len(bounds) == 1 and isinstance(next(iter(bounds)), v.InstanceValue) else value
 
 
 @value_query
