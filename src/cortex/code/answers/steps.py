@@ -17,7 +17,7 @@ WALKED_UNITS_MAX = 2_000
 GUESSES_FOLLOWED_MAX = 10
 _CODE_CHARS_MAX = 100
 # Possible edges of these kinds rest on more than a name.
-_REASONED_RELATIONS = ("dispatch", "callback", "override", "decorated")
+_REASONED_RELATIONS = ("dispatch", "callback", "override", "decorated", "overload")
 _GUESSES_NOTE = "Possible edges of very common names were not followed further."
 
 

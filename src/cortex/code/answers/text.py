@@ -25,6 +25,7 @@ _RELATION_WORDS = {
     "decorated": "through a decorator",
     "inherit": "subtype",
     "read": "use",
+    "overload": "or another overload",
     "type_import": "import of types",
     "call": "",
     "instantiate": "",
