@@ -101,7 +101,7 @@ class ResolverCache:
         with self._lock:
             self.forms, self.form_bytes = OrderedDict(), 0
             for table in list(self._tables):
-                table.clear()
+                table.shrink(0)
 
 
 PROCESS_CACHE = ResolverCache()
