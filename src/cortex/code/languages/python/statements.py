@@ -46,6 +46,8 @@ class PythonStatements(PythonCalls):
             self._declare("type", targets[0], alias, node)
             return
         declared = self.lower_annotation(annotation)
+        if self.builder.scope.bases and right is not None and self._is_enum_member(self.text(targets[0])):
+            value = self.builder.receiver()
         for target in targets:
             self._declare(
                 "field" if self.builder.scope.kind == "class" else "variable",
@@ -55,6 +57,10 @@ class PythonStatements(PythonCalls):
             )
             if declared:
                 self.declared_types[self.builder.scope_index, self.text(target)] = declared
+
+    def _is_enum_member(self, name: str) -> bool:
+        bases = [last_name(self.builder.expressions.__getitem__, base) for base in self.builder.scope.bases]
+        return not name.startswith("_") and any(base.endswith(("Enum", "Flag")) for base in bases)
 
     def _lower_alias(self, assignment: Node, right: Node, value: int) -> int:
         """The type that a top-level assignment defines; OPAQUE if it is an ordinary one."""

@@ -7,6 +7,8 @@ from cortex.code.form.access_paths import access_path
 from cortex.code.form.encoding import Form
 from cortex.code.form.scopes import END_OF_FILE, FormBlock, FormScope, NameBinding
 
+_NAMING = (ex.NameExpr, ex.AttributeExpr, ex.DefinitionExpr, ex.ImportExpr, ex.DeclaredExpr)
+
 
 def enclosing_blocks(form: Form, block: int) -> dict[int, FormBlock]:
     """A block and those around it, without the scope's body."""
@@ -94,3 +96,14 @@ def reads_top_level(form: Form, use: ex.NameExpr) -> bool:
             return False
         scope = form.scope(scope.parent)
     return True
+
+
+def is_computed_variable(form: Form, use: ex.NameExpr) -> bool:
+    """Whether a name is a parameter or a function's own variable that no definition, import or plain alias sets."""
+    scope = form.scope(use.scope)
+    bindings = scope.bindings.get(use.name) if scope.kind == "function" else None
+    if not bindings or bindings[-1].visibility == "block":
+        return False
+    value = assigned_expression(form, bindings[-1].expression)
+    is_decorated = isinstance(value, ex.CallExpr) and value.kind == "decorate"
+    return not is_decorated and not isinstance(value, _NAMING)

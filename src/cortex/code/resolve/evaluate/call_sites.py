@@ -6,6 +6,7 @@ from itertools import chain
 from cortex.code.form import expressions as ex
 from cortex.code.form.access_paths import last_name
 from cortex.code.resolve.evaluate import values as v
+from cortex.code.resolve.evaluate.bindings import is_computed_variable
 from cortex.code.resolve.evaluate.calls import names_own_class
 from cortex.code.resolve.evaluate.classes import find_owners, list_descendants, list_parts
 from cortex.code.resolve.evaluate.flow import ValueFlow
@@ -139,7 +140,15 @@ class CallSearch:
             return False
         if isinstance(consumer, ex.CallExpr) and last_name(read, consumer.callee) in solver.rules(path).type_tests:
             return False
-        is_attribute = isinstance(read(use), ex.AttributeExpr)
+        expression = read(use)
+        if (
+            isinstance(expression, ex.NameExpr)
+            and not is_local(solver, definition)
+            and is_computed_variable(solver.form(path), expression)
+        ):
+            # If the variable holds the definition, the flow arrives here from where that is named.
+            return False
+        is_attribute = isinstance(expression, ex.AttributeExpr)
         values = solver.evaluate(path, use) if is_attribute else solver.evaluate_directly(path, use)
         if is_attribute and not isinstance(consumer, ex.AttributeExpr) and not values.isdisjoint(v.UNKNOWNS):
             self.doubtful_escapes.append((path, use))

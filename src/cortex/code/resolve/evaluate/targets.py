@@ -4,10 +4,9 @@ from msgspec.structs import replace
 
 from cortex.code.form import expressions as ex
 from cortex.code.form import keys
-from cortex.code.form.encoding import Form
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.arguments import list_arguments
-from cortex.code.resolve.evaluate.bindings import assigned_expression
+from cortex.code.resolve.evaluate.bindings import is_computed_variable
 from cortex.code.resolve.evaluate.functions import (
     evaluate_bindings,
     find_protocol_methods,
@@ -127,7 +126,7 @@ def _find_callbacks(solver: Solver, path: str, call: ex.CallExpr, targets: Value
 def _find_named_functions(solver: Solver, path: str, index: int) -> Values:
     """The functions that an argument defines or names, in the role `passed`. Other arguments are not evaluated."""
     argument = solver.form(path).expression(index)
-    if isinstance(argument, ex.NameExpr) and _is_computed_variable(solver.form(path), argument):
+    if isinstance(argument, ex.NameExpr) and is_computed_variable(solver.form(path), argument):
         return NOTHING
     if isinstance(argument, ex.NameExpr | ex.AttributeExpr) and not solver.files_mentioning(
         keys.DEFINITION + argument.name, path
@@ -135,10 +134,3 @@ def _find_named_functions(solver: Solver, path: str, index: int) -> Values:
         return NOTHING
     values = solver.evaluate_directly(path, index)
     return frozenset(replace(one, role="passed") for one in values if isinstance(one, v.FunctionValue))
-
-
-def _is_computed_variable(form: Form, use: ex.NameExpr) -> bool:
-    bindings = form.scope(use.scope).bindings.get(use.name) if use.scope else None
-    if not bindings or form.listed(keys.DEFINITION + use.name):
-        return False
-    return not isinstance(assigned_expression(form, bindings[-1].expression), (*_FUNCTION_ARGUMENTS, ex.ImportExpr))
