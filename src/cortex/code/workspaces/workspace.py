@@ -61,7 +61,7 @@ class Workspace(Resident):
         self.trees = OpenTrees(Path(record.root), settings.folder, read_kept, watch=watch)
         # The most recently used is last.
         self._views: dict[Tree, IndexedTree] = {}
-        self._work_identity = identify_file(self.folder / work_file.WORK_FILE_NAME)
+        self._work_identity = self._identify_work_file()
         self._chores: Iterator[None] | None = None
         self._jobs = 0
 
@@ -69,7 +69,7 @@ class Workspace(Resident):
         """Whether it must be opened again: it was renamed, moved or restored, or became a repository."""
         return (
             (record.name, record.root) != (self.record.name, self.record.root)
-            or identify_file(self.folder / work_file.WORK_FILE_NAME) != self._work_identity
+            or self._identify_work_file() != self._work_identity
             or find_git_folders(self.trees.root) != self.trees.git_folders
         )
 
@@ -213,6 +213,10 @@ class Workspace(Resident):
         self._release_surplus()
         self.index.close()
         self.work_db.close(force=True)
+
+    def _identify_work_file(self) -> object:
+        """A restore overwrites the file in place, which changes its schema version and not its inode."""
+        return identify_file(self.folder / work_file.WORK_FILE_NAME), self.work_db.pragma("schema_version")
 
     def _announce(self, tree: DiskTree, changes: Sequence[SeenChange]) -> None:
         if changes:
