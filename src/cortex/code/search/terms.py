@@ -91,8 +91,10 @@ def _stem_word(word: str) -> str:
         return word
     spelled_out = _ABBREVIATIONS.get(word) or _ABBREVIATIONS.get(word.removesuffix("s"), word)
     with _stemming:
-        tokens = _open_stemmer()(spelled_out.encode(), apsw.FTS5_TOKENIZE_DOCUMENT, None)
-    return "".join([stem for _start, _end, *stems in tokens for stem in stems]) or word
+        tokens = _open_stemmer()(
+            spelled_out.encode(), apsw.FTS5_TOKENIZE_DOCUMENT, None, include_offsets=False, include_colocated=False
+        )
+    return "".join(map(str, tokens)) or word
 
 
 @cache
