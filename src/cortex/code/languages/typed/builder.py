@@ -49,6 +49,10 @@ class TypedBuilder(FormBuilder):
         if owner is not None and self.scopes[owner].bases:
             self.call(self.receiver("super"), [], node, kind="operator")
 
+    def hand_over(self, value: int, node: Node) -> None:
+        """Give a value to code that is not followed. A function or class is then possibly called from here."""
+        self.call(OPAQUE, [value], node, kind="operator")
+
     def mark_called(self, index: int) -> int:
         """Say that a name means a function, where a variable may have the same name."""
         if isinstance(name := self.expressions[index], ex.NameExpr | ex.AttributeExpr):

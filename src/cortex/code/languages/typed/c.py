@@ -262,8 +262,8 @@ class CLowering(CExpressionLowering):
             ):
                 self._create_variable(node, declared, items)
         if self.has_classes and node.type == "field_declaration" and not declarator.layers:
-            # Some constructor runs for a field. Using its class as a value makes that a possible call.
-            self.builder.call(OPAQUE, [self.builder.class_of(declared)], node, kind="operator")
+            # Some constructor runs for a field.
+            self.builder.hand_over(self.builder.class_of(declared), node)
         if declarator.name and declarator.name.type == "structured_binding_declarator":
             self.declare_bindings(declarator.name, value)
         else:

@@ -6,7 +6,7 @@ from typing import ClassVar
 
 from tree_sitter import Node
 
-from cortex.code.form.expressions import OPAQUE
+from cortex.code.form.expressions import OPAQUE, ConstantExpr
 from cortex.code.form.lowering import Lowering, code_children
 from cortex.code.form.scopes import ParameterKind, ScopeFlag, Visibility
 from cortex.code.languages.comments import read_doc_comment
@@ -16,6 +16,8 @@ from cortex.code.languages.typed.nodes import field_of, first_child
 from cortex.code.units import Unit
 
 CONSTRUCTOR = "<init>"
+# Each read of a variable looks at its assignments, so further ones are not followed.
+ASSIGNMENTS_MAX = 40
 _COMPARISONS = frozenset({"==", "!=", "<", ">", "<=", ">=", "===", "!==", "&&", "||"})
 _FALLBACKS = frozenset({"??", "?:"})
 _SHORT_CIRCUITS = _FALLBACKS | {"&&", "||"}
@@ -216,13 +218,15 @@ class TypedLowering(ExpressionLowering):
             if index is not None:
                 return
         previous = self.lower_name(name_node)
-        if index is not None and builder.scopes[index].kind != "class":
-            declared = self._variable_types[index, name]
-            builder.assign(
-                name, builder.declared(declared, value) if declared else self.builder.join([previous, value])
-            )
-            if builder.scopes[index].kind != "function":
-                bindings = builder.scopes[index].bindings[name]
+        if index is None or builder.scopes[index].kind == "class":
+            return
+        scope, declared = builder.scopes[index], self._variable_types[index, name]
+        bindings = scope.bindings[name]
+        if len(bindings) > ASSIGNMENTS_MAX:
+            builder.hand_over(value, name_node)
+        elif not isinstance(builder.expressions[declared], ConstantExpr):
+            builder.assign(name, builder.declared(declared, value) if declared else builder.join([previous, value]))
+            if scope.kind != "function":
                 bindings[-1].visibility = bindings[0].visibility
 
     def split_member(self, node: Node) -> tuple[Node | None, Node | None]:

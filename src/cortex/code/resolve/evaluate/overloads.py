@@ -77,7 +77,8 @@ def _rate_function(solver: Solver, path: str, call: ex.CallExpr, function: v.Fun
     matches = match_arguments(solver, call, function)
     filled = {position for _, position in matches} | set(range(count_bound_parameters(solver, function)))
     unfilled = [parameter for position, parameter in enumerate(parameters) if position not in filled]
-    if None in filled:
+    by_position = {position for _, position in matches[: len(call.arguments)]}
+    if None in filled or any(position in by_position for _, position in matches[len(call.arguments) :]):
         return 2 * _WRONG_COUNT
     scope = solver.scope(function)
     cost = len(unfilled) + _REST * any(parameter.kind == "rest" for parameter in parameters)
