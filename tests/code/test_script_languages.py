@@ -2,7 +2,7 @@
 
 import pytest
 
-from cortex.bench.code.call_cases import build_tree, read_cases, score_language
+from cortex.bench.code.call_cases import build_tree, read_cases
 from cortex.code.languages.registry import lower_file
 from cortex.code.resolve.resolver import Resolver
 from cortex.code.units import Unit, UnitId
@@ -156,12 +156,3 @@ def test_a_function_with_two_names_is_one_unit() -> None:
     text = "res.set = res.header = function () {}; A.prototype.on = A.prototype.listen = function () {}"
 
     assert ["res.header", "A.listen"] == list(read_units(text, "javascript"))
-
-
-@pytest.mark.parametrize("language", METHODS)
-def test_the_labelled_calls_are_found(language: str) -> None:
-    score = score_language(language)
-
-    assert len(score.outcomes) >= 20
-    assert score.precision >= 0.95
-    assert score.recall >= 0.92

@@ -14,6 +14,7 @@ from cortex.code.languages.python.annotations import AnnotationLowering
 _UNPACKING = frozenset({"pattern_list", "tuple_pattern", "list_pattern", "tuple", "list"})
 _STARRED = frozenset({"list_splat_pattern", "list_splat"})
 _DIGITS_MAX = 9
+_NARROWING_BYTES_MAX = 1000
 _OPERATIONS = frozenset(
     {"binary_operator", "comparison_operator", "unary_operator", "not_operator", "parenthesized_expression"}
 )
@@ -215,6 +216,8 @@ class PythonExpressions(Lowering):
 
     def narrow(self, condition: Node | None) -> None:
         """Give a local variable the class that `isinstance` has found, for the rest of the open block."""
+        if condition is None or condition.end_byte - condition.start_byte > _NARROWING_BYTES_MAX:
+            return
         while (
             condition is not None
             and condition.type == "boolean_operator"

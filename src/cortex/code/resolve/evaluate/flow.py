@@ -77,19 +77,43 @@ class ValueFlow:
             case ex.StoreExpr():
                 self._follow_name(path, expression.name, 0, ahead)
             case ex.StoreItemExpr():
-                owner = form.expression(expression.owner)
-                is_local = isinstance(owner, ex.NameExpr) and owner.name in form.scope(owner.scope).bindings
-                scope = owner.scope if isinstance(owner, ex.NameExpr) and is_local else 0
-                self._follow_name(path, last_name(form.expression, expression.owner), scope, ahead)
+                self._follow_item(path, expression.owner, ahead)
             case ex.ParameterExpr():
                 self._follow_name(
                     path, form.scope(expression.scope).parameters[expression.position].name, expression.scope, ahead
                 )
             case ex.ReturnExpr():
-                function = form.scope(expression.scope)
-                self.add(path, function.start, ahead + ("property" not in function.flags))
+                self._follow_result(path, expression.scope, ahead)
             case _:
                 self._follow_container(path, index, consumer, ahead)
+
+    def _follow_item(self, path: str, container: int, ahead: int) -> None:
+        """Go on from the container's name. If that is a parameter, also from what its file passes to the function."""
+        form = self.solver.form(path)
+        containers, variable = [container], form.expression(container)
+        if isinstance(variable, ex.NameExpr):
+            function = form.scope(variable.scope)
+            for position in [at for at, one in enumerate(function.parameters) if one.name == variable.name]:
+                calls = [form.expression(index) for use in form.uses(function.name) for index in form.consumers(use)]
+                containers += [
+                    one
+                    for call in calls
+                    if isinstance(call, ex.CallExpr)
+                    for one in call.arguments[position : position + 1]
+                ]
+        for index in containers:
+            use = form.expression(index)
+            scope = use.scope if isinstance(use, ex.NameExpr) and use.name in form.scope(use.scope).bindings else 0
+            self._follow_name(path, last_name(form.expression, index), scope, ahead)
+
+    def _follow_result(self, path: str, scope: int, ahead: int) -> None:
+        """Go on from the function. The result of a method that syntax calls comes out of its class's instances."""
+        form = self.solver.form(path)
+        function = form.scope(scope)
+        self.add(path, function.start, ahead + ("property" not in function.flags))
+        for protocol, names in self.solver.rules(path).protocols.items():
+            if function.name in names and function.parent:
+                self.add(path, form.scope(function.parent).start, ahead + 1 + (protocol == "call"))
 
     def _follow_container(self, path: str, index: int, consumer: int, ahead: int) -> None:
         form, rules = self.solver.form(path), self.solver.rules(path)
