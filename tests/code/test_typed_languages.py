@@ -93,6 +93,11 @@ def test_files_with_a_piece_cut_out_are_resolved_to_the_end(language: str) -> No
 
 
 CALLERS = {
+    "a call with a macro before its argument": (
+        {"a.c": "void f(int a, int b) {}\nvoid g(int c) { f(LOOP_ c); }"},
+        "f",
+        [("g", "certain")],
+    ),
     "a function after an unfinished one": (
         {"a.cc": "namespace n {\nvoid e() {\n  if (x) {\n}\nvoid f() {}\nvoid g() { f(); }\n}"},
         "n.f",
@@ -173,3 +178,16 @@ def test_the_callers_of(case: str) -> None:
     files, name, expected = CALLERS[case]
 
     assert expected == list_callers(files, name)
+
+
+def test_a_c_file_depends_only_on_the_headers_that_it_includes() -> None:
+    files = {
+        "a.c": b'#include <poll.h>\n#include "b.h"\nvoid f() { g(); }',
+        "b.h": b"void g();",
+        "b.c": b"void g() {}",
+        "adapters/poll.h": b"",
+    }
+
+    edges = Resolver(build_tree(files)).imports("a.c").edges
+
+    assert ["<poll.h>", "b.h"] == [edge.target.path if edge.target else edge.name for edge in edges]

@@ -16,7 +16,7 @@ def find_import_edges(solver: Solver, path: str) -> Iterator[CodeEdge]:
     """What a file imports. Where files share names without imports, also the first use of each other file."""
     form = solver.form(path)
     sites = form.listed(keys.IMPORTS)
-    if solver.rules(path).shared_namespaces:
+    if _depends_by_names(solver, path):
         sites += [index for index, one in form.read_scope(0) if isinstance(one, ex.NameExpr)]
     return _link_files(solver, [(path, index) for index in sites])
 
@@ -26,15 +26,20 @@ def find_importer_edges(solver: Solver, path: str) -> Iterator[CodeEdge]:
     rules = solver.rules(path)
     sites = set(find_import_candidates(solver, path))
     names = {word for word in rules.import_words(path) if word}
-    if solver.rules(path).shared_namespaces:
+    if _depends_by_names(solver, path):
         names.update(_list_shared_names(solver, path))
     for name in sorted(names):
         sites.update(solver.listed(name, path), solver.listed(keys.IMPORT + name, path))
     expressions = {site: solver.form(site[0]).expression(site[1]) for site in sorted(sites)}
     candidates = [site for site, one in expressions.items() if isinstance(one, ex.ImportExpr)]
-    if solver.rules(path).shared_namespaces:
+    if _depends_by_names(solver, path):
         candidates += [site for site, one in expressions.items() if isinstance(one, ex.NameExpr)]
     return (edge for edge in _link_files(solver, candidates) if edge.target and edge.target.path == path)
+
+
+def _depends_by_names(solver: Solver, path: str) -> bool:
+    """With prototypes a file depends on the headers that it includes, not on where the definitions are."""
+    return solver.rules(path).shared_namespaces and not solver.rules(path).has_prototypes
 
 
 def _list_shared_names(solver: Solver, path: str) -> list[str]:

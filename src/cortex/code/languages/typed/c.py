@@ -61,7 +61,7 @@ class CLowering(CExpressionLowering):
             extend_unit(unit, self._template)
 
     def on_preproc_include(self, node: Node) -> None:
-        self.builder.import_module(self.field_text(node, "path").strip('"<>'), node)
+        self.builder.import_module(self.field_text(node, "path").strip('"'), node)
 
     def on_preproc_def(self, node: Node) -> None:
         if body := field_of(node, "value"):
@@ -138,6 +138,10 @@ class CLowering(CExpressionLowering):
                         self.builder.own_instance(), position_field(type_name, position), field
                     )
                     self.builder.store(self.builder.receiver(), self.text(declarator.name), stored, field)
+
+    def on_macro_type_specifier(self, node: Node) -> None:
+        """The grammar takes a call for a type where an argument looks like a declaration."""
+        self.builder.invoke(self.lower_field(node, "name"), [self.lower_type_field(node)], node)
 
     def on_enumerator(self, node: Node) -> None:
         self.lower_field(node, "value")

@@ -16,6 +16,7 @@ from cortex.code.resolve.rules import LanguageRules
 from cortex.code.resolve.tree_view import TreeView
 
 INCLUDED_FILES_MAX = 500
+_INCLUDE_FOLDERS = ("", "include", "inc", "src", "lib")
 _BUILTIN_TYPES = index_results(
     {
         "string": "string String str",
@@ -139,10 +140,15 @@ class CppRules(TypedRules):
         self._includes: dict[str, list[str]] = {}
 
     def find_module(self, path: str, specifier: str) -> str | None:
+        may_be_system = specifier.startswith("<") and "/" not in specifier
+        specifier = specifier.strip("<>")
         beside = join_path(posixpath.dirname(path), specifier)
         if self.tree.has_file(beside):
             return beside
         namesakes = self.tree.files_named(posixpath.basename(specifier)) if "." in specifier else ()
+        if may_be_system:
+            # `<poll.h>` is not `adapters/poll.h`.
+            namesakes = [file for file in namesakes if posixpath.basename(posixpath.dirname(file)) in _INCLUDE_FOLDERS]
         return find_nearest(path, [file for file in namesakes if f"/{file}".endswith(f"/{specifier}")])
 
     def find_included_files(self, path: str) -> Collection[str]:
