@@ -67,7 +67,7 @@ class PythonExpressions(Lowering):
             self._integers[text] = self.builder.constant("int", self._read_integer(node))
         return self._integers[text]
 
-    def lower_operands(self, node: Node) -> None:
+    def lower_operands(self, node: Node) -> int:
         """Lower arithmetic and comparisons, whose values are not followed, for the calls and references in them.
 
         They make up much of some files, so numbers, local variables and names that a line repeats are skipped.
@@ -89,10 +89,11 @@ class PythonExpressions(Lowering):
                     self.builder.name(name, operand)
             elif operand_type not in _SCALARS:
                 self.lower(operand)
+        return OPAQUE
 
     on_comparison_operator = on_not_operator = lower_operands
 
-    def on_unary_operator(self, node: Node) -> int | None:
+    def on_unary_operator(self, node: Node) -> int:
         return self.lower_operands(node) if self._read_integer(node) is None else self.on_integer(node)
 
     def _read_integer(self, node: Node) -> int | None:
@@ -206,7 +207,7 @@ class PythonExpressions(Lowering):
                 self.narrow(node.child_by_field_name("left"))
             return self.builder.union([left, self.lower_field(node, "right")])
 
-    def on_binary_operator(self, node: Node) -> int | None:
+    def on_binary_operator(self, node: Node) -> int:
         left, operator, *_, right = node.children
         if operator.type == "|":
             return self.builder.union([self.lower(left), self.lower(right)])

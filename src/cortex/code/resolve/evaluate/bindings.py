@@ -83,9 +83,9 @@ def find_latest_store(form: Form, owner: int, step: str) -> int | None:
 
 def reads_top_level(form: Form, use: ex.NameExpr) -> bool:
     """Whether a function reads a name that no scope but the file's can supply, if classes supply none."""
-    scope = form.scope(use.scope)
-    if scope.kind != "function":
+    if form.scope(use.scope).kind != "function":
         return False
+    scope = form.scope(use.scope)
     while scope.parent is not None:
         if (
             use.name in scope.bindings
