@@ -63,7 +63,7 @@ def test_markers_surround_only_what_conflicts() -> None:
 
     assert 1 == code
     assert b"import a\nimport b\nimport c\n<<< mine\nx = 2\n||| base\nx = 1\n===\nx = 3\n>>> other\n" == out
-    assert b"a.py:3: conflict in x: both sides changed the same integer\n" == err
+    assert b"a.py:3: conflict in x: both sides changed `1`\n" == err
 
 
 def test_json_has_the_conflicts_and_a_side_resolves_them() -> None:

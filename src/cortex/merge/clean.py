@@ -2,7 +2,7 @@
 
 from contextlib import suppress
 
-from cortex.merge.diff import merge_lines
+from cortex.merge.diff import merge_lines, split_lines
 from cortex.merge.gates.integrity import check_indentation, check_syntax, check_tokens
 from cortex.merge.results import MergeMethod
 from cortex.merge.tokens import count_tokens
@@ -20,8 +20,19 @@ def merge_cleanly(roots: Three[MergeNode], merger: TreeMerger) -> tuple[bytes, M
             check_syntax(roots, merged)
             return merged, "lines"
     merged = merger.merge_roots(roots)
+    if _is_complete_side(texts, merged):
+        return merged, "syntax"
     check_syntax(roots, merged)
     if not merger.has_shifted_lines:
         check_indentation(roots, merged)
     check_tokens(texts, count_tokens(merged))
     return merged, "syntax"
+
+
+def _is_complete_side(texts: Three[bytes], merged: bytes) -> bool:
+    """Whether the result is a side that already has the other's edits, which the token gate would count twice."""
+    if merged not in (texts.ours, texts.theirs):
+        return False
+    other = texts.theirs if merged == texts.ours else texts.ours
+    before, edited, after = (set(split_lines(text)) for text in (texts.base, other, merged))
+    return before != edited and edited - before <= after and after.isdisjoint(before - edited)

@@ -53,15 +53,12 @@ class _Locator:
         return start < self._offsets[lines.start - 1 + lines.count] and self._offsets[lines.start - 1] < end
 
     def name_unit(self, lines: LineSpan) -> str:
-        """The first unit in the lines. Blank lines and comments above it belong to its parent, so it is longer."""
+        """The unit at the first of these lines that is neither blank nor a comment, else at the last."""
         unit = ""
         if self._units:
             for line in range(lines.start, lines.start + lines.count):
                 start, end = self._offsets[line - 1 : line + 1]
-                name = self._units.name_unit(min(start + measure_indentation(self.source[start:end]), end - 1))
-                if not name.startswith(unit):
-                    break
-                unit = name
+                unit = self._units.name_unit(min(start + measure_indentation(self.source[start:end]), end - 1))
                 if self.source[start:end].lstrip()[:1] not in b"#/*":
                     break
         return unit
@@ -112,7 +109,7 @@ def add_proposals(parts: Parts, language: str) -> Parts:
     candidates = [
         (place, part)
         for place, part in enumerate(parts)
-        if isinstance(part, MergeConflict) and part.base and len({"", part.base, part.ours, part.theirs}) == 4
+        if isinstance(part, MergeConflict) and len({"", part.base, part.ours, part.theirs}) == 4
     ]
     with suppress(TimeoutError, ParseError):
         for place, conflict in candidates[:_PROPOSALS_MAX]:

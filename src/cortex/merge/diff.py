@@ -1,9 +1,10 @@
 """Patience diff and diff3 over sequences of lines or other hashable items."""
 
 from bisect import bisect_left
+from collections import Counter
 from collections.abc import Hashable, Iterator, Sequence
 from difflib import Match, SequenceMatcher
-from typing import Literal, NamedTuple, TypeVar
+from typing import Any, Literal, NamedTuple, TypeVar
 
 from cortex.merge.deadline import check_deadline
 from cortex.merge.versions import Three, VersionName
@@ -92,14 +93,32 @@ def merge_sequences(sequences: Three[list[H]]) -> list[H] | None:
 
 
 def merge_lines(texts: Three[bytes]) -> bytes | None:
-    lines = merge_sequences(texts.map(split_lines))
-    return None if lines is None else b"\n".join(lines)
+    base, ours, theirs = lines = texts.map(split_lines)
+    merged = merge_sequences(lines)
+    if merged is None:
+        return None
+    # Among equal lines the two diffs can put one edit in two places, and diff3 would apply it twice.
+    if _includes_edits(base, ours, theirs):
+        return texts.ours
+    return texts.theirs if _includes_edits(base, theirs, ours) else b"\n".join(merged)
 
 
 def settle_lines(texts: Three[bytes], winner: VersionName) -> bytes:
     """The line merge, with the lines of `winner` wherever changes touch."""
     lines = texts.map(split_lines)
     return b"\n".join(_apply_chunks(list(diff_three(lines)), lines, winner))
+
+
+def _includes_edits(base: list[bytes], side: list[bytes], other: list[bytes]) -> bool:
+    """Whether `other` lies on a shortest way of edits from `base` to `side`."""
+    start, middle, end = Counter(base), Counter(other), Counter(side)
+    if start == middle or not start & end <= middle <= start | end:
+        return False
+    return _count_edits(base, other) + _count_edits(other, side) == _count_edits(base, side)
+
+
+def _count_edits(old: list[bytes], new: list[bytes]) -> int:
+    return len(old) + len(new) - 2 * len(match_items(old, new))
 
 
 def _apply_chunks(chunks: list[DiffChunk], sequences: Three[list[T]], winner: VersionName) -> list[T]:
@@ -141,9 +160,9 @@ def _locate_unique(items: Sequence[H]) -> dict[H, int]:
 
 
 class _TimedMatcher(SequenceMatcher[Hashable]):
-    def find_longest_match(self, alo: int = 0, ahi: int | None = None, blo: int = 0, bhi: int | None = None) -> Match:
+    def find_longest_match(self, *bounds: Any, **named_bounds: Any) -> Match:
         check_deadline()
-        return super().find_longest_match(alo, ahi, blo, bhi)
+        return super().find_longest_match(*bounds, **named_bounds)
 
 
 def _match_longest_runs(old: Sequence[H], new: Sequence[H]) -> Pairs:

@@ -62,15 +62,17 @@ def _mark(conflict: MergeConflict, style: MarkerStyle, encoding: str) -> str:
     if conflict.kind == "binary":
         return conflict.ours
 
-    def marker(sign: str, label: str = "") -> str:
-        line = " ".join([sign * style.size, *label.splitlines()])
+    def marker(sign: str, label: str) -> str:
+        line = sign * style.size + " " + " ".join(label.splitlines())
         return line.encode(encoding, "replace").decode(encoding) + "\n"
 
     if style.shows_base:
         before, ours, theirs, after = "", conflict.ours + marker("|", style.base) + conflict.base, conflict.theirs, ""
     else:
         before, ours, theirs, after = _split_common_lines(conflict.ours, conflict.theirs)
-    return before + marker("<", style.ours) + ours + marker("=") + theirs + marker(">", style.theirs) + after
+    return (
+        before + marker("<", style.ours) + ours + "=" * style.size + "\n" + theirs + marker(">", style.theirs) + after
+    )
 
 
 def _split_common_lines(ours: str, theirs: str) -> tuple[str, ...]:

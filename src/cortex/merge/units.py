@@ -17,7 +17,7 @@ class UnitFinder:
 
     def name_unit(self, offset: int) -> str:
         """The qualified name of the function, declaration or key around a byte, or "" outside of any."""
-        names = []
+        names: list[str] = []
         for node in self.root.descend_to(offset):
             if node.kind in IMPORTS:
                 break
@@ -40,7 +40,7 @@ class UnitFinder:
         if parent not in self._has_members:
             rule = find_list_rule(parent)
             self._has_members[parent] = rule is not None and rule.mode in {"set", "declarations"}
-        return self._has_members[parent]
+        return self._has_members[parent] and node.kind not in {"preproc_ifdef", "identifier"}
 
 
 def _read_function_name(node: MergeNode) -> bytes | None:

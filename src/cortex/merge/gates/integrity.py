@@ -2,6 +2,7 @@
 
 from collections import Counter
 
+from cortex.merge.deadline import check_deadline
 from cortex.merge.diff import find_edits, split_lines
 from cortex.merge.gates.duplicates import check_duplicates
 from cortex.merge.tokens import count_tokens, quote_code
@@ -18,6 +19,9 @@ def check_syntax(roots: Three[MergeNode], text: bytes) -> None:
     # The grammar of SQL knows too little of each dialect for its errors to mean anything.
     if merged.language != "sql" and _count_errors(merged) > max(_count_errors(roots.ours), _count_errors(roots.theirs)):
         raise Unmergeable("broken", "the merged file would have a syntax error that neither side has")
+    if _has_empty_block(merged) and not any(map(_has_empty_block, roots)):
+        raise Unmergeable("broken", "together the sides delete every statement of a block")
+    _check_comments(roots, merged)
     check_duplicates(roots, merged)
 
 
@@ -26,7 +30,7 @@ def check_indentation(roots: Three[MergeNode], text: bytes) -> None:
     if roots.base.language not in {"python", "yaml"}:
         return
     indented = {line.rstrip() for root in roots for line in split_lines(root.source)}
-    known = {line.lstrip() for line in indented if line}
+    known = {line.lstrip() for line in indented if line and not line.lstrip().startswith(b"#")}
     for line in split_lines(text):
         if line.strip() in known and line.rstrip() not in indented:
             raise Unmergeable("broken", f"merging would change the indentation of {quote_code(line)}")
@@ -52,6 +56,32 @@ def _count_changes(base: bytes, side: bytes) -> tuple[Counter[bytes], Counter[by
         added.update(new - old)
         removed.update(old - new)
     return added, removed
+
+
+def _check_comments(roots: Three[MergeNode], merged: MergeNode) -> None:
+    """Code that is joined to a line with a comment becomes part of the comment, and no token count shows it."""
+    known = {line for root in roots for line in split_lines(root.source)}
+    end = -1
+    for line in split_lines(merged.source):
+        end += len(line) + 1
+        node = merged.raw.descendant_for_byte_range(end - 1, end) if line and line not in known else None
+        if node and "comment" in node.type:
+            check_deadline()
+            comment = merged.source[max(node.start_byte, end - len(line)) : end].strip()
+            if not any(comment in root.source for root in roots):
+                raise Unmergeable("broken", f"merging would put code into the comment {quote_code(comment)}")
+
+
+def _has_empty_block(root: MergeNode) -> bool:
+    """Python's grammar accepts a block without statements, which Python does not."""
+    pending = [root.raw] if root.language == "python" else []
+    while pending:
+        node = pending.pop()
+        children = [child for child in node.named_children if not child.is_extra]
+        if node.type == "block" and not children:
+            return True
+        pending += [child for child in children if child.type.endswith(("block", "statement", "definition", "clause"))]
+    return False
 
 
 def _count_errors(root: MergeNode) -> int:

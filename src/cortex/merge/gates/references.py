@@ -38,6 +38,7 @@ _PATTERNS = parse_kinds("""
     pattern_list tuple_pattern dotted_name aliased_import expression_list pointer_declarator array_declarator
     init_declarator required_parameter
 """)
+_QUALIFIED_NAMES = parse_kinds("scoped_identifier scoped_type_identifier qualified_name field_access")
 _IMPORT_PATHS = parse_kinds("scoped_identifier qualified_identifier qualified_name use_list scoped_use_list")
 _SIDE_PAIRS: tuple[tuple[Side, Side], ...] = (("ours", "theirs"), ("theirs", "ours"))
 
@@ -117,13 +118,22 @@ def _count_wildcards(root: MergeNode) -> int:
 def _list_roles(root: MergeNode, name: bytes) -> Iterator[Literal["binding", "use"]]:
     if root.language == "go":  # A package is bound by the end of a string.
         endings = (b'"' + name + b'"', b"/" + name + b'"')
-        yield from ("binding" for node in list_imports(root) if node.text.endswith(endings))
+        if any(node.text.endswith(endings) for node in list_imports(root)):
+            yield "binding"
     for node in find_identifiers(root, name):
-        parent = node.parent
         if is_binding(node):
             yield "binding"
-        elif not (parent and parent.type in _MEMBER_ACCESSES and parent.start_byte != node.start_byte):
+        elif not _is_member(node, root.source):
             yield "use"
+
+
+def _is_member(node: Node, source: bytes) -> bool:
+    """Whether a name is looked up in something else, as in `a.name` and `a::name`."""
+    parent = node.parent
+    if parent is None or parent.start_byte == node.start_byte:
+        return False
+    is_own = source.startswith((b"Self::", b"self::", b"this."), parent.start_byte)
+    return parent.type in _MEMBER_ACCESSES or (parent.type in _QUALIFIED_NAMES and not is_own)
 
 
 def _find_broken_imports(roots: Three[MergeNode], index: ReferenceIndex) -> Iterator[Unmergeable]:

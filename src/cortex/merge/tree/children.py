@@ -77,7 +77,7 @@ def _unite_sets(ours: MergeNode, theirs: MergeNode) -> bytes:
     if ours.kind == theirs.kind == "super_interfaces":
         keyword = ours.source[ours.start : ours.children[-1].start]
         return keyword + _unite_sets(ours.children[-1], theirs.children[-1])
-    refusal = Unmergeable("both_added", f"ours added {quote_code(ours.text)}, and theirs {quote_code(theirs.text)}")
+    refusal = Unmergeable("both_changed", f"ours added {quote_code(ours.text)}, and theirs {quote_code(theirs.text)}")
     rule = find_list_rule(ours)
     if ours.kind != theirs.kind or not rule or rule != find_list_rule(theirs) or rule.mode not in {"set", "modifiers"}:
         raise refusal

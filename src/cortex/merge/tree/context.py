@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from typing import Protocol
 
+from cortex.merge.tokens import quote_code
 from cortex.merge.tree.elements import ListElement
 from cortex.merge.tree.nodes import MergeNode
 from cortex.merge.versions import Three, Unmergeable, VersionName
@@ -24,6 +25,10 @@ class MergeContext(Protocol):
 
 
 def refuse_node(node: MergeNode) -> Unmergeable:
-    is_small = node.is_code and b"\n" not in node.text
-    what = f"the same {node.kind.replace('_', ' ')}" if is_small or node.is_comment else "these lines"
+    if node.is_comment:
+        what = "the same comment"
+    elif b"\n" in node.text or not node.text:
+        what = "the same or adjacent lines"
+    else:
+        what = quote_code(node.text)
     return Unmergeable("both_changed", f"both sides changed {what}")

@@ -10,7 +10,7 @@ from cortex.merge.tree.kinds import TAGS
 from cortex.merge.tree.list_rules import ListRule
 from cortex.merge.tree.nodes import MergeNode
 
-_REMARK = re.compile(rb"([ \t]*,?)([ \t]*(?:#|//)[^\r\n]*)(\r?\n.*)", re.DOTALL)
+_REMARK = re.compile(rb"((?:[ \t]*,)?)([ \t]*(?:#|//)[^\r\n]*)(\r?\n.*)", re.DOTALL)
 # Nodes in which white space outside quotes is content.
 _SPACED_CONTENT = re.compile(r"heredoc|nowdoc|block_scalar|regex|text_block|multiline_string")
 
@@ -19,6 +19,7 @@ _SELECTORS: dict[str, Callable[[MergeNode], bool]] = {
     **dict.fromkeys(TAGS, lambda child: child.kind in {"attribute", "jsx_attribute", "jsx_expression"}),
     "import_from_statement": lambda child: child.field == "name",
     "modifiers": lambda _child: True,
+    "preproc_ifdef": lambda child: child.raw.is_named and child.field != "name",
     "table": lambda child: child.kind == "pair",
     "type_declaration": lambda child: child.kind in {"type_spec", "type_alias"},
 }
@@ -108,8 +109,7 @@ def _find_elements(node: MergeNode, rule: ListRule) -> list[ListElement]:
     if node.kind == "union_type":
         return [ListElement([member], member) for member in _flatten_union(node)]
     if rule.separator:
-        is_element = _SELECTORS.get(node.kind, lambda child: child.is_code)
-        return [ListElement([child], child) for child in node.children if is_element(child)]
+        return _group_separated(node, _SELECTORS.get(node.kind, lambda child: child.is_code))
     return _group_children(node, _SELECTORS.get(node.kind, lambda child: child.raw.is_named))
 
 
@@ -119,6 +119,19 @@ def _flatten_union(node: MergeNode) -> Iterator[MergeNode]:
             yield from _flatten_union(child)
         elif child.raw.is_named:
             yield child
+
+
+def _group_separated(node: MergeNode, is_element: Callable[[MergeNode], bool]) -> list[ListElement]:
+    elements = []
+    leading: list[MergeNode] = []
+    for child in node.children:
+        if child.kind == "attribute_item" or (child.is_comment and not child.line_prefix.strip()):
+            leading.append(child)
+        elif not child.is_comment:
+            if is_element(child):
+                elements.append(ListElement([*leading, child], child))
+            leading = []
+    return elements
 
 
 def _group_children(node: MergeNode, is_element: Callable[[MergeNode], bool]) -> list[ListElement]:

@@ -65,7 +65,7 @@ def _mentions_value(users: KeyedElements, definers: KeyedElements) -> bool:
     for element in definers.values():
         check_deadline()
         name = read_name(element.main) if element.kind in kinds.VALUE_DECLARATIONS else None
-        if name and compile_word(name).search(values):
+        if name and not element.main.find_child("function_declarator") and compile_word(name).search(values):
             return True
     return False
 

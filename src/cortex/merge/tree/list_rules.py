@@ -33,6 +33,12 @@ def _choose_for_body(node: MergeNode) -> ListRule:
     return _DECLARATIONS if node.parent and node.parent.kind in {"class_definition", "class", "module"} else _STATEMENTS
 
 
+def _choose_for_conditional(node: MergeNode) -> ListRule | None:
+    """An include guard holds the declarations of its file."""
+    is_guard = node.parent and node.parent.parent is None and node.find_child("#ifndef")
+    return _DECLARATIONS if is_guard and not node.find_field("alternative") else None
+
+
 def _choose_for_literal(node: MergeNode) -> ListRule:
     """An object or initializer is a set only if each entry has a key."""
     entries = (child for child in node.children if child.is_code)
@@ -76,6 +82,7 @@ _SCRIPT: _Table = {
 }
 _C: _Table = {
     _DECLARATIONS: "translation_unit field_declaration_list declaration_list",
+    _choose_for_conditional: "preproc_ifdef",
     _COMMA_SET: "enumerator_list",
     _choose_for_literal: "initializer_list",
     _STATEMENTS: "compound_statement concatenated_string",

@@ -41,7 +41,7 @@ def match_elements(lists: Three[ElementList], rule: ListRule) -> Three[KeyedElem
     base, *sides = key_elements(lists, rule)
     if rule.mode != "modifiers":
         for match in (_match_by_similarity, _match_by_place):
-            sides = [_adopt_keys(side, match(base, side)) for side in sides]
+            sides = [_adopt_keys(side, match(base, side), other) for side, other in (sides, sides[::-1])]
     return Three(base, *sides)
 
 
@@ -103,8 +103,10 @@ def _categorize(node: MergeNode) -> str:
     return "property" if kind in _PROPERTIES else kind
 
 
-def _adopt_keys(side: KeyedElements, base_keys: dict[ElementKey, ElementKey]) -> KeyedElements:
+def _adopt_keys(side: KeyedElements, base_keys: dict[ElementKey, ElementKey], other: KeyedElements) -> KeyedElements:
     allowed = {new: old for new, old in base_keys.items() if old.category != "unnamed" or new.category == "unnamed"}
+    # If the other side has the new element beside the old one, they are two elements.
+    allowed = {new: old for new, old in allowed.items() if not (new in other and old in other)}
     return {allowed.get(key, key): element for key, element in side.items()}
 
 

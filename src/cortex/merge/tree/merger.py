@@ -91,11 +91,12 @@ class TreeMerger:
         if in_statement and (merged := self._merge_by_lines(nodes)) is not None:
             return merged
         try:
-            if not all(node.children for node in nodes) or nodes.base.language in {"markdown", "sql"}:
+            if not _has_matchable_children(nodes):
                 raise refuse_node(nodes.base)
             return merge_children(self, nodes, in_statement=in_statement)
-        except Unmergeable:
-            if in_statement or (merged := self._merge_by_lines(nodes)) is None:
+        except Unmergeable as refusal:
+            # Of an element that both sides added in different places, the lines would keep both versions.
+            if in_statement or refusal.kind == "both_added" or (merged := self._merge_by_lines(nodes)) is None:
                 raise
             return merged
 
@@ -156,6 +157,13 @@ class SettlingMerger(TreeMerger):
         texts = nodes.map(lambda node: node.text)
         # If the lines merge cleanly, they do not show the conflict: then it is the whole node.
         return settle_lines(texts, winner) if merge_lines(texts) is None else texts.get(winner)
+
+
+def _has_matchable_children(nodes: Three[MergeNode]) -> bool:
+    counts = nodes.map(lambda node: len(node.children))
+    if nodes.base.language == "markdown":  # Only its top sections, and they are known only by their place.
+        return nodes.base.parent is None and counts.are_equal() and all(counts)
+    return nodes.base.language != "sql" and all(counts)
 
 
 def _differ_only_in_layout(ours: MergeNode, theirs: MergeNode) -> bool:

@@ -12,6 +12,7 @@ from cortex.merge.tree.kinds import IMPORTS, SCRIPT_LANGUAGES
 from cortex.merge.tree.layout import MergedElement, copy_element, join_elements, merge_gaps, merge_layout
 from cortex.merge.tree.list_rules import ListRule
 from cortex.merge.tree.matching import ElementKey, KeyedElements, group_by_predecessor, match_elements
+from cortex.merge.tree.names import read_name
 from cortex.merge.versions import Three, Unmergeable, VersionName
 
 
@@ -47,16 +48,20 @@ def _combine(
             _check_deletion(base, survivor, lists, "theirs" if ours else "ours")
             return None
         if ours and theirs and ours.read_content() != theirs.read_content():
-            raise Unmergeable("both_added", f"both sides added {quote_code(ours.main.text)}, differently")
+            raise Unmergeable("both_added", f"both sides added {_quote_element(ours)}, differently")
         return MergedElement(survivor.text, gap, survivor.remark)
     except Unmergeable as refusal:
         winner = versions.get(context.settle(refusal, versions.map(lambda element: [element] if element else [])))
         return copy_element(winner) if winner else None
 
 
+def _quote_element(element: ListElement) -> str:
+    return quote_code(read_name(element.main) or element.main.text)
+
+
 def _check_deletion(base: ListElement, survivor: ListElement, lists: Three[ElementList], deleter: Side) -> None:
     keeper: Side = "theirs" if deleter == "ours" else "ours"
-    code = quote_code(base.main.text)
+    code = _quote_element(base)
     if _imports_everything(base) and len(lists.get(keeper).node.text) > len(lists.base.node.text):
         check_deadline()
         if strip_layout(base.text) not in strip_layout(lists.get(deleter).node.source):
@@ -89,7 +94,7 @@ def _settle_replacements(
         ours, theirs = (_find_replacements(key, keyed.base, side) for side in (keyed.ours, keyed.theirs))
         rivals = Three([key], [new for new in ours if new not in theirs], [new for new in theirs if new not in ours])
         if rivals.ours and rivals.theirs:
-            refusal = Unmergeable("both_changed", f"both sides replaced {quote_code(element.main.text)}, differently")
+            refusal = Unmergeable("both_changed", f"both sides replaced {_quote_element(element)}, differently")
             winner = _settle_keys(context, refusal, keyed, rivals)
             for loser in {*rivals.ours, *rivals.theirs} - {*rivals.get(winner)}:
                 merged.pop(loser, None)

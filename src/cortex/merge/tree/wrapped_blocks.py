@@ -32,10 +32,25 @@ def merge_wrapped(texts: Three[bytes]) -> bytes | None:
 def _find_merged_side(lines: Three[Lines]) -> Lines | None:
     """A side that is already the result of this rule: taking the other's edit out and merging it in gives it back."""
     for side, other in ((lines.ours, lines.theirs), (lines.theirs, lines.ours)):
-        without_other = _merge(Three(other, side, lines.base))
-        if without_other and _merge(Three(lines.base, without_other, other)) == side:
+        unshifted = {*lines.base, *other} - {*side}
+        if {line.lstrip() for line in unshifted if line.strip()}.isdisjoint(map(bytes.lstrip, side)):
+            continue
+        candidates = (
+            _merge(Three(other, side, lines.base)),
+            _transfer_edits(other, lines.base, side),
+            _transfer_edits(other, side, lines.base),
+        )
+        if any(candidate and _merge(Three(lines.base, candidate, other)) == side for candidate in candidates):
             return side
     return None
+
+
+def _transfer_edits(old: Lines, new: Lines, target: Lines) -> Lines | None:
+    """Repeat in `target`, at its indentation, the line-for-line edits that turn `old` into `new`."""
+    if len(old) != len(new):
+        return None
+    edits = {before.lstrip(): after.lstrip() for before, after in zip(old, new, strict=True) if before != after}
+    return [line[: measure_indentation(line)] + edits.get(line.lstrip(), line.lstrip()) for line in target]
 
 
 def _mixes_tabs_and_spaces(lines: Lines) -> bool:
@@ -87,20 +102,24 @@ def _merge_chunk(chunks: list[DiffChunk], place: int, lines: Three[Lines]) -> Li
             raise _Ambiguous
         return versions.ours
     editor: Side = "ours" if kind == "ours" else "theirs"
-    other = _OTHER_SIDE[editor]
-    shifts: set[int | None]
-    if versions.base:
-        shifts = set(_measure_shifts(versions, other))
-    elif versions.get(editor):
-        # Inserted lines move only if the lines above and below them moved alike.
-        above = (shifts[-1] for shifts in _list_stable_shifts(chunks[:place][::-1], lines, other))
-        below = (shifts[0] for shifts in _list_stable_shifts(chunks[place:], lines, other))
-        shifts = {next(above, None), next(below, None)}
-    else:
+    if not versions.base and not versions.get(editor):
         return []
+    shifts = _find_shifts(chunks, place, lines, _OTHER_SIDE[editor])
     if len(shifts) != 1 or (shift := shifts.pop()) is None:
         raise _Ambiguous
+    if shift and shift in (own := _find_shifts(chunks, place, lines, editor)) and 0 not in own:
+        raise _Ambiguous  # Both sides moved the lines, for one wrapper or for two.
     return [_shift_line(line, shift) for line in versions.get(editor)]
+
+
+def _find_shifts(chunks: list[DiffChunk], place: int, lines: Three[Lines], side: Side) -> set[int | None]:
+    """How far a side moved the lines of a chunk or, for an insertion, the lines above and below it."""
+    versions = chunks[place].cut(lines)
+    if versions.base:
+        return set(_measure_shifts(versions, side))
+    above = (shifts[-1] for shifts in _list_stable_shifts(chunks[:place][::-1], lines, side))
+    below = (shifts[0] for shifts in _list_stable_shifts(chunks[place:], lines, side))
+    return {next(above, None), next(below, None)}
 
 
 def _merge_indentation(base: bytes, ours: bytes, theirs: bytes) -> bytes:
@@ -111,8 +130,8 @@ def _merge_indentation(base: bytes, ours: bytes, theirs: bytes) -> bytes:
 
 
 def _measure_shifts(versions: Three[Lines], side: Side) -> list[int]:
-    pairs = zip(versions.base, versions.get(side), strict=True)
-    return [measure_indentation(new) - measure_indentation(old) for old, new in pairs if old.strip()]
+    pairs = zip(versions.base, versions.get(side), strict=False)
+    return [measure_indentation(new) - measure_indentation(old) for old, new in pairs if old.strip() and new.strip()]
 
 
 def _list_stable_shifts(chunks: list[DiffChunk], lines: Three[Lines], side: Side) -> Iterator[list[int]]:
