@@ -161,7 +161,8 @@ def ours_of_note(text: str) -> tuple[object, ...] | None:
         return None
     raws = [checkpoint.encode_base64(line.key_id + line.signature) for line in signatures]
     again = "".join(f"— {line.name} {raw}\n" for line, raw in zip(signatures, raws, strict=True))
-    assert text == f"{checkpoint.body(found)}\n{again}", "what is read is written the same"
+    extensions = checkpoint.split_note(text)[0].split("\n", 3)[3]
+    assert text == f"{checkpoint.body(found)}{extensions}\n{again}", "what is read is written the same"
     return found.origin, found.size, found.root, [(line.name, line.key_id, line.signature) for line in signatures]
 
 
