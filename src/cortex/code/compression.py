@@ -8,16 +8,21 @@ else:
     from backports import zstd
 
 _WITH_CHECKSUM: dict[int, int] = {zstd.CompressionParameter.checksum_flag: 1}
+_PREFIX_BYTES_MIN = 8
 
 
-def compress(data: bytes) -> bytes:
-    """Zstd with a checksum: SQLite does not notice damage inside a value."""
-    return zstd.compress(data, options=_WITH_CHECKSUM)
+def compress(data: bytes, base: bytes = b"") -> bytes:
+    """Zstd with a checksum: SQLite does not notice damage inside a value. What `base` has too costs little."""
+    return zstd.compress(data, options=_WITH_CHECKSUM, zstd_dict=_make_prefix(base))
 
 
-def decompress(data: bytes) -> bytes | None:
+def decompress(data: bytes, base: bytes = b"") -> bytes | None:
     """The original bytes; None if the data is damaged."""
     try:
-        return zstd.decompress(data)
+        return zstd.decompress(data, zstd_dict=_make_prefix(base))
     except (zstd.ZstdError, TypeError):
         return None
+
+
+def _make_prefix(base: bytes) -> tuple[zstd.ZstdDict, int] | None:
+    return zstd.ZstdDict(base, is_raw=True).as_prefix if len(base) >= _PREFIX_BYTES_MIN else None

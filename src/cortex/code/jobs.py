@@ -68,6 +68,7 @@ class CodeSettings(Struct, frozen=True, kw_only=True):
     memory_mb: int
     file_kb: int
     deadline_ms: int
+    versions_mb: int = 500
 
 
 @functools.cache

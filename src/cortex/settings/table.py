@@ -102,6 +102,7 @@ class Settings(Struct, frozen=True, kw_only=True):
     code_idle_seconds: int = 900
     code_memory_mb: int = 110
     code_file_kb: int = 1_024
+    code_versions_mb: int = 500
     code_deadline_ms: int = 5_000
 
     @property
@@ -248,5 +249,6 @@ SETTINGS: tuple[Setting, ...] = (
         "code.memory_mb", "config", value_types.CODE_MEMORY, 110, "memory from which the code worker empties caches"
     ),
     Setting("code.file_kb", "config", value_types.CODE_FILE, 1_024, "the largest file that is indexed"),
+    Setting("code.versions_mb", "config", value_types.CODE_VERSIONS, 500, "disk space for a workspace's file versions"),
     Setting("code.deadline_ms", "config", value_types.CODE_DEADLINE, 5_000, "time after which an answer is partial"),
 )

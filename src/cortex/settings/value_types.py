@@ -292,4 +292,5 @@ LOG_FORMAT = _matching("|".join(LOG_FORMATS), f"one of {', '.join(LOG_FORMATS)}"
 LOG_LEVEL = _matching("|".join(LOG_LEVELS), f"one of {', '.join(LOG_LEVELS)}")
 CODE_MEMORY = _whole(50, 65_536)
 CODE_FILE = _whole(1, 65_536)
+CODE_VERSIONS = _whole(0, 1_000_000)
 CODE_DEADLINE = _whole(1, 3_600_000)

@@ -124,6 +124,11 @@ class Tree:
         return next((full.relative_to(self.root).as_posix() for full in inside), None)
 
 
+def advance_revision(revision: str, change: PathChange) -> str:
+    """The revision that a tree has after a change."""
+    return f"{int(revision, 16) ^ _hash_entry(change.path, change.old) ^ _hash_entry(change.path, change.new):016x}"
+
+
 def _hash_entry(path: str, entry: FileEntry | None) -> int:
     if entry is None:
         return 0

@@ -1,7 +1,7 @@
 """The work file of a workspace: what cannot be derived again. It is migrated, and never thrown away."""
 
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from functools import cache
 from pathlib import Path
 
@@ -21,6 +21,7 @@ APPLICATION_ID = 0x43747857  # "CtxW"
 
 _CACHE_KIB = 512
 _LOG_PAGES = 100
+_DIFFERENCE_SHARE_MAX = 0.3
 _COLUMNS = [name for name in WorkspaceRecord.__struct_fields__ if name != "id"]
 _RESTORE_HINT = "restore a backup with `cortex restore FROM`"
 
@@ -93,19 +94,46 @@ def count_revision(tx: Tx) -> None:
     tx.execute("UPDATE workspace SET revision = revision + 1")
 
 
-def keep_content(tx: Tx, blob: str, content: bytes) -> None:
-    """Store the content of a blob, once."""
-    if not tx.execute("SELECT 1 FROM content WHERE oid = ?", (blob,)).get:
-        tx.execute("INSERT INTO content (oid, size, data) VALUES (?, ?, ?)", (blob, len(content), compress(content)))
+def has_content(db: Tx, blob: str) -> bool:
+    """Whether the content of a blob is kept."""
+    return bool(db.execute("SELECT 1 FROM content WHERE oid = ?", (blob,)).get)
+
+
+def keep_content(tx: Tx, blob: str, content: bytes, similar: str | None = None) -> None:
+    """Store the content of a blob, once; as its difference from a `similar` blob's base, if that saves enough."""
+    if has_content(tx, blob):
+        return
+    data, base = compress(content), None
+    if candidate := tx.execute("SELECT coalesce(base, oid) FROM content WHERE oid = ?", (similar,)).get:
+        with suppress(Corrupt):  # damage to an old version must not keep new ones from being stored
+            difference = compress(content, read_content(tx, candidate) or b"")
+            if len(difference) < len(data) * _DIFFERENCE_SHARE_MAX:
+                data, base = difference, candidate
+    tx.execute("INSERT INTO content (oid, size, data, base) VALUES (?, ?, ?, ?)", (blob, len(content), data, base))
+
+
+def delete_contents(tx: Tx, blobs: set[str]) -> None:
+    """Delete kept contents. Others that were stored as differences from them are stored anew."""
+    for blob in blobs:
+        similar = None
+        for (other,) in list(tx.execute("SELECT oid FROM content WHERE base = ? ORDER BY rowid DESC", (blob,))):
+            if other not in blobs and (content := read_content(tx, other)) is not None:
+                tx.execute("DELETE FROM content WHERE oid = ?", (other,))
+                keep_content(tx, other, content, similar)
+                similar = other
+        tx.execute("DELETE FROM content WHERE oid = ?", (blob,))
 
 
 def read_content(db: Tx, blob: str) -> bytes | None:
     """The kept content of a blob, checked against its id; None if it is not kept. Raises Corrupt."""
     with translate_errors(db.filename):
-        data = db.execute("SELECT data FROM content WHERE oid = ?", (blob,)).get
-    if data is None:
+        row = db.execute(
+            "SELECT data, (SELECT data FROM content WHERE oid = kept.base) FROM content AS kept WHERE oid = ?", (blob,)
+        ).get
+    if row is None:
         return None
-    content = decompress(data)
+    data, base = row
+    content = decompress(data, (base and decompress(base)) or b"")
     if content is None or hash_blob(content, "sha1" if len(blob) == 40 else "sha256") != blob:
         raise Corrupt(f"the content {blob} in {db.filename} is damaged", _RESTORE_HINT)
     return content

@@ -6,6 +6,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import TypeAlias, TypeVar
+from weakref import WeakSet
 
 from cortex.code.index import blob_rows, garbage, tree_rows
 from cortex.code.index.index_file import DAMAGE, IndexFile
@@ -21,6 +22,8 @@ from cortex.code.trees.git_layout import find_git_folders
 from cortex.code.trees.model import FileEntry, PathChange, SeenChange
 from cortex.code.trees.tree import Tree
 from cortex.code.units import Unit
+from cortex.code.versions import recording, rows
+from cortex.code.versions.store import TreeStore, VirtualTree
 from cortex.code.worker.residents import Resident
 from cortex.code.workspaces import background, work_file
 from cortex.code.workspaces.model import WorkspaceRecord, Worktree
@@ -59,6 +62,9 @@ class Workspace(Resident):
         self.indexer = BlobIndexer(self.index, settings.file_kb << 10)
         read_kept = partial(work_file.read_content, self.work_db)
         self.trees = OpenTrees(Path(record.root), settings.folder, read_kept, watch=watch)
+        self.store = TreeStore(self.work_db, self.trees, settings.versions_mb)
+        # The folders that were compared with their versions once. From then on, their changes are enough.
+        self._recorded: WeakSet[DiskTree] = WeakSet()
         # The most recently used is last.
         self._views: dict[Tree, IndexedTree] = {}
         self._work_identity = self._identify_work_file()
@@ -77,6 +83,7 @@ class Workspace(Resident):
     def serve_job(self, record: WorkspaceRecord, settings: CodeSettings) -> Iterator[None]:
         """Surrounds each job. Trees stay open until the outermost one ends."""
         self.record, self.settings = record, settings
+        self.store.budget.megabytes = settings.versions_mb
         if not self._jobs:
             self.check_index()
         self._jobs += 1
@@ -117,15 +124,25 @@ class Workspace(Resident):
         return self.trees.list_worktrees(sorted(Path(row.root) for row in tree_rows.list_trees(self.index.db)))
 
     def tree(self, name: str | None = None, start: Path | None = None) -> Tree:
-        """A worktree or revision by name; without one, the worktree whose root is `start`, or the main one."""
+        """A virtual tree, worktree or revision by name; without one, the worktree at `start`, or the main one."""
         start = start or self.trees.root
-        return self.trees.open_root(start) if name is None else self.trees.open_named(name, self.worktrees(), start)
+        if name is None:
+            return self.trees.open_root(start)
+        if (row := rows.find_tree(self.work_db, name)) and row.kind != "disk":
+            return self.store.open_tree(row)
+        return self.trees.open_named(name, self.worktrees(), start)
 
     def refresh(self, tree: Tree, progress: Progress = silent) -> None:
         """Learn what changed in a tree, without parsing anything."""
         if isinstance(tree, DiskTree):
             refresh_tree(self.index, self.trees, tree, partial(self._announce, tree), progress)
             self.trees.learn_submodules(tree)
+            if tree not in self._recorded:
+                with work_file.translate_errors(self.work_db.filename):
+                    recording.record_tree(self.store, tree)
+                self._recorded.add(tree)
+        elif isinstance(tree, VirtualTree):
+            self.store.refresh(tree)
 
     def view(self, tree: Tree, progress: Progress = silent, deadline: float | None = None) -> IndexedTree:
         """Refresh and index a tree. Past the deadline, a `time.monotonic()`, the view says that it is partial."""
@@ -222,6 +239,8 @@ class Workspace(Resident):
         if changes:
             with work_file.translate_errors(self.work_db.filename), transaction(self.work_db) as tx:
                 work_file.count_revision(tx)
+                if row := self.store.find_row(tree):
+                    recording.record_paths(self.store, tree, row, [change.path for change in changes])
                 for listener in self.listeners:
                     listener(self, tree, changes)
 

@@ -1,0 +1,59 @@
+"""The values that describe versions. Clients import this module, so it imports nothing heavy."""
+
+from typing import Literal, TypeAlias
+
+from msgspec import Struct
+
+from cortex.code.trees.model import REGULAR, FileEntry
+
+StoredKind: TypeAlias = Literal["disk", "virtual", "snapshot", "source"]
+Omission: TypeAlias = Literal["secret", "too_large", "budget", "forgotten"]
+
+OMISSION_TEXTS: dict[Omission | None, str] = {
+    "secret": "secrets files are left out",
+    "too_large": "it is larger than 16 MB",
+    "budget": "it did not fit into code.versions_mb",
+    "forgotten": "it was forgotten",
+    None: "neither Cortex nor git has its content any more",
+}
+
+
+class StoredTree(Struct, frozen=True):
+    """A row of the work file's table `tree`. `base` is the revision that it began with."""
+
+    id: int
+    name: str
+    kind: StoredKind
+    base: str
+    revision: str
+    branch: str | None
+    commit: str | None
+    origin: str | None
+    origin_revision: str | None
+    author: str | None
+    created_at: str
+    complete_since: str
+
+
+class FileVersion(Struct, frozen=True):
+    """One state of a path in one tree. `blob` is None if the file was deleted; `omitted` says why it is not kept.
+
+    `cause` is `base` (the tree began with it), `found` (there at first sight), `seen` (by the watcher or a question),
+    `hook`, `shell` (seen around the author's shell command), or the operation of Cortex that wrote it.
+    """
+
+    path: str
+    version: int
+    blob: str | None = None
+    mode: int | None = None
+    permissions: int | None = None
+    size: int | None = None
+    at: str = ""
+    author: str | None = None
+    cause: str = "base"
+    omitted: Omission | None = None
+
+    @property
+    def entry(self) -> FileEntry | None:
+        """The file as a tree lists it."""
+        return FileEntry(self.blob, self.mode or REGULAR) if self.blob else None

@@ -1,0 +1,128 @@
+"""Turning what is on disk into versions.
+
+Questions, hooks and the watcher only name paths. Each file is read here, under the work file's write lock, so versions
+are in order and recorded once, however many observers report a change and however late.
+"""
+
+import os
+import stat
+from collections import deque
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+
+from msgspec.structs import replace
+
+from cortex import times
+from cortex.code.storage import transaction
+from cortex.code.trees import blobs
+from cortex.code.trees.disk_tree import DiskTree
+from cortex.code.trees.git_layout import find_git_folders, real_path
+from cortex.code.trees.model import LINK, compare_files
+from cortex.code.versions import listings, rows
+from cortex.code.versions.model import FileVersion, StoredTree
+from cortex.code.versions.secret_files import is_secret_file
+from cortex.code.versions.store import TreeStore
+from cortex.code.workspaces import work_file
+
+# A hook names the author of changes that were seen at most this long before it.
+CLAIM_SECONDS = 60
+
+_TRANSACTION_BYTES_MAX = 8 << 20
+_CLAIMED_VERSIONS_MAX = 5_000
+
+
+def record_tree(store: TreeStore, tree: DiskTree) -> StoredTree:
+    """Record whatever differs between a refreshed folder and its versions. A new one starts from the main branch."""
+    row, cause = store.find_row(tree), "seen"
+    if row is None:
+        base, cause = store.open_trunk(tree.head.commit), "found"
+        with transaction(store.db) as tx:
+            listings.store_listing(tx, base)
+            name = store.name_root(tree.root)
+            row = store.find_row(tree) or rows.insert_tree(tx, name, "disk", base.revision, tree, None)
+    if row.revision != tree.revision:
+        changes = compare_files(store.list_files(row), tree.files)
+        record_paths(store, tree, row, [change.path for change in changes], cause)
+    return row
+
+
+def record_paths(store: TreeStore, tree: DiskTree, row: StoredTree, paths: Iterable[str], cause: str = "seen") -> None:
+    """Add a version for each path that is no longer what its latest version says."""
+    waiting = deque(paths)
+    # What is found at first sight belongs to the tree's first moment.
+    at = row.created_at if cause == "found" else ""
+    while waiting and is_present(tree):
+        with transaction(store.db) as tx:
+            size, batch_at = 0, at or times.now()
+            while waiting and size < _TRANSACTION_BYTES_MAX:
+                with suppress(OSError):  # an unreadable file is not a deleted one; `code status` lists it
+                    size += _record_path(store, tree, row, waiting.popleft(), cause, batch_at)
+            if tree.head.commit and tree.head != (row.branch, row.commit):
+                tx.execute("UPDATE tree SET branch = ?, git_commit = ? WHERE id = ?", (*tree.head, row.id))
+        store.budget.enforce()
+
+
+def keep_current(store: TreeStore, tree: DiskTree, row: StoredTree, paths: Sequence[str]) -> None:
+    """Before files are overwritten: record them, and keep their content even if it was pruned or left to git."""
+    with transaction(store.db) as tx:
+        record_paths(store, tree, row, paths)
+        for path in paths if store.budget.megabytes else ():
+            latest = store.read_latest(row, path)
+            if latest.blob and latest.omitted in {None, "budget"} and not work_file.has_content(tx, latest.blob):
+                found, content = read_disk_file(tree, path)
+                if found.blob and content is not None and not found.omitted:
+                    work_file.keep_content(tx, found.blob, content)
+
+
+def claim_changes(store: TreeStore, row: StoredTree, paths: Sequence[str], author: str) -> None:
+    """Name the author of the latest versions of the paths that a hook reports.
+
+    A shell command names no paths. It gets the recent versions without an author, until a hook names them.
+    """
+    since = times.later(times.now(), seconds=-CLAIM_SECONDS)
+    with transaction(store.db) as tx:
+        for path in paths:
+            latest = store.read_latest(row, path)
+            if latest.cause in {"found", "seen", "shell"} and latest.at >= since:
+                rows.set_author(tx, row.id, latest, author, "hook")
+        if not paths:
+            tx.execute(
+                "UPDATE version NOT INDEXED SET author = ?, cause = 'shell'"
+                " WHERE id > (SELECT max(id) FROM version) - ? AND tree = ? AND cause = 'seen' AND at >= ?",
+                (author, _CLAIMED_VERSIONS_MAX, row.id, since),
+            )
+
+
+def is_present(tree: DiskTree) -> bool:
+    """False once a worktree is removed. That deletes no file: its versions go on showing its last state."""
+    return tree.git_folders is None or find_git_folders(tree.root) == tree.git_folders
+
+
+def read_disk_file(tree: DiskTree, path: str) -> tuple[FileVersion, bytes | None]:
+    """What is at a path now, as a version without a number, and its content. Raises OSError."""
+    file = tree.root / path
+    with suppress(FileNotFoundError, NotADirectoryError):
+        status = os.lstat(file)
+        mode = blobs.file_mode(status)
+        if mode is not None and real_path(file.parent) == file.parent:
+            permissions = None if mode == LINK else stat.S_IMODE(status.st_mode) & 0o777
+            content = blobs.read_content(str(file), mode)
+            if content is None:
+                blob = blobs.stand_in_blob(status, tree.algorithm)
+                return FileVersion(path, 0, blob, mode, permissions, status.st_size, omitted="too_large"), None
+            found = FileVersion(path, 0, blobs.hash_blob(content, tree.algorithm), mode, permissions, len(content))
+            return replace(found, omitted="secret") if is_secret_file(path, content) else found, content
+    return FileVersion(path, 0), None
+
+
+def _record_path(store: TreeStore, tree: DiskTree, row: StoredTree, path: str, cause: str, at: str) -> int:
+    """Returns how many bytes it read."""
+    latest = store.read_latest(row, path)
+    found, content = read_disk_file(tree, path)
+    if found.entry != latest.entry and (found.blob or not tree.is_hidden(path)):
+        # A folder full of data must not push out other trees' versions when it is first seen.
+        room = store.budget.measure_room() // 2 if cause == "found" else store.budget.limit_bytes
+        if content and not found.omitted and len(content) > room:
+            found = replace(found, omitted="budget")
+        store.add_version(row, latest, replace(found, cause=cause, at=at), content)
+    return len(content or b"")

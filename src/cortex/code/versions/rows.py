@@ -1,0 +1,96 @@
+"""The SQL of the work file's tables `tree`, `version` and `pin`."""
+
+from collections.abc import Iterable
+
+from msgspec.structs import astuple
+
+from cortex import times
+from cortex.code.trees.tree import Tree
+from cortex.code.versions.model import FileVersion, StoredKind, StoredTree
+from cortex.db.connect import Tx
+
+_COLUMNS = "path, number, oid, mode, permissions, size, at, author, cause, omitted"
+# The path :path or those below it. "0" is the character after "/".
+AT_OR_BELOW = "(:path = '' OR path = :path OR (path > :path || '/' AND path < :path || '0'))"
+
+
+def find_tree(db: Tx, name: str) -> StoredTree | None:
+    """The stored tree with this name."""
+    row = db.execute("SELECT * FROM tree WHERE name = ?", (name,)).get
+    return StoredTree(*row) if row else None
+
+
+def list_trees(db: Tx, kind: StoredKind | None = None) -> list[StoredTree]:
+    """All stored trees or those of a kind, the newest first."""
+    found = db.execute("SELECT * FROM tree WHERE kind = coalesce(?, kind) ORDER BY id DESC", (kind,))
+    return [StoredTree(*row) for row in found]
+
+
+def insert_tree(tx: Tx, name: str, kind: StoredKind, base: str, origin: Tree, author: str | None) -> StoredTree:
+    """Add a tree that begins with the listing `base`, which was made from `origin`."""
+    source = (None, None) if kind == "disk" else (str(origin.root or origin.name), origin.revision)
+    row = tx.execute(
+        "INSERT INTO tree VALUES (NULL, ?1, ?2, ?3, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?9) RETURNING *",
+        (name, kind, base, *origin.head, *source, author, times.now()),
+    ).get
+    return StoredTree(*row)
+
+
+def delete_tree(tx: Tx, name: str) -> None:
+    """Delete a tree with its versions. The next pruning frees the content that only it used."""
+    tx.execute("DELETE FROM tree WHERE name = ?", (name,))
+
+
+def insert_version(tx: Tx, tree: int, version: FileVersion) -> None:
+    """Add a version. The caller updates the tree's revision."""
+    tx.execute(f"INSERT INTO version (tree, {_COLUMNS}) VALUES (?{', ?' * 10})", (tree, *astuple(version)))
+
+
+def find_version(db: Tx, tree: int, path: str, number: int | None = None) -> FileVersion | None:
+    """The version of a path with this number, by default the latest."""
+    row = db.execute(
+        f"SELECT {_COLUMNS} FROM version WHERE tree = ? AND path = ? AND number = coalesce(?, number)"
+        " ORDER BY number DESC LIMIT 1",
+        (tree, path, number),
+    ).get
+    return FileVersion(*row) if row else None
+
+
+def list_latest(db: Tx, tree: int, path: str = "", at: str | None = None) -> list[FileVersion]:
+    """The latest version, now or at a time, of each changed path at or below `path`."""
+    found = db.execute(
+        f"SELECT max(number), {_COLUMNS} FROM version"
+        f" WHERE tree = :tree AND {AT_OR_BELOW} AND at <= coalesce(:at, at) GROUP BY path",
+        {"tree": tree, "path": path, "at": at},
+    )
+    return [FileVersion(*row[1:]) for row in found]
+
+
+def list_versions(
+    db: Tx, tree: int, path: str, limit: int = -1, *, at: str | None = None, author: str | None = None
+) -> list[FileVersion]:
+    """The versions at or below a path, the newest first."""
+    found = db.execute(
+        f"SELECT {_COLUMNS} FROM version WHERE tree = :tree AND {AT_OR_BELOW} AND at <= coalesce(:at, at)"
+        " AND author IS coalesce(:author, author) ORDER BY id DESC LIMIT :limit",
+        {"tree": tree, "path": path, "at": at, "author": author, "limit": limit},
+    )
+    return [FileVersion(*row) for row in found]
+
+
+def set_author(tx: Tx, tree: int, version: FileVersion, author: str, cause: str) -> None:
+    """Say who made a version that was recorded before that was known."""
+    tx.execute(
+        "UPDATE version SET author = ?, cause = ? WHERE tree = ? AND path = ? AND number = ?",
+        (author, cause, tree, version.path, version.version),
+    )
+
+
+def pin_contents(tx: Tx, owner: str, blobs: Iterable[str]) -> None:
+    """Exempt kept contents from pruning until `unpin_contents`. Forgetting still erases them."""
+    tx.executemany("INSERT OR IGNORE INTO pin VALUES (?, ?)", [(owner, blob) for blob in blobs])
+
+
+def unpin_contents(tx: Tx, owner: str) -> None:
+    """Release all pins of an owner."""
+    tx.execute("DELETE FROM pin WHERE owner = ?", (owner,))

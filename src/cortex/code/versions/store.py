@@ -1,0 +1,172 @@
+"""The stored trees of one workspace: opening them, forking them, and adding versions."""
+
+from contextlib import suppress
+from functools import lru_cache, partial
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from cortex import times
+from cortex.code.storage import transaction
+from cortex.code.trees.blobs import hash_blob
+from cortex.code.trees.git import GitHead
+from cortex.code.trees.model import FileEntry, PathChange, compare_files
+from cortex.code.trees.tree import Tree, advance_revision
+from cortex.code.versions import listings, rows
+from cortex.code.versions.budget import VersionBudget
+from cortex.code.versions.model import FileVersion, StoredKind, StoredTree
+from cortex.code.versions.secret_files import is_secret_file
+from cortex.code.workspaces import work_file
+from cortex.code.workspaces.open_trees import OpenTrees
+from cortex.db.connect import Tx
+from cortex.errors import Conflict, NotFound, TooLarge, Unavailable
+
+MAIN_TREE_NAME = "."
+
+_CACHED_LISTINGS = 3
+_TRUNKS = ("refs/remotes/origin/HEAD", "refs/heads/main", "refs/heads/master")
+
+
+class VirtualTree(Tree):
+    """A tree read from the work file: a fork, a snapshot, a source, or the last state of a removed worktree."""
+
+    def __init__(self, row: StoredTree, trees: OpenTrees) -> None:
+        super().__init__(f"virtual/{row.id}", row.name, "virtual", trees.read_blob)
+        self.row = row
+        self.head = GitHead(None, row.commit)
+
+    def list_notes(self) -> list[str]:
+        if self.row.kind == "disk":
+            return ["a removed worktree, as it was last seen"]
+        return [] if self.row.kind == "virtual" else [f"a read-only {self.row.kind}"]
+
+
+class TreeStore:
+    """For one thread at a time. What it writes joins the caller's transaction, if there is one."""
+
+    def __init__(self, db: Tx, trees: OpenTrees, budget_mb: int) -> None:
+        self.db = db
+        self.trees = trees
+        self.budget = VersionBudget(db, budget_mb)
+        # Its results are shared: do not change them.
+        self.read_listing = lru_cache(_CACHED_LISTINGS)(partial(listings.read_listing, db))
+
+    def name_root(self, root: Path) -> str:
+        """The name under which the versions of a folder are stored."""
+        return MAIN_TREE_NAME if root == self.trees.root else str(root)
+
+    def find_row(self, tree: Tree) -> StoredTree | None:
+        """The current row of a tree; None for a commit, and for a folder that was never recorded."""
+        if isinstance(tree, VirtualTree):
+            row = rows.find_tree(self.db, tree.name)
+            if row is None or row.id != tree.row.id:
+                raise NotFound(f"the tree {tree.name} was deleted")
+            return row
+        return rows.find_tree(self.db, self.name_root(tree.root)) if tree.root else None
+
+    def find_removed(self, name: str, start: Path) -> StoredTree | None:
+        """The newest recorded worktree that had this folder, folder name or branch."""
+        root = str((start / name).resolve())
+        linked = (row for row in rows.list_trees(self.db, "disk") if row.name != MAIN_TREE_NAME)
+        named = (row for row in linked if root == row.name or name in {Path(row.name).name, row.branch})
+        return next(named, None)
+
+    def open_tree(self, row: StoredTree) -> VirtualTree:
+        """A stored tree as it is now."""
+        tree = self.trees.by_key.get(f"virtual/{row.id}")
+        if not isinstance(tree, VirtualTree) or tree.row.created_at != row.created_at:
+            tree = VirtualTree(row, self.trees)
+        self.trees.keep_open(tree.id, tree)
+        self.refresh(tree)
+        return tree
+
+    def open_base(self, row: StoredTree) -> Tree:
+        """A stored tree as it began."""
+        key = f"bases/{row.base}/{row.commit}"
+        tree = self.trees.by_key.get(key)
+        if tree is None:
+            tree = Tree(key, "base", "virtual", self.trees.read_blob)
+            tree.head = GitHead(None, row.commit)
+            tree.replace_files(self.read_listing(row.base))
+        return self.trees.keep_open(key, tree)
+
+    def refresh(self, tree: VirtualTree) -> None:
+        """Take over what other processes wrote, or what a rollback undid."""
+        with self.db:
+            tree.row = self.find_row(tree) or tree.row
+            if tree.revision != tree.row.revision:
+                tree.replace_files(self.list_files(tree.row))
+
+    def list_files(self, row: StoredTree) -> dict[str, FileEntry]:
+        """The files of a stored tree."""
+        latest = {version.path: version.entry for version in rows.list_latest(self.db, row.id)}
+        return {path: entry for path, entry in (self.read_listing(row.base) | latest).items() if entry}
+
+    def list_changes(self, row: StoredTree) -> list[PathChange]:
+        """What a stored tree changed against its base, without opening it."""
+        latest = rows.list_latest(self.db, row.id)
+        changes = (PathChange(each.path, self.read_listing(row.base).get(each.path), each.entry) for each in latest)
+        return [change for change in changes if change.old != change.new]
+
+    def read_base_version(self, row: StoredTree, path: str) -> FileVersion:
+        """Version 1 for a file of the base, else version 0, which stands for "no such file"."""
+        entry = self.read_listing(row.base).get(path)
+        return FileVersion(path, 1, entry.blob, entry.mode, at=row.created_at) if entry else FileVersion(path, 0)
+
+    def read_latest(self, row: StoredTree, path: str) -> FileVersion:
+        """The current version of a path."""
+        return rows.find_version(self.db, row.id, path) or self.read_base_version(row, path)
+
+    def add_version(self, row: StoredTree, latest: FileVersion, new: FileVersion, content: bytes | None) -> FileVersion:
+        """Number, date and store the version that follows `latest`. The caller holds a transaction."""
+        new = replace(new, version=latest.version + 1, at=max(new.at or times.now(), latest.at))
+        if new.blob and content is not None and not new.omitted:
+            work_file.keep_content(self.db, new.blob, content, latest.blob)
+        rows.insert_version(self.db, row.id, new)
+        revision = self.db.execute("SELECT revision FROM tree WHERE id = ?", (row.id,)).get
+        revision = advance_revision(revision, PathChange(new.path, latest.entry, new.entry))
+        self.db.execute("UPDATE tree SET revision = ? WHERE id = ?", (revision, row.id))
+        return new
+
+    def fork_tree(self, origin: Tree, name: str, author: str, kind: StoredKind = "virtual") -> StoredTree:
+        """A new tree with the files of a refreshed one, except secrets files and oversized ones that git lacks.
+
+        Only the first fork of a revision reads files. Raises Conflict and ChangedMeanwhile.
+        """
+        with transaction(self.db) as tx:
+            if rows.find_tree(tx, name):
+                raise Conflict(f"a tree named {name} exists already", "choose another name")
+            base = tx.execute("SELECT base FROM tree WHERE origin_revision = ? LIMIT 1", (origin.revision,)).get
+            return rows.insert_tree(tx, name, kind, base or self._freeze(origin), origin, author)
+
+    def open_trunk(self, commit: str | None) -> Tree:
+        """The last ancestor of a commit on the main branch. Git is trusted with that; other branches get deleted."""
+        git = self.trees.git
+        if git and commit:
+            with suppress(Unavailable):  # without git, everything is kept
+                present = git.run("for-each-ref", "--format=%(refname)", *_TRUNKS).split()
+                trunk = next((name for name in _TRUNKS if name in present), None)
+                return self.trees.open_commit(git.find_merge_base(commit, trunk) if trunk else commit)
+        return self.trees.open_commit(None)
+
+    def _freeze(self, origin: Tree) -> str:
+        frozen = Tree("", "", "virtual", self.trees.read_blob)
+        frozen.copy_files(origin)
+        for change in compare_files(self.open_trunk(origin.head.commit).files, origin.files):
+            if change.new and not self._keep_file(origin, change.path):
+                committed = self.trees.open_commit(origin.head.commit).files.get(change.path)
+                frozen.apply([PathChange(change.path, change.new, committed)])
+        listings.store_listing(self.db, frozen)
+        return frozen.revision
+
+    def _keep_file(self, tree: Tree, path: str) -> bool:
+        if work_file.has_content(self.db, tree.files[path].blob):
+            return True
+        try:
+            content = tree.read(path)
+        except (TooLarge, NotFound):
+            return False
+        if is_secret_file(path, content):
+            return False
+        work_file.keep_content(self.db, hash_blob(content, self.trees.algorithm), content)
+        return True

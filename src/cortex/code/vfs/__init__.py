@@ -1,0 +1,1 @@
+"""Reading, writing and restoring files, alike on trees on disk and virtual ones."""

@@ -1,0 +1,1 @@
+"""The operations on files and their versions."""
