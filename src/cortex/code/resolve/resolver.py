@@ -22,7 +22,9 @@ from cortex.code.resolve.references import find_reference_edges
 from cortex.code.resolve.tree_view import TreeView
 from cortex.code.units import MODULE_UNIT, UnitId
 
+# The higher levels add few edges to a large tree, at several times the cost. Its graph uses level 1.
 GRAPH_LEVEL = 3
+DEEP_GRAPH_FILES_MAX = 500
 # The call graph names the functions that call expressions enter.
 _GRAPH_KINDS = frozenset({"call", "callback", "dispatch", "overload"})
 
@@ -92,8 +94,10 @@ class Resolver:
         """Every caller with its callees. What a class body calls counts for the function or file around it."""
         calls: dict[str, set[str]] = {}
         partial = False
-        for path in sorted(self._solver.tree.paths()):
-            found = self._answer(_find_file_calls, (path, possible), deadline, GRAPH_LEVEL)
+        paths = sorted(path for path in self._solver.tree.paths() if self._solver.rules(path).family)
+        level = GRAPH_LEVEL if len(paths) <= DEEP_GRAPH_FILES_MAX else 1
+        for path in paths:
+            found = self._answer(_find_file_calls, (path, possible), deadline, level)
             for edge in found.edges:
                 # Overloads share their name, so the graph need not know which of them is meant.
                 is_wanted = edge.certainty != "possible" or edge.kind == "overload" or (possible and edge.target)
