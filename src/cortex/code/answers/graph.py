@@ -16,7 +16,7 @@ from cortex.code.answers.questions import DrawCodeGraph, FindCallPaths
 from cortex.code.answers.results import CallPath, CodeGraph, CodeLink, CodeNode, PathReport
 from cortex.code.answers.steps import UnitStep, describe_step, expand_containers, list_calls_from, step_forward
 from cortex.code.resolve.edges import CERTAINTIES, CodeEdge
-from cortex.code.resolve.resolver import GRAPH_LEVEL
+from cortex.code.resolve.resolver import choose_graph_level
 from cortex.code.units import MODULE_UNIT, UnitId
 
 
@@ -96,11 +96,12 @@ def _search_chains(
 
 def _list_all_edges(inquiry: Inquiry, question: DrawCodeGraph) -> Iterator[CodeEdge]:
     inquiry.check_files(filter(inquiry.has_edges, inquiry.list_broken()))
-    for path in inquiry.until_deadline(find_code_files(inquiry, None)):
+    paths = find_code_files(inquiry, None)
+    for path in inquiry.until_deadline(paths):
         if question.imports:
             yield from list_imports(inquiry, path)
         else:
-            yield from inquiry.ask(inquiry.resolver.calls_in, path, level=GRAPH_LEVEL)
+            yield from inquiry.ask(inquiry.resolver.calls_in, path, level=choose_graph_level(len(paths)))
 
 
 def _list_edges_around(inquiry: Inquiry, question: DrawCodeGraph, units: Sequence[UnitId]) -> Iterator[CodeEdge]:

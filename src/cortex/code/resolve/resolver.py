@@ -22,7 +22,6 @@ from cortex.code.resolve.references import find_reference_edges
 from cortex.code.resolve.tree_view import TreeView
 from cortex.code.units import MODULE_UNIT, UnitId
 
-# The higher levels add few edges to a large tree, at several times the cost. Its graph uses level 1.
 GRAPH_LEVEL = 3
 DEEP_GRAPH_FILES_MAX = 500
 # The call graph names the functions that call expressions enter.
@@ -95,7 +94,7 @@ class Resolver:
         calls: dict[str, set[str]] = {}
         partial = False
         paths = sorted(path for path in self._solver.tree.paths() if self._solver.rules(path).family)
-        level = GRAPH_LEVEL if len(paths) <= DEEP_GRAPH_FILES_MAX else 1
+        level = choose_graph_level(len(paths))
         for path in paths:
             found = self._answer(_find_file_calls, (path, possible), deadline, level)
             for edge in found.edges:
@@ -131,6 +130,11 @@ class Resolver:
             solver.table.put_answer(key, edges)
             solver.trim_memos()
             return EdgeList(edges)
+
+
+def choose_graph_level(source_files: int) -> int:
+    """The level for the graph of a whole tree. In a large tree the higher levels cost several times as much."""
+    return GRAPH_LEVEL if source_files <= DEEP_GRAPH_FILES_MAX else 1
 
 
 def _order_edges(edges: list[CodeEdge]) -> tuple[CodeEdge, ...]:
