@@ -1,0 +1,44 @@
+"""The values that describe a merge of trees. Clients import this module, so it imports nothing heavy.
+
+As in git, `ours` is the tree that is merged into and `theirs` the one that is merged.
+"""
+
+from typing import Literal, TypeAlias
+
+from msgspec import Struct
+
+MergeStrategy: TypeAlias = Literal["auto", "ours", "theirs", "manual", "force"]
+ResolutionChoice: TypeAlias = Literal["ours", "theirs", "base", "proposal", "text", "accept"]
+
+
+class TreeConflict(Struct, frozen=True, kw_only=True):
+    """Something that needs a decision. `id` is a digest of what conflicts, so it changes when either side does.
+
+    `line` counts in their file. A text is None where that side has no such file or it is not text; `abridged` says that
+    texts were cut for this answer. `resolution` is one of `choices`, or None while the conflict is open.
+    """
+
+    id: str
+    path: str
+    kind: str
+    reason: str
+    unit: str = ""
+    line: int | None = None
+    base: str | None = None
+    ours: str | None = None
+    theirs: str | None = None
+    proposal: str | None = None
+    abridged: bool = False
+    choices: tuple[ResolutionChoice, ...] = ("ours", "theirs")
+    resolution: ResolutionChoice | None = None
+    resolved_by: str | None = None
+
+
+class ConflictResolution(Struct, frozen=True):
+    """A decision on the conflict with the id `conflict`."""
+
+    conflict: str
+    path: str
+    choice: ResolutionChoice
+    author: str
+    text: str | None = None

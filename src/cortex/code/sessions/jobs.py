@@ -1,0 +1,176 @@
+"""The jobs on sessions. Clients import this module, so it imports nothing heavy."""
+
+from typing import Annotated, ClassVar, Literal, TypeVar
+
+from msgspec import Meta, Struct
+
+from cortex.code.jobs import TreeJob, WorkspaceJob
+from cortex.code.merging.model import MergeStrategy, ResolutionChoice
+from cortex.code.sessions import results
+from cortex.errors import Invalid
+
+R = TypeVar("R", bound=Struct)
+
+TTL_SECONDS_DEFAULT = 86_400
+TTL_SECONDS_MAX = 365 * 86_400
+ITEMS_DEFAULT = 200
+
+_Line = Annotated[
+    str, Meta(min_length=1, max_length=4096, pattern=r"\A[^\x00\n]*\Z", extra={"form": "one line of text"})
+]
+# A name is also that of a folder and a branch.
+_Name = Annotated[
+    str,
+    Meta(max_length=64, pattern=r"\A[A-Za-z0-9][A-Za-z0-9_-]*\Z", extra={"form": "letters, digits, - and _"}),
+]
+_Globs = Annotated[list[_Line], Meta(max_length=100)]
+_Ttl = Annotated[int, Meta(ge=1, le=TTL_SECONDS_MAX, description="Seconds until it expires.")]
+_Limit = Annotated[int, Meta(ge=1, le=10_000, description="The most items in a list.")]
+_Into = Annotated[_Line, Meta(description="The worktree or virtual tree to merge into.")]
+
+SessionField = Annotated[_Line, Meta(description="The session; else that of this folder, or your only one.")]
+PurposeField = Annotated[str, Meta(max_length=1_000, description="What it is for.")]
+AdoptField = Annotated[bool, Meta(description="Make the worktree that you are in the session.")]
+VirtualField = Annotated[bool, Meta(description="No folder: write with vfs, naming the session as tree.")]
+StrategyField = Annotated[
+    MergeStrategy,
+    Meta(description="Conflicts go to the target with ours, to the session with theirs. force overwrites files."),
+]
+CheckField = Annotated[_Line, Meta(description="A command of the project, such as test, that the result must pass.")]
+ConflictField = Annotated[_Line, Meta(description="The id of a conflict.")]
+ChoiceField = Annotated[ResolutionChoice, Meta(description="ours is the target, theirs the session.")]
+TextField = Annotated[str, Meta(max_length=1 << 20, description="The lines that replace the conflict.")]
+PathField = Annotated[_Line, Meta(description="Show only this file or folder.")]
+KeepOpenField = Annotated[bool, Meta(description="Go on working in the session afterwards.")]
+
+
+class StartSession(TreeJob[results.SessionDetails], frozen=True, kw_only=True):
+    """Start a session: an isolated copy of a tree, with its uncommitted files, to merge later.
+
+    It gets a git worktree of its own. In a plain folder and over the network it is virtual.
+    """
+
+    writes: ClassVar[bool] = True
+
+    name: Annotated[_Name, Meta(description="Its name; made up unless given.")] | None = None
+    purpose: PurposeField = ""
+    virtual: VirtualField = False
+    adopt: AdoptField = False
+    folder: Annotated[_Line, Meta(description="Where to make its worktree.")] | None = None
+    into: _Into | None = None
+    isolation: Annotated[
+        results.Isolation,
+        Meta(description="read_committed follows the target; serializable checks at the merge what was read."),
+    ] = "snapshot"
+    write: Annotated[_Globs, Meta(description="Globs that it may change; all unless given.")] = []
+    read: Annotated[_Globs, Meta(description="Further globs that it may read; all unless given.")] = []
+    ttl_seconds: _Ttl = TTL_SECONDS_DEFAULT
+
+    def check(self) -> None:
+        if self.virtual + self.adopt + (self.folder is not None) > 1:
+            raise Invalid("virtual, adopt and folder exclude each other", "give one of them")
+
+
+class ListSessions(WorkspaceJob[results.SessionList], frozen=True, kw_only=True):
+    """List the sessions of a workspace, the newest first."""
+
+    state: Annotated[
+        Literal["open", "all", "active", "merging", "merged", "abandoned", "expired"],
+        Meta(description="Which sessions; open ones are neither merged nor abandoned."),
+    ] = "open"
+    limit: _Limit = 50
+    offset: Annotated[int, Meta(ge=0, le=1 << 31, description="How many to skip.")] = 0
+
+
+class SessionJob(WorkspaceJob[R], frozen=True, kw_only=True):
+    """A job about one session."""
+
+    session: SessionField | None = None
+
+
+class ShowSession(SessionJob[results.SessionDetails], frozen=True, kw_only=True):
+    """Show a session and the record of its merges."""
+
+
+class ShowSessionStatus(SessionJob[results.SessionChanges], frozen=True, kw_only=True):
+    """Show what a session changed, and which changes of other sessions and worktrees collide with that."""
+
+    limit: _Limit = ITEMS_DEFAULT
+
+
+class DiffSession(SessionJob[results.SessionChanges], frozen=True, kw_only=True):
+    """Show the changes of a session as a patch, committed or not."""
+
+    path: PathField | None = None
+    limit: _Limit = ITEMS_DEFAULT
+
+
+class ExtendSession(SessionJob[results.SessionDetails], frozen=True, kw_only=True):
+    """Give a session more time, by default as much as at its start. An expired one becomes active again."""
+
+    writes: ClassVar[bool] = True
+
+    ttl_seconds: Annotated[int, Meta(ge=1, le=TTL_SECONDS_MAX, description="Seconds to add.")] | None = None
+
+
+class UpdateSession(SessionJob[results.SessionDetails], frozen=True, kw_only=True):
+    """Bring the target's changes into a session. Files that would conflict stay as they are."""
+
+    writes: ClassVar[bool] = True
+
+
+class MergeJob(SessionJob[R], frozen=True, kw_only=True):
+    """A job that works out the merge of a session."""
+
+    into: _Into | None = None
+    strategy: StrategyField = "auto"
+    limit: _Limit = ITEMS_DEFAULT
+
+
+class PreviewMerge(MergeJob[results.SessionMerge], frozen=True, kw_only=True):
+    """Show what merging a session would change, with its conflicts and collisions."""
+
+    path: PathField | None = None
+    patch: Annotated[bool, Meta(description="Include the patch of each file.")] = False
+
+
+class MergeSession(MergeJob[results.SessionMerge], frozen=True, kw_only=True):
+    """Merge all of a session into the files of its target, or nothing. It makes no commit."""
+
+    writes: ClassVar[bool] = True
+
+    preview: Annotated[bool, Meta(description="Change nothing; a check is still run.")] = False
+    check_with: CheckField | None = None
+    expected_revision: Annotated[_Line, Meta(description="Only if the target is at this revision.")] | None = None
+    keep_open: KeepOpenField = False
+    lock_tokens: Annotated[list[int], Meta(max_length=100, description="Tokens of locks on the files.")] = []
+
+
+class ResolveConflict(MergeJob[results.SessionResolved], frozen=True, kw_only=True):
+    """Decide one conflict of a session. The decision holds until either side changes those lines."""
+
+    writes: ClassVar[bool] = True
+
+    conflict: ConflictField
+    take: ChoiceField = "text"
+    text: TextField | None = None
+
+    def check(self) -> None:
+        if (self.take == "text") != (self.text is not None):
+            raise Invalid("a conflict is resolved either by a choice or by a text", "give one of take and text")
+
+
+class AbandonSession(SessionJob[results.SessionDetails], frozen=True, kw_only=True):
+    """End a session without merging it. Its files stay readable, and its commits stay on their branch."""
+
+    writes: ClassVar[bool] = True
+
+    session: Annotated[_Line, Meta(description="The session.")]
+
+
+class CleanSessions(WorkspaceJob[results.SessionCleanup], frozen=True, kw_only=True):
+    """Remove the folders of ended sessions, unless they hold something that is kept nowhere else."""
+
+    writes: ClassVar[bool] = True
+
+    expired: Annotated[bool, Meta(description="Abandon the expired sessions first.")] = False

@@ -1,0 +1,158 @@
+"""The results of jobs on sessions. Clients import this module, so it imports nothing heavy."""
+
+from typing import Literal, TypeAlias
+
+from msgspec import Struct
+
+from cortex.code.answers.results import ChangedUnit
+from cortex.code.merging.model import ConflictResolution, MergeStrategy, TreeConflict
+
+SessionKind: TypeAlias = Literal["virtual", "folder", "adopted"]
+SessionState: TypeAlias = Literal["active", "merging", "merged", "abandoned", "expired"]
+Isolation: TypeAlias = Literal["snapshot", "read_committed", "serializable"]
+# In the order of their urgency. `calls`: our unit calls theirs. `called_by`: theirs uses ours.
+CollisionRelation: TypeAlias = Literal["same_unit", "calls", "called_by", "same_file"]
+
+
+class CodeSession(Struct, frozen=True, kw_only=True):
+    """A session. `target` is the tree that it merges into: a folder, a virtual tree, or "." for the main checkout."""
+
+    id: int
+    name: str
+    agent: str
+    purpose: str
+    kind: SessionKind
+    state: SessionState
+    isolation: Isolation
+    write: list[str]
+    read: list[str]
+    target: str
+    target_branch: str | None
+    folder: str | None = None
+    branch: str | None = None
+    ttl_seconds: int
+    started_at: str
+    expires_at: str
+    ended_at: str | None = None
+
+
+class SessionMergeRecord(Struct, frozen=True, kw_only=True):
+    """A merge that took place. `overwritten` names the files in which `force` replaced changes of the target."""
+
+    at: str
+    author: str
+    strategy: MergeStrategy
+    target: str
+    revision_before: str
+    revision_after: str
+    files: int
+    checked_by: str | None = None
+    decisions: list[ConflictResolution] = []
+    overwritten: list[str] = []
+
+
+class SessionDetails(Struct, frozen=True, kw_only=True):
+    """A session with its merges. `notes` say what the operation did beside the obvious, or could not do."""
+
+    workspace: str
+    session: CodeSession
+    merges: list[SessionMergeRecord] = []
+    notes: list[str] = []
+
+
+class SessionList(Struct, frozen=True, kw_only=True):
+    """Sessions, the newest first. `total` includes those beyond the limit."""
+
+    workspace: str
+    sessions: list[CodeSession]
+    total: int
+
+
+class SessionFile(Struct, frozen=True, kw_only=True):
+    """A changed file. Only a status has `units`, and only a diff or a preview that was asked for it has `patch`."""
+
+    path: str
+    change: Literal["added", "modified", "deleted", "renamed"]
+    old_path: str | None = None
+    units: list[ChangedUnit] = []
+    patch: str | None = None
+
+
+class SessionCollision(Struct, frozen=True, kw_only=True):
+    """A change in another tree that may not fit one of ours. Units are addresses, such as `pay.py:charge`."""
+
+    tree: str
+    agent: str | None
+    relation: CollisionRelation
+    our_unit: str
+    their_unit: str
+    message: str
+
+
+class SessionChanges(Struct, frozen=True, kw_only=True):
+    """What a session changed. `session` is None in a worktree that is none. `omitted` counts items beyond the limit."""
+
+    workspace: str
+    session: CodeSession | None
+    files: list[SessionFile]
+    collisions: list[SessionCollision] = []
+    omitted: int = 0
+    notes: list[str] = []
+
+
+class MergeCheck(Struct, frozen=True, kw_only=True):
+    """How a command of the project ended on the merged tree, with the end of its output."""
+
+    command: str
+    passed: bool
+    output: str
+
+
+class SessionMerge(Struct, frozen=True, kw_only=True):
+    """A merge or its preview. `ok` says that nothing stands in its way, `merged` that the target was changed.
+
+    `files` are the changes to the target, and `target_revision` is its revision before them. `conflicts` are the open
+    ones. `stale` are decisions that no longer apply, because a side has changed those lines since.
+    """
+
+    workspace: str
+    session: CodeSession
+    ok: bool
+    merged: bool = False
+    strategy: MergeStrategy
+    target: str
+    target_revision: str
+    files: list[SessionFile]
+    conflicts: list[TreeConflict] = []
+    open_conflicts: int = 0
+    resolved: list[TreeConflict] = []
+    stale: list[ConflictResolution] = []
+    collisions: list[SessionCollision] = []
+    check: MergeCheck | None = None
+    omitted: int = 0
+    notes: list[str] = []
+
+
+class SessionResolved(SessionMerge, frozen=True, kw_only=True):
+    """The preview after a decision."""
+
+    @property
+    def exit_code(self) -> int:
+        """The command succeeded, even if other conflicts are open."""
+        return 0
+
+
+class SessionCleanup(Struct, frozen=True, kw_only=True):
+    """The folders that were removed. `notes` say why others stay."""
+
+    removed: list[str]
+    notes: list[str]
+
+
+class SessionStep(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The answer of the tool `cortex_session`. The action decides which one of the fields is set."""
+
+    details: SessionDetails | None = None
+    listing: SessionList | None = None
+    changes: SessionChanges | None = None
+    merge: SessionMerge | None = None

@@ -1,0 +1,1 @@
+"""The operations on sessions, and their text."""
