@@ -1,4 +1,4 @@
-"""Read-only questions to the git program. None takes a lock, runs a hook or filter, or contacts a remote."""
+"""Running the git program. None of the questions here takes a lock, runs a hook or filter, or contacts a remote."""
 
 import os
 import re
@@ -58,20 +58,25 @@ class Git:
         # Where the objects of each submodule are read: in this worktree, or in a sibling that has checked it out.
         self.submodules: dict[str, Git] = {}
 
-    def run(self, *arguments: str, stdin: bytes = b"") -> str:
-        """The output of a git command. Exit code 1, git's "nothing found", is no failure."""
+    def run(self, *arguments: str, stdin: bytes = b"", writing: dict[str, str] | None = None) -> str:
+        """The output of a git command. Exit code 1, git's "nothing found", is no failure of a question.
+
+        `writing` marks a command that changes the repository, and holds its extra environment. It runs outside this
+        process group, since a killed git leaves its lock files behind.
+        """
         try:
             done = subprocess.run(  # noqa: S603
                 self._command(*arguments),
                 input=stdin,
                 capture_output=True,
-                env=self._environment(),
+                env=self._environment() | (writing or {}),
+                start_new_session=writing is not None,
                 timeout=GIT_SECONDS_MAX,
                 check=False,
             )
         except (OSError, subprocess.TimeoutExpired) as error:
             raise Unavailable(f"git could not be run in {self.root} ({error})", "try again") from None
-        if done.returncode not in {0, 1}:
+        if done.returncode not in ({0, 1} if writing is None else {0}):
             reason = done.stderr.decode("utf-8", "replace").partition("\n")[0]
             raise Unavailable(f"git failed in {self.root} ({reason})", "see what `git status` says there")
         return os.fsdecode(done.stdout)
@@ -150,7 +155,7 @@ class Git:
             raise Unavailable(f"a git filter in {self.root} has '=' in its name and cannot be turned off", "rename it")
         quoted = "".join('"' + "".join(f"\\{byte:03o}" for byte in os.fsencode(path)) + '"\n' for path in files)
         return self.run(
-            *_config_arguments(without_filters), "hash-object", "--stdin-paths", stdin=quoted.encode()
+            *config_arguments(without_filters), "hash-object", "--stdin-paths", stdin=quoted.encode()
         ).split()
 
     def read_blob(self, blob: str) -> bytes | None:
@@ -207,7 +212,7 @@ class Git:
         program = shutil.which("git")
         if program is None:
             raise Unavailable("git is not installed", "install git to work with commits and branches")
-        return [program, "-C", str(self.root), *_config_arguments(_OPTIONS), *arguments]
+        return [program, "-C", str(self.root), *config_arguments(_OPTIONS), *arguments]
 
     def _environment(self) -> dict[str, str]:
         variables = {
@@ -218,5 +223,6 @@ class Git:
         return variables | _VARIABLES | {"GIT_CEILING_DIRECTORIES": str(self.root.parent)}
 
 
-def _config_arguments(options: dict[str, str]) -> list[str]:
+def config_arguments(options: dict[str, str]) -> list[str]:
+    """The arguments that give git these settings."""
     return [part for name, value in options.items() for part in ("-c", f"{name}={value}")]

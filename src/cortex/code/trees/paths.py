@@ -3,6 +3,9 @@
 import os
 from collections.abc import Container, Iterator
 
+# Cortex prepares a write in a folder whose name begins with this. It is no part of any tree.
+STAGING_PREFIX = ".cortex-staging-"
+
 
 def join(folder: str, name: str) -> str:
     """The path of `name` in `folder`."""

@@ -105,7 +105,7 @@ class FolderWalker:
                 continue
             if rules.is_tracked(path):
                 yield path, status
-            elif name not in _TOOL_FOLDERS:
+            elif name not in _TOOL_FOLDERS and not name.startswith(paths.STAGING_PREFIX):
                 untracked[rules][path] = status
         for rules, found in untracked.items():
             ignored = rules.select_ignored({path: stat.S_ISDIR(status.st_mode) for path, status in found.items()})

@@ -6,7 +6,7 @@ from contextlib import suppress
 from cortex.code.index import tree_rows
 from cortex.code.index.index_file import IndexFile
 from cortex.code.index.tree_rows import TreeRow
-from cortex.code.storage import hold_lock, transaction
+from cortex.code.storage import transaction
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.git import Git
 from cortex.code.trees.model import SeenChange, compare_files
@@ -29,8 +29,8 @@ def refresh_tree(
 ) -> None:
     """Bring a tree up to date with its folder.
 
-    Changes are announced before they are recorded, so a crash repeats an announcement and never drops one. The lock
-    lets processes announce them in the order in which they happened.
+    Changes are announced before they are recorded, so a crash repeats an announcement and never drops one. The
+    caller holds the scan lock, which lets processes announce them in the order in which they happened.
     """
 
     def record(changes: Sequence[SeenChange]) -> None:
@@ -40,17 +40,16 @@ def refresh_tree(
         with transaction(index.db) as tx:
             tree_rows.save_changes(tx, tree.root, changes, tree.revision)
 
-    with hold_lock(index.path.with_name("scan.lock"), progress):
-        row = tree_rows.find_tree(index.db, tree.root)
-        if row is None or row.revision != tree.revision:
-            _load(index.db, trees, tree, row)
-        head, fingerprints = tree.head, tree.fingerprints
-        tree.refresh(record, progress)
-        if tree.fingerprints != fingerprints:
-            tree_rows.save_fingerprints(index.db, tree.root, tree.fingerprints)
-        has_left_base = row is not None and tree.head.commit not in {head.commit, row.base}
-        if has_left_base and len(tree.previous) > _DIFFERENCES_MAX:
-            _store(index.db, tree, trees.open_commit(tree.head.commit))
+    row = tree_rows.find_tree(index.db, tree.root)
+    if row is None or row.revision != tree.revision:
+        _load(index.db, trees, tree, row)
+    head, fingerprints = tree.head, tree.fingerprints
+    tree.refresh(record, progress)
+    if tree.fingerprints != fingerprints:
+        tree_rows.save_fingerprints(index.db, tree.root, tree.fingerprints)
+    has_left_base = row is not None and tree.head.commit not in {head.commit, row.base}
+    if has_left_base and len(tree.previous) > _DIFFERENCES_MAX:
+        _store(index.db, tree, trees.open_commit(tree.head.commit))
 
 
 def _load(db: Tx, trees: OpenTrees, tree: DiskTree, row: TreeRow | None) -> None:

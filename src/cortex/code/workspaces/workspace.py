@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TypeAlias, TypeVar
 from weakref import WeakSet
 
+from cortex.code.flush import recovery
 from cortex.code.index import blob_rows, garbage, tree_rows
 from cortex.code.index.index_file import DAMAGE, IndexFile
 from cortex.code.index.indexer import BlobIndexer, make_key
@@ -85,6 +86,7 @@ class Workspace(Resident):
         self.record, self.settings = record, settings
         self.store.budget.megabytes = settings.versions_mb
         if not self._jobs:
+            recovery.recover_write(self.folder, self.work_db)
             self.check_index()
         self._jobs += 1
         try:
@@ -135,7 +137,8 @@ class Workspace(Resident):
     def refresh(self, tree: Tree, progress: Progress = silent) -> None:
         """Learn what changed in a tree, without parsing anything."""
         if isinstance(tree, DiskTree):
-            refresh_tree(self.index, self.trees, tree, partial(self._announce, tree), progress)
+            with recovery.lock_folders(self.folder, self.work_db, progress):
+                refresh_tree(self.index, self.trees, tree, partial(self._announce, tree), progress)
             self.trees.learn_submodules(tree)
             if tree not in self._recorded:
                 with work_file.translate_errors(self.work_db.filename):

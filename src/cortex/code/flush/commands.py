@@ -1,0 +1,113 @@
+"""The commands of a workspace and their kept results. They come from the work file alone, never from a repository."""
+
+import os
+import threading
+import time
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+import msgspec
+from msgspec.structs import astuple, replace
+
+from cortex import times
+from cortex.code.flush.model import CommandRun, WorkspaceCommand
+from cortex.code.flush.shell import run_shell
+from cortex.code.jobs import JobCaller
+from cortex.code.storage import transaction
+from cortex.code.worker.context import JobContext
+from cortex.code.workspaces.access import use_workspace
+from cortex.code.workspaces.model import WorkspaceRecord
+from cortex.db.connect import Tx
+from cortex.errors import Forbidden, NotFound, TooLarge, Unavailable
+
+COMMANDS_MAX = 100
+KEPT_RUNS_MAX = 100
+RUNNING_COMMANDS_MAX = 8
+
+_running = threading.BoundedSemaphore(RUNNING_COMMANDS_MAX)
+
+
+class RunPlace(NamedTuple):
+    """The folder that a command runs in, and the tree and revision that it holds."""
+
+    folder: Path
+    tree: str
+    revision: str
+    left_out: Sequence[str] = ()
+
+
+def list_commands(db: Tx) -> list[WorkspaceCommand]:
+    """All commands, by name."""
+    found = db.execute("SELECT * FROM command ORDER BY name")
+    return [WorkspaceCommand(name, text, seconds, bool(remote), path) for name, text, seconds, remote, path in found]
+
+
+def save_command(db: Tx, command: WorkspaceCommand) -> None:
+    """Add or replace a command."""
+    with transaction(db) as tx:
+        tx.execute("INSERT OR REPLACE INTO command VALUES (?, ?, ?, ?, ?)", astuple(command))
+        if tx.execute("SELECT count(*) FROM command").get > COMMANDS_MAX:
+            raise TooLarge(f"a workspace has at most {COMMANDS_MAX} commands", "remove one")
+
+
+def delete_command(db: Tx, name: str) -> None:
+    """Remove a command. Its results stay."""
+    if not db.execute("DELETE FROM command WHERE name = ? RETURNING 1", (name,)).get:
+        raise NotFound(f"the workspace has no command {name}", "`cortex command list` shows them")
+
+
+def get_command(db: Tx, caller: JobCaller, name: str) -> WorkspaceCommand:
+    """A command that the caller may run. Raises NotFound and Forbidden."""
+    command = next((command for command in list_commands(db) if command.name == name), None)
+    if command is None:
+        raise NotFound(f"the workspace has no command {name}", f"set it with `cortex command set {name} COMMAND`")
+    # Tests and build scripts are files of the tree: to write those and run the command is to run anything.
+    if caller.folder is None and not (caller.may_register or command.allow_remote):
+        raise Forbidden(f"over the network only an admin may run {name}", "an admin can set it with --allow-remote")
+    return command
+
+
+def run_command(
+    ctx: JobContext,
+    record: WorkspaceRecord,
+    command: WorkspaceCommand,
+    place: RunPlace,
+    variables: Mapping[str, str] | None = None,
+) -> CommandRun:
+    """Run a command and keep its result. Call it without holding the workspace, so that other jobs go on."""
+    environ = {name: value for name, value in os.environ.items() if not name.startswith(("GIT_", "CORTEX_"))}
+    environ |= {"PATH": command.search_path, "WORKSPACE_ROOT": record.root, "WORKSPACE_TREE": place.tree}
+    environ.update(variables or {})
+    ctx.progress(0, 0, f"running {command.name}")
+    if not _running.acquire(blocking=False):
+        raise Unavailable(f"{RUNNING_COMMANDS_MAX} commands are running already", "try again", retry_after_ms=5_000)
+    started_at, started = times.now(), time.monotonic()
+    try:
+        result = run_shell(command.command, place.folder, environ, command.timeout_seconds, ctx.check_cancelled)
+    except OSError as error:
+        raise Unavailable(f"{command.name} cannot be started in {place.folder} ({error.strerror})") from None
+    finally:
+        _running.release()
+    run = CommandRun(
+        name=command.name,
+        tree=place.tree,
+        revision=place.revision,
+        agent=ctx.caller.actor,
+        started_at=started_at,
+        seconds=round(time.monotonic() - started, 3),
+        outcome=result.outcome,
+        exit_code=result.exit_code,
+        output=result.output,
+        left_out=list(place.left_out),
+    )
+    with use_workspace(ctx, record) as workspace, transaction(workspace.work_db) as tx:
+        number = tx.execute("INSERT INTO command_run (run) VALUES (?) RETURNING id", (msgspec.json.encode(run),)).get
+        tx.execute("DELETE FROM command_run WHERE id <= ?", (number - KEPT_RUNS_MAX,))
+    return replace(run, id=number)
+
+
+def list_runs(db: Tx) -> list[CommandRun]:
+    """The kept results, the newest first."""
+    found = db.execute("SELECT id, run FROM command_run ORDER BY id DESC")
+    return [replace(msgspec.json.decode(run, type=CommandRun), id=number) for number, run in found]

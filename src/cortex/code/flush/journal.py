@@ -1,0 +1,73 @@
+"""Changing files in a folder and rows in the work file, all or nothing."""
+
+import secrets
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+
+from cortex.code.flush import recovery, targets
+from cortex.code.flush.staging import StagedWrite
+from cortex.code.storage import transaction
+from cortex.code.trees import paths
+from cortex.code.trees.disk_tree import DiskTree
+from cortex.code.trees.git_layout import is_linked_worktree, real_path
+from cortex.code.trees.model import PathChange
+from cortex.code.trees.tree import ReadBlob
+from cortex.code.workspaces.workspace import Workspace
+from cortex.db.connect import Tx
+from cortex.errors import OutOfScope, Unavailable
+
+
+def write_files(
+    workspace: Workspace,
+    root: Path,
+    changes: Sequence[PathChange],
+    read_blob: ReadBlob,
+    record: Callable[[Tx], object] = lambda _tx: None,
+    permissions: Mapping[str, int] | None = None,
+) -> None:
+    """Apply changes to the folder `root`, which is made if need be. Raises SyncConflict unless each `old` is there.
+
+    `record` runs before any file changes, in the transaction whose commit makes the write count. It may refuse the
+    write by raising. Neither it nor `read_blob` may refresh a tree. A file keeps its permissions unless they are given.
+    """
+    assert not workspace.work_db.in_transaction, "the write has to end with a commit"
+    root = real_path(root)
+    changes = [PathChange(change.path, change.old, change.new) for change in changes if change.old != change.new]
+    check_destinations(workspace, root, changes)
+    with recovery.lock_folders(workspace.folder, workspace.work_db):
+        try:
+            write = _plan_write(root, changes, workspace.trees.algorithm)
+            root.mkdir(parents=True, exist_ok=True)
+            recovery.save_journal(workspace.folder, write)
+            write.stage(read_blob, permissions or {})
+            with transaction(workspace.work_db) as tx:
+                record(tx)
+                write.apply()
+                recovery.mark_committed(tx, write)
+        except OSError as error:
+            raise Unavailable(f"{root} cannot be written ({error})", "nothing was changed") from None
+        finally:
+            recovery.settle_journal(workspace.folder, workspace.work_db)
+    if isinstance(tree := workspace.trees.by_key.get(root), DiskTree):
+        for change in changes:
+            tree.suspect(change.path)
+
+
+def check_destinations(workspace: Workspace, root: Path, changes: Sequence[PathChange]) -> None:
+    """Raise OutOfScope for a path outside `root`, or in the folder of git, of Cortex or of a nested worktree."""
+    targets.check_paths(changes)
+    reserved = {real_path(workspace.settings.folder), *(workspace.trees.git_folders or ())}
+    for folder in {folder for change in changes for folder in paths.ancestors(change.path)}:
+        if root / folder in reserved or (folder and is_linked_worktree(root / folder)):
+            raise OutOfScope(f"{root / folder} belongs to git, Cortex or another worktree", "choose another path")
+
+
+def _plan_write(root: Path, changes: Sequence[PathChange], algorithm: str) -> StagedWrite:
+    added = (change.path for change in changes if change.old is None)
+    return StagedWrite(
+        id=secrets.token_hex(8),
+        root=str(root),
+        algorithm=algorithm,
+        changes=sorted(changes, key=lambda change: change.new is not None),
+        new_folders=sorted({folder for path in added for folder in targets.list_missing_folders(root, path)}),
+    )

@@ -1,0 +1,79 @@
+"""The journal file of a workspace, and ending the write that it describes.
+
+The journal lies beside the work file, so no backup contains it. It is written and removed under the scan lock.
+"""
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import msgspec
+
+from cortex.code.flush.staging import StagedWrite
+from cortex.code.storage import hold_lock
+from cortex.db.connect import Tx
+from cortex.errors import Unavailable
+from cortex.progress import Progress, silent
+from cortex.system.files import sync_folder
+
+JOURNAL_NAME = "write.journal"
+
+
+@contextmanager
+def lock_folders(folder: Path, db: Tx, progress: Progress = silent) -> Iterator[None]:
+    """Hold the scan lock of a workspace. Under it, none of its folders is partly written."""
+    with hold_lock(folder / "scan.lock", progress):
+        settle_journal(folder, db)
+        yield
+
+
+def recover_write(folder: Path, db: Tx) -> None:
+    """Finish or undo the write of a killed process, or wait for that of a living one."""
+    if (folder / JOURNAL_NAME).exists():
+        with lock_folders(folder, db):
+            pass
+
+
+def save_journal(folder: Path, write: StagedWrite) -> None:
+    """Record a write before it touches the target. Raises OSError."""
+    with (folder / JOURNAL_NAME).open("xb") as file:
+        file.write(msgspec.json.encode(write))
+        file.flush()
+        os.fsync(file.fileno())
+    sync_folder(folder)
+
+
+def mark_committed(tx: Tx, write: StagedWrite) -> None:
+    """Make the write count if and only if this transaction commits."""
+    tx.execute("UPDATE committed_write SET id = ?", (write.id,))
+
+
+def settle_journal(folder: Path, db: Tx) -> None:
+    """Finish the journal's write if it was committed, and undo it otherwise. The caller holds the scan lock."""
+    journal = folder / JOURNAL_NAME
+    if not journal.exists():
+        return
+    try:
+        if write := _load_write(journal, db):
+            if db.execute("SELECT id FROM committed_write").get == write.id:
+                write.prune_folders()
+            else:
+                write.undo()
+            write.clean_up()
+        journal.unlink()
+    except OSError as error:
+        raise Unavailable(
+            f"an interrupted write cannot be finished or undone ({error})",
+            f"mend that and try again, or delete {journal} to leave the files as they are",
+        ) from None
+
+
+def _load_write(journal: Path, db: Tx) -> StagedWrite | None:
+    """The write, if it has left anything on disk."""
+    try:
+        write = msgspec.json.decode(journal.read_bytes(), type=StagedWrite)
+    except msgspec.DecodeError:  # cut short, so the write never began
+        return None
+    moved = msgspec.structs.replace(write, root=db.execute("SELECT root FROM workspace").get)
+    return next((candidate for candidate in (write, moved) if candidate.staging.exists()), None)

@@ -1,0 +1,56 @@
+"""Temporary folders, and copies of trees in them."""
+
+import os
+import shutil
+import tempfile
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from cortex.code.flush import targets
+from cortex.code.trees.git_layout import real_path
+from cortex.code.trees.model import EXECUTABLE, LINK, FileEntry
+from cortex.errors import TooLarge, Unavailable
+
+_PREFIX = "cortex-scratch-"
+# Longer than any command may run: such a folder was left by a killed process.
+_ABANDONED_SECONDS = 24 * 3600
+
+
+@contextmanager
+def make_scratch_folder() -> Iterator[Path]:
+    """A private, empty folder that is removed afterwards. An OSError inside becomes Unavailable."""
+    try:
+        _remove_abandoned()
+        with tempfile.TemporaryDirectory(prefix=_PREFIX, ignore_cleanup_errors=True) as folder:
+            yield real_path(Path(folder))
+    except OSError as error:
+        raise Unavailable(f"a temporary folder cannot be written ({error})", "free some disk space") from None
+
+
+def export_files(folder: Path, files: Mapping[str, FileEntry], read: Callable[[str], bytes]) -> list[str]:
+    """Fill a scratch folder, reading each file by its path. Returns those left out for being over the size cap."""
+    left_out = []
+    for path, entry in files.items():
+        targets.check_path(path)
+        try:
+            content = read(path)
+        except TooLarge:
+            left_out.append(path)
+            continue
+        for missing in targets.list_missing_folders(folder, path):
+            (folder / missing).mkdir()
+        if entry.mode == LINK:
+            (folder / path).symlink_to(os.fsdecode(content))
+        else:
+            (folder / path).touch(0o777 if entry.mode == EXECUTABLE else 0o666, exist_ok=False)
+            (folder / path).write_bytes(content)
+    return sorted(left_out)
+
+
+def _remove_abandoned() -> None:
+    for folder in Path(tempfile.gettempdir()).glob(f"{_PREFIX}*"):
+        with suppress(OSError):  # it is another user's, or gone
+            if time.time() - folder.lstat().st_mtime > _ABANDONED_SECONDS:
+                shutil.rmtree(folder)

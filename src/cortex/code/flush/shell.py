@@ -1,0 +1,93 @@
+"""Running one shell command within limits on time and output, and ending what it started."""
+
+import os
+import signal
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from cortex.code.flush.model import RunOutcome
+
+OUTPUT_BYTES_MAX = 256 << 20
+KEPT_START_BYTES = 16 << 10
+KEPT_END_BYTES = 48 << 10
+
+_POLL_SECONDS = 0.05
+_DRAIN_SECONDS = 5
+# Standard input is a pipe that nobody writes to. It closes if Cortex is killed, and that ends the process group.
+_SUPERVISOR = 'exec 3<&0 </dev/null; (read _ <&3; kill -9 0) >/dev/null 2>&1 & exec /bin/sh -c "$1" 3<&-'
+
+
+class ShellResult(NamedTuple):
+    """How a command ended. It has no exit code if it was stopped."""
+
+    outcome: RunOutcome
+    exit_code: int | None
+    output: str
+
+
+class _OutputReader(threading.Thread):
+    """Drains a pipe and keeps the start and the end of what comes."""
+
+    def __init__(self, handle: int) -> None:
+        super().__init__(name="cortex-command-output", daemon=True)
+        self.size = 0
+        self._pipe = os.dup(handle)
+        self._kept = bytearray()
+
+    def run(self) -> None:
+        while self.size <= OUTPUT_BYTES_MAX and (chunk := os.read(self._pipe, 1 << 16)):
+            self.size += len(chunk)
+            self._kept += chunk
+            del self._kept[KEPT_START_BYTES:-KEPT_END_BYTES]
+        os.close(self._pipe)
+
+    def read_text(self) -> str:
+        kept = bytes(self._kept)
+        gap = f"\n[{self.size - len(kept):,} bytes left out]\n" if self.size > len(kept) else ""
+        return (kept[:KEPT_START_BYTES] + gap.encode() + kept[KEPT_START_BYTES:]).decode("utf-8", "replace")
+
+
+def run_shell(
+    command: str, folder: Path, environ: Mapping[str, str], seconds: float, check_cancelled: Callable[[], None]
+) -> ShellResult:
+    """Run a command with its two outputs joined. Raises OSError if it cannot be started."""
+    deadline = time.monotonic() + seconds
+    is_windows = os.name == "nt"
+    with subprocess.Popen(  # noqa: S603
+        command if is_windows else ["/bin/sh", "-c", _SUPERVISOR, "sh", command],
+        shell=is_windows,
+        cwd=folder,
+        env=environ,
+        stdin=subprocess.DEVNULL if is_windows else subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        start_new_session=True,
+    ) as process:
+        assert process.stdout is not None
+        reader = _OutputReader(process.stdout.fileno())
+        try:
+            reader.start()
+            while (code := process.poll()) is None and time.monotonic() < deadline and reader.size <= OUTPUT_BYTES_MAX:
+                check_cancelled()
+                with suppress(subprocess.TimeoutExpired):
+                    process.wait(_POLL_SECONDS)
+        finally:
+            _kill_group(process.pid)
+    reader.join(_DRAIN_SECONDS)  # a daemon that left the group may keep the pipe open
+    if code is None:
+        return ShellResult("too_much_output" if reader.size > OUTPUT_BYTES_MAX else "timeout", None, reader.read_text())
+    return ShellResult("failed" if code else "passed", code, reader.read_text())
+
+
+def _kill_group(pid: int) -> None:
+    with suppress(OSError):  # all have ended
+        if sys.platform == "win32":
+            subprocess.run(["taskkill", "/F", "/T", "/PID", str(pid)], capture_output=True, check=False)  # noqa: S603, S607
+        else:
+            os.killpg(pid, signal.SIGKILL)

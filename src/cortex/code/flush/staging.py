@@ -1,0 +1,228 @@
+"""The steps on disk of a change of many files. `undo` and `clean_up` may be interrupted and repeated at any point."""
+
+import logging
+import os
+import shutil
+import stat
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from msgspec import Struct
+
+from cortex.code.flush import targets
+from cortex.code.flush.targets import is_folder, list_missing_folders, read_status
+from cortex.code.trees import paths
+from cortex.code.trees.model import EXECUTABLE, LINK, PathChange, name_some, quote_path
+from cortex.code.trees.tree import ReadBlob
+from cortex.errors import Invalid, NotFound, SyncConflict
+from cortex.system.files import sync_folder
+
+logger = logging.getLogger("cortex.code.flush")
+
+# While this file is in the staging folder, the target may be partly changed.
+_UNDO_MARKER = "undoable"
+
+
+class _Step(NamedTuple):
+    """One change, with the places of its file and of the old and new version in the staging folder."""
+
+    change: PathChange
+    target: Path
+    old: Path
+    new: Path
+
+
+class StagedWrite(Struct, frozen=True, kw_only=True):
+    """A change of files below `root`, as the journal stores it. Deletions come first. Methods raise OSError."""
+
+    id: str
+    root: str
+    algorithm: str
+    changes: list[PathChange]
+    new_folders: list[str]
+
+    @property
+    def staging(self) -> Path:
+        """The folder for old and new versions. It is inside the target, since a rename cannot cross file systems."""
+        return Path(self.root, paths.STAGING_PREFIX + self.id)
+
+    def stage(self, read_blob: ReadBlob, permissions: Mapping[str, int]) -> None:
+        """Write the new versions to the staging folder. This is the step that needs disk space."""
+        self.staging.mkdir(0o700)
+        (self.staging / ".gitignore").write_bytes(b"*\n")
+        for change, target, _, new in self._list_steps():
+            if change.new:
+                replaced = read_status(target) if change.old and change.old.mode != LINK else None
+                content = read_new_content(change, read_blob)
+                _write_durably(new, content, change.new.mode, replaced, permissions.get(change.path))
+        (self.staging / _UNDO_MARKER).touch()
+        sync_folder(self.staging)
+        sync_folder(self.staging.parent)
+
+    def apply(self) -> None:
+        """Move the new versions in and the old ones out. Raises SyncConflict if another program interferes."""
+        steps = list(self._list_steps())
+        stamps = [_stamp(step.target) for step in steps]
+        if unexpected := targets.list_unexpected(Path(self.root), self.changes, self.algorithm):
+            raise make_sync_conflict(self.root, unexpected)
+        for step in steps:
+            try:
+                self._apply_step(step)
+            except (FileExistsError, FileNotFoundError):
+                raise make_sync_conflict(self.root, [step.change.path]) from None
+        self._sync_folders()
+        # An edit since the check above has moved to the staging folder with its file, and `undo` brings it back.
+        for step, stamp in zip(steps, stamps, strict=True):
+            if step.change.old and _stamp(step.old) != stamp:
+                raise make_sync_conflict(self.root, [step.change.path])
+
+    def undo(self) -> None:
+        """Bring the old versions back, except where a file was changed again since."""
+        if not (self.staging / _UNDO_MARKER).exists():
+            return
+        steps = list(self._list_steps())
+        for step in steps:
+            if self._is_installed(step):
+                _uninstall(step)
+        self._remove_empty(self.new_folders)
+        for step in reversed(steps):
+            # A replaced file that is missing although its new version went in was deleted by the user.
+            if read_status(step.old) and (step.change.new is None or read_status(step.new)):
+                self._restore(step)
+        self._sync_folders()
+
+    def prune_folders(self) -> None:
+        """Remove the folders that the deletions left empty, as git does."""
+        deleted = (change.path for change in self.changes if change.new is None)
+        self._remove_empty([folder for path in deleted for folder in paths.ancestors(path) if folder])
+
+    def clean_up(self) -> None:
+        """Remove the staging folder. The marker goes first: nothing is undone from a part of the old versions."""
+        if is_folder(self.staging):
+            (self.staging / _UNDO_MARKER).unlink(missing_ok=True)
+            shutil.rmtree(self.staging)
+
+    def _list_steps(self) -> Iterator[_Step]:
+        staging = self.staging
+        for number, change in enumerate(self.changes):
+            yield _Step(change, Path(self.root, change.path), staging / f"{number}.old", staging / f"{number}.new")
+
+    def _apply_step(self, step: _Step) -> None:
+        self._make_parents(step.change.path)
+        if step.change.new is None:
+            step.target.rename(step.old)
+        elif step.change.old:
+            _link_or_move(step.target, step.old)  # a link, so that readers never miss the file
+            step.new.replace(step.target)
+        else:
+            if is_folder(step.target):
+                step.target.rename(step.old)
+                if any(targets.walk_files(self.staging, step.old.name)):
+                    raise FileExistsError(step.target)
+            _link_or_move(step.new, step.target)
+
+    def _make_parents(self, path: str) -> None:
+        """Raises FileExistsError where a link or file stands in place of a folder."""
+        for folder in list_missing_folders(Path(self.root), path):
+            Path(self.root, folder).mkdir()
+
+    def _is_installed(self, step: _Step) -> bool:
+        if step.change.new is None or _stamp(step.new) not in {None, _stamp(step.target)}:
+            return False
+        current, _ = targets.read_file(Path(self.root), step.change.path, self.algorithm)
+        if current and current.blob == step.change.new.blob:
+            return True
+        if current != step.change.old:
+            logger.warning("%s was changed after an interrupted write and stays as it is", step.target)
+        return False
+
+    def _restore(self, step: _Step) -> None:
+        with suppress(FileExistsError):  # the user has put a file where its folder was
+            self._make_parents(step.change.path)
+            if read_status(step.target) is None:
+                step.old.rename(step.target)
+
+    def _remove_empty(self, folders: list[str]) -> None:
+        for folder in sorted(set(folders), reverse=True):
+            with suppress(OSError):  # it is not empty, or gone
+                if not list_missing_folders(Path(self.root), folder):
+                    Path(self.root, folder).rmdir()
+
+    def _sync_folders(self) -> None:
+        changed = [*(change.path for change in self.changes), *self.new_folders]
+        for folder in {self.staging, *(Path(self.root, path).parent for path in changed)}:
+            if is_folder(folder):
+                sync_folder(folder)
+
+
+def make_sync_conflict(root: Path | str, changed: list[str]) -> SyncConflict:
+    """The error for files that are not what a write expected."""
+    message = f"{name_some(changed)} in {root} changed meanwhile or is in the way; nothing was written"
+    return SyncConflict(message, "look at it, then try again")
+
+
+def read_new_content(change: PathChange, read_blob: ReadBlob) -> bytes:
+    """The content that a change writes. Raises NotFound and Invalid."""
+    assert change.new is not None
+    content = read_blob(change.new.blob)
+    if content is None:
+        raise NotFound(f"the content of {quote_path(change.path)} is not kept", "nothing was written")
+    if change.new.mode == LINK and (not content or b"\0" in content):
+        raise Invalid(f"the target of the link {quote_path(change.path)} is empty or has a NUL")
+    return content
+
+
+def _write_durably(
+    path: Path, content: bytes, mode: int, replaced: os.stat_result | None, permissions: int | None
+) -> None:
+    if mode == LINK:
+        path.symlink_to(os.fsdecode(content))
+        return
+    path.touch(0o777 if mode == EXECUTABLE else 0o666, exist_ok=False)
+    with path.open("r+b") as file:
+        file.write(content)
+        file.flush()
+        if replaced and os.name == "posix":
+            _inherit_access(file.fileno(), replaced, executable=mode == EXECUTABLE)
+        if permissions is not None:
+            path.chmod(permissions & 0o777)
+        os.fsync(file.fileno())
+
+
+def _inherit_access(handle: int, replaced: os.stat_result, *, executable: bool) -> None:
+    """A private file stays private, and keeps its owner as far as this user may give files away."""
+    bits = replaced.st_mode & 0o777
+    if executable != bool(bits & stat.S_IXUSR):
+        bits = bits | (bits & 0o444) >> 2 if executable else bits & 0o666
+    with suppress(OSError):
+        os.fchown(handle, replaced.st_uid, replaced.st_gid)
+    if os.fstat(handle).st_mode & 0o777 != bits:
+        os.fchmod(handle, bits)
+
+
+def _link_or_move(source: Path, target: Path) -> None:
+    """Give a file a second name, or move it where there are no hard links. Never overwrites."""
+    try:
+        os.link(source, target, follow_symlinks=False)
+    except (OSError, NotImplementedError):
+        if read_status(target):
+            raise FileExistsError(target) from None
+        source.rename(target)
+
+
+def _uninstall(step: _Step) -> None:
+    if step.change.old:
+        with suppress(FileNotFoundError):  # only the mode changed, and that is undone already
+            step.old.replace(step.target)
+    elif read_status(step.new):
+        step.target.unlink()
+    else:
+        step.target.rename(step.new)
+
+
+def _stamp(path: Path) -> tuple[int, ...] | None:
+    """The stat data that an edit changes and a rename does not."""
+    status = read_status(path)
+    return (status.st_ino, status.st_size, status.st_mtime_ns, status.st_mode) if status else None

@@ -1,0 +1,1 @@
+"""Advisory leases on the files, folders and units of a workspace."""
