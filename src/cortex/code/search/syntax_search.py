@@ -2,18 +2,16 @@
 
 import re
 import subprocess
-import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing, suppress
 from itertools import islice
-from pathlib import Path
 
 import msgspec
 from msgspec.structs import replace
 
 from cortex.code.answers.inquiry import Inquiry
-from cortex.code.index.frames import read_frame, write_frame
+from cortex.code.index.child_process import ask_child, start_child
 from cortex.code.languages.registry import WITH_EDGES
 from cortex.code.search import rows
 from cortex.code.search.documents import is_searchable
@@ -23,7 +21,7 @@ from cortex.code.search.matcher_process import FileMatches, MatchOrder
 from cortex.code.search.pattern import CodePattern, SyntaxMatch
 from cortex.code.search.terms import list_terms
 from cortex.code.units import MODULE_UNIT, UnitId
-from cortex.errors import Invalid, Unavailable
+from cortex.errors import Invalid
 from cortex.quoting import abridge
 from cortex.syntax.decoding import normalize_source
 
@@ -45,9 +43,9 @@ class _Matcher:
 
     def match(self, language: str, source: bytes) -> FileMatches | None:
         """None if the deadline passed or the process ended over this file."""
-        self._process = self._process or _start_process()
+        self._process = self._process or start_child("cortex.code.search.matcher_process")
         order = MatchOrder(self._search.mode, self._search.query, language, source)
-        answer = self._thread.submit(_exchange, self._process, msgspec.msgpack.encode(order))
+        answer = self._thread.submit(ask_child, self._process, msgspec.msgpack.encode(order))
         while not wait([answer], _POLL_SECONDS).done:
             if self._inquiry.is_overdue():
                 break
@@ -145,25 +143,3 @@ def _describe_match(inquiry: Inquiry, path: str, source: bytes, match: SyntaxMat
         code=quote(match.start, match.end),
         captures={name: quote(*span) for name, span in match.captures.items()},
     )
-
-
-def _start_process() -> subprocess.Popen[bytes]:
-    try:
-        # -P and the working folder keep modules of the searched repository off the import path.
-        return subprocess.Popen(
-            [sys.executable, "-P", "-m", "cortex.code.search.matcher_process"],
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.DEVNULL,
-            cwd=Path(__file__).parents[3],
-        )
-    except OSError as error:
-        raise Unavailable(f"the matcher process could not be started ({error.strerror})", "try again") from None
-
-
-def _exchange(process: subprocess.Popen[bytes], order: bytes) -> bytes:
-    assert process.stdin is not None
-    assert process.stdout is not None
-    with suppress(OSError):  # it has ended, and the empty answer says so
-        write_frame(process.stdin, order)
-    return read_frame(process.stdout)
