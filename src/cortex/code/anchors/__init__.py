@@ -1,0 +1,1 @@
+"""The code side of anchors: citing a unit, and finding out what became of it."""

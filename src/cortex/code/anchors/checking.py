@@ -1,0 +1,103 @@
+"""What became of a cited unit in one tree."""
+
+import difflib
+import time
+
+from msgspec.structs import replace
+
+from cortex.anchors import Anchor, AnchorRecord, leave_unchecked
+from cortex.code.anchors.jobs import CheckedAnchor
+from cortex.code.anchors.reader import PlacedUnit, UnitReader
+from cortex.code.anchors.successors import SuccessorSearch, measure_similarity, pair_tokens
+from cortex.code.worker.context import JobContext
+from cortex.errors import NotFound, TimedOut, TooLarge
+from cortex.progress import silent
+from cortex.quoting import abridge
+from cortex.sensitive import credentials
+from cortex.sensitive.match import redact
+
+DIFF_LINES_MAX = 40
+_DIFF_LINE_CHARS_MAX = 200
+# Comparing takes quadratic time in the worst case.
+_COMPARED_LINES_MAX = 5_000
+
+
+class AnchorChecker:
+    """Checks records against a tree. Unless it may `wait`, the search for moved units ends at `code.deadline_ms`."""
+
+    def __init__(self, ctx: JobContext, reader: UnitReader, *, wait: bool = False) -> None:
+        self._ctx, self._reader = ctx, reader
+        self._deadline = None if wait else time.monotonic() + ctx.settings.deadline_ms / 1000
+
+    def is_about_tree(self, record: AnchorRecord) -> bool:
+        """Whether a record was made in this repository, which may have another name on another machine."""
+        reader = self._reader
+        return (
+            record.workspace == reader.workspace.record.name
+            or reader.has_commit(record.commit)
+            or any(unit.body_hash == record.body_hash for unit in reader.list_units(record.path))
+        )
+
+    def check(self, record: AnchorRecord) -> CheckedAnchor:
+        """The state of a record, which is remembered until the tree changes."""
+        self._ctx.check_cancelled()
+        memo, tree = self._reader.view.memo, self._reader.tree
+        if record not in memo:
+            try:
+                memo[record] = self._follow(record)
+            except (NotFound, TimedOut, TooLarge) as error:
+                return CheckedAnchor(record, leave_unchecked(record, error.message))
+        anchor, placed = memo[record]
+        renewed = self._reader.cite(placed, inferred=record.inferred) if placed else None
+        return CheckedAnchor(record, replace(anchor, tree=tree.name), renewed)
+
+    def _follow(self, record: AnchorRecord) -> tuple[Anchor, PlacedUnit | None]:
+        reader = self._reader
+        units = reader.list_units(record.path)
+        namesakes = [PlacedUnit(record.path, unit) for unit in units if unit.qualified_name == record.name]
+        found = next((placed for placed in namesakes if placed.unit.body_hash == record.body_hash), None)
+        if found:
+            return self._describe(record, found, None), found
+        body = reader.read_cited_body(record)
+        found = self._choose_overload(namesakes, body or "") if namesakes else self._search(record, body)
+        if found:
+            return self._describe(record, found, body), found
+        if units and (record.path in reader.view.syntax_errors or record.path not in reader.view.sources):
+            return leave_unchecked(record, "its file cannot be parsed"), None
+        return Anchor(path=record.path, name=record.name, state="gone"), None
+
+    def _choose_overload(self, namesakes: list[PlacedUnit], body: str) -> PlacedUnit:
+        if len(namesakes) == 1:
+            return namesakes[0]
+        cited = pair_tokens(body, "")
+        return max(namesakes, key=lambda one: measure_similarity(cited, pair_tokens(self._reader.read_body(one), "")))
+
+    def _search(self, record: AnchorRecord, body: str | None) -> PlacedUnit | None:
+        progress = self._ctx.progress if self._deadline is None else silent
+        is_overdue = self._deadline is not None and time.monotonic() > self._deadline
+        if is_overdue or not self._reader.complete_index(progress, self._deadline):
+            raise TimedOut("it is no longer there, and the search for it is not finished")
+        return SuccessorSearch(self._reader, record, body).find()
+
+    def _describe(self, record: AnchorRecord, placed: PlacedUnit, body: str | None) -> Anchor:
+        path, unit = placed
+        anchor = Anchor(path=path, name=unit.qualified_name, state="fresh", line=unit.line, end_line=unit.end_line)
+        if anchor.address != record.address:
+            anchor = replace(anchor, state="moved", moved_from=record.address)
+        if unit.body_hash == record.body_hash:
+            return anchor
+        if body is None:
+            return replace(anchor, state="stale", reason="the cited text is not on this machine")
+        diff = _format_diff(body, self._reader.read_body(placed))
+        return replace(anchor, state="stale", diff=diff, reason=None if diff else "the difference cannot be shown")
+
+
+def _format_diff(old: str, new: str) -> str | None:
+    """The start of a unified diff, without credentials: it reaches agents that did not ask for this file."""
+    if any("\0" in text or text.count("\n") > _COMPARED_LINES_MAX for text in (old, new)):
+        return None
+    before, after = (redact(text, credentials.find(text)).split("\n") for text in (old, new))
+    lines = list(difflib.unified_diff(before, after, n=1, lineterm=""))[2:]
+    if len(lines) > DIFF_LINES_MAX:
+        lines[DIFF_LINES_MAX:] = [f"… and {len(lines) - DIFF_LINES_MAX:,} more"]
+    return "\n".join(abridge(line, _DIFF_LINE_CHARS_MAX) for line in lines) or None

@@ -1,0 +1,165 @@
+"""The handlers of the jobs about anchors, and the choice of the tree that each record is checked in."""
+
+import dataclasses
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, TypeVar
+
+from msgspec.structs import replace
+
+from cortex.anchors import AnchorRecord, leave_unchecked
+from cortex.code.anchors import citing, jobs
+from cortex.code.anchors.checking import AnchorChecker
+from cortex.code.anchors.reader import UnitReader
+from cortex.code.answers.changes import compare_units
+from cortex.code.jobs import TreeJob
+from cortex.code.trees.git import Git
+from cortex.code.trees.git_layout import find_git_folders, real_path
+from cortex.code.worker.context import JobContext
+from cortex.code.workspaces import registry
+from cortex.code.workspaces.access import JobTarget, find_target, use_workspace
+from cortex.code.workspaces.locating import locate_folder
+from cortex.code.workspaces.model import WorkspaceRecord
+from cortex.errors import Invalid, NotFound
+
+T = TypeVar("T")
+
+TOUCHED_FILES_MAX = 100
+_PROBED_COMMITS_MAX = 3
+_NO_WORKSPACE = "its repository is no workspace here: run `cortex code index` in it"
+
+
+def cite_units(ctx: JobContext, job: jobs.CiteUnits) -> jobs.Citations:
+    def cite(reader: UnitReader) -> dict[str, list[AnchorRecord]]:
+        return {name: list(map(reader.cite, citing.find_named(ctx, reader, name))) for name in job.names}
+
+    return jobs.Citations(_read_tree(ctx, _find_own_target(ctx, job) or find_target(ctx, job), cite))
+
+
+def cite_mentions(ctx: JobContext, job: jobs.CiteMentions) -> jobs.Citations:
+    def cite(reader: UnitReader) -> dict[str, list[AnchorRecord]]:
+        return {
+            name: [reader.cite(placed, inferred=True) for placed in citing.find_mentioned(reader, name, job.names)]
+            for name in job.names
+        }
+
+    target = _find_own_target(ctx, job)
+    return jobs.Citations(_read_tree(ctx, target, cite) if target else {})
+
+
+def check_anchors(ctx: JobContext, job: jobs.CheckAnchors) -> jobs.CheckedAnchors:
+    remaining, checked = dict.fromkeys(job.records), []
+
+    def check(reader: UnitReader) -> list[jobs.CheckedAnchor]:
+        checker = AnchorChecker(ctx, reader, wait=job.wait)
+        return [checker.check(record) for record in remaining if checker.is_about_tree(record)]
+
+    for target in _list_targets(ctx, job):
+        for one in _read_tree(ctx, target, check):
+            checked.append(one)
+            del remaining[one.record]
+        if not remaining:
+            break
+    checked += [jobs.CheckedAnchor(record, leave_unchecked(record, _NO_WORKSPACE)) for record in remaining]
+    return jobs.CheckedAnchors(checked)
+
+
+def select_anchors(ctx: JobContext, job: jobs.SelectAnchors) -> jobs.CheckedAnchors:
+    def select(reader: UnitReader) -> list[jobs.CheckedAnchor]:
+        paths = _locate_paths(reader, job.paths) if job.paths else _list_working_paths(reader)
+        if not paths:
+            return []
+        checker = AnchorChecker(ctx, reader)
+        records = [record for record in job.records if record.path in paths]
+        records += [record for record in job.records if record.path not in paths and _has_left(reader, record)]
+        checked = map(checker.check, filter(checker.is_about_tree, records))
+        return [one for one in checked if one.anchor.path in paths]
+
+    target = _find_own_target(ctx, job)
+    return jobs.CheckedAnchors(_read_tree(ctx, target, select) if target else [])
+
+
+def list_touched_units(ctx: JobContext, job: jobs.ListTouchedUnits) -> jobs.TouchedUnits:
+    def compare(reader: UnitReader) -> list[str]:
+        workspace, tree, paths = reader.workspace, reader.tree, _locate_paths(reader, job.paths)
+        if tree.kind == "folder":
+            return sorted(paths)
+        changes = workspace.changes(tree, workspace.tree(job.since, tree.root) if job.since else None)
+        addresses = []
+        for change in [one for one in changes if one.path in paths or not job.paths][:TOUCHED_FILES_MAX]:
+            old = workspace.units_of(tree, change.path, change.old.blob) if change.old else []
+            units = compare_units(change.path, old, reader.list_units(change.path))
+            addresses += [one.describe().address for one in units if one.unit.qualified_name] or [change.path]
+        return list(dict.fromkeys(addresses))
+
+    target = _find_own_target(ctx, job) or (find_target(ctx, job) if _open_git(ctx) and not job.paths else None)
+    return jobs.TouchedUnits(_read_tree(ctx, target, compare) if target else [])
+
+
+HANDLERS = (cite_units, cite_mentions, check_anchors, select_anchors, list_touched_units)
+
+
+def _read_tree(ctx: JobContext, target: JobTarget, read: Callable[[UnitReader], T]) -> T:
+    with use_workspace(ctx, target.record) as workspace:
+        return workspace.retry(lambda: read(UnitReader(workspace, target)))
+
+
+def _find_own_target(ctx: JobContext, job: TreeJob[Any]) -> JobTarget | None:
+    """The tree that the job names, or that of the caller's folder, or of its project. Adopts nothing unasked."""
+    if job.workspace or job.tree:
+        return find_target(ctx, job)
+    if ctx.caller.folder is None:
+        return next((JobTarget(one) for one in _list_visible(ctx) if one.project == ctx.caller.project), None)
+    try:
+        return find_target(dataclasses.replace(ctx, caller=replace(ctx.caller, may_register=False)), job)
+    except NotFound:
+        return None
+
+
+def _list_targets(ctx: JobContext, job: jobs.CheckAnchors) -> Iterator[JobTarget]:
+    """The caller's own tree, then the main trees of the workspaces that the records name."""
+    if own := _find_own_target(ctx, job):
+        yield own
+    elif git := _open_git(ctx):
+        commits = list(dict.fromkeys(record.commit for record in job.records if record.commit))
+        if any(map(git.find_commit, commits[:_PROBED_COMMITS_MAX])):  # a new clone of the cited repository
+            yield find_target(ctx, job)
+    names = {record.workspace for record in job.records}
+    yield from (JobTarget(one) for one in _list_visible(ctx) if one.name in names and Path(one.root).is_dir())
+
+
+def _list_visible(ctx: JobContext) -> list[WorkspaceRecord]:
+    return [one for one in registry.list_workspaces(ctx.settings.folder).workspaces if ctx.caller.reaches(one.project)]
+
+
+def _open_git(ctx: JobContext) -> Git | None:
+    """The repository around the caller's folder, if the caller may make it a workspace."""
+    if ctx.caller.folder is None or not ctx.caller.may_register:
+        return None
+    root = locate_folder(real_path(Path(ctx.caller.folder)), []).tree_root
+    folders = find_git_folders(root)
+    return Git(root, folders) if folders else None
+
+
+def _locate_paths(reader: UnitReader, given: Sequence[str]) -> set[str]:
+    paths = set()
+    for path in given:
+        with suppress(Invalid):  # agents also edit files outside the tree
+            paths.add(reader.opened.locate(path))
+    return paths
+
+
+def _list_working_paths(reader: UnitReader) -> set[str]:
+    """The files with uncommitted changes, and those below the caller's folder unless that is the root."""
+    tree, folder = reader.tree, reader.opened.folder
+    changed = tree.previous if tree.kind == "folder" else (change.path for change in reader.workspace.changes(tree))
+    return {*changed, *(path for path in (tree.files if folder else ()) if path.startswith(f"{folder}/"))}
+
+
+def _has_left(reader: UnitReader, record: AnchorRecord) -> bool:
+    """Whether the cited file no longer has a unit of the cited name."""
+    entry = reader.tree.files.get(record.path)
+    if entry and entry.blob == record.blob:
+        return False
+    return all(unit.qualified_name != record.name for unit in reader.list_units(record.path))

@@ -1,0 +1,112 @@
+"""Reading the units of a tree file by file, so that most anchors need no complete index."""
+
+import textwrap
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import lru_cache
+from typing import NamedTuple
+
+from cortex.anchors import AnchorRecord
+from cortex.code.trees.model import FileEntry
+from cortex.code.units import Unit
+from cortex.code.workspaces.access import JobTarget, OpenedTree
+from cortex.code.workspaces.workspace import Workspace
+from cortex.errors import TooLarge, Unavailable
+from cortex.progress import Progress, silent
+from cortex.syntax.decoding import normalize_source
+
+# Catching up with this many edited files does not count as building an index.
+EDITED_FILES_MAX = 30
+_CACHED_FILES_MAX = 32
+_SEARCHED_COMMITS_MAX = 20
+
+
+class PlacedUnit(NamedTuple):
+    """A unit with the path of its file."""
+
+    path: str
+    unit: Unit
+
+
+class UnitReader:
+    """A refreshed tree, for one job."""
+
+    def __init__(self, workspace: Workspace, target: JobTarget) -> None:
+        self.workspace = workspace
+        self.tree = workspace.tree(target.tree_name, target.root)
+        self.view = workspace.view(self.tree, deadline=time.monotonic())
+        self.opened = OpenedTree(workspace, self.view, target.folder)
+        self._read_source = lru_cache(_CACHED_FILES_MAX)(lambda path: normalize_source(self.tree.read(path)))
+        if len(self.tree.unindexed) <= EDITED_FILES_MAX:
+            self.complete_index()
+
+    def complete_index(self, progress: Progress = silent, deadline: float | None = None) -> bool:
+        """Index the rest of the tree. Returns whether that was done by the deadline."""
+        self.view.catch_up(progress, deadline)
+        return not self.tree.unindexed
+
+    def list_units(self, path: str) -> list[Unit]:
+        """The units of a file. One that cannot be parsed is a single unit, whose hash is its blob id."""
+        if (entry := self.tree.files.get(path)) is None:
+            return []
+        units = self.view.units(path) or self.workspace.units_of(self.tree, path, entry.blob)
+        return units or [_make_file_unit(entry.blob)]
+
+    def cite(self, placed: PlacedUnit, *, inferred: bool = False) -> AnchorRecord:
+        """The record of a unit as it is now."""
+        return AnchorRecord(
+            workspace=self.workspace.record.name,
+            path=placed.path,
+            name=placed.unit.qualified_name,
+            kind=placed.unit.kind,
+            body_hash=placed.unit.body_hash,
+            blob=self.tree.files[placed.path].blob,
+            commit=self.tree.head.commit,
+            inferred=inferred,
+        )
+
+    def read_body(self, placed: PlacedUnit) -> str:
+        """The text of a unit, without its indentation."""
+        return _cut_body(self._read_source(placed.path), placed.unit)
+
+    def read_cited_body(self, record: AnchorRecord) -> str | None:
+        """The text that a record cites; None if neither git nor the kept versions have it."""
+        with suppress(TooLarge, Unavailable):
+            for blob in self._list_blobs(record):
+                if (content := self.tree.read_blob(blob)) is None:
+                    continue
+                for unit in self.workspace.units_of(self.tree, record.path, blob) or [_make_file_unit(blob)]:
+                    if (unit.qualified_name, unit.body_hash) == (record.name, record.body_hash):
+                        return _cut_body(normalize_source(content), unit)
+        return None
+
+    def has_commit(self, commit: str | None) -> bool:
+        """Whether the repository has this commit."""
+        git, key = self.workspace.trees.git, ("has commit", commit)
+        if key not in self.view.memo:
+            self.view.memo[key] = bool(git and commit and git.find_commit(commit))
+        return bool(self.view.memo[key])
+
+    def list_cited_files(self, record: AnchorRecord) -> dict[str, FileEntry]:
+        """The files of the commit at which a record was made; none if that is not known here."""
+        return self.workspace.trees.open_commit(record.commit).files if self.has_commit(record.commit) else {}
+
+    def _list_blobs(self, record: AnchorRecord) -> Iterator[str]:
+        """The cited version of the file. It may never have been committed, so the committed ones follow."""
+        yield record.blob
+        if (git := self.workspace.trees.git) and (head := self.tree.head.commit):
+            commits = git.run("rev-list", f"-{_SEARCHED_COMMITS_MAX}", head, "--", f":(literal){record.path}")
+            for commit in commits.split():
+                yield from git.run("rev-parse", "--verify", "--quiet", f"{commit}:{record.path}").split()
+
+
+def _make_file_unit(blob: str) -> Unit:
+    return Unit("file", "", "", 1, 1, 0, 0, body_hash=blob)
+
+
+def _cut_body(source: bytes, unit: Unit) -> str:
+    if unit.qualified_name:
+        before = source[source.rfind(b"\n", 0, unit.start_byte) + 1 : unit.start_byte]
+        source = before.removesuffix(before.lstrip()) + source[unit.start_byte : unit.end_byte]
+    return textwrap.dedent(source.decode(errors="replace"))

@@ -1,0 +1,113 @@
+"""The search for a unit that is no longer where a fact cited it."""
+
+import posixpath
+import re
+from collections import Counter
+from collections.abc import Iterator
+from itertools import pairwise
+
+from cortex.anchors import AnchorRecord
+from cortex.code.anchors.reader import PlacedUnit, UnitReader
+from cortex.code.answers.inquiry import is_anonymous
+from cortex.code.units import CALLABLE_KINDS, TYPE_KINDS, VARIABLE_KINDS
+
+# A score is the similarity of two bodies, from 0 to 1, plus a bonus for each part of the address that stayed.
+SCORE_MIN = 0.65
+SAME_QUALIFIED_NAME = 0.35
+SAME_NAME = 0.1
+SAME_FILE_NAME = 0.1
+SAME_FOLDERS = 0.05
+# With less of a lead over the second candidate, choosing the first would be a guess.
+LEAD_MIN = 0.01
+# Shorter bodies, such as `pass` or `= 0`, are alike by chance.
+TOKEN_PAIRS_MIN = 8
+
+_COMPARED_FILES_MAX = 20
+_SEARCHED_WORDS_MAX = 30
+_TOKEN = re.compile(r"\w+|\S")
+_WORD = re.compile(r"[^\W\d]\w{2,}")
+
+
+class SuccessorSearch:
+    """Compares one cited unit with those of a completely indexed tree. `body` is its text, if that is known."""
+
+    def __init__(self, reader: UnitReader, record: AnchorRecord, body: str | None) -> None:
+        self._reader, self._record, self._body = reader, record, body
+        self._name = record.name.rpartition(".")[2]
+        self._pairs = pair_tokens(body or "", self._name)
+        self._former_files = reader.list_cited_files(record)
+
+    def find(self) -> PlacedUnit | None:
+        """The one new unit that is clearly the cited one, renamed or moved."""
+        scored = ((self._score(placed), placed) for placed in self._list_candidates())
+        fitting = [(score, placed) for score, placed in scored if score >= SCORE_MIN and self._is_new(placed)]
+        if not fitting:
+            return None
+        top, best = max(fitting, key=lambda one: one[0])
+        rivals = {(path, unit.qualified_name) for score, (path, unit) in fitting if score > top - LEAD_MIN}
+        return best if len(rivals) == 1 else None
+
+    def _list_candidates(self) -> Iterator[PlacedUnit]:
+        """From every changed file the units with the same hash or name; from the likeliest files all of its kind."""
+        record, view = self._record, self._reader.view
+        changed = {path for path, entry in view.files.items() if self._former_files.get(path) != entry}
+        likeliest = {record.path, *self._rank_files(changed)}
+        families = (CALLABLE_KINDS, TYPE_KINDS, VARIABLE_KINDS, {record.kind})
+        kinds = next(family for family in families if record.kind in family)
+        for path in sorted(changed | {record.path}):
+            for unit in self._reader.list_units(path):
+                is_same = unit.body_hash == record.body_hash or (self._name and unit.name == self._name)
+                if unit.kind in kinds and not is_anonymous(unit) and (is_same or path in likeliest):
+                    yield PlacedUnit(path, unit)
+
+    def _rank_files(self, changed: set[str]) -> list[str]:
+        """The changed files that mention most of the body's rare words."""
+        weights = {path: float(self._has_same_file_name(path)) for path in changed}
+        words = sorted(set(_WORD.findall(self._body or "")), key=lambda word: (-len(word), word))
+        for word in words[:_SEARCHED_WORDS_MAX]:
+            paths = self._reader.view.files_mentioning(word)
+            for path in changed.intersection(paths):
+                weights[path] += 1 / len(paths)
+        readable = (path for path in changed if path in self._reader.view.sources or weights[path])
+        return sorted(readable, key=lambda path: (-weights[path], path))[:_COMPARED_FILES_MAX]
+
+    def _score(self, placed: PlacedUnit) -> float:
+        record, (path, unit) = self._record, placed
+        pairs = pair_tokens(self._reader.read_body(placed), unit.name)
+        is_identical = unit.body_hash == record.body_hash
+        keeps_name = unit.qualified_name == record.name if record.name else self._has_same_file_name(path)
+        if pairs.total() < TOKEN_PAIRS_MIN and not (keeps_name or (is_identical and path == record.path)):
+            return 0.0
+        return (
+            (1.0 if is_identical else measure_similarity(self._pairs, pairs))
+            + SAME_QUALIFIED_NAME * keeps_name
+            + SAME_NAME * bool(self._name and unit.name == self._name)
+            + SAME_FILE_NAME * self._has_same_file_name(path)
+            + SAME_FOLDERS * measure_similarity(Counter(path.split("/")), Counter(record.path.split("/")))
+        )
+
+    def _has_same_file_name(self, path: str) -> bool:
+        return posixpath.basename(path) == posixpath.basename(self._record.path)
+
+    def _is_new(self, placed: PlacedUnit) -> bool:
+        """False for a look-alike that already stood beside the cited unit, also if their file has moved since."""
+        record, reader, (path, unit) = self._record, self._reader, placed
+        if not record.name:
+            return path not in self._former_files
+        former = []
+        if unit.qualified_name != record.name:
+            former += reader.workspace.units_of(reader.tree, record.path, record.blob)
+        if path in self._former_files and not (former and path == record.path):
+            former += reader.workspace.units_of(reader.tree, path, self._former_files[path].blob)
+        return all(other.qualified_name != unit.qualified_name for other in former)
+
+
+def pair_tokens(body: str, name: str) -> Counter[str]:
+    """The pairs of adjacent tokens in a body. The unit's own name and the style of quotes do not count."""
+    tokens = (token for token in _TOKEN.findall(body.replace("'", '"')) if token != name)
+    return Counter(map(" ".join, pairwise(tokens)))
+
+
+def measure_similarity(one: Counter[str], other: Counter[str]) -> float:
+    """Dice's coefficient."""
+    return 2 * (one & other).total() / (one.total() + other.total() or 1)

@@ -1,0 +1,19 @@
+"""The words of a text that are written like names from code. A plain word never counts, whatever the code defines."""
+
+import re
+
+MENTIONS_MAX = 12
+_SEARCHED_CHARS_MAX = 4_000
+
+_NAME = re.compile(r"(?<![\w./:@-])(`?)(\w++(?:(?:::|[./:-])\w++)*+)(\((?!s\))|`)?")
+_CODE_SPELLING = re.compile(r"_|[a-z][A-Z]|\w\w(?:\.|::)[^\W\d]\w|\.\w+:[^\W\d]")
+
+
+def find_mentions(text: str) -> list[str]:
+    """Names such as `charge` in backticks, charge(), add_tax, addTax, Cart.total, cart.py and cart.py:total."""
+    names = (
+        name
+        for opening, name, closing in _NAME.findall(text[:_SEARCHED_CHARS_MAX])
+        if closing == "(" or (opening and closing) or _CODE_SPELLING.search(name)
+    )
+    return list(dict.fromkeys(names))[:MENTIONS_MAX]

@@ -1,0 +1,98 @@
+"""Anchors are stored under one key of a fact's `meta`. Answers show their state in `anchors` instead of that key."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Annotated, Any, TypeAlias, TypeVar
+
+import msgspec
+from msgspec import Meta, structs
+
+from cortex import limits
+from cortex.anchors import ANCHORS_MAX, Anchor, AnchorRecord, leave_unchecked
+from cortex.db.connect import Tx, value
+from cortex.memory import lookup, projects
+from cortex.memory.model import Fact
+from cortex.memory.time_view import TimeView
+
+F = TypeVar("F", bound=Fact)
+AnchorStates: TypeAlias = Mapping[AnchorRecord, Anchor]
+
+META_KEY = "cortex.anchors"
+ANCHORED_FACTS_MAX = 5_000
+# No index leads to anchored facts. Briefings and hooks therefore look at this many revisions of a project.
+RECENT_REVISIONS = 20_000
+
+_Records = Annotated[list[AnchorRecord], Meta(max_length=ANCHORS_MAX)]
+
+
+def read_records(meta: Mapping[str, Any] | None) -> list[AnchorRecord]:
+    """The records in a `meta`. Anything malformed under the key is ordinary data of the caller's."""
+    if not meta or META_KEY not in meta:
+        return []
+    try:
+        records: list[AnchorRecord] = msgspec.convert(meta[META_KEY], _Records)
+    except msgspec.ValidationError:
+        return []
+    return records
+
+
+def write_records(meta: dict[str, Any] | None, records: Sequence[AnchorRecord]) -> dict[str, Any] | None:
+    """A `meta` with exactly these records."""
+    if records:
+        return {**(meta or {}), META_KEY: msgspec.to_builtins(list(records))}
+    if meta and read_records(meta):
+        return {name: item for name, item in meta.items() if name != META_KEY} or None
+    return meta
+
+
+def collect_records(facts: Iterable[Fact]) -> list[AnchorRecord]:
+    """The distinct records of these facts."""
+    return list(dict.fromkeys(record for fact in facts if fact.meta for record in read_records(fact.meta)))
+
+
+def attach_states(fact: F, states: AnchorStates) -> F:
+    """A fact as answers show it: with its `anchors`, and with the `meta` that its author gave."""
+    if not (records := read_records(fact.meta)):
+        return fact
+    anchors = [states.get(record) or leave_unchecked(record, "not compared for this answer") for record in records]
+    return structs.replace(fact, meta=write_records(fact.meta, []), anchors=anchors)
+
+
+def select_citing(facts: Iterable[Fact], states: AnchorStates) -> list[Fact]:
+    """The facts that have a record in `states`, each with only those anchors. Outdated ones come first."""
+    selected = [
+        structs.replace(fact, meta=write_records(fact.meta, []), anchors=anchors)
+        for fact in facts
+        if (anchors := [states[record] for record in read_records(fact.meta) if record in states])
+    ]
+    return sorted(selected, key=lambda fact: not any(anchor.is_outdated for anchor in fact.anchors))
+
+
+def find_anchored(tx: Tx, filters: lookup.Filters, view: TimeView, *, recent: bool = False) -> list[Fact]:
+    """The facts with anchors, the last changed first, with long texts cut as in a briefing."""
+    narrow, given = filters.condition()
+    visible, bindings = view.condition()
+    read = (
+        f"SELECT {lookup.columns(limits.RECALL_FACT_CHARS)} {lookup.FROM} WHERE r.id = :id AND {narrow} AND {visible}"
+    )
+    facts: list[Fact] = []
+    for row_id in sorted(_scan_rows(tx, filters, recent=recent), reverse=True):
+        facts += map(lookup.fact_of_row, tx.execute(read, {**given, **bindings, "id": row_id}))
+        if len(facts) == ANCHORED_FACTS_MAX:
+            break
+    return facts
+
+
+def find_unasked(tx: Tx, filters: lookup.Filters, view: TimeView, *, recent: bool = True) -> list[Fact]:
+    """The anchored facts that may be shown without being asked for: none that is false, or that nobody vouches for."""
+    return find_anchored(tx, structs.replace(filters.without_false(), vouched=True), view, recent=recent)
+
+
+def _scan_rows(tx: Tx, filters: lookup.Filters, *, recent: bool) -> Iterable[int]:
+    scan = f"""SELECT id FROM revision WHERE instr(meta, '"{META_KEY}"')"""
+    numbers = projects.find_numbers(tx, filters.projects, filters.reach)
+    if numbers is None:
+        yield from (row_id for (row_id,) in tx.execute(scan))
+    for number in numbers or ():
+        older = "SELECT id FROM revision WHERE project_id = ? ORDER BY id DESC LIMIT 1 OFFSET ?"
+        after = value(tx, older, (number, RECENT_REVISIONS)) if recent else None
+        yield from (row_id for (row_id,) in tx.execute(f"{scan} AND project_id = ? AND id > ?", (number, after or 0)))

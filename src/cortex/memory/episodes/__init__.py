@@ -1,0 +1,1 @@
+"""Episodes, which say how a piece of work went, and the patterns that are drawn from them."""

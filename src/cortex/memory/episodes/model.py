@@ -1,0 +1,103 @@
+"""Episodes and patterns are facts of those types, whose `meta` holds their parts under the name of the type."""
+
+from typing import Annotated, Any, Literal, TypeAlias, TypeVar
+
+import msgspec
+from msgspec import Meta, Struct
+
+from cortex.memory.model import Fact
+
+D = TypeVar("D", bound=Struct)
+
+EPISODE = "episode"
+PATTERN = "pattern"
+EPISODE_UNITS_MAX = 100
+_NAMED_UNITS_MAX = 8
+
+EpisodeOutcome: TypeAlias = Literal["success", "partial", "failure", "unknown"]
+_Count = Annotated[int, Meta(ge=0, le=1_000_000)]
+
+
+class EpisodeData(Struct, frozen=True, kw_only=True):
+    """How a piece of work went. `units` are addresses; `patterns` are the ids of those that it followed."""
+
+    task: str
+    outcome: EpisodeOutcome
+    units: list[str] = []
+    lessons: list[str] = []
+    patterns: list[str] = []
+
+    def format_content(self) -> str:
+        """The text of its fact."""
+        lines = [self.task, f"Outcome: {self.outcome}", *(f"Lesson: {lesson}" for lesson in self.lessons)]
+        return "\n".join([*lines, f"Touched: {name_units(self.units)}"] if self.units else lines)
+
+
+class Episode(EpisodeData, frozen=True, kw_only=True):
+    """An episode with the id of its fact."""
+
+    id: str
+    project: str
+    actor: str
+    happened_at: str
+
+
+class PatternData(Struct, frozen=True, kw_only=True):
+    """What episodes that went alike have in common. `evidence` has their ids, the oldest first."""
+
+    task: str
+    units: list[str]
+    lessons: list[str]
+    evidence: list[str]
+    successes: _Count
+    success_rate: float
+    last_used: str
+
+    def format_content(self) -> str:
+        """The text of its fact."""
+        where = f" in {name_units(self.units)}" if self.units else ""
+        rate = f"{self.successes} of {len(self.evidence)} episodes ({self.success_rate:.0%})"
+        return "\n".join(
+            [f"Work like “{self.task}”{where} succeeded in {rate}.", *map("Lesson: {}".format, self.lessons)]
+        )
+
+
+class WorkPattern(PatternData, frozen=True, kw_only=True):
+    """A pattern with the id of its fact. `rank`, above 0 and below 1, grows with success and fades without use."""
+
+    id: str
+    project: str
+    rank: float
+
+
+def name_units(units: list[str]) -> str:
+    """The first units, and how many more there are."""
+    more = len(units) - _NAMED_UNITS_MAX
+    return ", ".join(units[:_NAMED_UNITS_MAX]) + (f" and {more} more" if more > 0 else "")
+
+
+def read_data(fact: Fact, kind: type[D], **more: Any) -> D | None:
+    """The parts of an episode or pattern; None for a fact that only has the type."""
+    data = (fact.meta or {}).get(fact.type)
+    try:
+        return msgspec.convert(data | more, kind) if isinstance(data, dict) else None
+    except msgspec.ValidationError:
+        return None
+
+
+def read_episode(fact: Fact) -> Episode:
+    """The episode of a fact. One that was stored as plain text has an unknown outcome."""
+    known: dict[str, Any] = {
+        "id": fact.id,
+        "project": fact.project,
+        "actor": fact.actor,
+        "happened_at": fact.valid_from,
+    }
+    return read_data(fact, Episode, **known) or Episode(task=fact.content, outcome="unknown", **known)
+
+
+def read_pattern(fact: Fact) -> PatternData:
+    """The pattern of a fact. One that was stored as plain text has no evidence until an episode follows it."""
+    return read_data(fact, PatternData) or PatternData(
+        task=fact.content, units=[], lessons=[], evidence=[], successes=0, success_rate=0.0, last_used=fact.valid_from
+    )

@@ -1,0 +1,121 @@
+"""Grouping episodes that went alike, by their words and units, and ranking the patterns that result. Pure."""
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from cortex import times
+from cortex.errors import Invalid
+from cortex.memory.episodes.model import Episode, PatternData
+from cortex.memory.search.near_duplicates import likeness, words
+from cortex.quoting import abridge
+
+# Episodes went alike if tasks or lessons share half their words, or fewer words and also code.
+LIKENESS_MIN = 0.5
+SHARED_UNITS_WEIGHT = 0.35
+SHARED_FILES_WEIGHT = 0.1
+EVIDENCE_MAX = 200
+HALF_LIFE_DAYS = 30
+# The part of its rank that a pattern keeps, however long it is unused.
+FADED_MIN = 0.1
+
+_COMPARED_MEMBERS = 3
+_LESSONS_MAX = 5
+_UNITS_MAX = 10
+_TASK_CHARS_MAX = 160
+# Cutting words short makes "migration" and "migrating" one word, in most languages with endings.
+_STEM_CHARS = 5
+
+
+class _Traits(NamedTuple):
+    task: frozenset[str]
+    lessons: frozenset[str]
+    units: frozenset[str]
+    files: frozenset[str]
+
+
+@dataclass
+class EpisodeGroup:
+    """Episodes that went alike, and the id of their pattern if they have one."""
+
+    pattern_id: str | None = None
+    episodes: list[Episode] = field(default_factory=list)
+
+    @property
+    def is_pattern(self) -> bool:
+        """Two episodes are enough if they have a lesson to pass on; else it takes three."""
+        return len(self.episodes) >= (2 if any(episode.lessons for episode in self.episodes) else 3)
+
+
+def group_episodes(episodes: Sequence[Episode], evidence: Mapping[str, Sequence[str]]) -> list[EpisodeGroup]:
+    """Patterns keep their `evidence`. Other episodes join the patterns that they followed, or the most alike group."""
+    by_id = {episode.id: episode for episode in episodes if episode.outcome != "unknown"}
+    traits = {episode.id: _describe(episode) for episode in by_id.values()}
+    groups = [EpisodeGroup(key, [by_id[one] for one in ids if one in by_id]) for key, ids in evidence.items()]
+    placed = {episode.id for group in groups for episode in group.episodes}
+    for episode in sorted((one for one in by_id.values() if one.id not in placed), key=_order_by_time):
+        chosen = [group for group in groups if group.pattern_id in episode.patterns]
+        if not chosen:
+            scores = [_compare_with_group(traits[episode.id], group, traits) for group in groups]
+            if max(scores, default=0) >= LIKENESS_MIN:
+                chosen = [groups[scores.index(max(scores))]]
+            else:
+                groups.append(EpisodeGroup(episodes=[episode]))
+        for group in chosen:
+            group.episodes.append(episode)
+    return groups
+
+
+def summarize_group(group: EpisodeGroup) -> PatternData:
+    """The pattern of a group: its first task, the units of most episodes, and the commonest and latest lessons."""
+    episodes = sorted(group.episodes, key=_order_by_time)[-EVIDENCE_MAX:]
+    units = Counter(unit for episode in episodes for unit in dict.fromkeys(episode.units))
+    lessons = Counter(lesson for episode in reversed(episodes) for lesson in episode.lessons)
+    successes = sum(episode.outcome == "success" for episode in episodes)
+    return PatternData(
+        task=abridge(episodes[0].task, _TASK_CHARS_MAX),
+        units=[unit for unit, count in units.most_common(_UNITS_MAX) if 2 * count > len(episodes)],
+        lessons=[lesson for lesson, _ in lessons.most_common(_LESSONS_MAX)],
+        evidence=[episode.id for episode in episodes],
+        successes=successes,
+        success_rate=round(successes / len(episodes), 3),
+        last_used=episodes[-1].happened_at,
+    )
+
+
+def rank_pattern(pattern: PatternData, now: str) -> float:
+    """The success rate, smoothed so that little evidence counts for little, times a factor that fades without use."""
+    try:
+        days = (times.parse(now) - times.parse(times.canonical(pattern.last_used))).total_seconds() / 86_400
+    except Invalid:  # anybody can write `meta`
+        days = float("inf")
+    recency = FADED_MIN + (1 - FADED_MIN) * float(0.5 ** (max(0, days) / HALF_LIFE_DAYS))
+    return round((min(pattern.successes, len(pattern.evidence)) + 1) / (len(pattern.evidence) + 2) * recency, 6)
+
+
+def list_stems(text: str) -> frozenset[str]:
+    """The words of a text as they are compared."""
+    return frozenset(word.removesuffix("s")[:_STEM_CHARS] for word in words(text) if not word.isdigit())
+
+
+def _order_by_time(episode: Episode) -> tuple[str, str]:
+    return episode.happened_at, episode.id
+
+
+def _describe(episode: Episode) -> _Traits:
+    files = frozenset(unit.partition(":")[0] for unit in episode.units)
+    return _Traits(list_stems(episode.task), list_stems(" ".join(episode.lessons)), frozenset(episode.units), files)
+
+
+def _compare_with_group(one: _Traits, group: EpisodeGroup, traits: Mapping[str, _Traits]) -> float:
+    """Only the first members count, so that a group cannot drift to another subject step by step."""
+    return max((_compare(one, traits[member.id]) for member in group.episodes[:_COMPARED_MEMBERS]), default=0)
+
+
+def _compare(one: _Traits, other: _Traits) -> float:
+    said = max(likeness(one.task, other.task), likeness(one.lessons, other.lessons))
+    if not said or one.files.isdisjoint(other.files):
+        return said
+    units, files = likeness(one.units, other.units), likeness(one.files, other.files)
+    return said + SHARED_UNITS_WEIGHT * units + SHARED_FILES_WEIGHT * files

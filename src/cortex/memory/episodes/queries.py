@@ -1,0 +1,61 @@
+"""Reading the facts of episodes and patterns."""
+
+import json
+from collections.abc import Iterable, Iterator, Sequence
+
+from cortex import limits
+from cortex.db.connect import Tx
+from cortex.memory import lookup
+from cortex.memory.episodes.model import EPISODE, PATTERN, Episode, read_episode
+from cortex.memory.model import Fact
+from cortex.memory.project_access import ProjectAccess
+from cortex.memory.time_view import TimeView
+
+_BY_TYPE = "FROM project AS p CROSS JOIN revision AS r INDEXED BY revision_type ON r.project_id = p.id"
+
+
+def read_facts(tx: Tx, kind: str, filters: lookup.Filters, view: TimeView) -> Iterator[Fact]:
+    """The facts of one type, the latest first. Turns of imported dialogues have the type episode, and are left out."""
+    narrow, given = filters.condition()
+    visible, bindings = view.condition()
+    rows = tx.execute(
+        f"SELECT r.id {_BY_TYPE} WHERE r.type = :kind AND r.thread IS NULL AND {narrow} AND {visible}"
+        " ORDER BY r.valid_from DESC, r.rev DESC",
+        {**given, **bindings, "kind": kind},
+    ).fetchall()
+    read = f"SELECT {lookup.columns(limits.RECALL_FACT_CHARS)} {lookup.FROM} WHERE r.id = ?"
+    return (lookup.fact_of_row(row) for row_id in rows for row in tx.execute(read, row_id).fetchall())
+
+
+def read_episodes(tx: Tx, filters: lookup.Filters, view: TimeView) -> Iterator[Episode]:
+    """The episodes, the latest first."""
+    return map(read_episode, read_facts(tx, EPISODE, filters, view))
+
+
+def read_all_patterns(tx: Tx, project: str) -> list[Fact]:
+    """The last revision of each pattern of a project, also of those that were retracted or have ended."""
+    rows = tx.execute(
+        f"SELECT DISTINCT r.fact_id {_BY_TYPE} WHERE p.name = ? AND r.type = ? ORDER BY r.fact_id",
+        (project, PATTERN),
+    ).fetchall()
+    return [lookup.current(tx, str(fact_id)) for (fact_id,) in rows]
+
+
+def map_imported_ids(facts: Iterable[Fact]) -> dict[str, str]:
+    """The ids of imported facts, by the ids that they had where they were exported."""
+    origins = ((fact.id, (fact.meta or {}).get("imported")) for fact in facts)
+    return {str(origin.get("id")): fact_id for fact_id, origin in origins if isinstance(origin, dict)}
+
+
+def find_drawn_from(tx: Tx, fact_ids: Sequence[str], reach: ProjectAccess) -> list[str]:
+    """The other facts that are patterns and, in any revision, quote one of these as their evidence."""
+    within, bindings = reach.condition("p.name")
+    rows = tx.execute(
+        "WITH episode AS MATERIALIZED (SELECT fact_id, meta ->> '$.imported.id' AS origin, project_id FROM revision"
+        " WHERE fact_id IN (SELECT value FROM json_each(:ids)) AND +type = :episode)"
+        f" SELECT DISTINCT r.fact_id {_BY_TYPE} CROSS JOIN json_each(r.meta, '$.pattern.evidence') AS cited"
+        f" WHERE {within} AND r.type = :pattern AND (p.id, cited.value) IN"
+        " (SELECT project_id, fact_id FROM episode UNION SELECT project_id, origin FROM episode)",
+        {**bindings, "ids": json.dumps(list(fact_ids)), "episode": EPISODE, "pattern": PATTERN},
+    )
+    return sorted({fact_id for (fact_id,) in rows}.difference(fact_ids))

@@ -1,0 +1,117 @@
+"""Which anchors a stored or revised fact gets. They are settled before the command, as its id and time are."""
+
+from typing import Annotated
+
+import msgspec
+from msgspec import Meta, structs
+
+from cortex import limits
+from cortex.anchors import ANCHORS_MAX, AnchorRecord
+from cortex.errors import Invalid, TooLarge, Unavailable
+from cortex.ids import short
+from cortex.memory import kept_sessions
+from cortex.memory.anchors import stored
+from cortex.memory.anchors.mentions import find_mentions
+from cortex.memory.model import Fact, RevisionContent, StoredFact
+from cortex.ops import fields, refuse_secrets
+from cortex.ops.anchors.reading import attach_anchors, load_code_jobs
+from cortex.ops.context import Context
+from cortex.ops.facts.commands import STORED_COMPARED_MAX, FactsStored
+
+UnitAddress = Annotated[str, Meta(min_length=1, max_length=1_000)]
+At = Annotated[
+    list[UnitAddress],
+    Meta(
+        description="Code that it is about: path:name, or a file. Default: what its text names.", max_length=ANCHORS_MAX
+    ),
+]
+Confirm = Annotated[bool, Meta(description="It still holds: anchor it to the code as that is now.")]
+
+
+async def anchor_new(ctx: Context, command: FactsStored, named: list[list[str] | None]) -> FactsStored:
+    """The command with the anchors that were `named` for each fact. Except in a bulk load, the others get theirs."""
+    detect = len(named) <= STORED_COMPARED_MAX and ctx.code.has_workspaces(ctx.settings)
+    if not detect and not any(named):
+        return command
+    facts = list(command.facts)
+    for number, (fact, at) in enumerate(zip(command.facts, named, strict=True)):
+        if at:
+            facts[number] = _add_records(fact, await _cite_named(ctx, at))
+        elif detect and at is None and stored.META_KEY not in (fact.meta or ""):
+            facts[number] = _add_records(fact, await _cite_mentioned(ctx, fact))
+    return structs.replace(command, facts=tuple(facts))
+
+
+async def describe_stored(ctx: Context, fact: StoredFact, wanted: RevisionContent) -> StoredFact:
+    """The answer to a store with its anchors. A duplicate keeps those that it has, and says how to change them."""
+    shown = await attach_anchors(ctx, fact)
+    if not (fact.duplicate and wanted.meta):
+        return shown
+    holding = {anchor.address for anchor in shown.anchors if not anchor.is_outdated}
+    records = stored.read_records(msgspec.json.decode(wanted.meta))
+    if all(record.inferred or record.address in holding for record in records):
+        return shown
+    note = f"Its anchors are unchanged: revise {short(fact.id)} with `at` to set them."
+    return structs.replace(shown, notes=[*shown.notes, note])
+
+
+async def anchor_revised(
+    ctx: Context, before: Fact, after: RevisionContent, at: list[str] | None, *, restated: bool, confirm: bool
+) -> RevisionContent:
+    """The revision with its anchors. Giving the text again confirms them; changing only tags or the like does not."""
+    records = stored.read_records(before.meta)
+    if at is not None:
+        return _add_records(after, await _cite_named(ctx, at) if at else [])
+    if records and (restated or confirm):
+        kept = [one for one in records if not one.inferred or one.name.rpartition(".")[2] in after.content]
+        records = await _renew(ctx, records if after.content == before.content else kept, confirm=confirm)
+    if (confirm or after.content != before.content) and all(record.inferred for record in records):
+        cited = {record.address for record in records}
+        found = await _cite_mentioned(ctx, after) if ctx.code.has_workspaces(ctx.settings) else []
+        records = [*records, *(record for record in found if record.address not in cited)][:ANCHORS_MAX]
+    return _add_records(after, records)
+
+
+async def _renew(ctx: Context, records: list[AnchorRecord], *, confirm: bool) -> list[AnchorRecord]:
+    """The records as of now. A fresh one stays as it is, so that confirming twice makes one revision."""
+    checked = {one.record: one for one in (await load_code_jobs(ctx).check(records, wait=confirm)).checked}
+    renewed = []
+    for record in records:
+        anchor = checked[record].anchor
+        if confirm and anchor.state == "unchecked":
+            raise Unavailable(f"{record.address} cannot be confirmed: {anchor.reason}", "or clear the anchors")
+        if not (confirm and anchor.state == "gone"):
+            renewed.append(record if anchor.state == "fresh" else checked[record].renewed or record)
+    return list(dict.fromkeys(renewed))
+
+
+async def _cite_named(ctx: Context, names: list[str]) -> list[AnchorRecord]:
+    for name in names:
+        fields.check_name("at", name)
+    records = await load_code_jobs(ctx).cite_units(names)
+    if len(records) > ANCHORS_MAX:
+        raise TooLarge(f"with overloads these are {len(records)} units", f"cite at most {ANCHORS_MAX}, by path:line")
+    if not all(map(_is_storable, records)):
+        raise Invalid("the name or path of that unit looks like a secret", "cite another unit")
+    return records
+
+
+async def _cite_mentioned(ctx: Context, fact: RevisionContent) -> list[AnchorRecord]:
+    """Episodes and turns of dialogues report the past, which no change of code makes untrue."""
+    if fact.type == kept_sessions.TYPE or fact.thread is not None or not (names := find_mentions(fact.content)):
+        return []
+    records = list(filter(_is_storable, await load_code_jobs(ctx).cite_mentions(names)))[:ANCHORS_MAX]
+    size = len((fact.meta or "").encode()) + len(msgspec.json.encode({stored.META_KEY: records}))
+    return records if size <= limits.META_BYTES_MAX else []
+
+
+def _is_storable(record: AnchorRecord) -> bool:
+    """Imports and hubs refuse a fact with a secret anywhere in its `meta`."""
+    return not refuse_secrets.holds_secret(msgspec.json.encode(record).decode())
+
+
+def _add_records(fact: RevisionContent, records: list[AnchorRecord]) -> RevisionContent:
+    if not records and stored.META_KEY not in (fact.meta or ""):
+        return fact
+    meta = stored.write_records(msgspec.json.decode(fact.meta or "null"), records)
+    return structs.replace(fact, meta=fields.meta_text(meta))

@@ -1,0 +1,1 @@
+"""Recording episodes and drawing patterns from them."""

@@ -1,0 +1,93 @@
+"""Bringing the patterns of a project up to date with its episodes."""
+
+from contextlib import suppress
+from itertools import islice
+
+import msgspec
+
+from cortex.db.connect import Tx
+from cortex.errors import Conflict, NotFound, Sensitive, TooLarge
+from cortex.ids import short
+from cortex.memory.anchors import stored
+from cortex.memory.episodes import queries
+from cortex.memory.episodes.model import EPISODE, PATTERN, read_episode, read_pattern
+from cortex.memory.episodes.patterns import EpisodeGroup, group_episodes, summarize_group
+from cortex.memory.lookup import Filters
+from cortex.memory.model import Fact
+from cortex.memory.time_view import TimeView, effective_now
+from cortex.ops.context import Context
+from cortex.ops.facts import write
+
+# Grouping is quadratic in the episodes that belong to no pattern.
+GROUPED_EPISODES_MAX = 500
+DRAWING_ATTEMPTS_MAX = 4
+
+
+async def update_patterns(ctx: Context, project: str) -> None:
+    """Store the new patterns, and revise those whose evidence changed."""
+    for _ in range(DRAWING_ATTEMPTS_MAX):
+        try:
+            for change in await ctx.database.read(lambda tx: _plan_changes(tx, project, ctx.now())):
+                # A secret that was allowed in an episode is not copied into a pattern.
+                with suppress(Sensitive, TooLarge):
+                    await (write.store if isinstance(change, write.StoreFact) else write.revise).run(ctx, change)
+        except (Conflict, NotFound):  # another process changed a pattern meanwhile
+            continue
+        return
+
+
+def _plan_changes(tx: Tx, project: str, now: str) -> list[write.StoreFact | write.ReviseFact]:
+    # An agent that nobody vouches for must not reach briefings through a pattern that bears another's name.
+    filters = Filters(projects=(project,), vouched=True).without_false()
+    facts = list(queries.read_facts(tx, EPISODE, filters, TimeView(effective_now(tx, now))))
+    local_ids = queries.map_imported_ids(facts)
+    # Two processes may draw one pattern at once. They give it one key, so the later fact stands for both.
+    drawn = {
+        fact.id: fact for fact in {one.key or one.id: one for one in queries.read_all_patterns(tx, project)}.values()
+    }
+    evidence = {fact.id: [local_ids.get(one, one) for one in read_pattern(fact).evidence] for fact in drawn.values()}
+    cited = {one for ids in evidence.values() for one in ids}
+    others = (read_episode(fact) for fact in facts if fact.id not in cited)
+    episodes = [read_episode(fact) for fact in facts if fact.id in cited]
+    episodes += islice((one for one in others if one.outcome != "unknown"), GROUPED_EPISODES_MAX)
+    changes = (
+        _plan_revision(drawn[group.pattern_id], group) if group.pattern_id else _plan_store(project, group)
+        for group in group_episodes(episodes, evidence)
+    )
+    return [change for change in changes if change is not None]
+
+
+def _plan_store(project: str, group: EpisodeGroup) -> write.StoreFact | None:
+    if not group.is_pattern:
+        return None
+    data = summarize_group(group)
+    return write.StoreFact(
+        content=data.format_content(),
+        type=PATTERN,
+        key=f"pattern {short(data.evidence[0])}",
+        meta={PATTERN: msgspec.to_builtins(data)},
+        confidence="inferred",
+        project=project,
+        at=[],
+        compare=False,
+    )
+
+
+def _plan_revision(fact: Fact, group: EpisodeGroup) -> write.ReviseFact | None:
+    """A retracted pattern stays retracted, and a text that somebody rewrote stays theirs."""
+    before = read_pattern(fact)
+    if fact.retired_at is not None:
+        return None
+    unsupported = msgspec.structs.replace(before, lessons=[], evidence=[], successes=0, success_rate=0.0)
+    data = summarize_group(group) if group.episodes else unsupported
+    if fact.content != before.format_content():
+        data = msgspec.structs.replace(data, task=before.task)
+    if data == before:
+        return None
+    return write.ReviseFact(
+        id=fact.id,
+        content=data.format_content() if fact.content == before.format_content() else None,
+        meta={**(fact.meta or {}), PATTERN: msgspec.to_builtins(data)},
+        at=None if stored.read_records(fact.meta) else [],
+        if_revision=fact.revision,
+    )

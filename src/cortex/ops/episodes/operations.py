@@ -1,0 +1,178 @@
+"""The operations on episodes and patterns."""
+
+from itertools import islice
+from typing import cast
+
+import msgspec
+from msgspec import structs
+
+from cortex import limits
+from cortex.anchors import lies_within
+from cortex.db.connect import Tx
+from cortex.errors import Invalid
+from cortex.ids import short
+from cortex.memory import lookup
+from cortex.memory.episodes import model, queries
+from cortex.memory.episodes.model import Episode, EpisodeData, PatternData, WorkPattern
+from cortex.memory.episodes.patterns import list_stems, rank_pattern
+from cortex.memory.model import Fact
+from cortex.memory.time_view import TimeView, effective_now
+from cortex.ops import fields, refuse_secrets
+from cortex.ops.anchors.reading import load_code_jobs
+from cortex.ops.context import Context
+from cortex.ops.episodes import messages
+from cortex.ops.episodes.drawing import update_patterns
+from cortex.ops.facts import write
+from cortex.ops.operation import Cli, Output, Tool, operation
+
+
+async def record_episode(ctx: Context, request: messages.RecordEpisode) -> messages.RecordedEpisode:
+    """Record how a piece of work went: the units touched, the outcome and the lessons.
+
+    Episodes that went alike become a pattern. A later episode with the same `key` replaces the earlier one.
+    """
+    project = fields.project_name(ctx, request.project)
+    followed = await ctx.database.read(lambda tx: [_find_pattern(tx, ctx, one, project) for one in request.patterns])
+    units = await _list_units(ctx, request)
+    data = EpisodeData(
+        task=request.task, outcome=request.outcome, units=units, lessons=request.lessons, patterns=followed
+    )
+    new = write.StoreFact(
+        content=data.format_content(),
+        type=model.EPISODE,
+        # Work that was done twice is two episodes, not a duplicate.
+        key=request.key or f"episode {short(ctx.new_id())}",
+        meta={model.EPISODE: msgspec.to_builtins(data)},
+        tags=request.tags,
+        valid_from=request.valid_from,
+        project=project,
+        allow_secret=request.allow_secret,
+    )
+    new.check()
+    fact = cast("Fact", await write.store.run(ctx, new))
+    await update_patterns(ctx, project)
+    supported = [pattern for pattern in await _read_patterns(ctx, (project,)) if fact.id in pattern.evidence]
+    return messages.RecordedEpisode(**structs.asdict(model.read_episode(fact)), evidence_for=supported)
+
+
+# Declared apart from its function, which sessions call when they end.
+_RECORD = operation(
+    "episode.record",
+    effect="write",
+    order="gossip",
+    method="record_episode",
+    cli=(Cli("episode record TASK", "Memory", rename={"lessons": "lesson", "patterns": "pattern", "tags": "tag"}),),
+    mcp=Tool("all", "Record an episode", hidden=("allow_secret",)),
+    http=("POST /v1/episodes",),
+    confined=True,
+    growing=True,
+    output=Output(text=messages.format_recorded),
+)(record_episode)
+
+
+@operation(
+    "episode.list",
+    effect="read",
+    order="local",
+    method="list_episodes",
+    returns="episodes",
+    cli=(Cli("episode list [QUERY]", "Memory"),),
+    mcp=Tool("all", "List episodes"),
+    http=("GET /v1/episodes",),
+    confined=True,
+    output=Output(text=messages.format_episodes),
+)
+async def list_episodes(ctx: Context, request: messages.ListEpisodes) -> messages.EpisodeList:
+    """List how earlier work went, the latest first."""
+    filters = fields.filters(ctx, fields.list_projects(ctx, request.project, every=request.all_projects), [], [])
+
+    def read(tx: Tx) -> messages.EpisodeList:
+        episodes = queries.read_episodes(tx, filters.without_false(), TimeView(effective_now(tx, ctx.now())))
+        wanted = (one for one in episodes if request.outcome in (None, one.outcome) and _matches(one, request))
+        return messages.EpisodeList(episodes=list(islice(wanted, request.limit)))
+
+    return await ctx.database.read(read)
+
+
+@operation(
+    "pattern.list",
+    effect="read",
+    order="local",
+    method="list_patterns",
+    returns="patterns",
+    cli=(Cli("pattern list [QUERY]", "Memory"),),
+    mcp=Tool("all", "List patterns"),
+    http=("GET /v1/patterns",),
+    confined=True,
+    output=Output(text=messages.format_patterns),
+)
+async def list_patterns(ctx: Context, request: messages.ListPatterns) -> messages.PatternList:
+    """List patterns with their evidence and success rate.
+
+    Those that succeeded and were used lately come first. Unused ones fade in rank and stay.
+    """
+    patterns = await _read_patterns(ctx, fields.list_projects(ctx, request.project, every=request.all_projects))
+    return messages.PatternList(patterns=[one for one in patterns if _matches(one, request)][: request.limit])
+
+
+@operation(
+    "pattern.draw",
+    effect="write",
+    order="gossip",
+    file="needed",
+    method="draw_patterns",
+    returns="patterns",
+    cli=(Cli("pattern draw", "Memory"),),
+    mcp=Tool("all", "Draw patterns", idempotent=True),
+    http=("POST /v1/patterns/draw",),
+    confined=True,
+    growing=True,
+    output=Output(text=messages.format_patterns),
+)
+async def draw_patterns(ctx: Context, request: messages.DrawPatterns) -> messages.PatternList:
+    """Draw patterns from episodes that went alike.
+
+    Recording an episode does this too. Use it after episodes were imported, retracted or forgotten.
+    """
+    project = fields.project_name(ctx, request.project)
+    await update_patterns(ctx, project)
+    return messages.PatternList(patterns=(await _read_patterns(ctx, (project,)))[: limits.PAGE_DEFAULT])
+
+
+OPERATIONS = (_RECORD, list_episodes, list_patterns, draw_patterns)
+
+
+async def _list_units(ctx: Context, request: messages.RecordEpisode) -> list[str]:
+    """Named units are taken as they are: the work may have removed them, or have been done on another machine."""
+    units = request.at or []
+    if request.since or (request.at is None and ctx.caller.folder and ctx.settings.code_enabled != "off"):
+        touched = await load_code_jobs(ctx).list_touched(request.since)
+        units = [address for address in touched if not refuse_secrets.holds_secret(address)]
+    return list(dict.fromkeys(units))[: model.EPISODE_UNITS_MAX]
+
+
+def _find_pattern(tx: Tx, ctx: Context, name: str, project: str) -> str:
+    fact = lookup.current(tx, lookup.resolve(tx, name, ctx.reach))
+    if (fact.type, fact.project) != (model.PATTERN, project):
+        raise Invalid(f"fact {name} is no pattern of {project}", "`cortex pattern list` shows them")
+    return fact.id
+
+
+async def _read_patterns(ctx: Context, projects: tuple[str, ...] | None) -> list[WorkPattern]:
+    def read(tx: Tx) -> list[WorkPattern]:
+        now, filters = effective_now(tx, ctx.now()), fields.filters(ctx, projects, [], []).without_false()
+        return [_rank_fact(fact, now) for fact in queries.read_facts(tx, model.PATTERN, filters, TimeView(now))]
+
+    return sorted(await ctx.database.read(read), key=lambda pattern: -pattern.rank)
+
+
+def _rank_fact(fact: Fact, now: str) -> WorkPattern:
+    data = model.read_pattern(fact)
+    return WorkPattern(**structs.asdict(data), id=fact.id, project=fact.project, rank=rank_pattern(data, now))
+
+
+def _matches(item: Episode | PatternData, request: messages.ListEpisodes | messages.ListPatterns) -> bool:
+    if request.at is not None and not any(lies_within(unit, request.at) for unit in item.units):
+        return False
+    text = " ".join([item.task, *item.lessons, *item.units])
+    return request.query is None or not list_stems(request.query).isdisjoint(list_stems(text))
