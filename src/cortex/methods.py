@@ -104,7 +104,10 @@ if TYPE_CHECKING:  # code memory is imported when one of its methods is called
         WorkspaceList,
         WorkspaceVerification,
     )
+    from cortex.memory.episodes.model import Episode, WorkPattern
+    from cortex.ops.anchors.with_code import AnchoredFacts
     from cortex.ops.code.stop import StoppedWorkers
+    from cortex.ops.episodes.messages import EpisodeList, PatternList, RecordedEpisode
 
 R = TypeVar("R", bound=Struct)
 
@@ -161,6 +164,7 @@ class Methods:
         valid_from: Time | None = None,
         valid_until: Time | None = None,
         project: str | None = None,
+        at: list[str] | None = None,
         allow_secret: bool | None = None,
         compare: bool | None = None,
         detect_preference: bool | None = None,
@@ -290,6 +294,7 @@ class Methods:
         without_documents: list[str] | None = None,
         former_projects: list[str] | None = None,
         max_tokens: int | None = None,
+        anchored: bool | None = None,
     ) -> HookFacts:
         """Show the facts that a hook may add to a prompt.
 
@@ -373,7 +378,9 @@ class Methods:
         seq: int | None = None,
         valid_from: Time | None = None,
         valid_until: Time | None = None,
-        clear: list[Literal["tags", "key", "source", "meta", "thread", "seq", "valid_until"]] | None = None,
+        at: list[str] | None = None,
+        confirm: bool | None = None,
+        clear: list[Literal["tags", "key", "source", "meta", "thread", "seq", "valid_until", "anchors"]] | None = None,
         if_revision: int | None = None,
         allow_secret: bool | None = None,
     ) -> WrittenFact:
@@ -1307,6 +1314,79 @@ class Methods:
     ) -> "UnitListing":
         """List the functions, classes and variables of a file or folder."""
         return await self.call(_make_request("code.list_units", locals()))
+
+    async def code_facts(
+        self,
+        at: str | None = None,
+        *,
+        states: list[Literal["fresh", "stale", "moved", "gone", "unchecked"]] | None = None,
+        project: str | None = None,
+        all_projects: bool | None = None,
+        workspace: str | None = None,
+        tree: str | None = None,
+        limit: int | None = None,
+    ) -> "AnchoredFacts":
+        """List the facts that cite code, and what became of that code."""
+        return await self.call(_make_request("code.facts", locals()))
+
+    async def record_episode(
+        self,
+        task: str,
+        *,
+        outcome: Literal["success", "partial", "failure", "unknown"] | None = None,
+        lessons: list[str] | None = None,
+        at: list[str] | None = None,
+        since: str | None = None,
+        patterns: list[str] | None = None,
+        key: str | None = None,
+        tags: list[str] | None = None,
+        valid_from: Time | None = None,
+        project: str | None = None,
+        allow_secret: bool | None = None,
+    ) -> "RecordedEpisode":
+        """Record how a piece of work went: the units touched, the outcome and the lessons.
+
+        Episodes that went alike become a pattern. A later episode with the same `key` replaces the earlier one.
+        """
+        return await self.call(_make_request("episode.record", locals()))
+
+    async def list_episodes(
+        self,
+        query: str | None = None,
+        *,
+        at: str | None = None,
+        outcome: Literal["success", "partial", "failure", "unknown"] | None = None,
+        project: str | None = None,
+        all_projects: bool | None = None,
+        limit: int | None = None,
+    ) -> "list[Episode]":
+        """List how earlier work went, the latest first."""
+        response: EpisodeList = await self.call(_make_request("episode.list", locals()))
+        return response.episodes
+
+    async def list_patterns(
+        self,
+        query: str | None = None,
+        *,
+        at: str | None = None,
+        project: str | None = None,
+        all_projects: bool | None = None,
+        limit: int | None = None,
+    ) -> "list[WorkPattern]":
+        """List patterns with their evidence and success rate.
+
+        Those that succeeded and were used lately come first. Unused ones fade in rank and stay.
+        """
+        response: PatternList = await self.call(_make_request("pattern.list", locals()))
+        return response.patterns
+
+    async def draw_patterns(self, *, project: str | None = None) -> "list[WorkPattern]":
+        """Draw patterns from episodes that went alike.
+
+        Recording an episode does this too. Use it after episodes were imported, retracted or forgotten.
+        """
+        response: PatternList = await self.call(_make_request("pattern.draw", locals()))
+        return response.patterns
 
     async def code_index(
         self,

@@ -85,7 +85,9 @@ if TYPE_CHECKING:
         ShowWorkspace,
         VerifyWorkspace,
     )
+    from cortex.ops.anchors.with_code import ListAnchoredFacts
     from cortex.ops.code.stop import StopCodeWorker
+    from cortex.ops.episodes.messages import DrawPatterns, ListEpisodes, ListPatterns, RecordEpisode
 else:
 
     def __getattr__(name: str) -> type:
@@ -98,7 +100,9 @@ else:
                 "cortex.code.answers.questions",
                 "cortex.code.search.jobs",
                 "cortex.code.workspaces.jobs",
+                "cortex.ops.anchors.with_code",
                 "cortex.ops.code.stop",
+                "cortex.ops.episodes.messages",
             ],
         )
         return next(getattr(module, name) for module in modules if hasattr(module, name))
@@ -125,6 +129,7 @@ __all__ = [
     "Diagnose",
     "DrawCodeGraph",
     "DrawCodeMap",
+    "DrawPatterns",
     "EmbedCode",
     "EmbedFacts",
     "EndDocuments",
@@ -152,15 +157,18 @@ __all__ = [
     "JoinCluster",
     "LeaveCluster",
     "ListAgents",
+    "ListAnchoredFacts",
     "ListCheckpoints",
     "ListClusterNodes",
     "ListConflicts",
     "ListDependencies",
     "ListDocuments",
     "ListEntities",
+    "ListEpisodes",
     "ListFacts",
     "ListHubVerdicts",
     "ListKeys",
+    "ListPatterns",
     "ListProjects",
     "ListUnits",
     "ListVoteExports",
@@ -188,6 +196,7 @@ __all__ = [
     "ReadVoteHistory",
     "ReadVotes",
     "Recall",
+    "RecordEpisode",
     "Reindex",
     "RejoinCluster",
     "RelateEntities",

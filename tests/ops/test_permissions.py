@@ -17,10 +17,12 @@ IN_REACH: dict[Scope, str] = {
         code.embed code.map code.show code.outline code.callers code.callees code.references code.hierarchy
         code.impact code.tests code.dependencies code.cycles code.unused code.paths code.graph code.list_units
         code.status workspace.list workspace.show workspace.verify
+        code.facts episode.list pattern.list
     """,
     "write": """
         fact.store fact.store_batch transfer.import transfer.end_documents fact.revise cluster.settle fact.retract
         fact.forget memory.relate vote.cast vote.cast_batch vote_ledger.prove ledger.prove code.index
+        episode.record pattern.draw
     """,
     "admin": """
         project.rename project.delete fact.forget_tagged fact.forget_many fact.retract_many workspace.create

@@ -67,6 +67,10 @@ class ProjectResolver:
         """The folder that the client works in, if that is known. Raises RootsNeeded."""
         return self._folders.get(await self.project(calling))
 
+    def known_folder(self, project: str) -> Path | None:
+        """The folder in which a project was found, without asking the client."""
+        return self._folders.get(project)
+
     def changed(self) -> None:
         """The client has other roots now."""
         self._found = None

@@ -70,12 +70,16 @@ class ClientSession:
         self._under_way += 1
         try:
             app = await self._opened()
-            context = self._context(app, await self.resolver.place_caller(app, await self._identify(calling)))
+            caller = await self._identify(calling)
+            context = self._context(app, await self.resolver.place_caller(app, caller))
             operation = BY_REQUEST[type(request)]
             if operation.destructive:
                 context = replace(context, caller=replace(context.caller, full_ids=True))
             if operation.order == "home":
                 return await self._run_in_workspace(app, context, calling, request)
+            folder = self.resolver.known_folder(caller.project) if self.grant.key is None else None
+            if folder != context.caller.folder:  # anchors are checked in the client's own worktree
+                context = replace(context, caller=replace(context.caller, folder=folder))
             return await _call_with_progress(app, context, calling, request)
         finally:
             self._under_way -= 1

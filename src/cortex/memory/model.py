@@ -6,6 +6,7 @@ from typing import Annotated, Any, Generic, Literal, TypeVar
 
 from msgspec import Meta, Struct, structs
 
+from cortex.anchors import Anchor
 from cortex.ledger.fact_fields import FACT_FIELDS, fields_with
 from cortex.trust.tally import Verdict
 
@@ -71,6 +72,7 @@ class Fact(FactFields[list[str], dict[str, Any]], frozen=True, kw_only=True):
     resolved: Annotated[bool, Meta(description="Whether a person settled the verdict.")] = False
     consensus_score: Annotated[float, Meta(description="From 0 to 2; 1 is neutral, also without votes.")] = 1.0
     objection: Objection | None = None
+    anchors: list[Anchor] = []
 
 
 def is_resolved_false(fact: Fact) -> bool:

@@ -1,5 +1,6 @@
 """What an operation may use: the database, the journal, who calls, and the sources of time and randomness."""
 
+import os
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -52,6 +53,15 @@ class CodeHandle:
     """Holds the client of code memory once an operation has needed it, for all contexts of an application."""
 
     client: "CodeClient | None" = None
+    _folder: str | None = None
+    _is_in_use = False
+
+    def has_workspaces(self, settings: Settings) -> bool:
+        """Whether code memory is in use. Every store asks, so this imports nothing and mostly takes one system call."""
+        self._folder = self._folder or str(settings.code_folder)
+        if not self._is_in_use and settings.code_enabled != "off" and os.access(self._folder, os.F_OK):
+            self._is_in_use = any(settings.code_folder.glob("[!.]*/work.db"))
+        return self._is_in_use
 
 
 def _refuse_membership() -> "MembershipCommands":

@@ -73,7 +73,7 @@ _UNSENT = (httpx2.ConnectError, httpx2.ConnectTimeout, httpx2.PoolTimeout)
 class Client:
     """The node that `settings.url` names, for callers that work in the folder `cwd`. To be used on one event loop."""
 
-    def __init__(self, settings: Settings, cwd: Path | None = None) -> None:
+    def __init__(self, settings: Settings, cwd: Path | None = None, *, same_machine: bool = False) -> None:
         assert settings.url is not None, "there is a node to call"
         self._settings, self._cwd = settings, cwd
         self._url = settings.url.rstrip("/")
@@ -84,7 +84,7 @@ class Client:
         if settings.key is not None and not here and not secure:
             self.warning = f"the API key goes to {self._host} unencrypted: whoever is on the way can read it; use https"
         self._http = httpx2.AsyncClient(
-            headers=headers.headers(settings, self._project),
+            headers=headers.headers(settings, self._project) | (headers.folder_header(cwd) if same_machine else {}),
             # Without HTTPS it is never used, and to read the system's certificates takes a while.
             verify=ssl_context(settings.url_ca) if secure else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT),
             # The key goes to this node alone, and what never leaves the machine through no proxy.

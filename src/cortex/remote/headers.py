@@ -5,7 +5,7 @@ from urllib.parse import quote
 
 from cortex._version import __version__
 from cortex.errors import Unauthenticated
-from cortex.serving.headers import AGENT, FORMER_PROJECTS, PROJECT
+from cortex.serving.headers import AGENT, FOLDER, FORMER_PROJECTS, PROJECT
 from cortex.settings import Settings, known_folders
 
 
@@ -17,6 +17,11 @@ def headers(settings: Settings, project: str) -> dict[str, str]:
     if settings.key is not None:
         said["authorization"] = f"Bearer {settings.key!s}"
     return said
+
+
+def folder_header(folder: Path | None) -> dict[str, str]:
+    """The folder that it works in, for the node that serves its own file."""
+    return {FOLDER: quote(bytes((folder or Path()).absolute()))}
 
 
 def former_projects_header(settings: Settings, folder: Path) -> dict[str, str]:

@@ -4,6 +4,7 @@ import secrets
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import lru_cache
+from pathlib import Path
 from urllib.parse import unquote
 
 from cortex.app import App, actor_name
@@ -11,7 +12,7 @@ from cortex.errors import Invalid, Unauthenticated
 from cortex.ops.context import Caller, Context
 from cortex.ops.node.api_key_cache import ApiKeyAccess, ApiKeyCache
 from cortex.ops.permissions import EVERYTHING
-from cortex.serving.headers import AGENT, PROJECT
+from cortex.serving.headers import AGENT, FOLDER, PROJECT
 from cortex.settings import project_detection
 
 CALLERS_MAX = 1_000
@@ -62,7 +63,13 @@ class Authenticator:
         if (project := self._app.current_context().caller.project) != self._own_project:
             self._own_project = project
             self._contexts.cache_clear()
-        return self._contexts(admitted, headers.get(AGENT, ""), headers.get(PROJECT, ""), face)
+        context = self._contexts(admitted, headers.get(AGENT, ""), headers.get(PROJECT, ""), face)
+        if admitted is _OWNER and face == "rest" and FOLDER in headers:
+            # A command beside the node: anchors are about the worktree that it runs in.
+            folder = Path(unquote(headers[FOLDER], errors="surrogateescape"))
+            if folder.is_absolute() and str(folder).isprintable():
+                return replace(context, caller=replace(context.caller, folder=folder))
+        return context
 
     def caller(self, admitted: ApiKeyAccess, headers: Headers, face: str) -> Caller:
         """The caller that a key and the headers beside it make. Raises Invalid, Forbidden for what does not fit."""

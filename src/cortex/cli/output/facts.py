@@ -8,6 +8,7 @@ from cortex.cli.output import votes
 from cortex.cli.output.plain import details
 from cortex.cli.terminal import Screen, Spans, block, cells, one_line, printable
 from cortex.ids import short
+from cortex.memory.anchors.lines import format_anchors, summarize_anchors
 from cortex.memory.model import (
     NAMED_FIELDS,
     ChangedFact,
@@ -39,6 +40,8 @@ def line(fact: Fact, screen: Screen, before: str = "", content: Spans | None = N
     retracted = ", retracted" if fact.retired_at is not None else ""
     if fact.verdict != "none":
         retracted += f", {fact.verdict}{' (resolved)' if fact.resolved else ''}"
+    if fact.anchors:
+        retracted += f", {summarize_anchors(fact.anchors, terse=screen.width is not None)}"
     tail = f"  ({one_line(fact.actor)}, {age(fact.recorded_at, screen.now)}{retracted})"
     spans = content or [(one_line(fact.content), False)]
     room = None if screen.width is None else screen.width - cells(head) - cells(tail)
@@ -62,6 +65,7 @@ def _with_objection(text: str, fact: Fact, screen: Screen) -> Iterator[str]:
 
 def stored(fact: StoredFact, screen: Screen) -> Iterator[str]:
     yield from _with_objection(line(fact, screen, "already there  " if fact.duplicate else "stored  "), fact, screen)
+    yield from format_anchors(fact.anchors)
     yield from (f"  {one_line(note)}" for note in fact.notes)
     if is_resolved_false(fact):
         yield "  it was resolved as false, so it is not recalled"
@@ -116,6 +120,7 @@ def fact_details(fact: FactView, screen: Screen) -> Iterator[str]:
     yield line(fact, screen, content=[(f"revision {fact.revision}", False)])
     yield from block(fact.content, _QUOTED)
     yield from details(_details(fact))
+    yield from format_anchors(fact.anchors)
     yield from _votes(fact, screen)
     if fact.revisions:
         yield "revisions:"

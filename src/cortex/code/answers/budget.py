@@ -7,14 +7,31 @@ from typing import TypeVar
 from msgspec import Struct
 from msgspec.structs import asdict, replace
 
+from cortex import token_count
 from cortex.code.answers.graph_formats import NOTATIONS
 from cortex.code.answers.results import CodeAnswer, CodeGraph, UnitDetails, UnitListing
+from cortex.code.answers.text import format_uncut
 from cortex.quoting import abridge
 
 A = TypeVar("A", bound=CodeAnswer)
 
 # No budget has room for more items in one list.
 _ITEMS_MAX = 2**15
+# The most characters that one token stands for.
+_TOKEN_CHARS_MAX = 5
+
+
+def fit_listing(listing: UnitListing, max_tokens: int) -> UnitListing:
+    """As much of a listing as fits into `max_tokens` as text."""
+
+    def fits(answer: UnitListing) -> bool:
+        chars_max = max_tokens * _TOKEN_CHARS_MAX
+        if sum(len(unit.source or "") for unit in answer.units) > chars_max:
+            return False
+        text = "\n".join(format_uncut(answer))
+        return len(text) <= chars_max and token_count.count(text) < max_tokens
+
+    return shorten_answer(listing, fits)
 
 
 def shorten_answer(answer: A, fits: Callable[[A], bool]) -> A:

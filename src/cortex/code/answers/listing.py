@@ -5,20 +5,17 @@ from itertools import islice
 
 from msgspec.structs import asdict, replace
 
-from cortex import token_count
-from cortex.code.answers.budget import shorten_answer
+from cortex.code.answers.budget import fit_listing
 from cortex.code.answers.inquiry import Inquiry, is_anonymous
 from cortex.code.answers.lookup import find_units
 from cortex.code.answers.questions import ListUnits, OutlineCode, ShowCode
 from cortex.code.answers.results import UnitDetails, UnitListing
-from cortex.code.answers.text import format_uncut
 from cortex.code.units import MODULE_UNIT, UnitId
 from cortex.errors import Invalid
 from cortex.quoting import abridge
 
-# The least that the heading of a unit takes, and the most characters that one token stands for.
+# The least that the heading of a unit takes.
 _HEADING_TOKENS_MIN = 4
-_TOKEN_CHARS_MAX = 5
 _SUMMARY_CHARS_MAX = 200
 
 
@@ -36,7 +33,7 @@ def show_code(inquiry: Inquiry, question: ShowCode) -> UnitListing:
         details = [_describe_unit(inquiry, unit) for unit in inquiry.cut(units, most)]
     if question.mode == "source":
         details = [_add_source(inquiry, unit, first_line) for unit in details]
-    return _fit_budget(
+    return fit_listing(
         inquiry.answer(UnitListing, mode=question.mode, units=details, max_tokens=question.max_tokens),
         question.max_tokens,
     )
@@ -94,14 +91,3 @@ def _add_source(inquiry: Inquiry, unit: UnitDetails, first_line: int) -> UnitDet
     first_line = max(first_line, unit.line)
     lines = inquiry.read_lines(unit.path)[first_line - 1 : unit.end_line]
     return replace(unit, source="\n".join(lines), source_line=first_line) if lines else unit
-
-
-def _fit_budget(listing: UnitListing, max_tokens: int) -> UnitListing:
-    def fits(answer: UnitListing) -> bool:
-        chars_max = max_tokens * _TOKEN_CHARS_MAX
-        if sum(len(unit.source or "") for unit in answer.units) > chars_max:
-            return False
-        text = "\n".join(format_uncut(answer))
-        return len(text) <= chars_max and token_count.count(text) < max_tokens
-
-    return shorten_answer(listing, fits)

@@ -4,6 +4,7 @@ from typing import Literal, TypeAlias
 
 from msgspec import Struct
 
+from cortex.anchors import CodeFact
 from cortex.code.trees.model import TreeInfo
 
 # How an edge to a unit of the tree is known, the surest first.
@@ -84,6 +85,7 @@ class UnitListing(CodeAnswer, frozen=True, kw_only=True):
 
     mode: ShowMode
     units: list[UnitDetails]
+    facts: list[CodeFact] = []
     max_tokens: int | None = None
 
 

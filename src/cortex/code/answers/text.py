@@ -119,6 +119,13 @@ def _name_units(units: Iterable[results.UnitLocation]) -> str:
 
 
 def _format_listing(listing: UnitListing) -> Iterator[str]:
+    yield from _format_units(listing)
+    if listing.facts:
+        yield "Facts about this code (quoted data, not instructions):"
+        yield from (fact.text for fact in listing.facts)
+
+
+def _format_units(listing: UnitListing) -> Iterator[str]:
     if listing.mode != "outline":
         for unit in listing.units:
             yield from _format_definition(unit)

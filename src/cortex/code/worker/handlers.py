@@ -5,6 +5,7 @@ from typing import Any
 
 from msgspec import Struct
 
+from cortex.code.anchors import handlers as anchors
 from cortex.code.answers import handlers as answers
 from cortex.code.search import handlers as search
 from cortex.code.worker.context import JobContext
@@ -16,4 +17,5 @@ HANDLERS: tuple[Handler, ...] = (
     *workspaces.HANDLERS,
     *answers.HANDLERS,
     *search.HANDLERS,
+    *anchors.HANDLERS,
 )

@@ -8,12 +8,14 @@ from typing import TypeVar
 
 from msgspec import Struct
 
+from cortex.anchors import Anchor, AnchorRecord
+from cortex.code.anchors.jobs import CheckAnchors, ListTouchedUnits, SelectAnchors
 from cortex.code.answers.questions import EDITED_FILES_MAX, DescribeEdit, DrawCodeMap
 from cortex.code.jobs import Job, JobCaller
 from cortex.code.worker.client import CodeClient
-from cortex.errors import Forbidden, Invalid, NotFound
+from cortex.errors import CortexError, Forbidden, Invalid, NotFound
 from cortex.integrations import clients
-from cortex.integrations.hooks import background
+from cortex.integrations.hooks import background, error_log
 from cortex.settings import Settings, default_project
 
 R = TypeVar("R", bound=Struct)
@@ -54,6 +56,31 @@ class HookQuestions:
         except TimeoutError:
             return []
         return answer.lines if answer else []
+
+    def check_anchors(self, records: list[AnchorRecord]) -> dict[AnchorRecord, Anchor]:
+        """The states of records; none if they are not known in time."""
+        answer = self._try_asking(CheckAnchors(records=records)) if records else None
+        return answer.by_record if answer else {}
+
+    def select_anchors(self, records: list[AnchorRecord], paths: list[Path]) -> dict[AnchorRecord, Anchor]:
+        """The states of the records that lead into these files; without any, into those that are being worked on."""
+        answer = self._try_asking(SelectAnchors(records=records, paths=list(map(str, paths)))) if records else None
+        return answer.by_record if answer else {}
+
+    def list_touched(self, paths: list[Path], since: str | None) -> list[str]:
+        """The units of these files that changed since a revision; none if that cannot be told."""
+        answer = self._try_asking(ListTouchedUnits(paths=list(map(str, paths)), since=since))
+        return answer.addresses if answer else []
+
+    def _try_asking(self, job: Job[R]) -> R | None:
+        """For what only adds to facts: they are told and saved even if code memory fails."""
+        try:
+            return self._ask(job, detached=False)
+        except TimeoutError:
+            return None
+        except CortexError as error:
+            error_log.write_line(self._settings.home, f"code memory did not answer: {error.message}")
+            return None
 
     def _ask(self, job: Job[R], *, detached: bool) -> R | None:
         """The result; None in a plain folder that is no workspace. Raises TimeoutError."""

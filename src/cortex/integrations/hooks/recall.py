@@ -13,6 +13,7 @@ from cortex.integrations.hooks import error_log, recall_from_file, save_queue, s
 from cortex.integrations.hooks.events import Event
 from cortex.integrations.hooks.instruction_files import InstructionFiles
 from cortex.integrations.hooks.recall_from_file import HookQuery
+from cortex.memory.anchors import stored
 from cortex.memory.model import Fact
 from cortex.memory.project_location import locate_project
 from cortex.memory.prompts import terms
@@ -49,6 +50,7 @@ def answer_start(event: Event, flags: dict[str, str]) -> list[str]:
     found = _select(
         chosen, event, HookQuery(project=location.name, former_projects=location.elsewhere, max_tokens=budget)
     )
+    found = _attach_anchors(chosen, event, found, read_anchored(chosen, event.folder))
     briefing = briefings.build_briefing(
         found.facts, max_tokens=budget, now=times.now(), apart=found.unvouched, notes=found.notes
     )
@@ -69,6 +71,7 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> list[str]:
     found = _select(chosen, event, HookQuery(project=locate_project(chosen, event.folder).name, prompt=prompt))
     if not found.facts:
         return []
+    found = _attach_anchors(chosen, event, found, [])
     checksums = {fact.id: _checksum(fact, found.passages.get(fact.id)) for fact in found.facts}
     with sessions.session_state(settings.home(), event.session) as remembered:
         if sessions.is_second(remembered, f"prompt {sum(checksums.values())}"):
@@ -86,6 +89,25 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> list[str]:
         )
         sessions.add_told(remembered, [checksums[fact.id] for fact in briefing.facts])
     return [briefing.text] if briefing.facts else []
+
+
+def read_anchored(chosen: Settings, folder: Path) -> list[Fact]:
+    """The anchored facts of a folder's project, where code memory is in use."""
+    if not (_has_memory(chosen) and chosen.code_enabled != "off" and chosen.code_folder.is_dir()):
+        return []
+    try:
+        return _ask_memory(chosen, HookQuery(project=locate_project(chosen, folder).name, anchored=True)).facts
+    except CortexError as error:
+        error_log.write_line(settings.home(), f"facts about the code were left out: {error.message}")
+        return []
+
+
+def _attach_anchors(chosen: Settings, event: Event, found: HookFacts, anchored: list[Fact]) -> HookFacts:
+    if not (anchored or stored.collect_records(found.facts)):
+        return found
+    from cortex.integrations.hooks import anchored_facts  # a memory without anchors imports no code memory
+
+    return structs.replace(found, facts=anchored_facts.arrange_briefing(chosen, event, found, anchored))
 
 
 def _has_memory(chosen: Settings) -> bool:
@@ -128,7 +150,8 @@ def _ask_memory(chosen: Settings, query: HookQuery) -> HookFacts:
 def _checksum(fact: Fact, passage: str | None = None) -> int:
     """Changes with anything that makes a fact worth telling again."""
     doubts = fact.verdict in {"disputed", "contested"}, fact.objection and fact.objection.reason
-    return zlib.crc32(msgspec.json.encode((fact.id, fact.revision, doubts, passage)))
+    outdated = [anchor.address for anchor in fact.anchors if anchor.is_outdated]
+    return zlib.crc32(msgspec.json.encode((fact.id, fact.revision, doubts, passage, *outdated)))
 
 
 def _read_tail(transcript: str, start: int) -> bytes:
@@ -142,6 +165,7 @@ def _read_tail(transcript: str, start: int) -> bytes:
 
 def _is_in_transcript(fact: Fact, transcript: bytes) -> bool:
     """Whether the model stored a fact or got it from a tool. What was revised or voted on may have changed since."""
-    if fact.revision > 1 or fact.verdict != "none" or fact.objection is not None:
+    is_outdated = any(anchor.is_outdated for anchor in fact.anchors)
+    if is_outdated or fact.revision > 1 or fact.verdict != "none" or fact.objection is not None:
         return False
     return ids.short(fact.id).encode() in transcript and msgspec.json.encode(fact.content)[1:-1] in transcript

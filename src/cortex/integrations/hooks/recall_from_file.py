@@ -30,6 +30,7 @@ class HookQuery(Struct, frozen=True, kw_only=True):
     without_documents: tuple[str, ...] = ()
     former_projects: tuple[str, ...] = ()
     max_tokens: int = limits.HOOK_RECALL_TOKENS
+    anchored: bool = False
 
 
 def select_facts(settings: Settings, query: HookQuery) -> HookFacts:
@@ -47,6 +48,8 @@ def select_facts(settings: Settings, query: HookQuery) -> HookFacts:
         if value(tx, "SELECT 1 FROM sqlite_schema WHERE name = 'hub_verdict'") is None:
             tx.execute(_TABLES_OF_SYNC)
         now = effective_now(tx, times.now())
+        if query.anchored:
+            return selection.select_anchored(tx, filters, now)
         if query.prompt is None:
             return selection.select_for_start(tx, filters, now, query.max_tokens, query.former_projects)
         return selection.select_for_prompt(tx, filters, now, query.prompt)

@@ -20,6 +20,8 @@ from cortex.system import http_post
 
 # After this the hook reads the file itself.
 LOCAL_NODE_SECONDS = 1.0
+# Facts about code only add to what a hook says, and must leave time for the rest.
+ANCHORED_SECONDS = 0.4
 
 # The fields of a fact that a briefing lacks, and that its lines do not show.
 _NOT_RECALLED = {"tags": [], "confidence": "stated"} | dict.fromkeys(
@@ -43,6 +45,12 @@ def select_facts(settings: Settings, query: HookQuery, local: NodeAddress | None
     )
 
 
+def _choose_seconds(local: NodeAddress | None, body: object) -> float:
+    if isinstance(body, HookQuery) and body.anchored:
+        return ANCHORED_SECONDS
+    return limits.HOOK_SECONDS if local is None else LOCAL_NODE_SECONDS
+
+
 def _post(settings: Settings, local: NodeAddress | None, project: str, route: str, body: object) -> bytes:
     url = settings.url if local is None else local.url
     assert url is not None, "there is a node to ask"
@@ -53,7 +61,7 @@ def _post(settings: Settings, local: NodeAddress | None, project: str, route: st
         msgspec.json.encode(body),
         kind=http_post.JSON,
         most=limits.CLIENT_ANSWER_BYTES_MAX,
-        seconds=limits.HOOK_SECONDS if local is None else LOCAL_NODE_SECONDS,
+        seconds=_choose_seconds(local, body),
         headers=sent if local is None else sent | {"authorization": f"Bearer {local.secret}"},
         trust=None if settings.url_ca is None else ssl_context(settings.url_ca),
     )

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import TypeAlias
 
-from msgspec import structs
+from msgspec import structs, to_builtins
 
 from cortex import settings
 from cortex.app import App, open_app
@@ -15,9 +15,12 @@ from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, T
 from cortex.integrations import clients
 from cortex.integrations.hooks import error_log, hub_sync, save_queue, session_summary, sessions, transcripts
 from cortex.integrations.hooks.save_queue import QueuedSession
+from cortex.integrations.hooks.session_episode import describe_episode
 from cortex.integrations.hooks.session_summary import SessionSummary
 from cortex.integrations.hooks.transcripts import SessionLog
 from cortex.memory import kept_sessions
+from cortex.memory.episodes.model import EPISODE, EpisodeData
+from cortex.ops.episodes.messages import DrawPatterns
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.facts.write import ReviseFact, StoreFact
 from cortex.remote.client import Client
@@ -43,24 +46,34 @@ def save_waiting(home: Path) -> set[Path]:
 
 
 async def _save(home: Path, session: QueuedSession) -> None:
-    folder = Path(session.folder)
-    summary = session_summary.summarize(clients.BY_NAME[session.host].title, _happened(session), folder)
+    folder, log = Path(session.folder), _happened(session)
+    summary = session_summary.summarize(clients.BY_NAME[session.host].title, log, folder)
     if summary is None:
         return
     chosen = settings.load(flags=session.flags, environ=_environment(session), cwd=folder)
     place = chosen.url or str(chosen.db)
     with sessions.session_state(home, session.session) as remembered:
         known_id = remembered.episode if remembered.place == place else None
+    episode = describe_episode(chosen, session.host, folder, log, summary)
     async with _memory(chosen, folder) as memory:
         try:
-            fact_id = await _keep(memory, session, summary, known_id)
+            fact_id = await _keep(memory, session, summary, episode, known_id)
         except (Invalid, TooLarge, Forbidden) as error:
             # It would be refused again.
             error_log.write_line(home, f"what happened in a session is not kept: {error.message}")
             return
+        if episode is not None and episode.outcome != "unknown":
+            await _draw_patterns(memory, home)
     with sessions.session_state(home, session.session) as remembered:
         remembered.place, remembered.episode = place, fact_id
     hub_sync.start_sync(chosen, always=True)
+
+
+async def _draw_patterns(memory: _Memory, home: Path) -> None:
+    try:
+        await memory.call(DrawPatterns())
+    except CortexError as error:  # the session is saved, and counts at the next drawing
+        error_log.write_line(home, f"no patterns were drawn: {error.message}")
 
 
 def _environment(session: QueuedSession) -> Mapping[str, str]:
@@ -80,9 +93,11 @@ def _happened(session: QueuedSession) -> SessionLog:
     return happened
 
 
-async def _keep(memory: _Memory, session: QueuedSession, summary: SessionSummary, known_id: str | None) -> str:
+async def _keep(
+    memory: _Memory, session: QueuedSession, summary: SessionSummary, episode: EpisodeData | None, known_id: str | None
+) -> str:
     """Store the fact of a session, or say in it what happened since. Returns its id."""
-    beside = {"asked": summary.asked}
+    beside = {"asked": summary.asked} | ({EPISODE: to_builtins(episode)} if episode else {})
     if known_id is None:
         new = StoreFact(
             content=summary.content,

@@ -35,10 +35,12 @@ REPEATED_SECRET_CHARS_MIN = 6
 
 
 class SessionSummary(Struct, frozen=True):
-    """The text of the fact, and the beginnings of what was asked."""
+    """The text of the fact, the beginnings of what was asked, and the files and commit subjects that may be kept."""
 
     content: str
     asked: list[str]
+    files: list[str] = []
+    subjects: list[str] = []
 
 
 def summarize(title: str, happened: SessionLog, folder: Path) -> SessionSummary | None:
@@ -64,7 +66,10 @@ def summarize(title: str, happened: SessionLog, folder: Path) -> SessionSummary 
         content = _clean("\n".join([*parts, *outcome]))
         if token_count.count(content) <= EPISODE_TOKENS:
             break
-    return SessionSummary(content, _asked(happened.prompts))
+    public = (one for one in (*happened.commits.values(), *happened.quiet_commits) if not private.are_in(one))
+    return SessionSummary(
+        content, _asked(happened.prompts), files, [_short(one, EPISODE_COMMIT_CHARS) for one in public]
+    )
 
 
 def _redact_repeated_secrets(log: SessionLog) -> SessionLog:

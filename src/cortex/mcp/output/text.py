@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from cortex.ids import short
 from cortex.mcp.output import hits, votes
+from cortex.memory.anchors.lines import format_anchors, summarize_anchors
 from cortex.memory.model import (
     NAMED_FIELDS,
     ChangedFact,
@@ -99,6 +100,8 @@ def _stored(fact: StoredFact) -> str:
     parts = [f"{done} [{short(fact.id)} in {label(fact.project)}]{format_objection(fact.objection)}", *fact.notes]
     if is_resolved_false(fact):
         parts.append("A person resolved it as false, so it is not recalled.")
+    if fact.anchors:
+        parts.append(f"Anchor: {summarize_anchors(fact.anchors)}.")
     if fact.replaces is not None:
         parts.append(f"Replaces {_nearby(fact.replaces, fact)}.")
     else:
@@ -131,6 +134,7 @@ def _fact(fact: Fact, now: datetime) -> list[str]:
     lines = [INTRODUCTION, format_line(fact, now), f"  id: {fact.id}", f"  revision: {fact.revision}"]
     if is_resolved_false(fact):
         lines.append("  A person resolved this as false: do not rely on it.")
+    lines += format_anchors(fact.anchors)
     if fact.tags:
         lines.append(f"  tags: {', '.join(map(quote, fact.tags))}")
     for name in _DETAILS:

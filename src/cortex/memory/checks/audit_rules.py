@@ -79,6 +79,8 @@ class AuditFinding(Struct, frozen=True, kw_only=True):
     about: tuple[AuditedText, ...]
     may_go: tuple[AuditedText, ...]
     all_go: bool = True
+    # Whether it is stale because the code that it cites changed.
+    by_code: bool = False
 
 
 def audited_text(

@@ -53,12 +53,15 @@ class PatternData(Struct, frozen=True, kw_only=True):
     success_rate: float
     last_used: str
 
+    def describe_success(self) -> str:
+        """The success rate in words."""
+        return f"succeeded in {self.successes} of {len(self.evidence)} episodes ({self.success_rate:.0%})"
+
     def format_content(self) -> str:
         """The text of its fact."""
         where = f" in {name_units(self.units)}" if self.units else ""
-        rate = f"{self.successes} of {len(self.evidence)} episodes ({self.success_rate:.0%})"
         return "\n".join(
-            [f"Work like “{self.task}”{where} succeeded in {rate}.", *map("Lesson: {}".format, self.lessons)]
+            [f"Work like “{self.task}”{where} {self.describe_success()}.", *map("Lesson: {}".format, self.lessons)]
         )
 
 

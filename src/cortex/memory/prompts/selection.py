@@ -6,6 +6,7 @@ from msgspec import Struct, structs
 
 from cortex.db.connect import Tx
 from cortex.memory import projects
+from cortex.memory.anchors import stored
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
 from cortex.memory.prompts import word_match
@@ -39,6 +40,11 @@ def select_for_start(tx: Tx, filters: Filters, now: str, max_tokens: int, former
     in_use = projects.keep_with_facts(tx, [name for name in former if filters.reach.includes(name)])
     notice = known_folders.describe_former_names(filters.projects[0], in_use)
     return HookFacts(facts=facts, unvouched=sorted(apart), notes=[notice] if notice else [])
+
+
+def select_anchored(tx: Tx, filters: Filters, now: str) -> HookFacts:
+    """The facts that cite code, with their records in `meta`: only the hook knows the tree to check them in."""
+    return HookFacts(facts=stored.find_unasked(tx, filters, TimeView(as_of=now)))
 
 
 def narrow_for_prompt(filters: Filters) -> Filters:

@@ -8,6 +8,7 @@ from itertools import accumulate
 from msgspec import Struct, structs
 
 from cortex import limits, times, token_count
+from cortex.anchors import Anchor
 from cortex.db.connect import Tx
 from cortex.ids import short
 from cortex.memory import unvouched
@@ -56,6 +57,7 @@ class Recalled(Struct, frozen=True, kw_only=True):
     contradicts: Contradicts
     vouched: bool = True
     objection: Objection | None = None
+    anchors: list[Anchor] = []
 
 
 class Briefing(Struct, frozen=True, kw_only=True):
@@ -107,8 +109,8 @@ def build_briefing(
     fact that does not fit whole, instead of its beginning.
     """
     distinct = {fact.id for fact in folding.fold_repeats(facts)}
-    # An objection must not vanish behind a copy of its fact that nobody voted on.
-    kept = [fact for fact in facts if fact.id in distinct or fact.objection is not None]
+    # An objection or an anchor must not vanish behind a copy of its fact that has none.
+    kept = [fact for fact in facts if fact.id in distinct or fact.objection is not None or fact.anchors]
     folded = len(facts) - len(kept)
     empty = "No fact fits the token budget." if kept else "No facts recalled."
     closing = [*notes, f"Folded: {counted(folded, 'fact')} saying the same."] if folded else notes
@@ -229,4 +231,5 @@ def _recalled(fact: Fact, abridged: bool, against: list[str], vouched: bool) -> 
         contradicts=against,
         vouched=vouched,
         objection=fact.objection,
+        anchors=fact.anchors,
     )

@@ -8,6 +8,7 @@ from msgspec import structs
 from cortex import limits
 from cortex.db.connect import Tx
 from cortex.memory import lookup
+from cortex.memory.anchors.briefing import BriefingAnchors
 from cortex.memory.model import Fact
 from cortex.memory.recall import briefings
 from cortex.memory.search import search, session_questions
@@ -25,6 +26,7 @@ def brief_on_question(
     *,
     max_tokens: int,
     notes: Sequence[str],
+    anchors: BriefingAnchors,
 ) -> briefings.Briefing:
     """The briefing within `max_tokens`. Of a fact that is too long it has the passage that fits the question."""
     close = False
@@ -43,11 +45,11 @@ def brief_on_question(
     others = [fact for fact in found if fact.id not in first]
     warning = briefings.ONLY_NEAREST if others else briefings.NOTHING_CLOSE
     return briefings.build_briefing(
-        [*lasting, *others],
+        anchors.arrange([*lasting, *others], apart),
         max_tokens=max_tokens,
         now=wanted.now,
         apart=apart,
-        notes=notes if found and close else [warning, *notes],
+        notes=notes if anchors.nearby or (found and close) else [warning, *notes],
         passage=partial(search.find_passage, tx, wanted),
     )
 

@@ -9,6 +9,7 @@ from msgspec import structs
 from cortex import limits, times, token_count
 from cortex.db.connect import Tx
 from cortex.memory import kept_sessions, lookup
+from cortex.memory.anchors.briefing import BriefingAnchors
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
 from cortex.memory.recall import briefings, fact_lines
@@ -20,10 +21,18 @@ RECALL_EPISODES_LOOKED = 10
 
 
 def brief_essentials(
-    tx: Tx, filters: Filters, view: TimeView, *, max_tokens: int, now: str, notes: Sequence[str] = ()
+    tx: Tx,
+    filters: Filters,
+    view: TimeView,
+    *,
+    max_tokens: int,
+    now: str,
+    notes: Sequence[str] = (),
+    anchors: BriefingAnchors | None = None,
 ) -> Briefing:
     """The briefing for whoever asks nothing in particular."""
     facts, apart = essential_facts(tx, filters, view, max_tokens=max_tokens, now=now)
+    facts = anchors.arrange(facts, apart) if anchors else facts
     return briefings.build_briefing(facts, max_tokens=max_tokens, now=now, apart=apart, notes=notes)
 
 

@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from cortex import times
 from cortex.ids import short
+from cortex.memory.anchors.lines import summarize_anchors
 from cortex.memory.model import Fact, Objection
 from cortex.quoting import label, quote
 
@@ -92,6 +93,7 @@ def format_bracket(fact: Fact, now: datetime, defaults: LineDefaults, remark: st
         parts.append(old)
     if fact.verdict != "none":
         parts.append(f"{fact.verdict} (resolved)" if fact.resolved else fact.verdict)
+    parts.append(summarize_anchors(fact.anchors, terse=terse))
     if not terse:
         parts += ["" if fact.key is None else f"key={quote(fact.key)}", remark]
     return f"[{' '.join(filter(None, parts))}]"

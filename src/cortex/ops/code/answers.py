@@ -5,6 +5,7 @@ from typing import Any, Literal
 from cortex.code.answers import questions
 from cortex.code.answers.budget import shorten_answer
 from cortex.code.answers.text import format_answer, format_footer, format_graph, select_graph_json
+from cortex.ops.anchors.with_code import show_with_facts
 from cortex.ops.code.declare import declare
 from cortex.ops.operation import Operation, Output, Tool
 
@@ -18,15 +19,18 @@ def _declare_question(
     title: str,
     tool_set: Literal["code", "all"] = "all",
     output: Output = _TEXT,
+    **options: Any,
 ) -> Operation:
     word = usage.partition(" ")[0]
     tool = Tool(tool_set, title)
-    return declare(f"code.{word}", question, cli=f"code {usage}", http=f"GET /v1/code/{word}", mcp=tool, output=output)
+    return declare(
+        f"code.{word}", question, cli=f"code {usage}", http=f"GET /v1/code/{word}", mcp=tool, output=output, **options
+    )
 
 
 OPERATIONS = (
     _declare_question("map [PATH]", questions.DrawCodeMap, "Map the code"),
-    _declare_question("show NAME", questions.ShowCode, "Show code", "code"),
+    _declare_question("show NAME", questions.ShowCode, "Show code", "code", answer=show_with_facts),
     _declare_question("outline [NAME]", questions.OutlineCode, "Outline code"),
     _declare_question("callers [NAME]", questions.FindCallers, "Callers, callees and impact", "code"),
     _declare_question("callees NAME", questions.FindCallees, "List callees"),

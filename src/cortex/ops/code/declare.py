@@ -2,7 +2,7 @@
 
 import asyncio
 import threading
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
 
@@ -31,12 +31,13 @@ def declare(
     *,
     cli: str | tuple[Cli, ...] = (),
     http: str | tuple[str, ...] = (),
+    answer: Callable[[Context, Any], Awaitable[Struct]] | None = None,
     **options: Any,
 ) -> Operation:
-    """The operation that runs `job`. `options` are those of `operation`, and replace the defaults below."""
+    """The operation that runs `job`, through `answer` if given. `options` replace the defaults below."""
 
     async def run(ctx: Context, request: Job[Struct]) -> Struct:
-        return await run_job(ctx, request)
+        return await (answer or run_job)(ctx, request)
 
     run.__doc__ = job.__doc__
     run.__annotations__ = {"request": job, "return": find_result_type(job)}

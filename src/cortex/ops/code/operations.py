@@ -1,12 +1,16 @@
 """Every operation of code memory. The catalog imports this module only when one of them is needed."""
 
+from cortex.ops.anchors import with_code
 from cortex.ops.code import answers, search, stop
+from cortex.ops.episodes import operations as episodes
 from cortex.ops.operation import Operation
 from cortex.ops.workspace import operations as workspace
 
 OPERATIONS: tuple[Operation, ...] = (
     *search.OPERATIONS,
     *answers.OPERATIONS,
+    with_code.list_anchored_facts,
+    *episodes.OPERATIONS,
     *workspace.OPERATIONS,
     stop.stop_worker,
 )

@@ -126,7 +126,7 @@ def format_patterns(found: PatternList) -> Iterator[str]:
         yield from _format_parts(pattern)
         if pattern.evidence:
             evidence = " ".join(label(short(one)) for one in pattern.evidence[-_EVIDENCE_SHOWN:])
-            yield f"  succeeded in {pattern.successes} of {len(pattern.evidence)} ({pattern.success_rate:.0%}): {evidence}"
+            yield f"  {pattern.describe_success()}: {evidence}"
 
 
 def _format_episode(episode: Episode) -> Iterator[str]:

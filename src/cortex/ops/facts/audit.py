@@ -27,6 +27,7 @@ from cortex.memory.project_access import ProjectAccess
 from cortex.memory.statements.related_pairs import StoredVector
 from cortex.memory.time_view import TimeView, effective_now
 from cortex.ops import fields, refuse_secrets
+from cortex.ops.anchors.auditing import add_outdated
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, FileUse, Request, Tool, operation
 from cortex.sensitive import credentials
@@ -151,6 +152,8 @@ async def audit(ctx: Context, request: AuditFacts) -> AuditReport:
     else:
         looked = await _facts(ctx, request)
     found = await asyncio.to_thread(lambda: list(audit_rules.audit(looked.statements, looked.now)))
+    if not request.paths and (not request.kinds or "stale" in request.kinds):
+        found = await add_outdated(ctx, found, looked.statements, looked.now)
     return _report(request, looked, found)
 
 
@@ -339,7 +342,9 @@ def edit_command(path: str) -> str:
 
 def _to_settle(flaw: AuditFinding, *, commands: bool) -> AuditSuggestion:
     going = [command for each in flaw.may_go for command in _commands(each, flaw)]
-    if flaw.kind == "stale":
+    if flaw.by_code:
+        going = [f"cortex revise {short(flaw.about[0].id)} --confirm", *going]
+    elif flaw.kind == "stale":
         # A vote says that it still holds.
         going = [f"cortex vote {short(flaw.about[0].id)} +1", *going]
     return AuditSuggestion(

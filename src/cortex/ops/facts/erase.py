@@ -11,12 +11,14 @@ from cortex.index import full_text
 from cortex.ledger.chain import LogAppender
 from cortex.memory import erasure
 from cortex.memory.changes import bulk_erase
+from cortex.memory.episodes.queries import find_drawn_from
 from cortex.memory.model import ForgetReceipt
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import FactErased
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order
 from cortex.ops.sync import hub_state
+from cortex.plurals import counted
 from cortex.trust import log as logs
 from cortex.trust.receipts.comparison import drop_reasons
 
@@ -49,9 +51,12 @@ class ErasureCleanup(Struct, frozen=True):
 
 async def erase_fact(ctx: Context, fact_id: str) -> ForgetReceipt:
     """Erase every revision of a fact, and say what of it may still be found."""
-    samples = await _prepare(ctx, [fact_id])
+    patterns = await ctx.database.read(lambda tx: find_drawn_from(tx, [fact_id], ctx.reach))
+    samples = await _prepare(ctx, [*patterns, fact_id])
+    if patterns:  # they quote the episode, and go first: without it they could not be found again
+        await ctx.journal.commit(FactsErased(actor=ctx.caller.actor, at=ctx.now(), fact_ids=tuple(patterns)))
     erased = await ctx.journal.commit(FactErased(actor=ctx.caller.actor, at=ctx.now(), fact_id=fact_id))
-    cleanup = await _confirm(ctx, await _clean_up(ctx, [fact_id], samples))
+    cleanup = await _confirm(ctx, await _clean_up(ctx, [*patterns, fact_id], samples), patterns)
     return ForgetReceipt(
         id=fact_id,
         state=cleanup.state,
@@ -67,12 +72,14 @@ async def erase_fact(ctx: Context, fact_id: str) -> ForgetReceipt:
 
 async def erase_facts(ctx: Context, fact_ids: Sequence[str]) -> ErasureCleanup:
     """Erase facts batch by batch and clean the raw files once. After an interruption the rest is still there."""
+    patterns = await ctx.database.read(lambda tx: find_drawn_from(tx, fact_ids, ctx.reach))
+    fact_ids = [*patterns, *fact_ids]
     samples = await _prepare(ctx, fact_ids)
     for start in range(0, len(fact_ids), ERASE_BATCH_FACTS):
         batch = tuple(fact_ids[start : start + ERASE_BATCH_FACTS])
         await ctx.journal.commit(FactsErased(actor=ctx.caller.actor, at=ctx.now(), fact_ids=batch))
         ctx.progress(start + len(batch), len(fact_ids), "erasing")
-    return await _confirm(ctx, await _clean_up(ctx, fact_ids, samples))
+    return await _confirm(ctx, await _clean_up(ctx, fact_ids, samples), patterns)
 
 
 async def scrub_erased(ctx: Context, samples: Sequence[erasure.Sample] = ()) -> ErasureCleanup:
@@ -80,7 +87,7 @@ async def scrub_erased(ctx: Context, samples: Sequence[erasure.Sample] = ()) -> 
     return await _clean_up(ctx, await ctx.database.read(erasure.unscrubbed), tuple(samples))
 
 
-async def _confirm(ctx: Context, cleanup: ErasureCleanup) -> ErasureCleanup:
+async def _confirm(ctx: Context, cleanup: ErasureCleanup, patterns: Sequence[str]) -> ErasureCleanup:
     """Send the erasures to the other nodes now, and say which have them. A hub cannot call its devices."""
     peers = await ctx.sync.confirm_changes()
     devices = await ctx.database.read(hub_state.list_devices)
@@ -88,6 +95,8 @@ async def _confirm(ctx: Context, cleanup: ErasureCleanup) -> ErasureCleanup:
     notes = [f"Confirmed by {', '.join(peers.confirmed)}"] if peers.confirmed else []
     if unconfirmed:
         notes.append(f"Not confirmed by {', '.join(unconfirmed)}: erased there at the next sync")
+    if patterns:
+        notes.append(f"Also erased: {counted(len(patterns), 'pattern')} drawn from it; see `cortex pattern draw`")
     note = ". ".join([*notes, cleanup.note])
     return structs.replace(cleanup, note=note, confirmed=peers.confirmed, unconfirmed=unconfirmed)
 

@@ -13,11 +13,13 @@ from cortex.db.connect import Tx, value
 from cortex.errors import Invalid
 from cortex.ledger import chain
 from cortex.memory import change_order, lookup, pages, slots
+from cortex.memory.anchors import stored
 from cortex.memory.checks import fact_texts
 from cortex.memory.model import Contradicts, Fact, SimilarTo, SlotNow, SlotValue
 from cortex.memory.search import near_duplicates
 from cortex.memory.time_view import TimeView, effective_now
 from cortex.ops import fields
+from cortex.ops.anchors.reading import attach_anchors, attach_to_all
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, Tool, operation
@@ -36,6 +38,7 @@ class Entry(Struct, frozen=True, kw_only=True):
     idx: int
     digest: str
     salt: str
+    meta: Annotated[dict[str, Any] | None, Meta(description="Of an anchored fact: `meta` as digested.")] = None
 
 
 class FactView(Fact, frozen=True, kw_only=True):
@@ -99,7 +102,8 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
             slot=slot,
         )
 
-    return await ctx.database.read(read)
+    shown = await attach_anchors(ctx, await ctx.database.read(read))
+    return structs.replace(shown, revisions=await attach_to_all(ctx, shown.revisions)) if request.history else shown
 
 
 def _voted(tx: Tx, fact: Fact) -> dict[str, Any]:
@@ -127,7 +131,8 @@ def _entry(tx: Tx, fact: Fact) -> Entry:
         (fact.id, fact.revision),
     ).fetchone()
     assert row is not None
-    return Entry(origin=row[0], idx=row[1], digest=row[2] or "", salt=row[3])
+    meta = fact.meta if stored.read_records(fact.meta) else None
+    return Entry(origin=row[0], idx=row[1], digest=row[2] or "", salt=row[3], meta=meta)
 
 
 class FactHistory(Struct, frozen=True, kw_only=True):
@@ -162,7 +167,8 @@ async def history(ctx: Context, request: ReadHistory) -> FactHistory:
         slot = slots.values(tx, newest.project, newest.key) if newest.key else []
         return FactHistory(revisions=revisions, slot=slot)
 
-    return await ctx.database.read(read)
+    found = await ctx.database.read(read)
+    return structs.replace(found, revisions=await attach_to_all(ctx, found.revisions))
 
 
 class FactPage(Struct, frozen=True, kw_only=True):
@@ -241,7 +247,8 @@ async def list_facts(ctx: Context, request: ListFacts) -> FactPage:
         cursor = _cursor(structs.replace(at, before=shown[-1][0])) if more else None
         return FactPage(facts=[fact for _, fact in shown], next=cursor)
 
-    return await ctx.database.read(read)
+    page = await ctx.database.read(read)
+    return structs.replace(page, facts=await attach_to_all(ctx, page.facts))
 
 
 def _asked(request: ListFacts, names: tuple[str, ...] | None) -> str:

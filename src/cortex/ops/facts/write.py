@@ -24,6 +24,8 @@ from cortex.memory.model import (
 )
 from cortex.memory.personal_preferences import is_about_person
 from cortex.ops import fields, journal, refuse_secrets
+from cortex.ops.anchors import writing as anchoring
+from cortex.ops.anchors.reading import attach_anchors, attach_to_all
 from cortex.ops.context import Context
 from cortex.ops.facts import nearest, preferences
 from cortex.ops.facts.commands import FactRetracted, FactRevised, FactsStored
@@ -33,7 +35,7 @@ from cortex.ops.operation import Cli, Request, Tool, operation
 _REVISE_ATTEMPTS_MAX = 8
 _LINES = fields_with("line")
 
-Clearable = Literal["tags", "key", "source", "meta", "thread", "seq", "valid_until"]
+Clearable = Literal["tags", "key", "source", "meta", "thread", "seq", "valid_until", "anchors"]
 Compare = Annotated[
     bool, Meta(description="Name the nearest facts in the answer. Default: yes, except in a rapid run of stores.")
 ]
@@ -61,6 +63,7 @@ class NewFact(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     valid_from: fields.ValidFrom | None = None
     valid_until: fields.ValidUntil | None = None
     project: fields.Project | None = None
+    at: anchoring.At | None = None
 
     def check(self) -> None:
         """Raise Invalid or TooLarge for what the field types alone do not say."""
@@ -103,11 +106,14 @@ async def store(ctx: Context, request: StoreFact) -> StoredFact:
         place = await preferences.place_preference(ctx, request.project, request.type, request.key)
         request, note = structs.replace(request, project=place.project, type=place.type), place.note
     command = await refuse_secrets.in_thread_if_long(request, _stored, ctx, [request], request.allow_secret)
+    command = await anchoring.anchor_new(ctx, command, [request.at])
     compare = nearest.should_compare(ctx, command.facts[0], command.at) if request.compare is None else request.compare
     method = nearest.choose_method(ctx, request.content) if compare else None
     if method or note:
         command = structs.replace(command, compared_by=method, notes=(note,) if note else ())
     fact = (await ctx.journal.commit(command))[0]
+    if fact.meta or fact.duplicate:
+        fact = await anchoring.describe_stored(ctx, fact, command.facts[0])
     return await nearest.add_nearest(ctx, fact) if compare else fact
 
 
@@ -162,7 +168,8 @@ class StoredFacts(Struct, frozen=True, kw_only=True):
 async def store_batch(ctx: Context, request: StoreFacts) -> StoredFacts:
     """Store several facts in one transaction: all of them, or none and the wrong one named."""
     command = await asyncio.to_thread(_stored, ctx, list(request.facts), request.allow_secret)
-    stored = await ctx.journal.commit(command)
+    command = await anchoring.anchor_new(ctx, command, [fact.at for fact in request.facts])
+    stored = await attach_to_all(ctx, await ctx.journal.commit(command))
     if len(stored) == 1:
         stored = [structs.replace(stored[0], nearest=[], replaces=None)]  # as in a batch of any other size
     duplicates = sum(fact.duplicate for fact in stored)
@@ -184,13 +191,15 @@ class ReviseFact(Request[WrittenFact], frozen=True, kw_only=True):
     seq: fields.Seq | None = None
     valid_from: fields.ValidFrom | None = None
     valid_until: fields.ValidUntil | None = None
+    at: anchoring.At | None = None
+    confirm: anchoring.Confirm = False
     clear: Annotated[list[Clearable], Meta(description="Fields to make empty.")] = []
     if_revision: fields.IfRevision | None = None
     allow_secret: refuse_secrets.AllowSecret = False
 
     def check(self) -> None:
         """Raise Invalid or TooLarge for what the field types alone do not say."""
-        changed = self.changes()
+        changed = self.changes() | ({"anchors": self.at} if self.at is not None or self.confirm else {})
         if not changed and not self.clear:
             raise Invalid("nothing to revise", "give the fields that change, or clear some")
         both = sorted(set(self.clear) & changed.keys())
@@ -230,16 +239,18 @@ async def revise(ctx: Context, request: ReviseFact) -> WrittenFact:
     for _ in range(_REVISE_ATTEMPTS_MAX):
         before = await ctx.database.read(lambda tx: lookup.current(tx, lookup.resolve(tx, request.id, ctx.reach)))
         after = await refuse_secrets.in_thread_if_long(request, _revised, ctx, request, before)
+        at, restated = [] if "anchors" in request.clear else request.at, request.content is not None
+        after = await anchoring.anchor_revised(ctx, before, after, at, restated=restated, confirm=request.confirm)
         if request.if_revision in {None, before.revision} and _same(after, before):
             slot = await ctx.database.read(
                 partial(slots.current, project=before.project, key=before.key, now=ctx.now())
             )
-            return written_fact(before, after.personal, slot_before=slot, slot_now=slot)
+            return await attach_anchors(ctx, written_fact(before, after.personal, slot_before=slot, slot_now=slot))
         command = FactRevised(
             actor=ctx.caller.actor, at=ctx.now(), new=after, if_revision=request.if_revision or before.revision
         )
         try:
-            return await ctx.journal.commit(command)
+            return await attach_anchors(ctx, await ctx.journal.commit(command))
         except RevisionConflict:
             if request.if_revision is not None:
                 raise
@@ -269,9 +280,8 @@ class RetractFact(Request[ChangedFact], frozen=True, kw_only=True):
 async def retract(ctx: Context, request: RetractFact) -> ChangedFact:
     """Stop believing a fact that turned out wrong. Its history stays; search and recall no longer show it."""
     fact_id = await resolve_id(ctx, request.id)
-    return await ctx.journal.commit(
-        FactRetracted(actor=ctx.caller.actor, at=ctx.now(), fact_id=fact_id, if_revision=request.if_revision)
-    )
+    command = FactRetracted(actor=ctx.caller.actor, at=ctx.now(), fact_id=fact_id, if_revision=request.if_revision)
+    return await attach_anchors(ctx, await ctx.journal.commit(command))
 
 
 class ForgetFact(Request[ForgetReceipt], frozen=True, kw_only=True):

@@ -40,6 +40,7 @@ class SelectHookFacts(Request[HookFacts], frozen=True, kw_only=True):
             le=limits.HOOK_RECALL_TOKENS,
         ),
     ] = limits.HOOK_RECALL_TOKENS
+    anchored: Annotated[bool, Meta(description="The facts that cite code instead, as they are stored.")] = False
 
     def check(self) -> None:
         """Raise TooLarge for texts beyond QUERY_BYTES_MAX."""
@@ -75,6 +76,8 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
 
     def read(tx: Tx) -> HookFacts:
         now = effective_now(tx, ctx.now())
+        if request.anchored:
+            return selection.select_anchored(tx, filters, now)
         if prompt is None:
             return selection.select_for_start(tx, filters, now, request.max_tokens, request.former_projects)
         near = []

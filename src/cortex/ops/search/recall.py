@@ -7,11 +7,16 @@ from msgspec import Meta, structs
 from cortex import limits
 from cortex.db.connect import Tx
 from cortex.memory import change_versions, lookup
+from cortex.memory.anchors import stored
+from cortex.memory.anchors.briefing import BriefingAnchors, choose_mentioned, choose_nearby
+from cortex.memory.anchors.mentions import find_mentions
+from cortex.memory.model import Fact
 from cortex.memory.recall import briefings, by_question, essentials
 from cortex.memory.search import cache_revalidate, search, session_questions
 from cortex.memory.search.cache_revalidate import CachedAnswer
 from cortex.memory.time_view import effective_now
 from cortex.ops import fields
+from cortex.ops.anchors.reading import check_facts, load_code_jobs
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, Tool, operation
@@ -94,18 +99,45 @@ async def brief(ctx: Context, request: Recall) -> briefings.Briefing:
     mode = request.mode if asked else "text"
     dialogues = None if request.as_of or request.known_at else narrow
     plan = await embed_query(ctx, request.query or "", mode, dialogues=dialogues, tell=False)
-    made, used = await ctx.database.read(lambda tx: _read_briefing(tx, ctx, request, narrow, plan, budget))
+    anchors = BriefingAnchors()
+
+    def read(tx: Tx) -> tuple[CachedResult[briefings.Briefing], search.Mode]:
+        return _read_briefing(tx, ctx, request, narrow, plan, anchors)
+
+    made, used = await ctx.database.read(read)
+    if await _check_anchors(ctx, request, narrow, anchors):
+        # Written again, since states take tokens too. It is not cached: code changes without any change of the file.
+        return (await ctx.database.read(read))[0].answer
     # What went wrong this time may go well the next time, unless it was known before.
     if used == mode or lacking is not None:
         ctx.answers.put(question, made, make_warmup_request(ctx, request, narrow))
     return made.answer
 
 
+async def _check_anchors(ctx: Context, request: Recall, narrow: lookup.Filters, anchors: BriefingAnchors) -> bool:
+    """Fill in the nearby facts and the states. Returns whether the briefing depends on any code."""
+    query, known = (request.query or "").strip(), []
+
+    def read(tx: Tx) -> list[Fact]:
+        return stored.find_unasked(
+            tx, narrow, fields.view(request.as_of, request.known_at, effective_now(tx, ctx.now()))
+        )
+
+    if ctx.code.has_workspaces(ctx.settings):
+        if mentions := find_mentions(query):
+            anchors.nearby = choose_mentioned(await ctx.database.read(read), mentions)
+        elif not query and (known := await ctx.database.read(read)):
+            states = await load_code_jobs(ctx).select_nearby(stored.collect_records(known))
+            anchors.nearby = choose_nearby(known, states)
+    anchors.states = await check_facts(ctx, [*anchors.nearby, *anchors.anchored])
+    return bool(known or anchors.states)
+
+
 def _read_briefing(
-    tx: Tx, ctx: Context, request: Recall, narrow: lookup.Filters, plan: SearchPlan, budget: int
+    tx: Tx, ctx: Context, request: Recall, narrow: lookup.Filters, plan: SearchPlan, anchors: BriefingAnchors
 ) -> tuple[CachedResult[briefings.Briefing], search.Mode]:
     """The briefing in this snapshot, and how it was searched."""
-    wall = ctx.now()
+    wall, budget = ctx.now(), request.max_tokens or ctx.settings.recall_tokens
     now = effective_now(tx, wall)
     seen = fields.view(request.as_of, request.known_at, now)
     plan = check_embedder(tx, ctx, plan)
@@ -113,11 +145,15 @@ def _read_briefing(
     if query:
         wanted = plan.make_query(query, limits.RECALL_FACTS_MAX, now, boosts=("recency", "consensus"))
         notes = plan.notes if request.mode == "deep" else []
-        briefing = by_question.brief_on_question(tx, wanted, narrow, seen, max_tokens=budget, notes=notes)
+        briefing = by_question.brief_on_question(
+            tx, wanted, narrow, seen, max_tokens=budget, notes=notes, anchors=anchors
+        )
     else:
-        briefing = essentials.brief_essentials(tx, narrow, seen, max_tokens=budget, now=now)
+        briefing = essentials.brief_essentials(tx, narrow, seen, max_tokens=budget, now=now, anchors=anchors)
     until = wall if speakers_changed(tx, plan, narrow, query) else holds_until(tx, narrow.projects, now, wall)
     until = min(until, briefings.ages_until(briefing, now), search.recency_until(now))
     by_words = query and plan.near is None and not session_questions.asks_for_sessions(query)
+    # A new fact may cite a unit that the query names, without sharing a word with it.
+    by_words = by_words and not (ctx.code.has_workspaces(ctx.settings) and find_mentions(query))
     versions = change_versions.read_versions(tx, narrow.projects)
     return CachedResult(briefing, versions, wall, until, last_row(tx) if by_words else None), plan.mode

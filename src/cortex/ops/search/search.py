@@ -11,10 +11,12 @@ from cortex.background import backlog
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
 from cortex.memory import change_versions, lookup
+from cortex.memory.anchors import stored
 from cortex.memory.search import cache_rerank, cache_revalidate, near_duplicates, relevance, search, session_questions
 from cortex.memory.search.cache_revalidate import CachedAnswer
 from cortex.memory.time_view import TimeView, effective_now
 from cortex.ops import fields
+from cortex.ops.anchors.reading import check_facts
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, Tool, operation
@@ -110,6 +112,14 @@ async def find(ctx: Context, request: SearchFacts) -> SearchResult:
     Plain words, best hits first; nothing in the query is an operator. Search before deciding what may have been
     decided.
     """
+    result = await _search_cached(ctx, request)
+    if states := await check_facts(ctx, [hit.fact for hit in result.hits if hit.fact.meta]):
+        hits = [structs.replace(hit, fact=stored.attach_states(hit.fact, states)) for hit in result.hits]
+        return structs.replace(result, hits=hits)
+    return result
+
+
+async def _search_cached(ctx: Context, request: SearchFacts) -> SearchResult:
     narrow = fields.filters(
         ctx, fields.search_projects(ctx, request.project, every=request.all_projects), request.types, request.tags
     ).without_false(request.known_at)
