@@ -1,0 +1,71 @@
+"""What locks mean for edits: a write through Cortex is refused, and any other edit gets a warning."""
+
+from collections.abc import Collection
+from typing import TYPE_CHECKING
+
+from cortex.code.locks import leases
+from cortex.code.locks.leases import LockHolder, LockTarget
+from cortex.code.trees import paths
+from cortex.code.trees.blobs import hash_blob
+from cortex.code.trees.tree import Tree
+from cortex.code.units import Unit
+from cortex.code.workspaces.workspace import Workspace
+from cortex.db.connect import Tx
+
+if TYPE_CHECKING:
+    from cortex.code.vfs.writing import FileWrite, WriteBatch
+
+_WARNINGS_MAX = 3
+
+
+def check_locks(workspace: Workspace, tree: Tree, batch: "WriteBatch") -> None:
+    """Raise LockConflict unless the batch carries the token of each lock that it touches, and none that has ended.
+
+    A flush or merge carries the tokens of the locks that were taken in its source.
+    """
+    if batch.cause == "follow":  # a session only takes in what was written elsewhere
+        return
+    held = leases.list_leases(workspace.work_db)
+    for token in batch.lock_tokens:
+        leases.get_own_lease(held, token, batch.author)
+    files = {file.path: file for file in batch.files}
+    touched = _add_ancestors(files)
+    for lease in held:
+        is_carried = lease.token in batch.lock_tokens or (batch.source and batch.source.id == lease.holder.tree_id)
+        path, unit = lease.target
+        if is_carried or path not in touched:
+            continue
+        if not unit or path not in files or _changes_unit(workspace, tree, files[path], lease.target):
+            is_own = lease.holder == LockHolder(batch.author, tree.id)
+            hint = f"if it is yours, give the lock token {lease.token}" if is_own else "wait, or work elsewhere"
+            raise lease.make_conflict(hint)
+
+
+def describe_locks(db: Tx, editor: LockHolder, edited: Collection[str]) -> list[str]:
+    """A line for each of the first few locks that others hold in or above the edited files."""
+    touched = _add_ancestors(edited)
+    found = [lease for lease in leases.list_leases(db) if lease.holder != editor and lease.target.path in touched]
+    lines = [f"Locked: {lease.show().describe()}." for lease in found[:_WARNINGS_MAX]]
+    more = len(found) - len(lines)
+    return [*lines, f"`cortex lock list` shows {more:,} more there."] if more else lines
+
+
+def _add_ancestors(files: Collection[str]) -> set[str]:
+    return {*files, *(folder for path in files for folder in paths.ancestors(path))}
+
+
+def _changes_unit(workspace: Workspace, tree: Tree, file: "FileWrite", target: LockTarget) -> bool:
+    """A version that cannot be parsed counts as changing all units."""
+    old = new = None
+    if entry := tree.files.get(file.path):
+        old = workspace.units_of(tree, file.path, entry.blob)
+    if file.content is not None:
+        draft = Tree("", "", "virtual", lambda _blob: file.content)
+        new = workspace.units_of(draft, file.path, hash_blob(file.content, workspace.trees.algorithm))
+    return [] in (old, new) or _hash_units(old or [], target) != _hash_units(new or [], target)
+
+
+def _hash_units(units: list[Unit], target: LockTarget) -> list[tuple[str, str]]:
+    """Members are compared too, since in Go or Rust they stand outside their type."""
+    inside = (unit for unit in units if target.contains(LockTarget(target.path, unit.qualified_name)))
+    return sorted((unit.qualified_name, unit.body_hash) for unit in inside)

@@ -1,0 +1,144 @@
+"""Taking, releasing and listing locks."""
+
+import threading
+import time
+from functools import partial
+
+from msgspec.structs import asdict
+
+from cortex.code.answers.inquiry import Inquiry
+from cortex.code.answers.lookup import find_units
+from cortex.code.locks import leases
+from cortex.code.locks.jobs import ListLocks, LockList, ReleasedLocks, ReleaseLock, TakeLock, TakenLock
+from cortex.code.locks.leases import Lease, LockHolder, LockTarget
+from cortex.code.storage import transaction
+from cortex.code.trees.model import name_some
+from cortex.code.trees.tree import Tree
+from cortex.code.worker.context import JobContext
+from cortex.code.workspaces.access import JobTarget, OpenedTree, find_target, use_workspace
+from cortex.code.workspaces.workspace import Workspace
+from cortex.errors import Forbidden, Invalid, LockConflict, NotFound, TimedOut, Unavailable
+
+# Fewer than a process has threads for jobs, so that the release they wait for can get through.
+WAITERS_MAX = 16
+
+_POLL_SECONDS = 0.1
+_waiters = threading.BoundedSemaphore(WAITERS_MAX)
+
+
+def take_lock(ctx: JobContext, job: TakeLock) -> TakenLock:
+    """The workspace is held for each attempt, and never while waiting."""
+    place, deadline = find_target(ctx, job), time.monotonic() + job.wait_seconds
+    with use_workspace(ctx, place.record) as workspace:
+        target = _find_lock_target(ctx, workspace, place, job.target)
+    try:
+        return _try_lock(ctx, job, place, target)
+    except LockConflict:
+        if not job.wait_seconds or job.token:
+            raise
+    if not _waiters.acquire(blocking=False):
+        raise Unavailable(f"{WAITERS_MAX} callers wait for locks already", "try again", retry_after_ms=1_000)
+    try:
+        return _wait_for_lock(ctx, job, place, target, deadline)
+    finally:
+        _waiters.release()
+
+
+def release_lock(ctx: JobContext, job: ReleaseLock) -> ReleasedLocks:
+    place = find_target(ctx, job)
+    if job.all == bool(job.target or job.token) or (job.all and job.force):
+        raise Invalid("name the lock by its target or token, or release all of your own")
+    if job.force and not ctx.caller.may_register:
+        raise Forbidden("only an admin may release the lock of another", "wait until it expires")
+    with use_workspace(ctx, place.record) as workspace:
+        holder = LockHolder(ctx.caller.actor, workspace.tree(place.tree_name, place.root).id)
+        target = _find_lock_target(ctx, workspace, place, job.target) if job.target else None
+        with transaction(workspace.work_db) as tx:
+            released = _select_released(leases.list_leases(tx), job, target, holder)
+            leases.delete_leases(tx, released)
+    return ReleasedLocks([lease.show() for lease in released])
+
+
+def list_locks(ctx: JobContext, job: ListLocks) -> LockList:
+    place = find_target(ctx, job)
+    with use_workspace(ctx, place.record) as workspace:
+        target = _find_lock_target(ctx, workspace, place, job.target) if job.target else LockTarget("")
+        held = leases.list_leases(workspace.work_db)
+    return LockList([lease.show() for lease in held if lease.target.overlaps(target)])
+
+
+def _wait_for_lock(ctx: JobContext, job: TakeLock, place: JobTarget, target: LockTarget, deadline: float) -> TakenLock:
+    while True:
+        time.sleep(_POLL_SECONDS)
+        ctx.progress(0, 0, "waiting for a lock")
+        try:
+            return _try_lock(ctx, job, place, target)
+        except LockConflict as conflict:
+            if time.monotonic() >= deadline:
+                raise TimedOut(f"after {job.wait_seconds:g} s, {conflict.message}", conflict.hint) from None
+
+
+def _try_lock(ctx: JobContext, job: TakeLock, place: JobTarget, target: LockTarget) -> TakenLock:
+    with use_workspace(ctx, place.record) as workspace:
+        tree = workspace.tree(place.tree_name, place.root)
+        with transaction(workspace.work_db) as tx:
+            if job.token is None:
+                lease, renewed = leases.take_lease(tx, job, target, LockHolder(ctx.caller.actor, tree.id), tree.name)
+            else:
+                lease = leases.get_own_lease(leases.list_leases(tx), job.token, ctx.caller.actor)
+                if lease.target != target:
+                    raise Invalid(f"the lock {job.token} is on {lease.target}, not on {target}")
+                lease, renewed = leases.renew_lease(tx, lease, job), True
+    return TakenLock(**asdict(lease.show()), renewed=renewed)
+
+
+def _select_released(held: list[Lease], job: ReleaseLock, target: LockTarget | None, holder: LockHolder) -> list[Lease]:
+    if job.all:
+        return [lease for lease in held if lease.holder == holder]
+    named = [lease for lease in held if target in {None, lease.target} and job.token in {None, lease.token}]
+    if not named:
+        raise NotFound(f"there is no lock {job.token or f'on {target}'}", "it may have expired; see `cortex lock list`")
+    if job.force:
+        return named
+    if job.token:
+        return [leases.get_own_lease(named, job.token, holder.agent)]
+    if own := [lease for lease in named if lease.holder == holder]:
+        return own
+    raise named[0].make_conflict("only its holder may release it, or an admin by force")
+
+
+def _find_lock_target(ctx: JobContext, workspace: Workspace, place: JobTarget, name: str) -> LockTarget:
+    """An existing path; else a unit; else a path that is yet to be made. Only units need the index."""
+    tree = workspace.tree(place.tree_name, place.root)
+    workspace.refresh(tree, ctx.progress)
+    path = tree.locate(name, place.folder)
+    candidates = [path] if ".." in name.split("/") else [path, tree.locate(name)]
+    # A locked file or unit may have been deleted or renamed since.
+    locked = {str(lease.target): lease.target for lease in leases.list_leases(workspace.work_db)}
+    for candidate in candidates:
+        if candidate in locked:
+            return locked[candidate]
+        if not candidate or candidate in tree.files or any(file.startswith(f"{candidate}/") for file in tree.files):
+            return LockTarget(candidate)
+    if ":" in path or "/" not in name:
+        try:
+            return workspace.retry(partial(_find_unit, ctx, workspace, tree, place.folder, name))
+        except NotFound as miss:
+            if ":" in path or "." not in name:  # more likely a misspelt unit than a new file
+                raise NotFound(miss.message, f"{miss.hint} A new path is written with a slash: ./NAME") from None
+    return LockTarget(path)
+
+
+def _find_unit(ctx: JobContext, workspace: Workspace, tree: Tree, folder: str, name: str) -> LockTarget:
+    opened = OpenedTree(workspace, workspace.view(tree, ctx.progress), folder)
+    inquiry = Inquiry(opened, time.monotonic() + ctx.settings.deadline_ms / 1000, ctx.check_cancelled)
+    found = {
+        LockTarget(unit.path, inquiry.get_unit(unit).qualified_name if unit.ordinal else "")
+        for unit in find_units(inquiry, name)
+    }
+    if len(found) > 1:
+        raise Invalid(f"{name} may mean {name_some(sorted(map(str, found)))}", "give one of them")
+    return found.pop()
+
+
+HANDLERS = (take_lock, release_lock, list_locks)

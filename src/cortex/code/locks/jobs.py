@@ -1,0 +1,94 @@
+"""The requests about locks, and their results. Clients import this module, so it imports nothing heavy."""
+
+from typing import Annotated, ClassVar, Literal, TypeAlias
+
+from msgspec import Meta, Struct
+
+from cortex.code.jobs import TreeJob
+from cortex.quoting import label, quote
+
+TTL_SECONDS_DEFAULT = 600
+TTL_SECONDS_MAX = 24 * 3600
+WAIT_SECONDS_MAX = 600
+
+LockMode: TypeAlias = Literal["exclusive", "shared"]
+
+_Target = Annotated[
+    str, Meta(min_length=1, max_length=4096, description="A file, a folder, or a unit as `name` or `path:name`.")
+]
+_Token = Annotated[int, Meta(ge=1, le=2**53)]
+_NAME_CHARS_MAX = 200
+
+
+class HeldLock(Struct, frozen=True, kw_only=True):
+    """A lock of an agent that works in `tree`. Each new lock has a higher `token` than all before it."""
+
+    token: int
+    target: str
+    path: str
+    unit: str | None
+    mode: LockMode
+    agent: str
+    tree: str
+    reason: str
+    expires_at: str
+    seconds_left: int
+
+    def describe(self) -> str:
+        """Who holds what and why, on one line that stays the same while the lock is held."""
+        agent, tree, target = (label(name, _NAME_CHARS_MAX) for name in (self.agent, self.tree, self.target))
+        kind = "a shared" if self.mode == "shared" else "an exclusive"
+        return f"{agent} in {tree} holds {kind} lock on {target}" + (f" ({quote(self.reason)})" if self.reason else "")
+
+
+class TakenLock(HeldLock, frozen=True, kw_only=True):
+    """`renewed` means that the caller held it already."""
+
+    renewed: bool
+
+
+class LockList(Struct, frozen=True):
+    """Locks that have not expired, the oldest first."""
+
+    locks: list[HeldLock]
+
+
+class ReleasedLocks(Struct, frozen=True):
+    """The locks that a release ended."""
+
+    released: list[HeldLock]
+
+
+class TakeLock(TreeJob[TakenLock], frozen=True, kw_only=True):
+    """Lock a file, folder or unit in all trees of the workspace, or renew your lock.
+
+    Writes through Cortex must then carry the token. Agents that edit with other tools are warned, not stopped.
+    """
+
+    writes: ClassVar[bool] = True
+
+    target: _Target
+    shared: Annotated[bool, Meta(description="Let others take shared locks there too.")] = False
+    ttl_seconds: (
+        Annotated[int, Meta(ge=1, le=TTL_SECONDS_MAX, description="Seconds until it expires; at first 600.")] | None
+    ) = None
+    wait_seconds: Annotated[float, Meta(ge=0, le=WAIT_SECONDS_MAX, description="Seconds to wait for it.")] = 0
+    reason: Annotated[str, Meta(max_length=200, description="What it is for; others are shown this.")] = ""
+    token: Annotated[_Token, Meta(description="Renew the lock with this token, and fail if it was lost.")] | None = None
+
+
+class ReleaseLock(TreeJob[ReleasedLocks], frozen=True, kw_only=True):
+    """Release a lock by its target or token, or all of yours in the tree."""
+
+    writes: ClassVar[bool] = True
+
+    target: _Target | None = None
+    token: Annotated[_Token, Meta(description="The token of the lock.")] | None = None
+    all: Annotated[bool, Meta(description="Release all your locks in the tree.")] = False
+    force: Annotated[bool, Meta(description="Release it even if another holds it; for admins.")] = False
+
+
+class ListLocks(TreeJob[LockList], frozen=True, kw_only=True):
+    """List who holds which locks, or only the locks that overlap a target."""
+
+    target: _Target | None = None

@@ -1,0 +1,154 @@
+"""The leases of a workspace in its work file, and which of them exclude each other."""
+
+import math
+from collections.abc import Iterable
+from typing import Any, NamedTuple
+
+from cortex import times
+from cortex.code.locks import clock
+from cortex.code.locks.clock import ClockReading
+from cortex.code.locks.jobs import TTL_SECONDS_DEFAULT, HeldLock, LockMode, TakeLock
+from cortex.code.storage import transaction
+from cortex.db.connect import Tx, integer
+from cortex.errors import LockConflict, TooLarge
+
+LEASES_MAX = 5_000
+
+
+class LockTarget(NamedTuple):
+    """A path with all below it, or a unit of a file with its members."""
+
+    path: str
+    unit: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.path}:{self.unit}" if self.unit else self.path or "."
+
+    def contains(self, other: "LockTarget") -> bool:
+        if self.unit:
+            return self.path == other.path and f"{other.unit}.".startswith(f"{self.unit}.")
+        return not self.path or f"{other.path}/".startswith(f"{self.path}/")
+
+    def overlaps(self, other: "LockTarget") -> bool:
+        return self.contains(other) or other.contains(self)
+
+
+class LockHolder(NamedTuple):
+    """An agent in a tree. The name alone is not enough: all agents of one host program share it."""
+
+    agent: str
+    tree_id: str
+
+
+class Lease(NamedTuple):
+    """A lock as it is stored, and the time that it had left when it was read."""
+
+    token: int
+    target: LockTarget
+    mode: LockMode
+    holder: LockHolder
+    tree_name: str
+    reason: str
+    ttl_seconds: int
+    seconds_left: float
+
+    def show(self) -> HeldLock:
+        """The lock as answers show it."""
+        return HeldLock(
+            token=self.token,
+            target=str(self.target),
+            path=self.target.path,
+            unit=self.target.unit or None,
+            mode=self.mode,
+            agent=self.holder.agent,
+            tree=self.tree_name,
+            reason=self.reason,
+            expires_at=times.later(times.now(), seconds=self.seconds_left),
+            seconds_left=math.ceil(self.seconds_left),
+        )
+
+    def make_conflict(self, hint: str) -> LockConflict:
+        """The error for a caller that this lease is in the way of."""
+        lock = self.show()
+        return LockConflict(f"{lock.describe()} for {lock.seconds_left:,} s more", hint)
+
+
+def list_leases(db: Tx) -> list[Lease]:
+    """The leases that have not expired, the oldest first."""
+    return [lease for lease in _read_leases(db) if lease.seconds_left > 0]
+
+
+def take_lease(db: Tx, job: TakeLock, target: LockTarget, holder: LockHolder, tree_name: str) -> tuple[Lease, bool]:
+    """Take or renew a lease; also returns whether it was renewed. Raises LockConflict.
+
+    A holder that changes the mode gets a new token.
+    """
+    mode: LockMode = "shared" if job.shared else "exclusive"
+    with transaction(db) as tx:
+        stored = _read_leases(tx)
+        delete_leases(tx, (lease for lease in stored if lease.seconds_left <= 0))
+        held = [lease for lease in stored if lease.seconds_left > 0]
+        for other in held:
+            if other.holder != holder and "exclusive" in {mode, other.mode} and other.target.overlaps(target):
+                raise other.make_conflict("wait for it, or work elsewhere")
+        own = [lease for lease in held if (lease.holder, lease.target) == (holder, target)]
+        if own and own[0].mode == mode:
+            return renew_lease(tx, own[0], job), True
+        if len(held) - len(own) >= LEASES_MAX:
+            raise TooLarge(f"a workspace has at most {LEASES_MAX:,} locks", "lock a folder instead of its files")
+        delete_leases(tx, own)
+        seconds = job.ttl_seconds or TTL_SECONDS_DEFAULT
+        lease = Lease(_make_token(tx), target, mode, holder, tree_name, job.reason, seconds, seconds)
+        _save_lease(tx, lease)
+        return lease, False
+
+
+def renew_lease(tx: Tx, lease: Lease, job: TakeLock) -> Lease:
+    """Start the time of a lease anew. It keeps its token, and whatever the job does not give."""
+    seconds = job.ttl_seconds or lease.ttl_seconds
+    renewed = lease._replace(reason=job.reason or lease.reason, ttl_seconds=seconds, seconds_left=seconds)
+    _save_lease(tx, renewed)
+    return renewed
+
+
+def get_own_lease(held: Iterable[Lease], token: int, agent: str) -> Lease:
+    """The lease with a token. Raises LockConflict if it has ended or is another agent's."""
+    lease = next((lease for lease in held if lease.token == token), None)
+    if lease is None:
+        raise LockConflict(f"the lock {token} has expired or was released", "take it again, then read the files again")
+    if lease.holder.agent != agent:
+        raise lease.make_conflict("only that agent can use its token")
+    return lease
+
+
+def delete_leases(tx: Tx, leases: Iterable[Lease]) -> None:
+    """End leases. Their tokens are never used again."""
+    tx.executemany("DELETE FROM lease WHERE token = ?", [(lease.token,) for lease in leases])
+
+
+def release_tree(tx: Tx, tree_id: str) -> None:
+    """End all leases that were taken in a tree, as when its session ends."""
+    tx.execute("DELETE FROM lease WHERE tree_id = ?", (tree_id,))
+
+
+def _read_leases(db: Tx) -> list[Lease]:
+    found = db.execute("SELECT * FROM lease ORDER BY token").fetchall()
+    now = clock.read_clock()  # after the rows: one from the future would look like one from before a restart
+    return [_make_lease(row, now) for row in found]
+
+
+def _make_lease(row: tuple[Any, ...], now: ClockReading) -> Lease:
+    token, path, unit, mode, agent, tree_id, tree_name, reason, seconds, *renewed = row
+    left = seconds - now.seconds_since(ClockReading(*renewed))
+    return Lease(token, LockTarget(path, unit), mode, LockHolder(agent, tree_id), tree_name, reason, seconds, left)
+
+
+def _save_lease(tx: Tx, lease: Lease) -> None:
+    row = (lease.token, *lease.target, lease.mode, *lease.holder, lease.tree_name, lease.reason, lease.ttl_seconds)
+    tx.execute("INSERT OR REPLACE INTO lease VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", (*row, *clock.read_clock()))
+
+
+def _make_token(tx: Tx) -> int:
+    """The counter keeps tokens rising if the clock goes back, and the clock does if a backup is restored."""
+    last = integer(tx, "SELECT coalesce(max(seq), 0) FROM sqlite_sequence WHERE name = 'lease'")
+    return max(last + 1, int(clock.read_clock().wall_time * 1000))
