@@ -30,7 +30,7 @@ class _Sizes(click.ParamType[tuple[int, ...]]):
     "--suite",
     default="memory",
     metavar="NAME",
-    help="What to measure: memory, vectors, retrieval, trust, ledger, edge, cluster.",
+    help="What to measure: memory, vectors, retrieval, trust, ledger, edge, cluster, code.",
 )
 @click.option(
     "--against",
@@ -40,6 +40,8 @@ class _Sizes(click.ParamType[tuple[int, ...]]):
 )
 @click.option("--facts", type=_Sizes(), default=(), metavar="LIST", help="How many facts to search: 10000,100000.")
 @click.option("--entries", type=_Sizes(), default=(), metavar="LIST", help="Ledger sizes to verify: 10000,100000.")
+@click.option("--files", type=_Sizes(), default=(), metavar="LIST", help="Sizes of the projects of code: 1500,15000.")
+@click.option("--repository", default="", metavar="PATH", help="Measure code on a clone of this git repository.")
 @click.option("--data", default="", metavar="PATH", help="Questions for retrieval: LoCoMo, JSONL, or a folder of BEIR.")
 @click.option(
     "--results", default="", metavar="FILE", help="Write what each question of retrieval found to a new file."

@@ -31,6 +31,8 @@ class Options(Struct, frozen=True, kw_only=True):
     against: tuple[str, ...] = ()
     facts: tuple[int, ...] = ()
     entries: tuple[int, ...] = ()
+    files: tuple[int, ...] = ()
+    repository: str = ""
     data: str = ""
     results: str = ""
     plot: str = ""

@@ -31,8 +31,12 @@ BENCH_VOTE_BYTES = 2 << 10
 BENCH_PEER_FACT_BYTES = 16 << 10
 # Two clusters of three, and each etcd reserves 128 MB for its log.
 BENCH_CLUSTER_BYTES = 1 << 30
+BENCH_CODE_SECONDS = 3_600
+# A generated file in several checkouts and in the index.
+BENCH_CODE_FILE_BYTES = 64 << 10
 
 _FACTS, _FACTS_QUICK = (10_000, 100_000), (200,)
+_FILES, _FILES_QUICK = (1_500, 15_000), (60,)
 # By suite, where they are not the usual ones: which sizes are searched, and which are verified.
 _FACTS_OF = MappingProxyType({"edge": (10_000,)})
 _ENTRIES, _ENTRIES_QUICK = (10_000, 100_000), (200,)
@@ -50,6 +54,7 @@ _BELONGS = MappingProxyType(
         "ledger": {"entries"},
         "edge": {"facts", "entries"},
         "cluster": set(),
+        "code": {"files", "repository"},
     }
 )
 
@@ -64,6 +69,7 @@ def run(options: Options, progress: Progress = silent) -> Benchmark | Retrieval 
     """
     _check(options)
     _check_plot(options)
+    _check_repository(options)
     return suite.run(options, progress) if options.suite == "retrieval" else _figures(_sized(options), progress)
 
 
@@ -96,14 +102,14 @@ def _figures(chosen: Options, progress: Progress) -> Benchmark:
 def _check(options: Options) -> None:
     if options.suite not in SUITES:
         raise Invalid(f"there is no suite {options.suite!r}", f"there is {', '.join(SUITES)}")
-    for name in ("against", "facts", "entries", "data", "results", "plot"):
+    for name in ("against", "facts", "entries", "files", "repository", "data", "results", "plot"):
         if getattr(options, name) and name not in _BELONGS[options.suite]:
             owners = [suite for suite, owned in _BELONGS.items() if name in owned]
             raise Invalid(f"the suite {options.suite} takes no --{name}", f"--suite {' or '.join(owners)} does")
     for name in options.against:
         if name not in _PEERS[options.suite]:
             raise Invalid(f"{name!r} cannot be measured", f"there is {', '.join(_PEERS[options.suite])}")
-    for name, sizes in (("facts", options.facts), ("entries", options.entries)):
+    for name, sizes in (("facts", options.facts), ("entries", options.entries), ("files", options.files)):
         if len(sizes) > BENCH_SIZES_MAX or not all(0 < size <= limits.BENCH_FACTS_MAX for size in sizes):
             raise Invalid(
                 f"{name} of {', '.join(map(str, sizes))}",
@@ -122,15 +128,24 @@ def _check_plot(options: Options) -> None:
         raise Invalid(f"there is no folder {target.parent}", "give a path in a folder that exists")
 
 
+def _check_repository(options: Options) -> None:
+    if options.repository and options.files:
+        raise Invalid("both --files and --repository are given", "--files is for generated projects; choose one")
+    if options.repository and not any(Path(options.repository, name).exists() for name in (".git", "HEAD")):
+        raise Invalid(f"{options.repository} is not a git repository", "give the top folder of one on this machine")
+
+
 def _sized(options: Options) -> Options:
     facts = options.facts or (_FACTS_QUICK if options.quick else _FACTS_OF.get(options.suite, _FACTS))
     entries = options.entries or (_ENTRIES_QUICK if options.quick else _ENTRIES_OF.get(options.suite, _ENTRIES))
+    projects = options.files or (_FILES_QUICK if options.quick else _FILES)
     taken = _BELONGS[options.suite]
     return structs.replace(
         options,
         against=tuple(dict.fromkeys(options.against)),
         facts=tuple(sorted(set(facts))) if "facts" in taken else (),
         entries=tuple(sorted(set(entries))) if "entries" in taken else (),
+        files=tuple(sorted(set(projects))) if "files" in taken else (),
     )
 
 
@@ -138,6 +153,8 @@ def _bytes(options: Options) -> int:
     """What the disk must have free: the files of all sizes, and one peer after the other."""
     if options.suite == "cluster":
         return BENCH_CLUSTER_BYTES
+    if options.suite == "code":
+        return BENCH_CODE_FILE_BYTES * sum(options.files)
     if options.suite == "ledger":
         return BENCH_VOTE_BYTES * sum(_filled(options))
     own = limits.BENCH_FACT_BYTES * sum({*options.facts, *options.entries})
@@ -244,6 +261,24 @@ def _cluster(options: Options) -> list[Step]:
     ]
 
 
+def _code(options: Options) -> list[Step]:
+    repository = str(Path(options.repository).resolve()) if options.repository else ""
+    sizes = (0,) if repository else options.files
+    found = []
+    for size in sizes:
+        probes = {"making the project": "code project", "answers": "code answers"}
+        if size == sizes[0]:
+            probes |= {"memory of all processes": "code footprint"}
+        label = Path(repository).name or f"{size:,} files"
+        found += [
+            Step(name=f"{label}, {name}", probe=probe, size=size, mode=repository, seconds=BENCH_CODE_SECONDS)
+            for name, probe in probes.items()
+        ]
+    if len(sizes) > 1:
+        found.append(Step(name="growth with the number of files", probe="code growth"))
+    return [*found, Step(name="precision and recall of calls", probe="code accuracy")]
+
+
 def _filled(options: Options) -> list[int]:
     """The sizes of votes logs that are needed."""
     return sorted({*(_APPENDED_QUICK if options.quick else _APPENDED), *options.entries})
@@ -268,7 +303,15 @@ def _attacked(folder: Path) -> list[AttackRow]:
 
 
 _OWN: MappingProxyType[str, Callable[[Options], list[Step]]] = MappingProxyType(
-    {"memory": _memory, "vectors": _vectors, "trust": _trust, "ledger": _ledger, "edge": _edge, "cluster": _cluster}
+    {
+        "memory": _memory,
+        "vectors": _vectors,
+        "trust": _trust,
+        "ledger": _ledger,
+        "edge": _edge,
+        "cluster": _cluster,
+        "code": _code,
+    }
 )
 _THEIRS: MappingProxyType[str, Callable[[Options, str], list[Step]]] = MappingProxyType(
     {"memory": _memory_peer, "vectors": _vectors_peer}

@@ -6,25 +6,20 @@ import os
 import subprocess
 import sys
 import time
-from asyncio.subprocess import DEVNULL, PIPE, Process
+from asyncio.subprocess import DEVNULL, PIPE
 from typing import Any
 
 from cortex.bench import clock, corpus, figures, fixture
 from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Target
+from cortex.bench.mcp_client import HANDSHAKE, LINE_BYTES_MAX, send_message, send_request
 from cortex.bench.task import Task
 from cortex.errors import Unavailable
 from cortex.integrations.hooks import error_log
 
 _PASTED_LINES = 500
 _ANSWER_SECONDS = 20
-_LINE_BYTES_MAX = 4 << 20
 
-_HANDSHAKE = {
-    "protocolVersion": "2025-06-18",
-    "capabilities": {},
-    "clientInfo": {"name": "cortex-benchmark", "version": "1"},
-}
 _CALLS: tuple[tuple[str, dict[str, Any]], ...] = (
     ("cortex_recall", {}),
     ("cortex_search", {"query": "when do we deploy the server"}),
@@ -124,18 +119,18 @@ async def _session(task: Task, *, embedding: bool) -> tuple[float, float, float 
     started = time.perf_counter()
     process = await asyncio.create_subprocess_exec(
         sys.executable, "-m", "cortex", "mcp", "start", "--project", "project-0", "--db",
-        str(fixture.facts_file(task.path, task.size)), stdin=PIPE, stdout=PIPE, stderr=DEVNULL, limit=_LINE_BYTES_MAX,
+        str(fixture.facts_file(task.path, task.size)), stdin=PIPE, stdout=PIPE, stderr=DEVNULL, limit=LINE_BYTES_MAX,
         env=dict(os.environ) | ({} if embedding else {"CORTEX_EMBEDDER_KIND": "none"}),
     )  # fmt: skip
     try:
         async with asyncio.timeout(_ANSWER_SECONDS):
-            await _ask(process, "initialize", _HANDSHAKE)
+            await send_request(process, "initialize", HANDSHAKE)
             first_ms = (time.perf_counter() - started) * 1e3
-            _send(process, {"method": "notifications/initialized"})
-            await _ask(process, "tools/list", {})
+            send_message(process, {"method": "notifications/initialized"})
+            await send_request(process, "tools/list", {})
             listed_ms = (time.perf_counter() - started) * 1e3
             for tool, arguments in _CALLS:
-                await _ask(process, "tools/call", {"name": tool, "arguments": arguments})
+                await send_request(process, "tools/call", {"name": tool, "arguments": arguments})
             return first_ms, listed_ms, clock.resident_mib(process.pid)
     except TimeoutError:
         raise Unavailable(f"the MCP server did not answer within {_ANSWER_SECONDS} s") from None
@@ -143,21 +138,3 @@ async def _session(task: Task, *, embedding: bool) -> tuple[float, float, float 
         if process.returncode is None:
             process.kill()
         await process.wait()
-
-
-def _send(process: Process, message: dict[str, Any]) -> None:
-    assert process.stdin is not None
-    process.stdin.write(json.dumps({"jsonrpc": "2.0"} | message).encode() + b"\n")
-
-
-async def _ask(process: Process, method: str, params: dict[str, Any]) -> None:
-    assert process.stdout is not None
-    _send(process, {"id": method, "method": method, "params": params})
-    while line := await process.stdout.readline():
-        answer = json.loads(line)
-        if answer.get("id") != method or "method" in answer:
-            continue
-        if "error" in answer or answer["result"].get("isError"):
-            raise Unavailable(f"the MCP server refused {method}")
-        return
-    raise Unavailable("the MCP server ended before it answered")

@@ -1,0 +1,170 @@
+"""How fast code memory answers: in a fresh clone, warm, after an edit and in a second worktree; and how that grows."""
+
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+import msgspec
+
+from cortex.bench import figures
+from cortex.bench.clock import Lap
+from cortex.bench.code.fixture import SampledFunction, ScratchClone, open_clone, run_git
+from cortex.bench.figures import Figure, Target, at_most, measured
+from cortex.bench.task import Task
+from cortex.code.answers.results import CallReport
+from cortex.errors import Unavailable
+
+_PROMISED_FILES = 1_500
+_CHANGED_FILES = 20
+_IMPACT_QUESTIONS = 40
+_GREP_QUESTIONS = 20
+_COMMAND_RUNS = 5
+_MILLION = 1_000_000
+
+_NEW_CALLER = "added_by_benchmark"
+_CALLER_SOURCES = {
+    "python": "\n\ndef {caller}():\n    return {callee}()\n",
+    "typescript": "\nfunction {caller}() {{ return {callee}(); }}\n",
+    "javascript": "\nfunction {caller}() {{ return {callee}(); }}\n",
+}
+
+_FIRST_ANSWER, _UNITS, _DISK = "first answer in a fresh clone", "units", "index on disk"
+
+
+def probe(task: Task) -> list[Figure]:
+    """Measure one project, through the command line and the Python interface."""
+    with open_clone(task) as clone:
+        found = [
+            *_measure_first_answer(clone),
+            *_measure_questions("callers", clone.memory.code_callers, clone.functions, at_most(100), at_most(100)),
+            *_measure_questions(
+                "impact", clone.memory.code_impact, clone.functions[:_IMPACT_QUESTIONS], None, at_most(300)
+            ),
+            *_measure_commands(clone, 1 if task.quick else _COMMAND_RUNS),
+            *_measure_edits(clone),
+            *_measure_second_worktree(clone),
+        ]
+    values = {figure.name: figure.value for figure in found}
+    (task.path / f"answers-{task.size}.json").write_bytes(msgspec.json.encode(values))
+    return [msgspec.structs.replace(figure, name=f"{clone.label}, {figure.name}") for figure in found]
+
+
+def compare_sizes(task: Task) -> list[Figure]:
+    """The largest project that `probe` measured against the smallest, and a straight line on to a million units."""
+    runs = {
+        int(path.stem.removeprefix("answers-")): msgspec.json.decode(path.read_bytes(), type=dict[str, float])
+        for path in task.path.glob("answers-*.json")
+    }
+    if len(runs) < 2:
+        raise Unavailable("fewer than two sizes were measured")
+    small, large = runs[min(runs)], runs[max(runs)]
+    targets = {
+        _FIRST_ANSWER: at_most(max(runs) / min(runs)),
+        **{f"callers, {state}: {rank}": at_most(2) for state in ("first asked", "warm") for rank in ("p50", "p95")},
+        "edit to answer: p50": at_most(2),
+    }
+    label, scale = f"{max(runs):,} against {min(runs):,} files", _MILLION / large[_UNITS]
+    return [
+        *(measured(f"{label}, {name}", "times", [large[name] / small[name]], aim) for name, aim in targets.items()),
+        measured(f"a million units, extrapolated: {_FIRST_ANSWER}", "s", [large[_FIRST_ANSWER] * scale]),
+        measured(f"a million units, extrapolated: {_DISK}", "MB", [large[_DISK] * scale]),
+    ]
+
+
+def _measure_first_answer(clone: ScratchClone) -> list[Figure]:
+    with Lap() as lap:
+        output = clone.run_cortex("code", "callers", clone.functions[-1].qualified_name, "--json")
+    if msgspec.json.decode(output, type=CallReport).tree.pending:
+        raise Unavailable("the first answer came before the index was complete")
+    status = clone.memory.code_status()
+    if not status.in_worker:
+        raise Unavailable("the code worker could not be started")
+    target = at_most(20) if status.source_files <= _PROMISED_FILES else None
+    return [
+        measured("source", "lines", [status.lines]),
+        measured(_UNITS, "", [status.units]),
+        measured(_FIRST_ANSWER, "s", [lap.wall_ms / 1e3], target),
+    ]
+
+
+def _measure_questions(
+    name: str,
+    ask: Callable[[str], CallReport],
+    functions: Sequence[SampledFunction],
+    first_target: Target | None,
+    warm_target: Target,
+) -> list[Figure]:
+    """Ask about every function, and then about every one again."""
+    found, partial = [], 0
+    for state, target in (("first asked", first_target), ("warm", warm_target)):
+        walls = []
+        for function in functions:
+            with Lap() as lap:
+                partial += ask(function.address).partial
+            walls.append(lap.wall_ms)
+        found.append(measured(f"{name}, {state}: p50", "ms", walls))
+        found.append(measured(f"{name}, {state}: p95", "ms", [figures.percentile(walls, 95)], target))
+    return [*found, measured(f"{name}: partial", "answers", [partial], at_most(0))]
+
+
+def _measure_commands(clone: ScratchClone, runs: int) -> list[Figure]:
+    """The whole command, start of the process included, beside what an agent runs without Cortex."""
+    ours, grep = [], []
+    for function in clone.functions[:runs]:
+        with Lap() as lap:
+            clone.run_cortex("code", "callers", function.address)
+        ours.append(lap.wall_ms)
+    for function in clone.functions[:_GREP_QUESTIONS]:
+        with Lap() as lap:
+            run_git(clone.root, "grep", "-nwF", "-e", function.qualified_name.rpartition(".")[2])
+        grep.append(lap.wall_ms)
+    return [measured("callers as a command: p50", "ms", ours), measured("git grep of the name: p50", "ms", grep)]
+
+
+def _measure_edits(clone: ScratchClone) -> list[Figure]:
+    walls = []
+    for function in clone.functions[:_CHANGED_FILES]:
+        _edit_function(clone.root, function)
+        walls.append(_time_answer_after_edit(clone, clone.root, function))
+    return [
+        measured("edit to answer: p50", "ms", walls, at_most(100)),
+        measured("edit to answer: p95", "ms", [figures.percentile(walls, 95)]),
+    ]
+
+
+def _measure_second_worktree(clone: ScratchClone) -> list[Figure]:
+    before_mb = clone.measure_disk_mb()
+    clone.memory.code_callers(clone.functions[0].address)  # starts the worker again
+    worktree, changed = clone.add_worktree("second"), clone.functions[-_CHANGED_FILES:]
+    for function in changed:
+        _edit_function(worktree, function)
+    wall_ms = _time_answer_after_edit(clone, worktree, changed[0])
+    return [
+        measured(_DISK, "MB", [before_mb]),
+        measured("second worktree: first answer", "ms", [wall_ms], at_most(1_000)),
+        measured("second worktree: more on disk", "MB", [clone.measure_disk_mb() - before_mb], at_most(2)),
+    ]
+
+
+def _write_new_caller(function: SampledFunction) -> str:
+    """Source that calls a top-level function; empty for methods and in other languages."""
+    template = "" if "." in function.qualified_name else _CALLER_SOURCES.get(function.language, "")
+    return template.format(caller=_NEW_CALLER, callee=function.qualified_name)
+
+
+def _edit_function(root: Path, function: SampledFunction) -> None:
+    """Move a function down by one line, and give it a new caller where that is possible."""
+    file = root / function.path
+    lines = file.read_bytes().split(b"\n")
+    lines.insert(function.line - 1, b"")
+    file.write_bytes(b"\n".join(lines) + _write_new_caller(function).encode())
+
+
+def _time_answer_after_edit(clone: ScratchClone, root: Path, function: SampledFunction) -> float:
+    """Milliseconds to the callers of an edited function. Raises Unavailable unless the answer shows the edit."""
+    with Lap() as lap:
+        report: CallReport = clone.memory.code_callers(function.address, tree=str(root))
+    has_moved = any(unit.line == function.line + 1 for unit in report.units)
+    has_caller = report.omitted or any(caller.name == _NEW_CALLER for caller in report.callers or ())
+    if not has_moved or (_write_new_caller(function) and not has_caller):
+        raise Unavailable(f"the answer about {function.address} does not show its edit")
+    return lap.wall_ms

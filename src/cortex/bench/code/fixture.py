@@ -1,0 +1,170 @@
+"""The repository that the suite `code` measures on, a sample of its functions, and fresh clones of it.
+
+A task's `size` is the number of files to generate; its `mode` names a repository of the user's instead.
+"""
+
+import os
+import random
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from contextlib import chdir, contextmanager
+from pathlib import Path
+from typing import NamedTuple
+
+import msgspec
+
+import cortex
+from cortex.api import SyncCortex
+from cortex.bench.code.project import SEED, generate_project
+from cortex.bench.figures import Figure
+from cortex.bench.task import Task
+from cortex.code.languages.registry import WITH_EDGES, lower_file
+from cortex.errors import Unavailable
+from cortex.syntax.detection import detect_language
+
+CORTEX = (sys.executable, "-P", "-m", "cortex")
+
+_SAMPLE_SIZE, _SAMPLE_SIZE_QUICK = 100, 4
+_SAMPLED_FILE_BYTES_MAX = 256 << 10
+_SAMPLED_LINE_BYTES_MEAN_MAX = 200
+_GIT = ("git", "-c", "user.name=Benchmark", "-c", "user.email=benchmark@example.org", "-c", "maintenance.auto=false")
+
+
+class SampledFunction(NamedTuple):
+    """A function or method to ask about."""
+
+    path: str
+    language: str
+    qualified_name: str
+    line: int
+
+    @property
+    def address(self) -> str:
+        return f"{self.path}:{self.qualified_name}"
+
+
+class ScratchClone(NamedTuple):
+    """A fresh clone with an empty Cortex home. Each of `functions` is in another file."""
+
+    label: str
+    root: Path
+    home: Path
+    memory: SyncCortex
+    functions: list[SampledFunction]
+
+    @property
+    def environ(self) -> dict[str, str]:
+        return {**os.environ, "CORTEX_HOME": str(self.home)}
+
+    def run_cortex(self, *words: str) -> bytes:
+        """The output of a `cortex` command in the clone."""
+        return _run_command([*CORTEX, *words], self.root, self.environ)
+
+    def add_worktree(self, name: str) -> Path:
+        """Check out a new branch beside the clone."""
+        folder = self.root.parent / name
+        run_git(self.root, "worktree", "add", "-q", "-b", f"benchmark-{name}", str(folder))
+        return folder
+
+    def measure_disk_mb(self) -> float:
+        """Stop the worker, which folds SQLite's logs into their files, and add up the files of code memory."""
+        self.memory.code_stop()
+        return sum(path.stat().st_size for path in (self.home / "code").rglob("*") if path.is_file()) / 1e6
+
+
+def prepare(task: Task) -> list[Figure]:
+    """Generate or clone the repository, and sample its functions without Cortex's index."""
+    origin = _locate_origin(task)
+    if task.mode:
+        run_git(task.path, "clone", "-q", "--no-hardlinks", "--", task.mode, str(origin))
+    else:
+        for name, text in generate_project(task.size):
+            (origin / name).parent.mkdir(parents=True, exist_ok=True)
+            (origin / name).write_bytes(text.encode())
+        run_git(origin, "init", "-q")
+        run_git(origin, "-c", "core.bigFileThreshold=1", "add", "-A")  # straight into one pack, as a clone has it
+        run_git(origin, "commit", "-q", "-m", "Generate the project")
+    functions = _sample_functions(origin, _SAMPLE_SIZE_QUICK if task.quick else _SAMPLE_SIZE)
+    origin.with_suffix(".json").write_bytes(msgspec.json.encode(functions))
+    return []
+
+
+@contextmanager
+def open_clone(task: Task) -> Iterator[ScratchClone]:
+    """Work in a fresh clone. It is deleted afterwards, and its worker stopped."""
+    origin = _locate_origin(task)
+    if not origin.with_suffix(".json").exists():
+        raise Unavailable("there is no project to measure on")
+    functions = msgspec.json.decode(origin.with_suffix(".json").read_bytes(), type=list[SampledFunction])
+    label = Path(task.mode).name if task.mode else f"{task.size:,} files"
+    with tempfile.TemporaryDirectory(dir=task.path, ignore_cleanup_errors=True) as folder:
+        root, home = Path(folder, "project"), Path(folder, "home")
+        run_git(task.path, "clone", "-q", str(origin), str(root))
+        with chdir(root), cortex.open(home=home, embedder_kind="none") as memory:
+            try:
+                yield ScratchClone(label, root, home, memory, functions)
+            finally:
+                memory.code_stop()
+
+
+def run_git(folder: Path, *words: str) -> bytes:
+    """Run git without the user's configuration and hooks."""
+    if shutil.which("git") is None:
+        raise Unavailable("git is not installed")
+    environ = {name: value for name, value in os.environ.items() if not name.startswith("GIT_")}
+    return _run_command(
+        [*_GIT, *words], folder, environ | {"GIT_CONFIG_GLOBAL": os.devnull, "GIT_CONFIG_NOSYSTEM": "1"}
+    )
+
+
+def _run_command(command: list[str], folder: Path, environ: dict[str, str]) -> bytes:
+    """The output of a command. Raises Unavailable with its message if it fails."""
+    done = subprocess.run(  # noqa: S603 - our own words
+        command, cwd=folder, env=environ, stdin=subprocess.DEVNULL, capture_output=True, check=False
+    )
+    if done.returncode:
+        raise Unavailable(
+            " ".join((done.stderr or done.stdout).decode(errors="replace").split()) or f"{command[0]} failed"
+        )
+    return done.stdout
+
+
+def _locate_origin(task: Task) -> Path:
+    return task.path / f"origin-{task.size}"
+
+
+def _sample_functions(root: Path, count: int) -> list[SampledFunction]:
+    rng = random.Random(SEED)  # noqa: S311 - it must repeat
+    paths = os.fsdecode(run_git(root, "ls-files", "-z")).split("\0")
+    rng.shuffle(paths)
+    sample = []
+    for path in paths:
+        if functions := _list_functions(root, path):
+            sample.append(rng.choice(functions))
+        if len(sample) == count:
+            break
+    if not sample:
+        raise Unavailable("the repository has no functions in a language whose calls Cortex follows")
+    return sample
+
+
+def _list_functions(root: Path, path: str) -> list[SampledFunction]:
+    """The functions of an ordinary source file. Tests are left out: nothing calls them, so they would flatter."""
+    file, language = root / path, detect_language(path) or ""
+    if language not in WITH_EDGES or not path.isprintable() or file.is_symlink() or not file.is_file():
+        return []
+    if file.stat().st_size > _SAMPLED_FILE_BYTES_MAX:
+        return []
+    content = file.read_bytes()
+    if len(content) > _SAMPLED_LINE_BYTES_MEAN_MAX * (content.count(b"\n") + 1):
+        return []
+    return [
+        SampledFunction(path, language, unit.qualified_name, unit.line)
+        for unit in lower_file(content, language).units
+        if unit.kind in ("function", "method")
+        and all(part.isidentifier() for part in unit.qualified_name.split("."))
+        and not unit.name.lower().startswith("test")
+    ]

@@ -1,0 +1,80 @@
+"""The suite `code`: its generated project, and quick runs that give every published figure."""
+
+import re
+import sys
+from pathlib import Path
+
+import pytest
+
+from cortex.bench import suites
+from cortex.bench.code.call_cases import build_tree
+from cortex.bench.code.project import generate_project
+from cortex.bench.figures import Benchmark
+from cortex.bench.steps import Options
+from cortex.code.resolve.resolver import Resolver
+from cortex.errors import Invalid
+from repositories import Repository
+
+PAGE = Path(__file__).parents[2] / "docs" / "benchmarks.md"
+
+on_linux = pytest.mark.skipif(sys.platform != "linux", reason="memory is read from /proc")
+
+
+def run_quickly(**options: object) -> set[str]:
+    result = suites.run(Options(suite="code", quick=True, **options))
+    assert isinstance(result, Benchmark)
+    assert [] == [(figure.name, figure.note) for figure in result.figures if figure.value is None]
+    return {figure.name for figure in result.figures}
+
+
+def list_published_rows() -> list[str]:
+    table = PAGE.read_text().partition("| **code** |")[2].partition("\n\n")[0]
+    return re.findall(r"^\| (.+?) \|", table, re.MULTILINE)
+
+
+def test_a_generated_project_repeats_parses_and_imports_its_own_files() -> None:
+    files = dict(generate_project(60))
+
+    tree = build_tree({path: text.encode() for path, text in files.items()})
+
+    assert list(generate_project(70))[:60] == list(files.items())
+    assert [] == [path for path in files if tree.parsed[path].error_lines]
+    resolver = Resolver(tree)
+    imported = {edge.target.path for path in files for edge in resolver.imports(path) if edge.target}
+    assert {".py", ".ts"} == {Path(path).suffix for path in imported}
+
+
+@on_linux
+def test_a_repository_is_measured_on_a_clone_and_stays_as_it_is(repository: Repository) -> None:
+    repository.write({"pay.py": "def charge():\n    return 1\n", "tax.go": "package tax\n\nfunc Add() {}\n"}).commit()
+    before = {path: path.read_bytes() for path in repository.root.rglob("*") if path.is_file()}
+
+    names = run_quickly(repository=str(repository.root))
+
+    rows = {row.replace("1,500 files", repository.root.name) for row in list_published_rows() if row[:5] == "1,500"}
+    assert rows
+    assert set() == rows - names
+    assert before == {path: path.read_bytes() for path in repository.root.rglob("*") if path.is_file()}
+
+
+@on_linux
+@pytest.mark.soak
+def test_two_generated_sizes_give_every_published_row() -> None:
+    names = run_quickly(files=(6, 60))
+
+    rows = {row.replace("15,000", "60").replace("1,500", "6") for row in list_published_rows()}
+    assert set() == {row for row in rows - names if not row.startswith("calls in")}
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        (Options(suite="code", repository="no such folder"), "not a git repository"),
+        (Options(suite="code", repository=".", files=(10,)), "both --files and --repository"),
+        (Options(suite="code", files=(0,)), "files of 0"),
+        (Options(suite="memory", files=(10,)), "takes no --files"),
+    ],
+)
+def test_options_that_do_not_fit_are_refused(options: Options, message: str) -> None:
+    with pytest.raises(Invalid, match=message):
+        suites.run(options)
