@@ -1,0 +1,158 @@
+"""Which workspaces the worker watches, each in a thread. A small file in each lets the next worker go on."""
+
+import logging
+import threading
+import time
+from contextlib import closing, suppress
+from functools import partial
+from pathlib import Path
+
+import msgspec
+from msgspec import Struct
+
+from cortex.code.storage import identify_file
+from cortex.code.trees.git_layout import find_git_folders, real_path
+from cortex.code.versions.store import TreeStore
+from cortex.code.versions.watcher import POLL_SECONDS, WorktreeWatcher
+from cortex.code.workspaces import work_file
+from cortex.code.workspaces.open_trees import OpenTrees
+from cortex.system.files import replace_whole
+
+# A workspace is in use for this long after its last job or change.
+IN_USE_SECONDS = 24 * 3_600
+# Of the workspaces in use, so many are watched. Those under `cortex vfs watch` come on top.
+WATCHED_MAX = 12
+
+_ORDER_FILE_NAME = "watch.json"
+_SAVE_SECONDS = 600
+_RETRY_SECONDS = 5
+_STOP_SECONDS = 5
+_POLLS_BETWEEN_CHECKS = 10
+
+logger = logging.getLogger("cortex.code.worker")
+
+
+class WatchOrder(Struct, frozen=True):
+    """How a workspace is watched. With `always`, the worker does not end for idleness."""
+
+    budget_mb: int = 0
+    always: bool = False
+    used_at: float = 0.0
+
+
+class WatchThread(threading.Thread):
+    """Watches the workspace in `folder` until it is stopped, unused or deleted."""
+
+    def __init__(self, folder: Path, order: WatchOrder) -> None:
+        super().__init__(name="cortex-code-watcher", daemon=True)
+        self.order = order
+        self.used_at = order.used_at
+        self.watcher: WorktreeWatcher | None = None
+        self.failure: str | None = None
+        self.has_polled = threading.Event()
+        self.stopping = threading.Event()
+        self._path = folder / work_file.WORK_FILE_NAME
+
+    def run(self) -> None:
+        while self._is_wanted() and self._path.exists():
+            try:
+                self._watch()
+            except Exception as error:  # logged and shown by `vfs status`; a full disk must not end the watching
+                logger.exception("watching %s failed", self._path.parent.name)
+                self.failure = str(error)
+                self.has_polled.set()
+                self.stopping.wait(_RETRY_SECONDS)
+        self.has_polled.set()
+
+    def _is_wanted(self) -> bool:
+        is_in_use = self.order.always or time.time() - self.used_at < IN_USE_SECONDS
+        return is_in_use and self.order.budget_mb > 0 and not self.stopping.is_set()
+
+    def _watch(self) -> None:
+        """Returns when the work file was replaced, or the root moved or became a repository."""
+        identity, code_folder = identify_file(self._path), real_path(self._path.parents[1])
+        with closing(work_file.open_work_file(self._path)) as db:
+            root = work_file.read_record(db, "").root
+            trees = OpenTrees(Path(root), code_folder, partial(work_file.read_content, db), watch=False)
+            store = TreeStore(db, trees, self.order.budget_mb)
+            with closing(WorktreeWatcher(store, code_folder)) as self.watcher:
+                while (
+                    self._is_wanted()
+                    and (identify_file(self._path), find_git_folders(trees.root)) == (identity, trees.git_folders)
+                    and work_file.read_record(db, "").root == root
+                ):
+                    self._poll(self.watcher, store)
+
+    def _poll(self, watcher: WorktreeWatcher, store: TreeStore) -> None:
+        for _ in range(_POLLS_BETWEEN_CHECKS):
+            store.budget.megabytes = self.order.budget_mb
+            watcher.poll()
+            self.used_at, self.failure = max(self.used_at, watcher.changed_at), None
+            self.has_polled.set()
+            if self.stopping.wait(POLL_SECONDS):
+                return
+
+
+class WatchThreads:
+    """The watching threads of this process, by the folder of their workspace."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._threads: dict[Path, WatchThread] = {}
+
+    def resume(self, code_folder: Path) -> None:
+        """Watch what the last worker watched."""
+        orders = {path.parent: _read_order(path.parent) for path in code_folder.glob(f"[!.]*/{_ORDER_FILE_NAME}")}
+        with self._lock:
+            for place, folder in enumerate(sorted(orders, key=lambda folder: -orders[folder].used_at)):
+                if place < WATCHED_MAX or orders[folder].always:
+                    self._start(folder, orders[folder])
+
+    def watch(self, folder: Path, budget_mb: int, *, always: bool | None = None) -> WatchThread:
+        """Note that a workspace is in use, and watch it. `always` stays as it was unless it is given."""
+        with self._lock:
+            thread = self._threads.get(folder)
+            saved = thread.order if thread else _read_order(folder)
+            order = WatchOrder(budget_mb, saved.always if always is None else always, time.time())
+            is_same = (saved.budget_mb, saved.always) == (order.budget_mb, order.always)
+            if not is_same or order.used_at - saved.used_at > _SAVE_SECONDS:
+                saved = order
+                with suppress(OSError):  # this worker watches all the same
+                    replace_whole(folder / _ORDER_FILE_NAME, msgspec.json.encode(order))
+            if thread is None or not thread.is_alive():
+                thread = self._start(folder, saved)
+            thread.order, thread.used_at = saved, order.used_at
+            optional = [(other.used_at, key) for key, other in self._threads.items() if not other.order.always]
+            if len(optional) > WATCHED_MAX:
+                self._threads.pop(min(optional)[1]).stopping.set()
+            return thread
+
+    def is_needed(self, idle_seconds: float) -> bool:
+        """Whether the worker has to stay: it was told to, or files changed lately."""
+        with self._lock:
+            running = [thread for thread in self._threads.values() if thread.is_alive()]
+        return any(thread.order.always or time.time() - thread.used_at < idle_seconds for thread in running)
+
+    def stop(self, folder: Path | None = None) -> None:
+        """Stop watching one workspace, or all."""
+        with self._lock:
+            stopped = [self._threads.pop(key) for key in list(self._threads) if folder in {None, key}]
+        for thread in stopped:
+            thread.stopping.set()
+        for thread in stopped:
+            thread.join(_STOP_SECONDS)
+
+    def _start(self, folder: Path, order: WatchOrder) -> WatchThread:
+        thread = self._threads[folder] = WatchThread(folder, order)
+        thread.start()
+        return thread
+
+
+def _read_order(folder: Path) -> WatchOrder:
+    try:
+        return msgspec.json.decode((folder / _ORDER_FILE_NAME).read_bytes(), type=WatchOrder)
+    except (OSError, msgspec.DecodeError):
+        return WatchOrder()
+
+
+WATCHERS = WatchThreads()

@@ -1,0 +1,205 @@
+"""Watching all worktrees of one workspace, so that versions are kept while nobody asks a question."""
+
+import time
+from array import array
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from cortex.code.trees.blobs import stamp_file
+from cortex.code.trees.disk_tree import DiskTree
+from cortex.code.trees.git_layout import find_git_folders
+from cortex.code.trees.model import SeenChange
+from cortex.code.trees.walker import FolderWalker
+from cortex.code.versions import recording
+from cortex.code.versions.store import TreeStore
+from cortex.db.connect import integer
+from cortex.errors import CortexError
+from cortex.progress import silent
+
+POLL_SECONDS = 0.1
+# What is promised for a worktree with a change feed: a poll, the wait for deletions, and the work itself.
+DELAY_SECONDS = 0.5
+# The most recently active worktrees stay open. The others are scanned in turn.
+OPEN_WORKTREES_MAX = 16
+OPEN_FILES_MAX = 100_000
+
+# Deletions wait until they stop coming: if the whole worktree is being removed, they are not recorded.
+_DELETIONS_QUIET_SECONDS = 0.25
+_DELETIONS_SECONDS_MAX = 5.0
+_LIST_SECONDS = 2.0
+_TURN_SECONDS = 1.0
+_RETRY_SECONDS = 1.0
+# After a scan, the watcher rests this many times the processor time that it took.
+_REST_FACTOR = 20
+
+
+@dataclass
+class _Worktree:
+    """`tree` is None while it is not open. `active_at` is of the wall clock, the other times of the monotonic one."""
+
+    root: Path
+    active_at: float
+    tree: DiskTree | None = None
+    fingerprints: "array[int]" = field(default_factory=lambda: array("q"))
+    visited_at: float = float("-inf")
+    rest_seconds: float = 0.0
+    deleted_at: dict[str, float] = field(default_factory=dict)
+    failure: str | None = None
+
+
+class WorktreeWatcher:
+    """One thread calls `poll`. Others may read `changed_at`, `delay_seconds`, `failures` and `count`."""
+
+    def __init__(self, store: TreeStore, own_folder: Path) -> None:
+        self.changed_at = 0.0
+        self.delay_seconds = DELAY_SECONDS
+        self.failures: list[str] = []
+        self.count = 0
+        self._store = store
+        self._own_folder = own_folder
+        self._worktrees: dict[Path, _Worktree] = {}
+        self._list_stamp: object = None
+        self._next_list = self._next_turn = 0.0
+        self._turn_seconds = _TURN_SECONDS
+        self._last_version = integer(store.db, "SELECT coalesce(max(id), 0) FROM version")
+
+    def poll(self) -> None:
+        """Record what changed since the last call."""
+        self._list_worktrees()
+        self._poll_open()
+        ranked = sorted(self._worktrees.values(), key=lambda worktree: -worktree.active_at)
+        files = max((len(worktree.tree.files) for worktree in ranked if worktree.tree), default=1)
+        room = max(2, min(OPEN_WORKTREES_MAX, OPEN_FILES_MAX // max(files, 1)))
+        active, others = ranked[:room], ranked[room:]
+        for worktree in active:
+            if worktree.tree is None and time.monotonic() > worktree.visited_at + worktree.rest_seconds:
+                self._visit(worktree, self._open)
+                self._poll_open()
+                if worktree.tree and len(worktree.tree.files) * room > OPEN_FILES_MAX:
+                    break  # the next poll knows how many fit
+        if others and time.monotonic() > self._next_turn:
+            turn = min(others, key=lambda worktree: worktree.visited_at)
+            self._visit(turn, self._open)
+            self._turn_seconds = max(_TURN_SECONDS, turn.rest_seconds)
+            self._next_turn = time.monotonic() + self._turn_seconds
+        for worktree in others:
+            self._close(worktree)
+        rests = [each.rest_seconds * len(active) for each in active if each.tree and each.tree.walker.feed.failure]
+        self.delay_seconds = DELAY_SECONDS + max([len(others) * self._turn_seconds, *rests])
+        self.failures, self.count = [worktree.failure for worktree in ranked if worktree.failure], len(ranked)
+
+    def close(self) -> None:
+        """Release the change feeds."""
+        for worktree in self._worktrees.values():
+            self._close(worktree)
+
+    def _list_worktrees(self) -> None:
+        trees = self._store.trees
+        stamp = stamp_file(trees.git_folders.common / "worktrees") if trees.git_folders else None
+        if stamp == self._list_stamp and time.monotonic() < self._next_list:
+            return
+        started = time.thread_time()
+        listed = {Path(worktree.root): worktree for worktree in trees.list_worktrees(())}
+        unfinished = set(filter(_is_being_added, listed.keys() - self._worktrees.keys()))
+        for root in self._worktrees.keys() - listed.keys():
+            self._close(self._worktrees.pop(root))
+        for root in listed.keys() - unfinished:
+            worktree = self._worktrees.setdefault(root, _Worktree(root, 0))
+            worktree.active_at = max(worktree.active_at, trees.read_git_activity(listed[root]))
+        rest = 0 if unfinished or stamp != self._list_stamp else _LIST_SECONDS
+        self._list_stamp = stamp
+        self._next_list = time.monotonic() + max(rest, (time.thread_time() - started) * _REST_FACTOR)
+
+    def _poll_open(self) -> None:
+        reported = self._list_reported()
+        opened = [(worktree, worktree.tree) for worktree in self._worktrees.values() if worktree.tree]
+        for worktree, tree in opened:
+            has_events = tree.walker.feed.has_events()
+            if has_events is None:
+                has_events = time.monotonic() > worktree.visited_at + worktree.rest_seconds * len(opened)
+            if has_events or worktree.deleted_at or worktree.root in reported:
+                self._visit(worktree, lambda each: self._refresh(each, reported.get(each.root, [])))
+
+    def _list_reported(self) -> dict[Path, list[str]]:
+        """The paths of which others recorded a state that this watcher did not see, and so would not see end."""
+        reported: dict[Path, list[str]] = {}
+        sql = "SELECT version.id, name, path, oid, cause FROM version JOIN tree ON tree.id = tree"
+        sql += " WHERE version.id > ? ORDER BY version.id"
+        for number, name, path, blob, cause in self._store.db.execute(sql, (self._last_version,)):
+            self._last_version = number
+            worktree = self._worktrees.get(self._store.trees.root / name)
+            if worktree and cause != "found":
+                worktree.active_at = self.changed_at = time.time()
+                entry = worktree.tree.files.get(path) if worktree.tree else None
+                if (entry and entry.blob) != blob:
+                    reported.setdefault(worktree.root, []).append(path)
+        return reported
+
+    def _visit(self, worktree: _Worktree, action: Callable[[_Worktree], None]) -> None:
+        """A worktree that fails is opened anew later, and the others go on."""
+        started = time.thread_time()
+        try:
+            action(worktree)
+            worktree.failure = None
+        except (CortexError, OSError) as error:
+            worktree.failure = f"{worktree.root}: {error}"
+            self._close(worktree)
+        least = _RETRY_SECONDS if worktree.failure else 0
+        worktree.rest_seconds = max(least, (time.thread_time() - started) * _REST_FACTOR)
+        worktree.visited_at = time.monotonic()
+
+    def _open(self, worktree: _Worktree) -> None:
+        store, trees = self._store, self._store.trees
+        self._close(worktree)
+        tree = DiskTree(FolderWalker(worktree.root, self._own_folder, watch=True), trees.algorithm, trees.read_blob)
+        if worktree.fingerprints and (row := store.find_row(tree)):
+            tree.replace_files(store.list_files(row))
+            tree.fingerprints = worktree.fingerprints
+
+        def apply_and_poll(changes: Sequence[SeenChange]) -> None:
+            tree.apply(changes)
+            self._poll_open()  # a first scan must not delay the other worktrees
+
+        try:
+            tree.refresh(apply_and_poll, silent)
+            trees.learn_submodules(tree)
+            if tree.git_folders or not trees.git_folders:  # else it was removed since it was listed
+                recording.record_tree(store, tree)
+                worktree.tree = tree
+        finally:
+            tree.unindexed.clear()
+            trees.by_key.clear()
+            if worktree.tree is None:
+                tree.close()
+
+    def _refresh(self, worktree: _Worktree, reported: list[str]) -> None:
+        tree, deleted_at = worktree.tree, worktree.deleted_at
+        row = self._store.find_row(tree) if tree else None
+        if tree is None or row is None or not recording.is_present(tree):
+            self._close(worktree)
+            return
+
+        def record(changes: Sequence[SeenChange]) -> None:
+            tree.apply(changes)
+            deleted_at.update({change.path: time.monotonic() for change in changes if not change.new})
+            recording.record_paths(self._store, tree, row, [change.path for change in changes if change.new])
+
+        now = time.monotonic()
+        tree.refresh(record, silent)
+        tree.unindexed.clear()
+        first, last = min(deleted_at.values(), default=now), max(deleted_at.values(), default=now)
+        if now - last > _DELETIONS_QUIET_SECONDS or now - first > _DELETIONS_SECONDS_MAX:
+            reported, worktree.deleted_at = [*reported, *deleted_at], {}
+        recording.record_paths(self._store, tree, row, reported)
+
+    def _close(self, worktree: _Worktree) -> None:
+        if worktree.tree:
+            worktree.tree.close()
+            worktree.fingerprints, worktree.tree, worktree.deleted_at = worktree.tree.fingerprints, None, {}
+
+
+def _is_being_added(root: Path) -> bool:
+    """`git worktree add` locks a worktree while it checks the files out, and writes the index last."""
+    folders = find_git_folders(root)
+    return bool(folders and (folders.private / "locked").exists() and not (folders.private / "index").exists())

@@ -1,0 +1,122 @@
+"""Unified diffs between versions, times and trees."""
+
+import difflib
+import io
+from collections.abc import Iterator
+
+from cortex.code.trees.model import quote_path
+from cortex.code.versions.model import FileVersion
+from cortex.code.versions.store import VirtualTree
+from cortex.code.vfs import jobs, results
+from cortex.code.vfs.opening import VersionedTree, open_versions
+from cortex.code.vfs.reading import decode_text
+from cortex.code.worker.context import JobContext
+from cortex.errors import NotFound, TooLarge
+
+DIFF_CHARACTERS_MAX = 8 << 20
+
+_CONTEXT_LINES = 3
+# Matching takes quadratic time at worst. A changed stretch that is longer is shown as replaced whole.
+_MATCHED_LINES_MAX = 10_000
+
+
+def diff_files(ctx: JobContext, job: jobs.DiffFiles) -> results.FileDifferences:
+    """A version whose content is not kept is named with the reason, in place of its lines."""
+    with open_versions(ctx, job, job.path) as opened:
+        path = opened.locate(job.path)
+        new = opened.select(path, job.to_version, job.until)
+        source, old = _choose_old_side(opened, path, job, new)
+        if path and not (old or new or opened.list_history(path)):
+            raise NotFound(f"no version of {path} was seen", "ignored files are left out")
+        names = old.keys() | new.keys()
+        if source.tree.kind == "commit" and not (job.to_version or job.until):  # discounts git's conversions
+            names &= {change.path for change in opened.workspace.changes(opened.tree, source.tree)}
+        pairs = [(old.get(name, FileVersion(name, 0)), new.get(name, FileVersion(name, 0))) for name in sorted(names)]
+        pairs = [(before, after) for before, after in pairs if before.entry != after.entry]
+        files, size = [], 0
+        for before, after in pairs[: job.limit]:
+            ctx.check_cancelled()
+            files.append(_compare_versions(source, before, opened, after))
+            if (size := size + len(files[-1].diff)) > DIFF_CHARACTERS_MAX:
+                break
+        return results.FileDifferences(tree=opened.info, files=files, total=len(pairs))
+
+
+def format_hunks(old_text: str, new_text: str) -> Iterator[str]:
+    """The hunks of a unified diff, line by line with their line ends."""
+    old, new = (io.StringIO(text, newline="\n").readlines() for text in (old_text, new_text))
+    skipped = _count_skippable(old, new)
+    old, new = old[skipped:], new[skipped:]
+    tail = _count_skippable(old[_CONTEXT_LINES:][::-1], new[_CONTEXT_LINES:][::-1])
+    old, new = old[: len(old) - tail], new[: len(new) - tail]
+    matcher = difflib.SequenceMatcher(None, old, new)
+    is_long = min(len(old), len(new)) > _MATCHED_LINES_MAX
+    for group in [[("replace", 0, len(old), 0, len(new))]] if is_long else matcher.get_grouped_opcodes(_CONTEXT_LINES):
+        first, last = group[0], group[-1]
+        yield f"@@ -{_format_range(first[1], last[2], skipped)} +{_format_range(first[3], last[4], skipped)} @@\n"
+        for tag, old_start, old_end, new_start, new_end in group:
+            lines = [(" " if tag == "equal" else "-") + line for line in old[old_start:old_end]]
+            lines += [f"+{line}" for line in new[new_start:new_end] if tag != "equal"]
+            yield from (line if line.endswith("\n") else f"{line}\n\\ No newline at end of file\n" for line in lines)
+
+
+def _count_skippable(old: list[str], new: list[str]) -> int:
+    """How many equal lines at the start are not needed as context."""
+    differing = (place for place, (one, other) in enumerate(zip(old, new, strict=False)) if one != other)
+    return max(0, next(differing, min(len(old), len(new))) - 2 * _CONTEXT_LINES)
+
+
+def _format_range(start: int, end: int, skipped: int) -> str:
+    return f"{skipped + start + (end > start)},{end - start}"
+
+
+def _choose_old_side(
+    opened: VersionedTree, path: str, job: jobs.DiffFiles, new: dict[str, FileVersion]
+) -> tuple[VersionedTree, dict[str, FileVersion]]:
+    if job.source or job.version or job.at:
+        source = opened.open_other(job.source)
+        return source, source.select(path, job.version, job.at)
+    if new.keys() <= {path} and (history := opened.list_history(path)):
+        number = job.to_version or new.get(path, history[0]).version
+        earlier = next((each for each in history if each.version < number or each.cause == "base"), None)
+        return opened, {path: earlier} if earlier else {}
+    tree, workspace = opened.tree, opened.workspace
+    if isinstance(tree, VirtualTree):
+        base = opened.store.open_base(tree.row)
+    elif tree.kind == "folder" and opened.row:
+        return opened, opened.select(path, at=opened.row.complete_since)
+    else:
+        base = workspace.trees.open_commit(tree.head.commit)
+    source = VersionedTree(opened.ctx, workspace, base)
+    return source, source.select(path)
+
+
+def _compare_versions(
+    source: VersionedTree, old: FileVersion, opened: VersionedTree, new: FileVersion
+) -> results.FileDifference:
+    opened.check_reads([new.path])
+    old_name, new_name = quote_path(f"a/{old.path}"), quote_path(f"b/{new.path}")
+    text = f"diff --git {old_name} {new_name}\n"
+    if old.mode is None or new.mode is None:
+        text += f"{'new' if new.mode else 'deleted'} file mode {old.mode or new.mode:o}\n"
+    elif old.mode != new.mode:
+        text += f"old mode {old.mode:o}\nnew mode {new.mode:o}\n"
+    try:
+        before, after = _read_text(source, old), _read_text(opened, new)
+    except (NotFound, TooLarge) as error:
+        text += f"{error.message}\n"
+    else:
+        if before is None or after is None:
+            text += f"Binary files {old_name} and {new_name} differ\n" if old.blob != new.blob else ""
+        elif before != after:
+            text += f"--- {old_name if old.blob else '/dev/null'}\n+++ {new_name if new.blob else '/dev/null'}\n"
+            text += "".join(format_hunks(before, after))
+    return results.FileDifference(
+        new.path, "deleted" if not new.blob else "changed" if old.blob else "added", old.version, new.version, text
+    )
+
+
+def _read_text(opened: VersionedTree, version: FileVersion) -> str | None:
+    if version.omitted == "secret":
+        raise NotFound("secrets files are left out")
+    return decode_text(opened.load(version)[1]) if version.blob else ""

@@ -1,0 +1,163 @@
+"""Creating, editing, moving, copying and deleting files."""
+
+import base64
+import io
+from collections.abc import Iterable
+from typing import Any
+
+from msgspec.structs import asdict
+
+from cortex.code.trees import paths
+from cortex.code.trees.model import EXECUTABLE, REGULAR
+from cortex.code.versions.model import FileVersion
+from cortex.code.vfs import jobs, results
+from cortex.code.vfs.opening import VersionedTree, is_at_or_below, open_versions, rebase_path
+from cortex.code.vfs.writing import FileWrite, WriteBatch, write_files
+from cortex.code.worker.context import JobContext
+from cortex.errors import Conflict, Invalid, NotFound, TooLarge, VersionConflict
+from cortex.plurals import counted
+from cortex.syntax.detection import detect_language
+
+BATCH_BYTES_MAX = 256 << 20
+
+
+def create_file(ctx: JobContext, job: jobs.CreateFile) -> results.WrittenFile:
+    """Write a file, expecting that there is none."""
+    return write_file(ctx, jobs.WriteFile(**asdict(job), expected_version=0))
+
+
+def update_file(ctx: JobContext, job: jobs.UpdateFile) -> results.WrittenFile:
+    """Write a file, expecting that there is one."""
+    return write_file(ctx, job, must_exist=True)
+
+
+def write_file(ctx: JobContext, job: jobs.WriteFile, *, must_exist: bool = False) -> results.WrittenFile:
+    """The content is written exactly: no line end is added or converted."""
+    content = job.content.encode()
+    if job.encoding == "base64":
+        try:
+            content = base64.b64decode(b"".join(content.split()), validate=True)
+        except ValueError:
+            raise Invalid("content is not base64", "leave out `encoding` for text") from None
+    mode = {None: None, True: EXECUTABLE, False: REGULAR}[job.executable]
+    with open_versions(ctx, job, job.path) as opened:
+        path = opened.locate(job.path, follow=True)
+        if must_exist:
+            opened.require_file(path)
+        return _write_one(opened, job, FileWrite(path, content, mode, job.expected_version), "write")
+
+
+def edit_file(ctx: JobContext, job: jobs.EditFile) -> results.WrittenFile:
+    """All other bytes stay as they are. In a file with CRLF, the given texts get those line ends."""
+    with open_versions(ctx, job, job.path) as opened:
+        latest, content = opened.load(opened.require_file(opened.locate(job.path, follow=True)))
+        check_expected(opened, latest.path, job.expected_version)
+        old, new, line_end = (job.old_text or "").encode(), job.new_text.encode(), b"\n"
+        if 0 < content.count(b"\r\n") == content.count(b"\n") and b"\r" not in old + new:
+            line_end = b"\r\n"
+            old, new = old.replace(b"\n", line_end), new.replace(b"\n", line_end)
+        if job.start_line:
+            content = _replace_lines(content, job.start_line, job.end_line or job.start_line, new, line_end)
+        else:
+            content = _replace_text(content, old, new, everywhere=job.replace_all)
+        return _write_one(opened, job, FileWrite(latest.path, content, expected_version=latest.version), "edit")
+
+
+def move_files(ctx: JobContext, job: jobs.MoveFiles) -> results.ChangedFiles:
+    """The old paths keep their history."""
+    with open_versions(ctx, job, job.path) as opened:
+        originals, copies = _plan_copies(opened, opened, job)
+        deletions = [FileWrite(each.path, None, expected_version=each.version) for each in originals]
+        written = apply_writes(opened, job, [*deletions, *copies], "move")
+        return results.ChangedFiles(tree=opened.info, files=written)
+
+
+def copy_files(ctx: JobContext, job: jobs.CopyFiles) -> results.ChangedFiles:
+    """Links are copied as links."""
+    with open_versions(ctx, job, job.to) as opened:
+        _, copies = _plan_copies(opened.open_other(job.source), opened, job)
+        written = apply_writes(opened, job, copies, "copy")
+        return results.ChangedFiles(tree=opened.info, files=written)
+
+
+def delete_files(ctx: JobContext, job: jobs.DeleteFiles) -> results.ChangedFiles:
+    """Ignored files in a folder stay. A file that could not be restored is only deleted by its own name."""
+    with open_versions(ctx, job, job.path) as opened:
+        path = opened.locate(job.path)
+        found = opened.require(path)
+        check_expected(opened, path, job.expected_version)
+        if path not in found and not job.recursive:
+            raise Invalid(f"{path or 'the root'} is a folder with {counted(len(found), 'file')}", "add `recursive`")
+        for each in found.values():
+            if each.path != path and each.omitted in {"secret", "too_large"}:
+                raise Conflict(f"{each.path} is not kept, and could not be restored", "delete that file first")
+        deletions = [FileWrite(each.path, None, expected_version=each.version) for each in found.values()]
+        written = apply_writes(opened, job, deletions, "delete")
+        return results.ChangedFiles(tree=opened.info, files=written)
+
+
+def apply_writes(
+    opened: VersionedTree, job: jobs.WritingJob[Any], files: list[FileWrite], cause: str
+) -> list[FileVersion]:
+    """Write files as the caller of a job."""
+    batch = WriteBatch(files, opened.ctx.caller.actor, cause, lock_tokens=job.lock_tokens)
+    return write_files(opened.workspace, opened.tree, batch)
+
+
+def collect_writes(files: Iterable[FileWrite]) -> list[FileWrite]:
+    """The writes as a list. Raises TooLarge before their contents fill the memory."""
+    collected, size = [], 0
+    for file in files:
+        if (size := size + len(file.content or b"")) > BATCH_BYTES_MAX:
+            raise TooLarge(f"these files have more than {BATCH_BYTES_MAX >> 20} MB", "take one folder at a time")
+        collected.append(file)
+    return collected
+
+
+def check_expected(opened: VersionedTree, path: str, expected: int | None) -> None:
+    """Raise VersionConflict unless a file is at the version that the caller expects."""
+    latest = opened.find_latest(path)
+    if expected not in {None, latest.version} and (expected or latest.blob):
+        raise VersionConflict(f"{path} is at version {latest.version}, not {expected}", "read it again")
+
+
+def _write_one(opened: VersionedTree, job: jobs.WritingJob[Any], file: FileWrite, cause: str) -> results.WrittenFile:
+    (version,) = apply_writes(opened, job, [file], cause)
+    return results.WrittenFile(**asdict(version), tree=opened.info, language=detect_language(file.path))
+
+
+def _replace_text(content: bytes, old: bytes, new: bytes, *, everywhere: bool) -> bytes:
+    count = content.count(old)
+    if not count:
+        raise NotFound("old_text is not in the file", "read the file again; blanks count")
+    if count > 1 and not everywhere:
+        raise Conflict(f"old_text occurs {count:,} times", "give more of the text around it, or replace_all")
+    if count * len(new) > BATCH_BYTES_MAX:
+        raise TooLarge(f"{count:,} replacements would make the file too large")
+    return content.replace(old, new)
+
+
+def _replace_lines(content: bytes, first: int, last: int, new: bytes, line_end: bytes) -> bytes:
+    lines = io.BytesIO(content).readlines()
+    if not first <= last <= len(lines):
+        raise Invalid(f"there are no lines {first} to {last} in a file of {counted(len(lines), 'line')}")
+    if new and not new.endswith(b"\n") and lines[last - 1].endswith(b"\n"):
+        new += line_end
+    return b"".join([*lines[: first - 1], new, *lines[last:]])
+
+
+def _plan_copies(
+    source: VersionedTree, target: VersionedTree, job: jobs.MoveFiles
+) -> tuple[list[FileVersion], list[FileWrite]]:
+    path, to = source.locate(job.path), target.locate(job.to)
+    if path and (not to or job.to.endswith("/")):
+        to = paths.join(to, path.rpartition("/")[2])
+    originals = source.require(path)
+    check_expected(source, path, job.expected_version)
+    places = {name: rebase_path(name, path, to) for name in originals}
+    if source is target and (is_at_or_below(to, path) or not originals.keys().isdisjoint(places.values())):
+        raise Invalid(f"{path or 'the root'} cannot be put onto itself", "give another path")
+    return list(originals.values()), collect_writes(
+        FileWrite(places[each.path], content, each.mode, None if job.overwrite else 0, each.permissions)
+        for each, content in map(source.load, originals.values())
+    )

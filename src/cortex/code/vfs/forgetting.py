@@ -1,0 +1,73 @@
+"""Erasing kept content from the work file, the index and their logs."""
+
+from collections import defaultdict
+
+import apsw
+from msgspec import json
+
+from cortex.code.storage import transaction
+from cortex.code.versions import rows
+from cortex.code.vfs import jobs, results
+from cortex.code.vfs.opening import VersionedTree, is_at_or_below, open_versions
+from cortex.code.worker.context import JobContext
+from cortex.code.workspaces import work_file
+from cortex.code.workspaces.workspace import Workspace
+from cortex.errors import NotFound
+
+
+def forget_versions(ctx: JobContext, job: jobs.ForgetVersions) -> results.ForgottenVersions:
+    """The files are rewritten even if nothing is left to delete, so that running it again finishes a killed run."""
+    with open_versions(ctx, job, job.path) as opened:
+        workspace, db = opened.workspace, opened.store.db
+        roots = {tree.root for tree in (opened.tree, *workspace.siblings(opened.tree, ctx.progress)) if tree.root}
+        names = _map_blobs_to_paths(opened)
+        blobs = _choose_blobs(opened, job, names)
+        chosen = sorted({path for blob in blobs for path in names.get(blob, ())})
+        remaining = [str(path) for path in workspace.folder.glob("*.bak")]
+        for root in sorted(roots):
+            if row := rows.find_tree(db, opened.store.name_root(root)):
+                remaining += [str(root / path) for path in chosen if opened.store.read_latest(row, path).blob in blobs]
+        kept = blobs.intersection(work_file.list_contents(db))
+        if not job.dry_run:
+            erase_contents(workspace, kept)
+        return results.ForgottenVersions(contents=len(kept), paths=chosen, remaining=remaining, dry_run=job.dry_run)
+
+
+def erase_contents(workspace: Workspace, blobs: set[str]) -> None:
+    """Delete contents and all that was derived from any. The index's segments cannot be cleaned, so it is emptied."""
+    with transaction(workspace.work_db) as tx:
+        work_file.delete_contents(tx, blobs)
+        listed = json.encode(blobs).decode()
+        tx.execute("UPDATE version SET omitted = 'forgotten' WHERE oid IN (SELECT value FROM json_each(?))", (listed,))
+        tx.execute("UPDATE tree SET origin_revision = NULL")  # the next fork must not count on this content
+    workspace.index.reset()
+    workspace.check_index()
+    workspace.trim()
+    # The work file overwrites what it deletes, so only the logs still hold old pages.
+    for db in (workspace.work_db, workspace.index.db):
+        db.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)
+
+
+def _map_blobs_to_paths(opened: VersionedTree) -> dict[str, set[str]]:
+    names = defaultdict(set)
+    for blob, path in opened.store.db.execute("SELECT oid, path FROM version WHERE oid NOT NULL"):
+        names[blob].add(path)
+    for base in {row.base for row in rows.list_trees(opened.store.db)}:
+        for path, entry in opened.store.read_listing(base).items():
+            names[entry.blob].add(path)
+    return names
+
+
+def _choose_blobs(opened: VersionedTree, job: jobs.ForgetVersions, names: dict[str, set[str]]) -> set[str]:
+    db, top = opened.store.db, opened.locate(job.path or "/")
+    if job.version:
+        blobs = {opened.require_file(top, job.version).blob or ""}
+    elif top:
+        blobs = {blob for blob, found in names.items() if any(is_at_or_below(path, top) for path in found)}
+        if not blobs:
+            raise NotFound(f"no version of {top} was seen", "--containing finds versions by their text")
+    else:
+        blobs = set(work_file.list_contents(db))
+    if job.containing:
+        return {blob for blob in blobs if job.containing.encode() in (work_file.read_content(db, blob) or b"")}
+    return blobs

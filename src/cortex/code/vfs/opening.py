@@ -1,0 +1,191 @@
+"""From a job to the files and versions of its tree. Nothing here waits for an index."""
+
+import os
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from functools import cached_property
+from pathlib import Path
+from typing import Any, TypeAlias
+
+from msgspec.structs import replace
+
+from cortex.code.jobs import TreeJob
+from cortex.code.trees import paths
+from cortex.code.trees.disk_tree import DiskTree
+from cortex.code.trees.model import TreeInfo
+from cortex.code.trees.tree import Tree
+from cortex.code.versions import recording, rows
+from cortex.code.versions.model import OMISSION_TEXTS, FileVersion
+from cortex.code.versions.moments import parse_moment
+from cortex.code.versions.store import MAIN_TREE_NAME
+from cortex.code.worker.context import JobContext
+from cortex.code.workspaces import access
+from cortex.code.workspaces.workspace import Workspace
+from cortex.errors import Forgotten, Invalid, NotFound, TooLarge
+
+# Is given the paths whose content is about to be read, and refuses by raising.
+ReadGuard: TypeAlias = Callable[[Workspace, Tree, Sequence[str]], None]
+READ_GUARDS: tuple[ReadGuard, ...] = ()
+
+
+class VersionedTree:
+    """A refreshed tree with its history. `folder` is where the caller is in it; `row` is None for a commit."""
+
+    def __init__(self, ctx: JobContext, workspace: Workspace, tree: Tree, folder: str = "") -> None:
+        self.ctx, self.workspace, self.store, self.tree, self.folder = ctx, workspace, workspace.store, tree, folder
+        workspace.retry(lambda: workspace.refresh(tree, ctx.progress))
+        self.row = recording.record_tree(self.store, tree) if isinstance(tree, DiskTree) else self.store.find_row(tree)
+        self.is_removed = tree.root is None and self.row is not None and self.row.kind == "disk"
+
+    @property
+    def info(self) -> TreeInfo:
+        """What every answer says about its tree."""
+        tree = self.tree
+        return TreeInfo(
+            workspace=self.workspace.record.name,
+            name=tree.name,
+            kind=tree.kind,
+            root=str(tree.root) if tree.root else None,
+            branch=tree.head.branch,
+            commit=tree.head.commit,
+            revision=tree.revision,
+            files=len(tree.files),
+            notes=tree.list_notes(),
+        )
+
+    @cached_property
+    def removed_worktrees(self) -> list[str]:
+        """The folders that have versions and no longer exist, the newest first."""
+        present = {worktree.root for worktree in self.workspace.worktrees()} | {MAIN_TREE_NAME}
+        return [row.name for row in rows.list_trees(self.store.db, "disk") if row.name not in present]
+
+    def open_other(self, name: str | None) -> "VersionedTree":
+        """Another tree of the workspace; this one for None."""
+        if name is None:
+            return self
+        tree = _find_tree(self.ctx, self.workspace, name, self.tree.root)
+        return self if tree is self.tree else VersionedTree(self.ctx, self.workspace, tree, self.folder)
+
+    def locate(self, path: str, *, follow: bool = False) -> str:
+        """The tree's path for one that a user gave. A link at its end is followed only on request."""
+        root = Path(self.tree.name) if self.is_removed else self.tree.root
+        if root and Path(path).is_relative_to(root):
+            path = f"/{Path(path).relative_to(root).as_posix()}"
+        given = Path(path)
+        if follow or given.name in {"", ".."}:
+            return self.tree.locate(path, self.folder)
+        return paths.join(self.tree.locate(str(given.parent), self.folder), given.name)
+
+    def find_latest(self, path: str) -> FileVersion:
+        """The current version of a path; it has no blob if there is no such file."""
+        if self.row:
+            return self.store.read_latest(self.row, path)
+        entry = self.tree.files.get(path)
+        return FileVersion(path, 1, entry.blob, entry.mode) if entry else FileVersion(path, 0)
+
+    def list_history(self, path: str) -> list[FileVersion]:
+        """All versions of one file, the newest first."""
+        changes = rows.list_versions(self.store.db, self.row.id, path) if self.row and path else []
+        first = self.store.read_base_version(self.row, path) if self.row else self.find_latest(path)
+        return [version for version in (*changes, first) if version.path == path and version.version]
+
+    def select(self, path: str, version: int | None = None, at: str | None = None) -> dict[str, FileVersion]:
+        """The files at or below a path: now, at a time, or the one with a version's number."""
+        if version is not None:
+            chosen = [each for each in self.list_history(path) if each.version == version]
+            if not chosen:
+                raise NotFound(f"{path or 'the root'} has no version {version}", "a folder is chosen by time, with `at`")
+        elif at is None and (latest := self.find_latest(path)).blob:
+            chosen = [latest]
+        else:
+            chosen = self._list_state(path, at and parse_moment(at))
+        return {each.path: each for each in chosen if each.blob}
+
+    def require(self, path: str, version: int | None = None, at: str | None = None) -> dict[str, FileVersion]:
+        """Like `select`, but raises NotFound instead of finding nothing."""
+        if found := self.select(path, version, at):
+            return found
+        when = f" in version {version}" if version else f" at {at}" if at else ""
+        hint = "its history has other versions" if self.list_history(path) else "ignored files are left out"
+        raise NotFound(f"there is no {path or 'file'} in {self.tree.root or self.tree.name}{when}", hint)
+
+    def require_file(self, path: str, version: int | None = None, at: str | None = None) -> FileVersion:
+        """Like `require`, for what must not be a folder."""
+        found = self.require(path, version, at)
+        if path not in found:
+            raise Invalid(f"{path or 'the root'} is a folder", "give a file")
+        return found[path]
+
+    def check_reads(self, names: Sequence[str]) -> None:
+        """Run the guards for paths that are about to be read."""
+        for guard in READ_GUARDS:
+            guard(self.workspace, self.tree, names)
+
+    def load(self, version: FileVersion) -> tuple[FileVersion, bytes]:
+        """A version, with its permissions if the disk knows them, and its bytes. Raises NotFound and TooLarge."""
+        self.check_reads([version.path])
+        if isinstance(self.tree, DiskTree) and self.tree.files.get(version.path) == version.entry:
+            with suppress(OSError):  # the kept content serves
+                found, content = recording.read_disk_file(self.tree, version.path)
+                if found.entry == version.entry and content is not None:
+                    return replace(version, permissions=found.permissions), content
+        content = self.tree.read_blob(version.blob or "")
+        if content is None:
+            error = {"too_large": TooLarge, "forgotten": Forgotten}.get(version.omitted or "", NotFound)
+            raise error(f"version {version.version} of {version.path} is not kept: {OMISSION_TEXTS[version.omitted]}")
+        return version, content
+
+    def _list_state(self, path: str, at: str | None) -> list[FileVersion]:
+        row, tree = self.row, self.tree
+        if at and row is None:
+            raise Invalid("a commit has no earlier times", "name a worktree or a virtual tree")
+        if at and row and at < row.complete_since:
+            raise NotFound(f"the history of {tree.name} begins at {row.complete_since}", "give that time or a later one")
+        state = {
+            name: FileVersion(name, 1, entry.blob, entry.mode)
+            for name, entry in (self.store.read_listing(row.base) if row else tree.files).items()
+            if is_at_or_below(name, path)
+            and (name in tree.files or not (isinstance(tree, DiskTree) and tree.is_hidden(name)))
+        }
+        if row:
+            state.update((each.path, each) for each in rows.list_latest(self.store.db, row.id, path, at))
+        return [state[name] for name in sorted(state)]
+
+
+def is_at_or_below(path: str, top: str) -> bool:
+    """Whether a path is `top` or lies in that folder."""
+    return top in {"", path} or path.startswith(f"{top}/")
+
+
+def rebase_path(path: str, old_top: str, new_top: str) -> str:
+    """Where a path at or below `old_top` is once that is called `new_top`."""
+    return paths.join(new_top, path.removeprefix(old_top).lstrip("/")).rstrip("/")
+
+
+@contextmanager
+def open_versions(ctx: JobContext, job: TreeJob[Any], path: str | None = None) -> Iterator[VersionedTree]:
+    """The job's tree. If it names none, an absolute `path` inside a worktree, even a removed one, chooses that."""
+    target = access.find_target(ctx, job)
+    with access.use_workspace(ctx, target.record) as workspace:
+        name = target.tree_name
+        if job.tree is None and path and Path(path).is_absolute():
+            roots = [row.name for row in rows.list_trees(workspace.work_db, "disk")]
+            roots += [worktree.root for worktree in workspace.retry(workspace.worktrees)]
+            name = max(filter(Path(os.path.normpath(path)).is_relative_to, roots), key=len, default=name)
+        tree = workspace.retry(lambda: _find_tree(ctx, workspace, name, target.root))
+        yield VersionedTree(ctx, workspace, tree, target.folder)
+
+
+def _find_tree(ctx: JobContext, workspace: Workspace, name: str | None, start: Path | None) -> Tree:
+    """A removed worktree comes before the branch of the same name, which lacks its uncommitted work."""
+    if name is None or ((row := rows.find_tree(workspace.work_db, name)) and row.kind != "disk"):
+        return workspace.tree(name, start)
+    here = Path(ctx.caller.folder or workspace.record.root)
+    folder, worktrees = access.expand_folder(name, here), workspace.worktrees()
+    roots = {worktree.root for worktree in worktrees}
+    if str(folder) in roots:
+        return workspace.tree(start=folder)
+    removed = workspace.store.find_removed(name, folder)
+    if removed and removed.name not in roots and not any(name in {each.name, each.branch} for each in worktrees):
+        return workspace.store.open_tree(removed)
+    return workspace.tree(name, start)

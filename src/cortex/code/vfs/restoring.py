@@ -1,0 +1,159 @@
+"""Bringing back a file, a folder or a moment."""
+
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+from cortex import times
+from cortex.code.versions import rows
+from cortex.code.versions.model import OMISSION_TEXTS, FileVersion
+from cortex.code.versions.moments import parse_moment
+from cortex.code.vfs import editing, jobs, reading, results, writing
+from cortex.code.vfs.opening import VersionedTree, open_versions, rebase_path
+from cortex.code.vfs.writing import FileWrite
+from cortex.code.worker.context import JobContext
+from cortex.code.workspaces import access
+from cortex.errors import Conflict, Forbidden, Invalid, NotFound, TooLarge
+
+LISTED_VERSIONS_MAX = 20
+# Deletions this close to a folder's last one count as one act, such as `git clean`.
+SAME_ACT_SECONDS = 10
+
+
+def restore_files(ctx: JobContext, job: jobs.RestoreFiles) -> results.RestoredFiles:
+    """All files change in one step. In a folder, those that cannot be restored are named and left alone."""
+    with open_versions(ctx, job, job.path) as opened:
+        source, target = opened.open_other(job.source), _choose_target(opened, job)
+        path = (opened if Path(job.path or "").is_absolute() else source).locate(job.path or "/")
+        to = _locate_destination(target, job.to) if job.to else path
+        editing.check_expected(target, to, job.expected_version)
+        is_listing = not (job.path or job.at or job.source or job.version or job.to or job.folder)
+        dry_run = job.dry_run or is_listing
+        wanted = {} if is_listing else _choose_versions(source, target, path, job)
+        wanted = {rebase_path(name, path, to): version for name, version in sorted(wanted.items())}
+        current = {} if job.folder else target.select(to)
+        errors: dict[str, NotFound | TooLarge | Conflict] = {}
+        writes = editing.collect_writes(_plan_writes(source, wanted, current, errors))
+        if to in errors and not dry_run:
+            raise errors[to]
+        folder = _check_folder(ctx, job.folder) if job.folder else None
+        if folder and not dry_run:
+            writing.write_new_folder(opened.workspace, folder, writes)
+        elif writes and not dry_run:
+            editing.apply_writes(target, job, writes, "restore")
+        listed = jobs.ShowFileHistory(limit=LISTED_VERSIONS_MAX)
+        return results.RestoredFiles(
+            tree=target.info,
+            files=[
+                results.RestoredFile(file.path, file.content is None, wanted[file.path].version, file.expected_version or None)
+                for file in writes
+            ],
+            skipped={name: error.message for name, error in errors.items()},
+            dry_run=dry_run,
+            folder=str(folder) if folder else None,
+            history=reading.collect_history(source, path, listed) if dry_run or not wanted else None,
+        )
+
+
+def _choose_target(opened: VersionedTree, job: jobs.RestoreFiles) -> VersionedTree:
+    """Nothing is written to a removed worktree, and nothing is overwritten in a tree that was not named."""
+    if not opened.is_removed or job.folder or job.dry_run:
+        return opened
+    if job.to or job.source:
+        with open_versions(opened.ctx, jobs.RestoreFiles(workspace=opened.workspace.record.id)) as own:
+            return own
+    raise Invalid(
+        f"the worktree {opened.tree.name} was removed",
+        "give it as `source` to restore into your tree, or give `to` for a new path there",
+    )
+
+
+def _locate_destination(target: VersionedTree, to: str) -> str:
+    """`/tmp/rescued` hardly means a folder `tmp` in the tree."""
+    given, root = Path(to), target.tree.root
+    if root and given.is_absolute() and not given.is_relative_to(root) and len(given.parts) > 1:
+        if os.path.lexists(Path(*given.parts[:2])) and not os.path.lexists(root / given.parts[1]):
+            raise Invalid(f"{to} is outside the tree", "give a path inside it, or use `cortex vfs restore --folder`")
+    return target.locate(to)
+
+
+def _choose_versions(
+    source: VersionedTree, target: VersionedTree, path: str, job: jobs.RestoreFiles
+) -> dict[str, FileVersion]:
+    """The version that each path is to get; one without a blob deletes it."""
+    if job.version:
+        return source.require(path, job.version)
+    if job.at is None and source is target and not source.is_removed:
+        return _choose_undo(source, path, job)
+    files = source.select(path, at=job.at)
+    if not files and path:
+        return source.require(path, at=job.at) if job.at else _choose_undo(source, path, job)
+    if job.to or job.folder or path in files:
+        return files
+    if source is not target and source.row and source.row.kind == "disk":
+        # Of another worktree, only its own work: its other files may be older than the target's.
+        changed = rows.list_latest(source.store.db, source.row.id, path, job.at and parse_moment(job.at))
+        base = source.store.read_listing(source.row.base)
+        return {each.path: each for each in changed if each.blob and each.entry != base.get(each.path)}
+    added = () if job.keep_new else target.select(path).keys() - files.keys()
+    return files | {name: FileVersion(name, 0) for name in added}
+
+
+def _choose_undo(source: VersionedTree, path: str, job: jobs.RestoreFiles) -> dict[str, FileVersion]:
+    """The content before a file's last change, or before a folder's last deletions."""
+    latest = rows.list_latest(source.store.db, source.row.id, path) if source.row else []
+    present = source.select(path)
+    deletions = [each for each in latest if not each.blob]
+    if path in present:
+        names = [path]
+    elif deletions:
+        since = times.later(max(each.at for each in deletions), seconds=-SAME_ACT_SECONDS)
+        names = [each.path for each in deletions if each.at >= since]
+    else:
+        names = []
+    chosen = {name: version for name in names if (version := _find_previous(source.list_history(name)))}
+    if path and not (chosen or present or job.dry_run):
+        elsewhere = reading.collect_history(source, path, jobs.ShowFileHistory(limit=1)).versions
+        hint = f"give {elsewhere[0].tree} as `source`" if elsewhere else "ignored files are left out"
+        raise NotFound(f"no version of {path} was seen in {source.tree.name}", hint)
+    return chosen
+
+
+def _find_previous(history: list[FileVersion]) -> FileVersion | None:
+    """The last other content. An empty one comes last: a program that rewrites a file empties it first."""
+    others = [each for each in history if each.blob and each.entry != history[0].entry]
+    return min(others, key=lambda each: each.size == 0 and each.cause == "seen", default=None)
+
+
+def _plan_writes(
+    source: VersionedTree,
+    wanted: dict[str, FileVersion],
+    current: dict[str, FileVersion],
+    errors: dict[str, NotFound | TooLarge | Conflict],
+) -> Iterator[FileWrite]:
+    for path, version in wanted.items():
+        source.ctx.check_cancelled()
+        latest = current.get(path, FileVersion(path, 0))
+        if latest.entry == version.entry:
+            continue
+        if latest.omitted in {"secret", "too_large"} or (latest.omitted == "budget" and not source.store.budget.megabytes):
+            reason = OMISSION_TEXTS[latest.omitted]
+            errors[path] = Conflict(f"what {path} holds now could not be kept: {reason}", "give another path as `to`")
+            continue
+        try:
+            loaded, content = source.load(version) if version.blob else (version, None)
+        except (NotFound, TooLarge) as error:
+            errors[path] = error
+        else:
+            yield FileWrite(path, content, loaded.mode, latest.version, loaded.permissions)
+
+
+def _check_folder(ctx: JobContext, name: str) -> Path:
+    if not (ctx.caller.may_register and ctx.caller.folder):
+        raise Forbidden("only a caller on this machine may write outside a tree", "give `to`")
+    folder = access.expand_folder(name, Path(ctx.caller.folder))
+    if ".git" in folder.parts:
+        raise Invalid(f"{folder} belongs to git", "Cortex never writes into .git")
+    if os.path.lexists(folder) and next(os.walk(folder), None) != (str(folder), [], []):
+        raise Conflict(f"{folder} is not an empty folder", "give a new one")
+    return folder

@@ -1,0 +1,153 @@
+"""Files and their versions as lines for people and models."""
+
+import base64
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from msgspec.structs import replace
+
+from cortex.code.trees.model import name_some, quote_path
+from cortex.code.versions.model import OMISSION_TEXTS, FileVersion
+from cortex.code.vfs import results
+from cortex.ops.operation import Output
+from cortex.plurals import counted
+from cortex.quoting import label
+
+_LISTED_MAX = 30
+_CAUSES = {"base": "as the tree began", "found": "there at first sight", "seen": "author unknown"}
+
+
+def _name_tree(answer: Any) -> list[str]:
+    return [f"tree: {answer.tree.describe()}"]
+
+
+def _describe_content(file: results.FileContent) -> list[str]:
+    facts = [f"version {file.version}", counted(file.size, "byte"), file.language]
+    facts += ["binary (base64 as text)"] if file.encoding == "base64" else []
+    facts += [f"continues at offset {file.next_offset}"] if file.next_offset is not None else []
+    return [f"{quote_path(file.path)} in {file.tree.describe()}: {', '.join(filter(None, facts))}"]
+
+
+def _decode_content(file: results.FileContent) -> bytes:
+    return base64.b64decode(file.content) if file.encoding == "base64" else file.content.encode()
+
+
+def _shorten_content(file: results.FileContent, fits: Callable[[Any], bool]) -> results.FileContent:
+    """Cut at a line end or a whole group of base64, and say where to go on."""
+    while file.content and not fits(file):
+        part = file.content[: len(file.content) // 6 * 4]
+        file = replace(file, content=part[: part.rfind("\n") + 1] or part)
+        file = replace(file, next_offset=file.offset + len(_decode_content(file)))
+    return file
+
+
+def _format_state(version: FileVersion) -> str:
+    state = "deleted" if not version.blob else "unchanged" if version.size is None else counted(version.size, "byte")
+    return state + (f" (not kept: {OMISSION_TEXTS[version.omitted]})" if version.omitted else "")
+
+
+def _format_written(version: FileVersion) -> str:
+    return f"{quote_path(version.path)}: version {version.version}, {_format_state(version)}"
+
+
+def _cut(lines: list[str]) -> list[str]:
+    return lines[:_LISTED_MAX] + ([f"and {len(lines) - _LISTED_MAX:,} more"] if len(lines) > _LISTED_MAX else [])
+
+
+def _format_listing(listing: results.FolderListing) -> Iterator[str]:
+    width = max((len(item.path) for item in listing.items), default=0) + 1
+    for item in listing.items:
+        if item.kind == "folder":
+            yield f"{quote_path(item.path + '/'):<{width}}  {counted(item.files or 0, 'file')}"
+        else:
+            size = "" if item.size is None else counted(item.size, "byte")
+            kind = "link" if item.kind == "link" else item.language or ""
+            yield f"{quote_path(item.path):<{width}}  v{item.version}  {size}  {kind}".rstrip()
+    if len(listing.items) < listing.total or not listing.items:
+        yield f"{len(listing.items):,} of {counted(listing.total, 'item')}"
+
+
+def _format_author(version: FileVersion) -> str:
+    if version.author is None:
+        return _CAUSES.get(version.cause, version.cause)
+    author = label(version.author)
+    return {"hook": author, "shell": f"probably {author} (shell)"}.get(version.cause, f"{author} ({version.cause})")
+
+
+def _format_history(history: results.FileHistory) -> Iterator[str]:
+    for each in history.versions:
+        place = "" if each.tree in {history.tree.root, history.tree.name} else f"  in {quote_path(each.tree)}"
+        yield f"{each.at}  {quote_path(each.path)}  v{each.version}  {_format_state(each)}  {_format_author(each)}{place}"
+    if not history.versions:
+        yield "No changes were seen."
+    if history.more:
+        yield "There are older versions."
+    for root in history.removed_worktrees:
+        yield f"removed worktree, restorable as `source`: {quote_path(root)}"
+
+
+def _describe_differences(found: results.FileDifferences) -> list[str]:
+    shown = f"; the first {len(found.files):,} are shown" if len(found.files) < found.total else ""
+    return [f"{counted(found.total, 'changed file')} in {found.tree.describe()}{shown}"]
+
+
+def _format_restored(restored: results.RestoredFiles) -> Iterator[str]:
+    restore, delete = ("would restore", "would delete") if restored.dry_run else ("restored", "deleted")
+    lines = []
+    for file in restored.files:
+        path = quote_path(f"{restored.folder}/{file.path}" if restored.folder else file.path)
+        line = f"{delete} {path}" if file.deleted else f"{restore} {path} from version {file.from_version}"
+        lines.append(line + (f"; what it held is version {file.replaced_version}" if file.replaced_version else ""))
+    yield from _cut(lines)
+    yield from _cut([f"skipped: {quote_path(reason)}" for reason in restored.skipped.values()])
+    if not restored.files:
+        yield "Nothing was changed." + (" Choose a path and `version`, or a time with `at`." if restored.history else "")
+    if restored.history:
+        yield from _format_history(restored.history)
+
+
+def _format_copy(copy: results.CopiedTree) -> Iterator[str]:
+    yield f"Made {copy.tree.describe()}: {counted(copy.tree.files, 'file')}. Name it as `tree` or `source`."
+    if copy.left_out:
+        yield f"Left out, as secrets files or too large: {name_some(copy.left_out)}"
+
+
+def _format_forgotten(forgotten: results.ForgottenVersions) -> Iterator[str]:
+    paths = f" of {name_some(forgotten.paths)}" if forgotten.paths else ""
+    yield f"{'Would erase' if forgotten.dry_run else 'Erased'} {counted(forgotten.contents, 'kept version')}{paths}."
+    yield from _cut([f"still on disk: {quote_path(path)}" for path in forgotten.remaining])
+    yield "Git's commits and earlier backups are not changed."
+
+
+def _format_status(status: results.VersionsStatus) -> Iterator[str]:
+    yield f"workspace  {status.workspace}"
+    if status.delay_seconds is None:
+        yield "watching   no: only hooks and questions see changes"
+    else:
+        until = "until `cortex vfs watch --stop`" if status.always_watched else "while in use"
+        yield f"watching   {counted(status.watched_worktrees, 'worktree')} {until}, delay {status.delay_seconds} s"
+    yield from (f"failure    {failure}" for failure in status.failures)
+    space = f"{status.used_bytes / 1e6:,.1f} of {status.budget_bytes / 1e6:,.0f} MB"
+    yield f"kept       {counted(status.versions, 'version')}, {space} (code.versions_mb)"
+    if status.pruned_at:
+        yield f"pruned     {counted(status.pruned_contents, 'version')}, last at {status.pruned_at}"
+    yield from _cut([f"left out   {quote_path(path)}: {reason}" for path, reason in status.left_out.items()])
+    yield from _cut([f"{tree.kind:<10} {quote_path(tree.name)}  {tree.created_at}" for tree in status.trees])
+    yield from _cut([f"removed    {quote_path(root)}" for root in status.removed_worktrees])
+
+
+CONTENT = Output(lambda file: [file.content], _describe_content, shorten=_shorten_content, raw=_decode_content)
+WRITTEN = Output(lambda version: [_format_written(version)], _name_tree)
+CHANGED = Output(lambda changed: _cut(list(map(_format_written, changed.files))), _name_tree)
+LISTING = Output(_format_listing, _name_tree)
+HISTORY = Output(_format_history, _name_tree)
+DIFFERENCES = Output(
+    lambda found: [file.diff.removesuffix("\n") for file in found.files],
+    _describe_differences,
+    raw=lambda found: "".join(file.diff for file in found.files).encode(),
+)
+RESTORED = Output(_format_restored, _name_tree)
+COPY = Output(_format_copy)
+DROPPED = Output(lambda dropped: [f"Dropped {dropped.name}."])
+FORGOTTEN = Output(_format_forgotten)
+STATUS = Output(_format_status)
