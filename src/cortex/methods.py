@@ -97,6 +97,19 @@ if TYPE_CHECKING:  # code memory is imported when one of its methods is called
         UnusedReport,
     )
     from cortex.code.search.jobs import CodeHits, EmbeddedTree
+    from cortex.code.vfs.results import (
+        ChangedFiles,
+        CopiedTree,
+        DroppedTree,
+        FileContent,
+        FileDifferences,
+        FileHistory,
+        FolderListing,
+        ForgottenVersions,
+        RestoredFiles,
+        VersionsStatus,
+        WrittenFile,
+    )
     from cortex.code.workspaces.model import (
         IndexStatus,
         WorkspaceDeleted,
@@ -1434,6 +1447,237 @@ class Methods:
     async def workspace_verify(self, workspace: str | None = None) -> "WorkspaceVerification":
         """Check a workspace's work file and index, and rebuild a damaged index."""
         return await self.call(_make_request("workspace.verify", locals()))
+
+    async def vfs_read(
+        self,
+        path: str,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        version: int | None = None,
+        at: str | None = None,
+        start_line: int | None = None,
+        end_line: int | None = None,
+        offset: int | None = None,
+        length: int | None = None,
+    ) -> "FileContent":
+        """Read a file, an earlier version of it, or a range of its lines or bytes."""
+        return await self.call(_make_request("vfs.read", locals()))
+
+    async def vfs_write(
+        self,
+        path: str,
+        content: str,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        lock_tokens: "int | Ellipsis | None" = None,
+        encoding: Literal["utf-8", "base64"] | None = None,
+        executable: bool | None = None,
+        expected_version: int | None = None,
+    ) -> "WrittenFile":
+        """Create or replace a file; what it held before is kept."""
+        return await self.call(_make_request("vfs.write", locals()))
+
+    async def vfs_create_file(
+        self,
+        path: str,
+        content: str,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        lock_tokens: "int | Ellipsis | None" = None,
+        encoding: Literal["utf-8", "base64"] | None = None,
+        executable: bool | None = None,
+    ) -> "WrittenFile":
+        """Create a file that does not exist yet, with its folders."""
+        return await self.call(_make_request("vfs.create_file", locals()))
+
+    async def vfs_update_file(
+        self,
+        path: str,
+        content: str,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        lock_tokens: "int | Ellipsis | None" = None,
+        encoding: Literal["utf-8", "base64"] | None = None,
+        executable: bool | None = None,
+        expected_version: int | None = None,
+    ) -> "WrittenFile":
+        """Replace the content of a file that exists."""
+        return await self.call(_make_request("vfs.update_file", locals()))
+
+    async def vfs_edit(
+        self,
+        path: str,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        lock_tokens: "int | Ellipsis | None" = None,
+        old_text: str | None = None,
+        new_text: str,
+        replace_all: bool | None = None,
+        start_line: int | None = None,
+        end_line: int | None = None,
+        expected_version: int | None = None,
+    ) -> "WrittenFile":
+        """Replace a text, or a range of lines, in a file."""
+        return await self.call(_make_request("vfs.edit", locals()))
+
+    async def vfs_move(
+        self,
+        path: str,
+        to: str,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        lock_tokens: "int | Ellipsis | None" = None,
+        overwrite: bool | None = None,
+        expected_version: int | None = None,
+    ) -> "ChangedFiles":
+        """Move or rename a file or folder."""
+        return await self.call(_make_request("vfs.move", locals()))
+
+    async def vfs_copy(
+        self,
+        path: str,
+        to: str,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        lock_tokens: "int | Ellipsis | None" = None,
+        overwrite: bool | None = None,
+        expected_version: int | None = None,
+        source: str | None = None,
+    ) -> "ChangedFiles":
+        """Copy a file or folder, also from another tree."""
+        return await self.call(_make_request("vfs.copy", locals()))
+
+    async def vfs_delete(
+        self,
+        path: str,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        lock_tokens: "int | Ellipsis | None" = None,
+        recursive: bool | None = None,
+        expected_version: int | None = None,
+    ) -> "ChangedFiles":
+        """Delete a file or folder; its versions stay."""
+        return await self.call(_make_request("vfs.delete", locals()))
+
+    async def vfs_list(
+        self,
+        path: str | None = None,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        recursive: bool | None = None,
+        at: str | None = None,
+        limit: int | None = None,
+        offset: int | None = None,
+    ) -> "FolderListing":
+        """List the files of a folder, now or at an earlier time."""
+        return await self.call(_make_request("vfs.list", locals()))
+
+    async def vfs_history(
+        self,
+        path: str | None = None,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        at: str | None = None,
+        author: str | None = None,
+        all_trees: bool | None = None,
+        limit: int | None = None,
+    ) -> "FileHistory":
+        """List the versions of a file or folder with author and time, the newest first."""
+        return await self.call(_make_request("vfs.history", locals()))
+
+    async def vfs_diff(
+        self,
+        path: str | None = None,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        version: int | None = None,
+        at: str | None = None,
+        source: str | None = None,
+        to_version: int | None = None,
+        until: str | None = None,
+        limit: int | None = None,
+    ) -> "FileDifferences":
+        """Show how a file or folder changed since a version or time.
+
+        Without either, a file is compared with its previous version, and a folder with its commit or base.
+        """
+        return await self.call(_make_request("vfs.diff", locals()))
+
+    async def vfs_restore(
+        self,
+        path: str | None = None,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        lock_tokens: "int | Ellipsis | None" = None,
+        version: int | None = None,
+        at: str | None = None,
+        source: str | None = None,
+        to: str | None = None,
+        folder: str | None = None,
+        keep_new: bool | None = None,
+        dry_run: bool | None = None,
+        expected_version: int | None = None,
+    ) -> "RestoredFiles":
+        """Bring back deleted or overwritten files, also uncommitted ones.
+
+        Without arguments it lists recent versions and removed worktrees. A path alone undoes a file's last change, or a
+        folder's last deletions. What it overwrites is kept.
+        """
+        return await self.call(_make_request("vfs.restore", locals()))
+
+    async def vfs_snapshot(
+        self, name: str | None = None, *, workspace: str | None = None, tree: str | None = None
+    ) -> "CopiedTree":
+        """Keep a tree as it is now under a name; a snapshot is never pruned."""
+        return await self.call(_make_request("vfs.snapshot", locals()))
+
+    async def vfs_drop(self, name: str, *, workspace: str | None = None, force: bool | None = None) -> "DroppedTree":
+        """Delete a snapshot, fork or source."""
+        return await self.call(_make_request("vfs.drop", locals()))
+
+    async def vfs_forget(
+        self,
+        path: str | None = None,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        version: int | None = None,
+        recursive: bool | None = None,
+        containing: str | None = None,
+        dry_run: bool | None = None,
+    ) -> "ForgottenVersions":
+        """Erase kept versions for good, in all trees and in the index; files on disk stay."""
+        return await self.call(_make_request("vfs.forget", locals()))
+
+    async def vfs_status(self, *, workspace: str | None = None) -> "VersionsStatus":
+        """Show the watcher, the budget, the files left out, and the stored trees."""
+        return await self.call(_make_request("vfs.status", locals()))
+
+    async def vfs_watch(self, *, workspace: str | None = None, stop: bool | None = None) -> "VersionsStatus":
+        """Keep watching all worktrees in the background, also while no agent is connected."""
+        return await self.call(_make_request("vfs.watch", locals()))
+
+    async def workspace_fork(self, name: str, *, workspace: str | None = None, tree: str | None = None) -> "CopiedTree":
+        """Make a virtual copy of a tree, which can be changed without touching the disk."""
+        return await self.call(_make_request("workspace.fork", locals()))
+
+    async def workspace_import(
+        self, folder: str, name: str | None = None, *, workspace: str | None = None
+    ) -> "CopiedTree":
+        """Copy a folder into a workspace as a read-only source; importing it again updates it."""
+        return await self.call(_make_request("workspace.import", locals()))
 
     async def code_stop(self) -> "StoppedWorkers":
         """Stop the background process of code memory.

@@ -70,7 +70,8 @@ class OperationCommand(CommandLine):
         """The request's fields as they stand on the line."""
         options = explicit_options(ctx)
         words = [unmark_dash_values(value) for value in options.pop(_VALUES, ())]
-        inputs = values.Inputs()
+        encoding = self.line.stdin_encoding
+        inputs = values.Inputs(as_base64=encoding is not None and options.get(encoding) != "base64")
         try:
             data = self._from_places(words, inputs, options)
         except CortexError as error:
@@ -79,6 +80,8 @@ class OperationCommand(CommandLine):
         if twice := next((name for name in options if name in data), None):
             raise Invalid(f"{twice} is given twice", f"give it once, with or without {self.option_of(twice)}")
         data |= {name: self._from_option(name, value, inputs) for name, value in options.items()}
+        if inputs.taken and encoding:
+            data[encoding] = "base64"
         self._take_project(data, globals_of(ctx))
         for name, found in self.fields.items():
             if found.required and name not in data:

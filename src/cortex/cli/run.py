@@ -212,6 +212,8 @@ def print_result(result: Struct, *, as_json: bool, beside: bool = False) -> int:
             terminal.say_json(text)
     elif beside:
         terminal.note(lines(result, replace(screen, width=None, color=False)))
+    elif output and output.raw and screen.width is None:
+        terminal.emit(output.raw(result))
     else:
         terminal.say(lines(result, screen))
     return exit_codes.exit_code_of(result)

@@ -1,5 +1,6 @@
 """Text of the command line as values of request fields, by the field's type."""
 
+import base64
 import math
 import re
 import sys
@@ -77,6 +78,7 @@ class Inputs:
     """What values may come from besides the arguments. Standard input is read once, when first asked for."""
 
     taken: bool = field(default=False)
+    as_base64: bool = False
 
     def standard_input(self) -> str:
         if self.taken:
@@ -85,6 +87,8 @@ class Inputs:
         if sys.stdin is None:
             raise Invalid("standard input is closed", "give the text as an argument")
         data = sys.stdin.buffer.read(CLI_INPUT_BYTES_MAX + 1)
+        if self.as_base64 and len(data) <= CLI_INPUT_BYTES_MAX:
+            return base64.b64encode(data).decode()
         return _text(data, "standard input").removesuffix("\n").removesuffix("\r")
 
 

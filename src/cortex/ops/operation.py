@@ -64,6 +64,8 @@ class Cli:
     rename: Mapping[str, str] = field(default_factory=dict)
     stdin: str | None = None
     also: tuple[str, ...] = ()
+    # With this, standard input is taken byte for byte: as base64, which the field of this name is set to.
+    stdin_encoding: str | None = None
 
 
 @dataclass(frozen=True)
@@ -89,6 +91,8 @@ class Output:
     json: Callable[[Any], object] = lambda response: response
     # The part of it that a test of size accepts, for a response that MCP's general way of cutting would make untrue.
     shorten: Callable[[Any, Callable[[Any], bool]], Any] = lambda response, _fits: response
+    # The exact bytes that go to a pipe or file in place of `text`.
+    raw: Callable[[Any], bytes] | None = None
 
 
 @dataclass(frozen=True)

@@ -28,7 +28,7 @@ SUBJECTS = {
     "trust": {"votes", "agents"},
     "ledgers": {"ledger", "vote-ledger"},
     "keys": {"keys"},
-    "code": {"code", "workspaces"},
+    "code": {"code", "workspaces", "vfs"},
     "node": set[str](),
 }
 

@@ -7,8 +7,9 @@ from typing import Any
 
 from cortex.code.answers import calls, dependencies, edit_notes, graph, impact, listing, overview, unused
 from cortex.code.answers.inquiry import Inquiry
-from cortex.code.answers.questions import CodeQuestion
+from cortex.code.answers.questions import CodeQuestion, DescribeEdit
 from cortex.code.answers.results import CodeAnswer
+from cortex.code.vfs.authors import record_author
 from cortex.code.worker.context import JobContext
 from cortex.code.workspaces.access import OpenedTree, ask_tree
 
@@ -32,6 +33,12 @@ def make_handler(answer: Callable[[Inquiry, Any], CodeAnswer]) -> Callable[[JobC
     return handle
 
 
+def describe_edit(ctx: JobContext, job: DescribeEdit) -> CodeAnswer:
+    """What a hook asks after an edit. The author is recorded first, since indexing may take long."""
+    record_author(ctx, job, job.paths)
+    return make_handler(edit_notes.describe_edit)(ctx, job)
+
+
 HANDLERS = (
     make_handler(listing.show_code),
     make_handler(listing.outline_code),
@@ -48,5 +55,5 @@ HANDLERS = (
     make_handler(graph.find_call_paths),
     make_handler(graph.draw_graph),
     make_handler(overview.draw_map),
-    make_handler(edit_notes.describe_edit),
+    describe_edit,
 )

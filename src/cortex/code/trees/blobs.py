@@ -43,7 +43,7 @@ def read_content(path: str, mode: int) -> bytes | None:
     """The bytes of a file or the target of a link; None if the file is too large. Raises OSError."""
     if mode == LINK:
         return os.fsencode(os.readlink(path))  # noqa: PTH115 (a Path would normalise the target)
-    with _open_regular(path) as file:
+    with open_regular(path) as file:
         size = os.fstat(file.fileno()).st_size
         return file.read(size) if size <= CONTENT_BYTES_MAX else None
 
@@ -51,7 +51,7 @@ def read_content(path: str, mode: int) -> bytes | None:
 def make_lfs_pointer(path: str) -> bytes:
     """What Git LFS would commit in place of this file. Raises OSError."""
     digest = hashlib.sha256()
-    with _open_regular(path) as file:
+    with open_regular(path) as file:
         while chunk := file.read(1 << 20):
             digest.update(chunk)
         return LFS_HEADER + f"oid sha256:{digest.hexdigest()}\nsize {file.tell()}\n".encode()
@@ -82,7 +82,8 @@ def stamp_file(path: Path) -> object:
     return stamp_status(status) if is_settled(status) else object()
 
 
-def _open_regular(path: str) -> BinaryIO:
+def open_regular(path: str) -> BinaryIO:
+    """Open a file that is no link, pipe or device. Raises OSError."""
     handle = os.open(path, _OPEN_FLAGS)
     if not stat.S_ISREG(os.fstat(handle).st_mode):
         os.close(handle)

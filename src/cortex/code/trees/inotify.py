@@ -7,6 +7,7 @@ therefore yields every change made before it, with no thread and no delay.
 import ctypes
 import errno
 import os
+import select
 import struct
 import sys
 from functools import cache
@@ -68,6 +69,14 @@ class ChangeFeed:
         if self._folders.get(watch) == folder:
             del self._folders[watch]
             _libc().inotify_rm_watch(self._handle, watch)
+
+    def has_events(self) -> bool | None:
+        """Whether `drain` has something to report; None if only a scan can tell."""
+        if "" not in self._watches:
+            return None
+        poller = select.poll()
+        poller.register(self._handle, select.POLLIN)
+        return bool(poller.poll(0))
 
     def drain(self) -> set[str]:
         """The paths that changed since the last call. The root, "", stands for "anything may have changed"."""

@@ -34,6 +34,11 @@ class StoredTree(Struct, frozen=True):
     created_at: str
     complete_since: str
 
+    @property
+    def is_named(self) -> bool:
+        """Whether a user named it. The snapshots that Cortex takes for itself have a slash in their name."""
+        return self.kind != "disk" and "/" not in self.name
+
 
 class FileVersion(Struct, frozen=True):
     """One state of a path in one tree. `blob` is None if the file was deleted; `omitted` says why it is not kept.

@@ -56,22 +56,29 @@ def record_paths(store: TreeStore, tree: DiskTree, row: StoredTree, paths: Itera
             size, batch_at = 0, at or times.now()
             while waiting and size < _TRANSACTION_BYTES_MAX:
                 with suppress(OSError):  # an unreadable file is not a deleted one; `code status` lists it
-                    size += _record_path(store, tree, row, waiting.popleft(), cause, batch_at)
+                    found, content = read_disk_file(tree, waiting.popleft())
+                    _record_file(store, tree, row, replace(found, cause=cause, at=batch_at), content)
+                    size += len(content or b"")
             if tree.head.commit and tree.head != (row.branch, row.commit):
                 tx.execute("UPDATE tree SET branch = ?, git_commit = ? WHERE id = ?", (*tree.head, row.id))
         store.budget.enforce()
 
 
-def keep_current(store: TreeStore, tree: DiskTree, row: StoredTree, paths: Sequence[str]) -> None:
-    """Before files are overwritten: record them, and keep their content even if it was pruned or left to git."""
+def keep_current(store: TreeStore, tree: DiskTree, row: StoredTree, paths: Sequence[str]) -> list[FileVersion]:
+    """Record files that are about to be overwritten, and keep their content even if it was pruned or left to git.
+
+    Returns what is on disk. Raises OSError.
+    """
+    current = []
     with transaction(store.db) as tx:
-        record_paths(store, tree, row, paths)
-        for path in paths if store.budget.megabytes else ():
-            latest = store.read_latest(row, path)
-            if latest.blob and latest.omitted in {None, "budget"} and not work_file.has_content(tx, latest.blob):
-                found, content = read_disk_file(tree, path)
-                if found.blob and content is not None and not found.omitted:
-                    work_file.keep_content(tx, found.blob, content)
+        for path in paths:
+            found, content = read_disk_file(tree, path)
+            _record_file(store, tree, row, replace(found, cause="seen"), content)
+            may_keep = store.budget.megabytes and store.read_latest(row, path).omitted != "forgotten"
+            if found.blob and content is not None and may_keep and not found.omitted:
+                work_file.keep_content(tx, found.blob, content)
+            current.append(found)
+    return current
 
 
 def claim_changes(store: TreeStore, row: StoredTree, paths: Sequence[str], author: str) -> None:
@@ -115,14 +122,11 @@ def read_disk_file(tree: DiskTree, path: str) -> tuple[FileVersion, bytes | None
     return FileVersion(path, 0), None
 
 
-def _record_path(store: TreeStore, tree: DiskTree, row: StoredTree, path: str, cause: str, at: str) -> int:
-    """Returns how many bytes it read."""
-    latest = store.read_latest(row, path)
-    found, content = read_disk_file(tree, path)
-    if found.entry != latest.entry and (found.blob or not tree.is_hidden(path)):
+def _record_file(store: TreeStore, tree: DiskTree, row: StoredTree, found: FileVersion, content: bytes | None) -> None:
+    latest = store.read_latest(row, found.path)
+    if found.entry != latest.entry and (found.blob or not tree.is_hidden(found.path)):
         # A folder full of data must not push out other trees' versions when it is first seen.
-        room = store.budget.measure_room() // 2 if cause == "found" else store.budget.limit_bytes
-        if content and not found.omitted and len(content) > room:
+        room = store.budget.measure_room() // 2 if found.cause == "found" else store.budget.limit_bytes
+        if content and len(content) > room and not (found.omitted or work_file.has_content(store.db, found.blob or "")):
             found = replace(found, omitted="budget")
-        store.add_version(row, latest, replace(found, cause=cause, at=at), content)
-    return len(content or b"")
+        store.add_version(row, latest, found, content)

@@ -64,11 +64,10 @@ class TreeStore:
             return row
         return rows.find_tree(self.db, self.name_root(tree.root)) if tree.root else None
 
-    def find_removed(self, name: str, start: Path) -> StoredTree | None:
-        """The newest recorded worktree that had this folder, folder name or branch."""
-        root = str((start / name).resolve())
+    def find_removed(self, name: str, root: Path) -> StoredTree | None:
+        """The newest recorded worktree that had this root, or this name for its folder or branch."""
         linked = (row for row in rows.list_trees(self.db, "disk") if row.name != MAIN_TREE_NAME)
-        named = (row for row in linked if root == row.name or name in {Path(row.name).name, row.branch})
+        named = (row for row in linked if str(root) == row.name or name in {Path(row.name).name, row.branch})
         return next(named, None)
 
     def open_tree(self, row: StoredTree) -> VirtualTree:

@@ -10,6 +10,7 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
+from cortex.code.flush import recovery
 from cortex.code.storage import identify_file
 from cortex.code.trees.git_layout import find_git_folders, real_path
 from cortex.code.versions.store import TreeStore
@@ -86,6 +87,7 @@ class WatchThread(threading.Thread):
     def _poll(self, watcher: WorktreeWatcher, store: TreeStore) -> None:
         for _ in range(_POLLS_BETWEEN_CHECKS):
             store.budget.megabytes = self.order.budget_mb
+            recovery.recover_write(self._path.parent, store.db)
             watcher.poll()
             self.used_at, self.failure = max(self.used_at, watcher.changed_at), None
             self.has_polled.set()

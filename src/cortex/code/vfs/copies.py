@@ -64,7 +64,7 @@ def drop_tree(ctx: JobContext, job: jobs.DropTree) -> results.DroppedTree:
     """The history of a worktree is not dropped; it is pruned or forgotten."""
     with access.open_workspace(ctx, job) as workspace, transaction(workspace.work_db) as tx:
         row = rows.find_tree(tx, job.name)
-        if row is None or row.kind == "disk":
+        if row is None or not row.is_named:
             raise NotFound(f"there is no snapshot, fork or source {job.name}", "`cortex vfs status` lists them")
         if not job.force and (changes := workspace.store.list_changes(row)):
             raise Conflict(f"{row.name} has {counted(len(changes), 'changed file')}", "add --force to lose them")

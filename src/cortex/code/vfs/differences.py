@@ -45,29 +45,42 @@ def diff_files(ctx: JobContext, job: jobs.DiffFiles) -> results.FileDifferences:
 def format_hunks(old_text: str, new_text: str) -> Iterator[str]:
     """The hunks of a unified diff, line by line with their line ends."""
     old, new = (io.StringIO(text, newline="\n").readlines() for text in (old_text, new_text))
-    skipped = _count_skippable(old, new)
-    old, new = old[skipped:], new[skipped:]
-    tail = _count_skippable(old[_CONTEXT_LINES:][::-1], new[_CONTEXT_LINES:][::-1])
-    old, new = old[: len(old) - tail], new[: len(new) - tail]
-    matcher = difflib.SequenceMatcher(None, old, new)
-    is_long = min(len(old), len(new)) > _MATCHED_LINES_MAX
-    for group in [[("replace", 0, len(old), 0, len(new))]] if is_long else matcher.get_grouped_opcodes(_CONTEXT_LINES):
+    for group in _LineMatcher(old, new).get_grouped_opcodes(_CONTEXT_LINES):
         first, last = group[0], group[-1]
-        yield f"@@ -{_format_range(first[1], last[2], skipped)} +{_format_range(first[3], last[4], skipped)} @@\n"
+        yield f"@@ -{_format_range(first[1], last[2])} +{_format_range(first[3], last[4])} @@\n"
         for tag, old_start, old_end, new_start, new_end in group:
             lines = [(" " if tag == "equal" else "-") + line for line in old[old_start:old_end]]
             lines += [f"+{line}" for line in new[new_start:new_end] if tag != "equal"]
             yield from (line if line.endswith("\n") else f"{line}\n\\ No newline at end of file\n" for line in lines)
 
 
-def _count_skippable(old: list[str], new: list[str]) -> int:
-    """How many equal lines at the start are not needed as context."""
+class _LineMatcher(difflib.SequenceMatcher[str]):
+    """Matches only what lies between the common start and the common end."""
+
+    def __init__(self, old: list[str], new: list[str]) -> None:
+        super().__init__()
+        self._old, self._new = old, new
+
+    def get_matching_blocks(self) -> list[difflib.Match]:
+        head = _count_equal(self._old, self._new)
+        tail = _count_equal(self._old[head:][::-1], self._new[head:][::-1])
+        old, new = (lines[head : len(lines) - tail] for lines in (self._old, self._new))
+        is_long = min(len(old), len(new)) > _MATCHED_LINES_MAX
+        inner = [] if is_long else difflib.SequenceMatcher(None, old, new).get_matching_blocks()[:-1]
+        return [
+            difflib.Match(0, 0, head),
+            *(difflib.Match(head + match.a, head + match.b, match.size) for match in inner),
+            difflib.Match(head + len(old), head + len(new), tail),
+        ]
+
+
+def _count_equal(old: list[str], new: list[str]) -> int:
     differing = (place for place, (one, other) in enumerate(zip(old, new, strict=False)) if one != other)
-    return max(0, next(differing, min(len(old), len(new))) - 2 * _CONTEXT_LINES)
+    return next(differing, min(len(old), len(new)))
 
 
-def _format_range(start: int, end: int, skipped: int) -> str:
-    return f"{skipped + start + (end > start)},{end - start}"
+def _format_range(start: int, end: int) -> str:
+    return f"{start + (end > start)},{end - start}"
 
 
 def _choose_old_side(

@@ -12,7 +12,7 @@ from cortex.code.vfs.opening import VersionedTree, is_at_or_below, open_versions
 from cortex.code.worker.context import JobContext
 from cortex.code.workspaces import work_file
 from cortex.code.workspaces.workspace import Workspace
-from cortex.errors import NotFound
+from cortex.errors import Invalid, NotFound
 
 
 def forget_versions(ctx: JobContext, job: jobs.ForgetVersions) -> results.ForgottenVersions:
@@ -23,6 +23,8 @@ def forget_versions(ctx: JobContext, job: jobs.ForgetVersions) -> results.Forgot
         names = _map_blobs_to_paths(opened)
         blobs = _choose_blobs(opened, job, names)
         chosen = sorted({path for blob in blobs for path in names.get(blob, ())})
+        if not (job.recursive or job.containing or job.dry_run or opened.locate(job.path or "/") in chosen):
+            raise Invalid(f"{job.path} is a folder, and erasing cannot be undone", "add `recursive`")
         remaining = [str(path) for path in workspace.folder.glob("*.bak")]
         for root in sorted(roots):
             if row := rows.find_tree(db, opened.store.name_root(root)):

@@ -227,6 +227,7 @@ class ForgetVersions(TreeJob[results.ForgottenVersions], frozen=True, kw_only=Tr
 
     path: _Path | None = None
     version: _Version | None = None
+    recursive: Annotated[bool, Meta(description="Needed to erase all versions in a folder.")] = False
     containing: Annotated[_Text, Meta(description="Only versions that contain this text.")] | None = None
     dry_run: Annotated[bool, Meta(description="Only show what would be erased.")] = False
 

@@ -94,7 +94,9 @@ class VersionedTree:
         if version is not None:
             chosen = [each for each in self.list_history(path) if each.version == version]
             if not chosen:
-                raise NotFound(f"{path or 'the root'} has no version {version}", "a folder is chosen by time, with `at`")
+                raise NotFound(
+                    f"{path or 'the root'} has no version {version}", "a folder is chosen by time, with `at`"
+                )
         elif at is None and (latest := self.find_latest(path)).blob:
             chosen = [latest]
         else:
@@ -140,7 +142,9 @@ class VersionedTree:
         if at and row is None:
             raise Invalid("a commit has no earlier times", "name a worktree or a virtual tree")
         if at and row and at < row.complete_since:
-            raise NotFound(f"the history of {tree.name} begins at {row.complete_since}", "give that time or a later one")
+            raise NotFound(
+                f"the history of {tree.name} begins at {row.complete_since}", "give that time or a later one"
+            )
         state = {
             name: FileVersion(name, 1, entry.blob, entry.mode)
             for name, entry in (self.store.read_listing(row.base) if row else tree.files).items()

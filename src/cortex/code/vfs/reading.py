@@ -74,7 +74,9 @@ def list_files(ctx: JobContext, job: jobs.ListFiles) -> results.FolderListing:
             else:
                 names.append(path)
         items = [
-            results.FolderItem(path, "folder", files=folders[path]) if path in folders else _describe(opened, found[path])
+            results.FolderItem(path, "folder", files=folders[path])
+            if path in folders
+            else _describe(opened, found[path])
             for path in [*folders, *names][job.offset : job.offset + job.limit]
         ]
         return results.FolderListing(tree=opened.info, items=items, total=len(folders) + len(names))

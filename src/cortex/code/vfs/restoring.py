@@ -45,7 +45,9 @@ def restore_files(ctx: JobContext, job: jobs.RestoreFiles) -> results.RestoredFi
         return results.RestoredFiles(
             tree=target.info,
             files=[
-                results.RestoredFile(file.path, file.content is None, wanted[file.path].version, file.expected_version or None)
+                results.RestoredFile(
+                    file.path, file.content is None, wanted[file.path].version, file.expected_version or None
+                )
                 for file in writes
             ],
             skipped={name: error.message for name, error in errors.items()},
@@ -72,7 +74,8 @@ def _locate_destination(target: VersionedTree, to: str) -> str:
     """`/tmp/rescued` hardly means a folder `tmp` in the tree."""
     given, root = Path(to), target.tree.root
     if root and given.is_absolute() and not given.is_relative_to(root) and len(given.parts) > 1:
-        if os.path.lexists(Path(*given.parts[:2])) and not os.path.lexists(root / given.parts[1]):
+        top = given.parts[1]
+        if os.path.lexists(given.anchor + top) and not os.path.lexists(root / top):
             raise Invalid(f"{to} is outside the tree", "give a path inside it, or use `cortex vfs restore --folder`")
     return target.locate(to)
 
@@ -136,7 +139,9 @@ def _plan_writes(
         latest = current.get(path, FileVersion(path, 0))
         if latest.entry == version.entry:
             continue
-        if latest.omitted in {"secret", "too_large"} or (latest.omitted == "budget" and not source.store.budget.megabytes):
+        if latest.omitted in {"secret", "too_large"} or (
+            latest.omitted == "budget" and not source.store.budget.megabytes
+        ):
             reason = OMISSION_TEXTS[latest.omitted]
             errors[path] = Conflict(f"what {path} holds now could not be kept: {reason}", "give another path as `to`")
             continue

@@ -49,6 +49,6 @@ def show_status(ctx: JobContext, job: jobs.ShowVersionsStatus) -> results.Versio
             always_watched=bool(thread and thread.order.always),
             failures=watcher.failures if watcher else [thread.failure] if thread and thread.failure else [],
             left_out=dict(left_out[:LISTED_MAX]),
-            trees=[row for row in rows.list_trees(db) if row.kind != "disk"][:LISTED_MAX],
+            trees=[row for row in rows.list_trees(db) if row.is_named][:LISTED_MAX],
             removed_worktrees=opened.removed_worktrees[:LISTED_MAX],
         )

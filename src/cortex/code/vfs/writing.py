@@ -1,28 +1,27 @@
 """The one way in which Cortex changes files, on disk or in a virtual tree."""
 
-import re
 from collections.abc import Callable, Sequence
+from pathlib import Path
 from typing import NamedTuple, TypeAlias
 
+from msgspec.structs import replace
+
 from cortex import times
+from cortex.code.flush import journal, targets
 from cortex.code.storage import hold_lock, transaction
 from cortex.code.trees import paths
 from cortex.code.trees.blobs import CONTENT_BYTES_MAX, hash_blob
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.model import REGULAR, PathChange, quote_path
+from cortex.code.trees.model import REGULAR, PathChange
 from cortex.code.trees.tree import Tree
-from cortex.code.versions import recording, rows
+from cortex.code.versions import recording
 from cortex.code.versions.model import FileVersion, StoredTree
 from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.versions.store import VirtualTree
 from cortex.code.workspaces import work_file
 from cortex.code.workspaces.workspace import Workspace
-from cortex.errors import Conflict, Forbidden, Invalid, Sensitive, TooLarge, Unavailable, VersionConflict
-from cortex.system.files import replace_whole
-
-_NAME_BYTES_MAX = 255
-# Also the spellings that Windows and macOS take for `.git`.
-_GIT_NAME = re.compile(r"(\.git|git~1)[. ]*(:.*)?", re.IGNORECASE)
+from cortex.db.connect import Tx
+from cortex.errors import Conflict, Forbidden, Sensitive, TooLarge, Unavailable, VersionConflict
 
 
 class FileWrite(NamedTuple):
@@ -43,9 +42,23 @@ class WriteBatch(NamedTuple):
     cause: str = "write"
     expected_revision: str | None = None
     lock_tokens: Sequence[int] = ()
+    # The tree that is being flushed or merged.
+    source: Tree | None = None
+    # Writes the caller's own rows in the transaction that commits the files.
+    record: Callable[[Tx], object] = lambda _tx: None
 
 
-# A guard refuses by raising. Guards of writes run before anything changes, while no other write can.
+class _Step(NamedTuple):
+    old: FileVersion
+    new: FileVersion
+    content: bytes | None
+
+    @property
+    def change(self) -> PathChange:
+        return PathChange(self.new.path, self.old.entry, self.new.entry)
+
+
+# A guard refuses by raising. It runs in the committing transaction before anything changes, so it refreshes no tree.
 WriteGuard: TypeAlias = Callable[[Workspace, Tree, WriteBatch], None]
 WRITE_GUARDS: tuple[WriteGuard, ...] = ()
 
@@ -68,25 +81,24 @@ def write_files(workspace: Workspace, tree: Tree, batch: WriteBatch) -> list[Fil
     return _write_to_rows(workspace, tree, batch)
 
 
+def write_new_folder(workspace: Workspace, root: Path, files: Sequence[FileWrite]) -> None:
+    """Write files into an empty folder that is no tree of the workspace."""
+    absent = [FileVersion(file.path, 0) for file in files]
+    _run_journal(workspace, root, _plan_steps(workspace, WriteBatch(files, ""), absent), lambda _tx: None)
+
+
 def _check_file(file: FileWrite) -> None:
-    for name in re.split(r"[/\\]", file.path):
-        if name in {"", ".", ".."} or "\0" in name or len(name.encode()) > _NAME_BYTES_MAX:
-            raise Invalid(
-                f"{quote_path(file.path) or 'the root'} is not the path of a file", "give one inside the tree"
-            )
-        if _GIT_NAME.fullmatch("".join(filter(str.isprintable, name))):
-            raise Invalid(f"{quote_path(file.path)} belongs to git", "Cortex never writes into .git")
+    targets.check_path(file.path)
     if len(file.content or b"") > CONTENT_BYTES_MAX:
         raise TooLarge(f"{file.path} is larger than the limit of {CONTENT_BYTES_MAX:,} bytes")
 
 
-def _check_batch(workspace: Workspace, tree: Tree, row: StoredTree, batch: WriteBatch) -> list[FileVersion]:
-    """Run the guards and compare what the writer expects. Returns the versions that it would replace."""
+def _check_batch(workspace: Workspace, tree: Tree, batch: WriteBatch, replaced: Sequence[FileVersion]) -> None:
+    """Run the guards and compare what the writer expects."""
     for guard in WRITE_GUARDS:
         guard(workspace, tree, batch)
     if batch.expected_revision not in {None, tree.revision}:
         raise VersionConflict(f"{tree.name} has changed since revision {batch.expected_revision}", "read it again")
-    replaced = [workspace.store.read_latest(row, file.path) for file in batch.files]
     for file, latest in zip(batch.files, replaced, strict=True):
         if file.expected_version == 0 and latest.blob:
             raise VersionConflict(f"{file.path} exists already, at version {latest.version}", "update or delete it")
@@ -95,7 +107,6 @@ def _check_batch(workspace: Workspace, tree: Tree, row: StoredTree, batch: Write
             message = f"{file.path} is at version {latest.version}{by}, not {file.expected_version}"
             raise VersionConflict(message, "read it again")
     _check_folders(tree, batch.files)
-    return replaced
 
 
 def _check_folders(tree: Tree, files: Sequence[FileWrite]) -> None:
@@ -108,26 +119,49 @@ def _check_folders(tree: Tree, files: Sequence[FileWrite]) -> None:
             raise Conflict(f"{min(both)} cannot be both a file and a folder", "move or delete what is there")
 
 
+def _plan_steps(workspace: Workspace, batch: WriteBatch, replaced: Sequence[FileVersion]) -> list[_Step]:
+    steps, at = [], times.now()
+    for file, old in zip(batch.files, replaced, strict=True):
+        new = FileVersion(file.path, 0, at=at, author=batch.author, cause=batch.cause)
+        if file.content is not None:
+            mode = file.mode or old.mode or REGULAR
+            new = replace(
+                new,
+                blob=hash_blob(file.content, workspace.trees.algorithm),
+                mode=mode,
+                permissions=file.permissions or (old.permissions if mode == old.mode else None),
+                size=len(file.content),
+                omitted="secret" if is_secret_file(file.path, file.content) else None,
+            )
+        steps.append(_Step(old, new, file.content))
+    return steps
+
+
+def _record_steps(
+    workspace: Workspace, tree: Tree, row: StoredTree, batch: WriteBatch, steps: Sequence[_Step]
+) -> list[FileVersion]:
+    store = workspace.store
+    replaced = [store.read_latest(row, file.path) for file in batch.files]
+    _check_batch(workspace, tree, batch, replaced)
+    written = [
+        old if old.entry == step.new.entry else store.add_version(row, old, step.new, step.content)
+        for step, old in zip(steps, replaced, strict=True)
+    ]
+    batch.record(store.db)
+    return written
+
+
 def _write_to_rows(workspace: Workspace, tree: VirtualTree, batch: WriteBatch) -> list[FileVersion]:
-    store, written, changes = workspace.store, [], []
+    store = workspace.store
     with transaction(store.db) as tx:
         store.refresh(tree)
-        at = times.now()
-        for file, latest in zip(batch.files, _check_batch(workspace, tree, tree.row, batch), strict=True):
-            blob = mode = size = None
-            if file.content is not None:
-                if is_secret_file(file.path, file.content):
-                    raise Sensitive(f"{file.path} is a secrets file, which Cortex never keeps", "write it on disk")
-                blob, size = hash_blob(file.content, store.trees.algorithm), len(file.content)
-                mode = file.mode or latest.mode or REGULAR
-            new = FileVersion(file.path, 0, blob, mode, file.permissions, size, at, batch.author, batch.cause)
-            if new.entry == latest.entry:
-                written.append(latest)
-            else:
-                written.append(store.add_version(tree.row, latest, new, file.content))
-                changes.append(PathChange(file.path, latest.entry, new.entry))
+        steps = _plan_steps(workspace, batch, [store.read_latest(tree.row, file.path) for file in batch.files])
+        if secret := next((step.new.path for step in steps if step.new.omitted), None):
+            raise Sensitive(f"{secret} is a secrets file, which Cortex never keeps", "write it on disk")
+        written = _record_steps(workspace, tree, tree.row, batch, steps)
         work_file.count_revision(tx)
         store.budget.enforce()
+    changes = [step.change for step in steps if step.old.entry != step.new.entry]
     tree.apply(changes)
     tree.note_previous(changes)
     return written
@@ -136,45 +170,21 @@ def _write_to_rows(workspace: Workspace, tree: VirtualTree, batch: WriteBatch) -
 def _write_to_disk(workspace: Workspace, tree: DiskTree, batch: WriteBatch) -> list[FileVersion]:
     store, names = workspace.store, [file.path for file in batch.files]
     workspace.refresh(tree)
-    _check_destinations(workspace, tree, batch.files)
+    journal.check_destinations(workspace, tree.root, [PathChange(name, None, None) for name in names])
     row = recording.record_tree(store, tree)
-    recording.keep_current(store, tree, row, names)
-    replaced = _check_batch(workspace, tree, row, batch)
-    _replace_files(workspace, tree, batch.files, replaced)
-    with transaction(store.db) as tx:
-        recording.record_paths(store, tree, row, names)
-        for file, before in zip(batch.files, replaced, strict=True):
-            after = store.read_latest(row, file.path)
-            blob = None if file.content is None else hash_blob(file.content, tree.algorithm)
-            if after.version != before.version and after.blob == blob:
-                rows.set_author(tx, row.id, after, batch.author, batch.cause)
-        written = [store.read_latest(row, name) for name in names]
+    steps = _plan_steps(workspace, batch, recording.keep_current(store, tree, row, names))
+    if not store.budget.megabytes:
+        steps = [step._replace(new=replace(step.new, omitted="budget")) if step.content else step for step in steps]
+    written: list[FileVersion] = []
+    _run_journal(
+        workspace, tree.root, steps, lambda _tx: written.extend(_record_steps(workspace, tree, row, batch, steps))
+    )
+    store.budget.enforce()
     workspace.refresh(tree)
     return written
 
 
-def _check_destinations(workspace: Workspace, tree: DiskTree, files: Sequence[FileWrite]) -> None:
-    """Refuse what only the disk shows: ignored links, other repositories, and the folders of git and Cortex."""
-    deleted = {file.path for file in files if file.content is None}
-    own = workspace.settings.folder.resolve()
-    reserved = {own, own.parent, *(tree.git_folders or ())}
-    for folder in {folder for file in files for folder in paths.ancestors(file.path) if folder} - deleted:
-        full = tree.root / folder
-        if full.is_symlink():
-            raise Invalid(f"{folder} is a link, and Cortex does not write through links", "give the real path")
-        is_other_tree = tree.git_folders and (full / ".git").exists() and folder not in tree.walker.repositories
-        if is_other_tree or full in reserved:
-            raise Invalid(f"{folder} is not part of this tree", "a worktree is named with `tree`")
-
-
-def _replace_files(
-    workspace: Workspace, tree: DiskTree, files: Sequence[FileWrite], replaced: Sequence[FileVersion]
-) -> None:
-    for file, latest in zip(files, replaced, strict=True):
-        target = tree.root / file.path
-        if file.content is None:
-            target.unlink(missing_ok=True)
-        else:
-            target.parent.mkdir(parents=True, exist_ok=True)
-            replace_whole(target, file.content)
-            target.chmod((file.mode or latest.mode or REGULAR) & 0o777)
+def _run_journal(workspace: Workspace, root: Path, steps: Sequence[_Step], record: Callable[[Tx], object]) -> None:
+    contents = {step.new.blob: step.content for step in steps}
+    permissions = {step.new.path: step.new.permissions for step in steps if step.new.permissions}
+    journal.write_files(workspace, root, [step.change for step in steps], contents.get, record, permissions)

@@ -8,6 +8,7 @@ from msgspec import Struct
 from cortex.code.anchors import handlers as anchors
 from cortex.code.answers import handlers as answers
 from cortex.code.search import handlers as search
+from cortex.code.vfs import handlers as vfs
 from cortex.code.worker.context import JobContext
 from cortex.code.workspaces import handlers as workspaces
 
@@ -16,6 +17,7 @@ Handler = Callable[[JobContext, Any], Struct]
 HANDLERS: tuple[Handler, ...] = (
     *workspaces.HANDLERS,
     *answers.HANDLERS,
+    *vfs.HANDLERS,
     *search.HANDLERS,
     *anchors.HANDLERS,
 )

@@ -15,6 +15,7 @@ from typing import NoReturn
 
 from msgspec import Raw
 
+from cortex.code.versions.watch_threads import WATCHERS
 from cortex.code.worker import endpoint, messages
 from cortex.code.worker.files import WorkerFiles, identify_build
 from cortex.code.worker.handlers import HANDLERS, Handler
@@ -53,8 +54,10 @@ def main(handlers: Iterable[Handler] = HANDLERS) -> NoReturn:
         endpoint.listen(files) as listener,
     ):
         logger.info("started")
+        WATCHERS.resume(files.code_folder)
         server.serve(listener)
     server.close()
+    WATCHERS.stop()
     os._exit(0)  # threads still wait at their connections, and freeing the memos one by one would take long
 
 
@@ -93,7 +96,7 @@ class WorkerServer:
         while not self._stopping.wait(CHECK_SECONDS) and endpoint.is_reachable(self._files, listener):
             with self._changed:
                 is_idle = not self._connections and time.monotonic() - self._used_at > self._idle_seconds
-                if is_idle and not self._files.is_leased():
+                if is_idle and not self._files.is_leased() and not WATCHERS.is_needed(self._idle_seconds):
                     self._stopping.set()
             if os.fstat(sys.stderr.fileno()).st_size > LOG_BYTES_MAX:
                 os.ftruncate(sys.stderr.fileno(), 0)

@@ -10,6 +10,7 @@ from cortex.code.index.view import IndexedTree
 from cortex.code.jobs import TreeJob, WorkspaceJob
 from cortex.code.trees import paths
 from cortex.code.trees.git_layout import real_path
+from cortex.code.versions.watch_threads import WATCHERS
 from cortex.code.worker.context import JobContext
 from cortex.code.workspaces import registry
 from cortex.code.workspaces.locating import TreeLocation, is_too_wide, locate_folder, may_hold_source
@@ -91,6 +92,8 @@ def use_workspace(ctx: JobContext, record: WorkspaceRecord) -> Iterator[Workspac
         if resident.is_outdated(record):
             ctx.discard(key)
         with ctx.use(key, open_resident) as workspace, workspace.serve_job(record, ctx.settings):
+            if ctx.in_worker:
+                WATCHERS.watch(key, ctx.settings.versions_mb)
             yield workspace
 
 

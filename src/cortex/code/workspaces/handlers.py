@@ -10,6 +10,7 @@ from msgspec.structs import asdict
 from cortex.code.index import blob_rows
 from cortex.code.storage import measure_database, transaction
 from cortex.code.trees.disk_tree import DiskTree
+from cortex.code.versions.watch_threads import WATCHERS
 from cortex.code.worker.context import JobContext
 from cortex.code.workspaces import access, background, jobs, locating, registry, verification, work_file
 from cortex.code.workspaces.model import (
@@ -86,11 +87,12 @@ def delete_workspace(ctx: JobContext, job: jobs.DeleteWorkspace) -> WorkspaceDel
     """Delete a workspace, unless that would lose kept content."""
     record = access.choose_record(ctx, registry.list_workspaces(ctx.settings.folder).workspaces, job.workspace)
     with access.use_workspace(ctx, record) as workspace:
-        if not job.force and (kept := len(work_file.list_contents(workspace.work_db))):
+        if not job.force and (kept := _count_only_copies(ctx, workspace)):
             raise Conflict(
                 f"{record.name} keeps {counted(kept, 'file version')} that may exist nowhere else",
                 "add --force to delete it anyway",
             )
+        WATCHERS.stop(workspace.folder)
         ctx.discard(workspace.folder)
         registry.delete_workspace(ctx.settings.folder, record)
     return WorkspaceDeleted(record.name, record.root)
@@ -118,6 +120,17 @@ def verify_workspace(ctx: JobContext, job: jobs.VerifyWorkspace) -> WorkspaceVer
             problems=problems,
             repairs=repairs,
         )
+
+
+def _count_only_copies(ctx: JobContext, workspace: Workspace) -> int:
+    """How many kept contents are in no worktree."""
+    kept = set(work_file.list_contents(workspace.work_db))
+    for worktree in workspace.retry(workspace.worktrees):
+        if kept:
+            tree = workspace.tree(start=Path(worktree.root))
+            workspace.refresh(tree, ctx.progress)
+            kept -= {entry.blob for entry in tree.files.values()}
+    return len(kept)
 
 
 def _lift_quarantine(workspace: Workspace) -> None:

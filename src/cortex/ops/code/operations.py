@@ -4,6 +4,7 @@ from cortex.ops.anchors import with_code
 from cortex.ops.code import answers, search, stop
 from cortex.ops.episodes import operations as episodes
 from cortex.ops.operation import Operation
+from cortex.ops.vfs import operations as vfs
 from cortex.ops.workspace import operations as workspace
 
 OPERATIONS: tuple[Operation, ...] = (
@@ -12,5 +13,6 @@ OPERATIONS: tuple[Operation, ...] = (
     with_code.list_anchored_facts,
     *episodes.OPERATIONS,
     *workspace.OPERATIONS,
+    *vfs.OPERATIONS,
     stop.stop_worker,
 )

@@ -77,7 +77,8 @@ def _format_author(version: FileVersion) -> str:
 def _format_history(history: results.FileHistory) -> Iterator[str]:
     for each in history.versions:
         place = "" if each.tree in {history.tree.root, history.tree.name} else f"  in {quote_path(each.tree)}"
-        yield f"{each.at}  {quote_path(each.path)}  v{each.version}  {_format_state(each)}  {_format_author(each)}{place}"
+        name = f"{quote_path(each.path)}  v{each.version}"
+        yield f"{each.at}  {name}  {_format_state(each)}  {_format_author(each)}{place}"
     if not history.versions:
         yield "No changes were seen."
     if history.more:
@@ -101,7 +102,9 @@ def _format_restored(restored: results.RestoredFiles) -> Iterator[str]:
     yield from _cut(lines)
     yield from _cut([f"skipped: {quote_path(reason)}" for reason in restored.skipped.values()])
     if not restored.files:
-        yield "Nothing was changed." + (" Choose a path and `version`, or a time with `at`." if restored.history else "")
+        yield "Nothing was changed." + (
+            " Choose a path and `version`, or a time with `at`." if restored.history else ""
+        )
     if restored.history:
         yield from _format_history(restored.history)
 

@@ -1,0 +1,150 @@
+"""What was seen on disk can be restored, within the budget, until it is forgotten."""
+
+import random
+from contextlib import closing
+
+import apsw
+import pytest
+from tests.kills import describe_folder, run_job, run_until_step
+from tests.repositories import CodeHome, Repository
+
+from cortex import errors, times
+from cortex.code.answers.questions import DescribeEdit
+from cortex.code.vfs import jobs
+from cortex.code.workspaces.jobs import IndexCode, VerifyWorkspace
+
+LOOK = jobs.ShowFileHistory()
+
+
+def test_a_moment_comes_back_exactly_and_that_can_be_undone(repository):
+    root = repository.write({"a": "committed", "same": "same"}).commit().root
+    repository.write({"a": b"dos\r\n", "d/bin": bytes(range(256)), "run": "#!/bin/sh", "empty": ""})
+    (root / "run").chmod(0o700)
+    (root / "link").symlink_to("../nowhere")
+    repository.ask(LOOK)
+    moments = [(times.now(), describe_folder(root))]
+    repository.git("clean", "-fdq")
+    repository.git("checkout", "-q", ".")
+    repository.write({"d": "now a file", "run/x": "now a folder"}).ask(LOOK)
+    moments.append((times.now(), describe_folder(root)))
+
+    for at, expected in moments:
+        repository.ask(jobs.RestoreFiles(at=at))
+        assert expected == describe_folder(root)
+
+
+def test_a_restore_keeps_what_nobody_had_seen(repository):
+    repository.write({"a": "first"}).ask(LOOK)
+
+    (file,) = repository.write({"a": "unseen"}).ask(jobs.RestoreFiles(path="a")).files
+
+    assert "first" == (repository.root / "a").read_text()
+    assert "unseen" == repository.ask(jobs.ReadFile(path="a", version=file.replaced_version)).content
+
+
+def test_work_outlives_its_worktree_and_its_collected_branch(repository, tmp_path):
+    task = repository.write({"shared": "old"}).commit().add_worktree("task")
+    task.write({"done": "committed"}).commit().write({"draft": "uncommitted"}).ask(LOOK)
+    expected = describe_folder(task.root)
+    for command in ("worktree remove -f ../task", "branch -D task", "reflog expire --expire=now --all", "prune"):
+        repository.git(*command.split())
+    repository.write({"shared": "newer"}).ask(IndexCode(rebuild=True))
+
+    assert [str(task.root)] == repository.ask(jobs.RestoreFiles()).history.removed_worktrees
+    assert "uncommitted" == repository.ask(jobs.ReadFile(path=str(task.root / "draft"))).content
+    repository.ask(jobs.RestoreFiles(source="task", folder="../rescued"))
+    restored = repository.ask(jobs.RestoreFiles(source="task"))
+
+    assert expected == describe_folder(tmp_path / "rescued")
+    assert ["done", "draft"] == [file.path for file in restored.files]
+
+
+def test_a_hook_names_the_author_of_what_was_seen_before_it(repository):
+    repository.write({"before": "0"}).ask(LOOK)
+    repository.write({"edited": "1", "generated": "2"}).ask(LOOK)
+
+    repository.ask(DescribeEdit(paths=[]), actor="codex")
+    repository.ask(DescribeEdit(paths=[str(repository.root / "edited")]), actor="claude")
+
+    authors = {each.path: each.author for each in repository.ask(LOOK).versions}
+    assert {"before": None, "edited": "claude", "generated": "codex"} == authors
+
+
+def test_secrets_files_are_named_but_neither_kept_nor_deleted(repository):
+    repository.ask(jobs.SnapshotTree(name="empty"))
+    repository.write({".env": "A=1", "deploy": "-----BEGIN PRIVATE KEY-----", ".env.example": "A="})
+
+    restored = repository.ask(jobs.RestoreFiles(source="empty"))
+
+    assert {".env", "deploy"} == restored.skipped.keys() == repository.ask(jobs.ShowVersionsStatus()).left_out.keys()
+    assert 1 == repository.ask(VerifyWorkspace()).kept_contents
+
+
+def test_the_budget_drops_large_old_versions_and_spares_snapshots(tmp_path):
+    rng = random.Random(1)
+    with CodeHome(tmp_path / "home", code_versions_mb=1) as home:
+        folder = Repository(tmp_path / "plain", home, git=False)
+        for number in range(15):
+            folder.write({"data": rng.randbytes(200_000), "note": str(number)})
+            folder.ask(LOOK if number else jobs.SnapshotTree(name="first"))
+
+        status = folder.ask(jobs.ShowVersionsStatus())
+
+        assert status.used_bytes <= 1_000_000
+        assert status.pruned_contents >= 9
+        assert "1" == folder.ask(jobs.ReadFile(path="note", version=2)).content
+        assert 200_000 == folder.ask(jobs.ReadFile(path="data", tree="first")).size
+        with pytest.raises(errors.NotFound, match="versions_mb"):
+            folder.ask(jobs.RestoreFiles(path="data", version=2))
+
+
+def test_forgetting_leaves_nothing_in_the_raw_files_and_spares_other_versions(repository):
+    code, rest = repository.home.settings.code_folder, f"# {random.Random(1).randbytes(300).hex()}\n"
+    repository.write({"a.py": f"def zqxjleak(): pass\n{rest}"}).ask(IndexCode())
+    repository.ask(jobs.SnapshotTree(name="leaked"))
+    repository.write({"a.py": rest}).ask(IndexCode())
+    with closing(apsw.Connection(str(next(code.glob("*/work.db"))))) as db:
+        traces = (db.execute("SELECT data FROM content WHERE base IS NULL").get, b"qxjleak")
+
+    def find_traces():
+        return [any(trace in file.read_bytes() for file in code.glob("*/*")) for trace in traces]
+
+    assert [True, True] == find_traces()
+    repository.write({"a.py": None}).ask(jobs.ForgetVersions(containing="zqxjleak"))
+
+    assert [False, False] == find_traces()
+    assert rest == repository.ask(jobs.ReadFile(path="a.py", version=2)).content
+    assert 0 == repository.ask(IndexCode(tree="leaked")).units
+    with pytest.raises(errors.Forgotten):
+        repository.ask(jobs.ReadFile(path="a.py", version=1))
+
+
+@pytest.mark.parametrize("rounds", [12, pytest.param(300, marks=pytest.mark.soak)])
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_a_kill_loses_nothing_kept_and_leaves_no_half_written_file(tmp_path, rounds):
+    rng, names = random.Random(1), ("a", "d/b", "d/c")
+    with CodeHome(tmp_path / "home") as home:
+        folder = Repository(tmp_path / "plain", home, git=False).write(dict.fromkeys(names, "first"))
+        run_job(folder, jobs.SnapshotTree(name="first"))
+        acts = [
+            (LOOK, "record_paths", {}),
+            (jobs.RestoreFiles(source="first"), "write_files", dict.fromkeys(names, "first")),
+            (jobs.WriteFile(path="a", content="new" * 9_000), "write_files", {"a": "new" * 9_000}),
+        ]
+        steps, kept = {}, {}
+        for number in range(len(acts) + rounds):
+            job, start, changes = acts[number % len(acts)]
+            before = {name: rng.randbytes(3_000).hex() for name in names}
+            folder.write(before)
+
+            step = rng.randrange(steps[job]) if job in steps else None
+            steps.setdefault(job, run_until_step(lambda job=job: run_job(folder, job), step, after=start))
+
+            assert all((folder.root / name).read_text() in {before[name], changes.get(name)} for name in names)
+            seen = [each for each in run_job(folder, LOOK).versions if each.cause == "seen"]
+            assert {name: (folder.root / name).read_text() for name in names} in (before, before | changes)
+            assert {"d", *names} == describe_folder(folder.root).keys()
+            kept.update({(each.path, each.version): before[each.path] for each in seen[: len(names)]})
+
+        assert len(names) * (len(acts) + rounds) == len(kept)
+        assert kept == {key: folder.ask(jobs.ReadFile(path=key[0], version=key[1])).content for key in kept}

@@ -1,0 +1,94 @@
+"""The watcher keeps versions in all worktrees while no question is asked."""
+
+import base64
+import random
+import time
+from contextlib import closing
+
+import pytest
+from tests.repositories import CodeHome, Repository
+
+from cortex.code.storage import hold_lock
+from cortex.code.trees.blobs import hash_blob
+from cortex.code.versions import watcher
+from cortex.code.versions.watch_threads import WatchThreads
+from cortex.code.vfs import jobs
+from cortex.code.workspaces import work_file
+from cortex.code.workspaces.jobs import ListWorkspaces
+
+
+@pytest.fixture
+def watched(tmp_path):
+    with CodeHome(tmp_path / "home", code_worker="on") as home:
+        repository = Repository(tmp_path / "shop", home).write({"a": "a", "src/b": "b"}).commit()
+        repository.ask(jobs.ShowVersionsStatus())
+        yield repository
+
+
+def find_folder(repository):
+    return next(repository.home.settings.code_folder.glob("*/work.db")).parent
+
+
+def wait_until_kept(repository, content):
+    """The number of the version with this content. It is read from the work file, since a question would look."""
+    deadline, blob = time.monotonic() + 120, hash_blob(content, "sha1")
+    with closing(work_file.open_work_file(find_folder(repository) / "work.db")) as db:
+        while not (number := db.execute("SELECT min(number) FROM version WHERE oid = ?", (blob,)).get):
+            assert time.monotonic() < deadline
+            time.sleep(0.02)
+    return number
+
+
+# An hour of two agents is a step every ten seconds each.
+@pytest.mark.parametrize("steps", [25, pytest.param(360, marks=pytest.mark.soak)])
+def test_every_version_of_two_careless_agents_can_be_restored(watched, tmp_path, steps):
+    rng, versions = random.Random(2), []
+    agents = [watched.add_worktree("one"), watched.add_worktree("two", watched.root / ".claude/worktrees/two")]
+    for step in range(steps):
+        written = []
+        for place, agent in enumerate(agents):
+            path, act = rng.choice(["a", "src/b", "src/new/c", "d"]), rng.randrange(14)
+            if act == 0:
+                watched.git("worktree", "remove", "--force", str(agent.root))
+                agents[place] = watched.add_worktree(f"task-{step}-{place}", rng.choice([agent.root, None]))
+            elif act == 1:
+                (agent.root / path).unlink(missing_ok=True)
+            elif act < 5:
+                agent.git(*["clean -fdq", "checkout -q .", "checkout -qf --detach main"][act - 2].split())
+            elif act == 5:
+                agent.commit()
+            else:
+                written.append((str(agent.root), path, rng.randbytes(500)))
+                agent.write({path: written[-1][2]})
+        versions += [(*each, wait_until_kept(watched, each[2])) for each in written]
+    for agent in agents:
+        watched.git("worktree", "remove", "--force", str(agent.root))
+
+    for place, (root, path, content, number) in enumerate(versions):
+        folder = tmp_path / "restored" / str(place)
+        watched.ask(jobs.RestoreFiles(source=root, path=path, version=number, folder=str(folder)))
+        assert content == (folder / path).read_bytes()
+
+
+def test_a_new_worker_watches_again_and_waits_for_no_job(watched):
+    watched.home.close()
+    watched.home.ask(ListWorkspaces())
+
+    with hold_lock(find_folder(watched) / "scan.lock"):
+        numbers = [wait_until_kept(watched.write({"a": content}), content) for content in (b"\0one", b"\0two")]
+
+    assert b"\0one" == base64.b64decode(watched.ask(jobs.ReadFile(path="a", version=numbers[0])).content)
+
+
+def test_worktrees_beyond_the_open_ones_are_scanned_in_turn(repository, monkeypatch):
+    monkeypatch.setattr(watcher, "OPEN_WORKTREES_MAX", 2)
+    trees = [repository.commit(), repository.add_worktree("one"), repository.add_worktree("two")]
+    repository.ask(jobs.ListFiles())
+    threads = WatchThreads()
+    try:
+        threads.watch(find_folder(repository), 10, always=True).has_polled.wait(120)
+
+        assert all(wait_until_kept(tree.write({"a": bytes(tree.root)}), bytes(tree.root)) for tree in trees)
+        assert threads.is_needed(idle_seconds=0)
+    finally:
+        threads.stop()
