@@ -40,12 +40,13 @@ def parse_source(source: bytes, language: str, seconds_max: float = PARSE_SECOND
     if len(source) > PARSE_BYTES_MAX:
         raise ParseError(f"the file has {len(source):,} bytes; at most {PARSE_BYTES_MAX:,} are parsed")
     parser = Parser(load_grammar(language))
-    deadline = time.thread_time() + seconds_max
+    # Reading the processor time is a system call, so it waits until as much has passed on the clock.
+    earliest, deadline = time.monotonic() + seconds_max, time.thread_time() + seconds_max
     try:
         # tree-sitter reports progress only when it reads through a callback.
         return parser.parse(
             lambda offset, _point: source[offset : offset + _CHUNK_BYTES],
-            progress_callback=lambda _offset, _has_error: time.thread_time() > deadline,
+            progress_callback=lambda _offset, _has_error: time.monotonic() > earliest and time.thread_time() > deadline,
         )
     except ValueError as error:
         raise ParseError(f"parsing the file as {language} took more than {seconds_max:g} s") from error
