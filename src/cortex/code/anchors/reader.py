@@ -4,7 +4,7 @@ import textwrap
 import time
 from collections.abc import Iterator
 from contextlib import suppress
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import NamedTuple
 
 from cortex.anchors import AnchorRecord
@@ -38,6 +38,7 @@ class UnitReader:
         self.view = workspace.view(self.tree, deadline=time.monotonic())
         self.opened = OpenedTree(workspace, self.view, target.folder)
         self._read_source = lru_cache(_CACHED_FILES_MAX)(lambda path: normalize_source(self.tree.read(path)))
+        self.list_former_units = lru_cache(_CACHED_FILES_MAX)(partial(workspace.units_of, self.tree))
         if len(self.tree.unindexed) <= EDITED_FILES_MAX:
             self.complete_index()
 
@@ -76,7 +77,7 @@ class UnitReader:
             for blob in self._list_blobs(record):
                 if (content := self.tree.read_blob(blob)) is None:
                     continue
-                for unit in self.workspace.units_of(self.tree, record.path, blob) or [_make_file_unit(blob)]:
+                for unit in self.list_former_units(record.path, blob) or [_make_file_unit(blob)]:
                     if (unit.qualified_name, unit.body_hash) == (record.name, record.body_hash):
                         return _cut_body(normalize_source(content), unit)
         return None

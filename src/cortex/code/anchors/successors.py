@@ -3,16 +3,18 @@
 import posixpath
 import re
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import pairwise
 
 from cortex.anchors import AnchorRecord
 from cortex.code.anchors.reader import PlacedUnit, UnitReader
 from cortex.code.answers.inquiry import is_anonymous
-from cortex.code.units import CALLABLE_KINDS, TYPE_KINDS, VARIABLE_KINDS
+from cortex.code.units import CALLABLE_KINDS, TYPE_KINDS, VARIABLE_KINDS, Unit
 
 # A score is the similarity of two bodies, from 0 to 1, plus a bonus for each part of the address that stayed.
 SCORE_MIN = 0.65
+# A unit of the same name with this score ends the search.
+SCORE_CERTAIN = 1.1
 SAME_QUALIFIED_NAME = 0.35
 SAME_NAME = 0.1
 SAME_FILE_NAME = 0.1
@@ -22,7 +24,8 @@ LEAD_MIN = 0.01
 # Shorter bodies, such as `pass` or `= 0`, are alike by chance.
 TOKEN_PAIRS_MIN = 8
 
-_COMPARED_FILES_MAX = 20
+_COMPARED_FILES_MAX = 12
+_SIZE_RATIO_MAX = 3
 _SEARCHED_WORDS_MAX = 30
 _TOKEN = re.compile(r"\w+|\S")
 _WORD = re.compile(r"[^\W\d]\w{2,}")
@@ -39,8 +42,13 @@ class SuccessorSearch:
 
     def find(self) -> PlacedUnit | None:
         """The one new unit that is clearly the cited one, renamed or moved."""
-        scored = ((self._score(placed), placed) for placed in self._list_candidates())
-        fitting = [(score, placed) for score, placed in scored if score >= SCORE_MIN and self._is_new(placed)]
+        named = map(PlacedUnit._make, self._reader.view.units_named(self._name) if self._name else ())
+        namesakes = (placed for placed in named if placed.unit.qualified_name == self._record.name)
+        return self._choose(namesakes, SCORE_CERTAIN) or self._choose(self._list_candidates(), SCORE_MIN)
+
+    def _choose(self, candidates: Iterable[PlacedUnit], score_min: float) -> PlacedUnit | None:
+        scored = ((self._score(placed), placed) for placed in candidates if self._is_new(placed))
+        fitting = [(score, placed) for score, placed in scored if score >= score_min]
         if not fitting:
             return None
         top, best = max(fitting, key=lambda one: one[0])
@@ -57,8 +65,12 @@ class SuccessorSearch:
         for path in sorted(changed | {record.path}):
             for unit in self._reader.list_units(path):
                 is_same = unit.body_hash == record.body_hash or (self._name and unit.name == self._name)
-                if unit.kind in kinds and not is_anonymous(unit) and (is_same or path in likeliest):
+                if unit.kind in kinds and (is_same or (path in likeliest and self._is_comparable(unit))):
                     yield PlacedUnit(path, unit)
+
+    def _is_comparable(self, unit: Unit) -> bool:
+        smaller, larger = sorted((len(self._body or ""), unit.end_byte - unit.start_byte))
+        return larger <= _SIZE_RATIO_MAX * smaller and not is_anonymous(unit)
 
     def _rank_files(self, changed: set[str]) -> list[str]:
         """The changed files that mention most of the body's rare words."""
@@ -94,11 +106,13 @@ class SuccessorSearch:
         record, reader, (path, unit) = self._record, self._reader, placed
         if not record.name:
             return path not in self._former_files
+        if path != record.path and self._former_files.get(path) == reader.tree.files[path]:
+            return False
         former = []
         if unit.qualified_name != record.name:
-            former += reader.workspace.units_of(reader.tree, record.path, record.blob)
+            former += reader.list_former_units(record.path, record.blob)
         if path in self._former_files and not (former and path == record.path):
-            former += reader.workspace.units_of(reader.tree, path, self._former_files[path].blob)
+            former += reader.list_former_units(path, self._former_files[path].blob)
         return all(other.qualified_name != unit.qualified_name for other in former)
 
 

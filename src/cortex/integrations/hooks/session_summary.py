@@ -35,12 +35,11 @@ REPEATED_SECRET_CHARS_MIN = 6
 
 
 class SessionSummary(Struct, frozen=True):
-    """The text of the fact, the beginnings of what was asked, and the files and commit subjects that may be kept."""
+    """The text of the fact, the beginnings of what was asked, and the files that may be kept."""
 
     content: str
     asked: list[str]
     files: list[str] = []
-    subjects: list[str] = []
 
 
 def summarize(title: str, happened: SessionLog, folder: Path) -> SessionSummary | None:
@@ -66,10 +65,7 @@ def summarize(title: str, happened: SessionLog, folder: Path) -> SessionSummary 
         content = _clean("\n".join([*parts, *outcome]))
         if token_count.count(content) <= EPISODE_TOKENS:
             break
-    public = (one for one in (*happened.commits.values(), *happened.quiet_commits) if not private.are_in(one))
-    return SessionSummary(
-        content, _asked(happened.prompts), files, [_short(one, EPISODE_COMMIT_CHARS) for one in public]
-    )
+    return SessionSummary(content, _asked(happened.prompts), files)
 
 
 def _redact_repeated_secrets(log: SessionLog) -> SessionLog:

@@ -1,10 +1,12 @@
 """Episodes and patterns are facts of those types, whose `meta` holds their parts under the name of the type."""
 
+import re
 from typing import Annotated, Any, Literal, TypeAlias, TypeVar
 
 import msgspec
 from msgspec import Meta, Struct
 
+from cortex.memory import kept_sessions
 from cortex.memory.model import Fact
 
 D = TypeVar("D", bound=Struct)
@@ -96,7 +98,23 @@ def read_episode(fact: Fact) -> Episode:
         "actor": fact.actor,
         "happened_at": fact.valid_from,
     }
-    return read_data(fact, Episode, **known) or Episode(task=fact.content, outcome="unknown", **known)
+    if episode := read_data(fact, Episode, **known):
+        return episode
+    if (fact.key or "").startswith(kept_sessions.KEY_PREFIX):
+        return Episode(**msgspec.structs.asdict(parse_session(fact.content)), **known)
+    return Episode(task=fact.content, outcome="unknown", **known)
+
+
+def parse_session(content: str) -> EpisodeData:
+    """The episode in the text that a hook saved. A commit is the only sign of success that needs no model to read."""
+    title, *lines = content.split("\n")
+    parts = {name: re.sub(r" and \d+ more$", "", text) for name, _, text in (line.partition(": ") for line in lines)}
+    subjects = re.sub(r"(^|, )[0-9a-f]{7,40} ", r"\1", parts.get(kept_sessions.COMMITS, ""))
+    return EpisodeData(
+        task=subjects or title,
+        outcome="success" if subjects else "unknown",
+        units=list(filter(None, parts.get(kept_sessions.FILES, "").split(", "))),
+    )
 
 
 def read_pattern(fact: Fact) -> PatternData:
