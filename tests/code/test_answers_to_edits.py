@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from cortex.code.answers.questions import AssessImpact, DescribeEdit, FindTests, ListUnits
+from cortex.code.answers.questions import AssessImpact, DescribeEdit, DrawCodeMap, FindTests, ListUnits
 from repositories import CodeHome, Repository
 
 BILLING = "def add_tax(amount):\n    return amount * 2\n\n\ndef charge(amount):\n    return add_tax(amount)\n"
@@ -103,3 +103,8 @@ def test_each_project_gets_the_command_of_its_test_runner(shop: Repository) -> N
         "go test ./api -run '^(TestPay)$'",
         "mvn test -Dtest=TillTest",
     ] == shop.ask(FindTests(name="pay")).commands
+
+
+def test_the_stored_map_follows_an_edit_and_its_undoing(repository: Repository) -> None:
+    for name in ("first", "second", "first"):
+        assert repository.write({"a.py": f"def {name}(): pass"}).ask(DrawCodeMap()).text.endswith(f"a.py: {name}")

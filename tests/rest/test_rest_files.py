@@ -13,6 +13,7 @@ import httpx2
 import pytest
 
 from cortex import limits
+from cortex.code.jobs import Job, TreeJob
 from cortex.mcp.output.json_schema import of_request
 from cortex.ops import file_fields
 from cortex.ops.catalog import OPERATIONS
@@ -73,7 +74,9 @@ def test_every_field_that_is_said_to_be_a_file_is_declared_as_one() -> None:
     said = {
         (operation.name, name)
         for operation in OPERATIONS
+        if not issubclass(operation.request, Job)  # their paths lie in a workspace, and nothing travels
         for name, schema in of_request(operation.request)["properties"].items()
+        if name not in TreeJob.__struct_fields__
         if schema.get("maxLength") == 4096 or schema.get("description", "").startswith(("File", "Folder", "Write"))
     }
 

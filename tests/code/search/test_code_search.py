@@ -259,3 +259,17 @@ def test_an_endless_match_stops_at_the_deadline(shop: Repository) -> None:
     hits = shop.ask(SearchCode(query='((identifier) @name (#match? @name "^(a+)+$"))', deadline_ms=400))
 
     assert (True, []) == (hits.partial, hits.results)
+
+
+@pytest.mark.parametrize(("change", "embedded_again"), [("", 0), (", text_version = 'old'", SHOP_TEXTS)])
+def test_vectors_outlive_a_version_of_the_index_unless_their_texts_change(
+    shop: Repository, embedder: RecordingEmbedder, change: str, embedded_again: int
+) -> None:
+    shop.ask(EmbedCode())
+    with closing(apsw.Connection(str(next(shop.home.settings.code_folder.glob("*/index.db"))))) as db:
+        db.set_busy_timeout(60_000)
+        db.execute(f"UPDATE state SET version = 'old'{change}")
+
+    shop.ask(EmbedCode())
+
+    assert SHOP_TEXTS + embedded_again == len(embedder.texts)

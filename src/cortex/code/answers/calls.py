@@ -6,6 +6,7 @@ from cortex.code.answers import questions
 from cortex.code.answers.impact import assess_impact, find_tests
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.lookup import find_code_units
+from cortex.code.answers.mentions import note_mentions
 from cortex.code.answers.results import CallReport, OutsideName, TypeHierarchy, UnitLocation
 from cortex.code.answers.steps import (
     UnitStep,
@@ -17,13 +18,15 @@ from cortex.code.answers.steps import (
     step_forward,
     walk_steps,
 )
-from cortex.code.answers.unused import find_doubtful_mentions, find_exemption
+from cortex.code.answers.unused import find_exemption
 from cortex.code.resolve.edges import CodeEdge
-from cortex.code.trees.model import name_some
 from cortex.code.units import MODULE_UNIT, TYPE_KINDS, UnitId
 
 # With more matches, the same possible callers would fill the answer many times over.
 _SEPARATE_MATCHES_MAX = 5
+# More possible callers than this are not looked for again for each of those matches.
+_REPEATED_GUESSES_MAX = 100
+_SHARED_GUESSES_NOTE = "A use that is possible for several matches is listed under the first. Name one for its own."
 
 
 def find_callers(inquiry: Inquiry, question: questions.FindCallers) -> CallReport:
@@ -114,8 +117,6 @@ def _report_callers(inquiry: Inquiry, units: list[UnitId], depth: int, limit: in
         for unit in units[:limit]:
             if unit.ordinal != MODULE_UNIT and (reason := find_exemption(inquiry, unit)):
                 inquiry.notes.append(f"{inquiry.locate(unit).address} may be called implicitly: {reason}.")
-            if files := find_doubtful_mentions(inquiry, unit):
-                inquiry.notes.append(f"Its name is used, on what seem to be other objects, in {name_some(files)}.")
     steps = walk_steps(
         inquiry, calls, lambda unit: step_back(inquiry, unit, inquiry.ask(inquiry.resolver.callers, unit)), depth
     )
@@ -134,16 +135,25 @@ def _list_uses(inquiry: Inquiry, units: Sequence[UnitId]) -> tuple[list[UnitStep
     calls: list[UnitStep] = []
     uses: list[UnitStep] = []
     guessed: set[tuple[str, int]] = set()
+    common: set[tuple[str, str, str | None]] = set()
     for unit in inquiry.until_deadline(expand_containers(inquiry, units) if files else units):
         if unit.ordinal == MODULE_UNIT:
             uses += step_back(inquiry, unit, inquiry.ask(resolver.importers, unit.path))
             continue
-        edges = inquiry.ask(resolver.callers, unit)
+        likeness = inquiry.get_unit(unit).name, inquiry.get_unit(unit).kind, inquiry.view.language(unit.path)
+        guesses = likeness not in common
+        edges = inquiry.ask(resolver.callers, unit, guesses=guesses)
         sites = {(edge.source.path, edge.line) for edge in edges}
-        others = [edge for edge in inquiry.ask(resolver.references, unit) if (edge.source.path, edge.line) not in sites]
+        references = inquiry.ask(resolver.references, unit, guesses=guesses)
+        others = [edge for edge in references if (edge.source.path, edge.line) not in sites]
         found = [*edges, *others]
+        if guesses and not found and not files:
+            note_mentions(inquiry, unit)
         if len(units) > _SEPARATE_MATCHES_MAX and not files:
             found = _drop_repeated_guesses(inquiry, found, guessed)
+            if sum(edge.certainty == "possible" for edge in edges) > _REPEATED_GUESSES_MAX:
+                common.add(likeness)
+                inquiry.notes.append(_SHARED_GUESSES_NOTE)
         is_call = {edge: edge.kind == "call" or (edge.source.path, edge.line) in sites for edge in found}
         calls += step_back(inquiry, unit, (edge for edge in found if is_call[edge]))
         uses += step_back(inquiry, unit, (edge for edge in found if not is_call[edge]))
@@ -154,9 +164,7 @@ def _drop_repeated_guesses(inquiry: Inquiry, edges: list[CodeEdge], guessed: set
     new = [edge for edge in edges if edge.certainty != "possible" or (edge.source.path, edge.line) not in guessed]
     guessed.update((edge.source.path, edge.line) for edge in new if edge.certainty == "possible")
     if len(new) < len(edges):
-        inquiry.notes.append(
-            "A use that is possible for several matches is listed under the first. Name one for its own."
-        )
+        inquiry.notes.append(_SHARED_GUESSES_NOTE)
     return new
 
 

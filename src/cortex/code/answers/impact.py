@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from cortex.code.answers.changes import UnitChange, find_dangling_uses, list_effective_changes, list_use_edges
 from cortex.code.answers.inquiry import Inquiry, file_unit
 from cortex.code.answers.lookup import find_code_units
+from cortex.code.answers.mentions import note_mentions
 from cortex.code.answers.questions import AssessImpact, FindTests
 from cortex.code.answers.results import CallReport, ChangeRisk, RelatedUnit, RiskLevel
 from cortex.code.answers.steps import (
@@ -43,6 +44,7 @@ class _Spread(NamedTuple):
     changes: list[UnitChange] | None
     dangling: list[UnitStep]
     steps: list[UnitStep]
+    has_unfollowed_mentions: bool = False
 
 
 def assess_impact(inquiry: Inquiry, question: AssessImpact) -> CallReport:
@@ -116,7 +118,8 @@ def _trace_spread(inquiry: Inquiry, name: str | None, depth: int) -> _Spread:
             importers = step_back(inquiry, unit, inquiry.ask(inquiry.resolver.importers, unit.path))
             first += [step for step in importers if step.site not in seen]
     steps = walk_steps(inquiry, spread.dangling + first, lambda unit: _list_further_users(inquiry, unit), depth)
-    return spread._replace(steps=steps)
+    mentioned = [] if steps else [unit for unit in spread.units or spread.origins if note_mentions(inquiry, unit)]
+    return spread._replace(steps=steps, has_unfollowed_mentions=bool(mentioned))
 
 
 def _list_uncommitted(inquiry: Inquiry) -> tuple[list[UnitChange], list[UnitStep]]:
@@ -183,6 +186,8 @@ def _select_tests(inquiry: Inquiry, spread: _Spread) -> list[UnitStep]:
     changed = [UnitStep(unit, "", "certain", "changed", unit.path, [], depth=0) for unit in spread.origins]
     tests, ends = [], set()
     for step in (*changed, *spread.steps):
+        if inquiry.get_unit(step.unit).name.startswith("bench("):  # test runners do not run JavaScript's benchmarks
+            continue
         if is_test_case(step.unit.path, inquiry.get_unit(step.unit)):
             tests.append(step)
         elif inquiry.locate(step.unit).address in followed:
@@ -254,7 +259,11 @@ def _judge_risk(
         (complexity >= _COMPLEXITY, 1, f"complexity {complexity}"),
         (tested, 0, f"reached by {counted(tested, 'test')}"),
         (not tested and spread.changes != [], int(bool(product)), "no test is known to reach it"),
-        (inquiry.partial or bool(inquiry.unparsed), 1, "not all code could be followed"),
+        (
+            inquiry.partial or bool(inquiry.unparsed) or spread.has_unfollowed_mentions,
+            1,
+            "not all code could be followed",
+        ),
     ]
     points = sum(weight for applies, weight, _ in findings if applies)
     level: RiskLevel = "high" if points >= _HIGH_RISK_POINTS else "medium" if points else "low"

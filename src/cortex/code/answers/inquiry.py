@@ -1,6 +1,7 @@
 """One question about one tree: its deadline, what its answer must disclose, and access to units and edges."""
 
 import posixpath
+import re
 import time
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
@@ -23,6 +24,9 @@ UNPARSED_FILES_MAX = 20
 # Broken files beyond this number are judged by what the index has of them, without being read.
 _SEARCHED_FILES_MAX = 50
 _CACHED_FILES_MAX = 8
+# These hold scripts that are not parsed, and that call into the tree's JavaScript and TypeScript.
+_COMPONENT_FILE = re.compile(r"\.(vue|svelte|astro)$")
+_SCRIPT_LANGUAGES = ("javascript", "typescript", "tsx")
 
 
 class Inquiry:
@@ -124,6 +128,12 @@ class Inquiry:
                 inside.add(ordinal)
         return [UnitId(root.path, ordinal) for ordinal in sorted(inside)]
 
+    def list_paths(self, pattern: re.Pattern[str]) -> list[str]:
+        """The paths of the tree in which the pattern occurs."""
+        if pattern not in self.view.memo:
+            self.view.memo[pattern] = sorted(filter(pattern.search, self.view.files))
+        return list(self.view.memo[pattern])
+
     def list_broken(self) -> dict[str, str]:
         """The files with code that the index lacks, each with the reason."""
         broken = {file.path: file.reason.replace("_", " ") for file in self.view.skipped()}
@@ -150,6 +160,14 @@ class Inquiry:
         for unit in units:
             if not self.has_edges(unit.path):
                 self.unparsed[unit.path] = f"calls are not followed in {self.view.language(unit.path) or 'this format'}"
+        self._check_components([unit for unit in units if self.view.language(unit.path) in _SCRIPT_LANGUAGES])
+
+    def _check_components(self, units: Collection[UnitId]) -> None:
+        names = {(self.get_unit(unit).name or _get_stem(unit.path)).encode(errors="replace") for unit in units}
+        for path in self.until_deadline(self.list_paths(_COMPONENT_FILE) if names else ()):
+            content = self.view.read_file(path) or b""
+            if any(name in content for name in names):
+                self.unparsed[path] = "contains the name; its script is not followed"
 
 
 def file_unit(path: str) -> UnitId:

@@ -7,8 +7,11 @@ mentions its name and either imports something named like the definition's file 
 import posixpath
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from functools import cache
 from typing import NamedTuple
+
+import msgspec
 
 from cortex import token_count
 from cortex.code.answers.inquiry import Inquiry
@@ -18,6 +21,7 @@ from cortex.code.answers.results import CodeMap
 from cortex.code.answers.testing import is_test_code
 from cortex.code.answers.text import escape_line, join_some
 from cortex.code.form import keys
+from cortex.code.index import rankings
 from cortex.code.trees import paths
 from cortex.code.units import MODULE_UNIT, TYPE_KINDS, Unit
 from cortex.quoting import label
@@ -45,11 +49,7 @@ def draw_map(inquiry: Inquiry, question: DrawCodeMap) -> CodeMap:
     if not files:
         return inquiry.answer(CodeMap, text="")
     primary = [path for path in files if not is_test_code(path) and _SECONDARY_FOLDERS.isdisjoint(path.split("/"))]
-    landmarks = inquiry.view.memo.get(draw_map) if question.path is None else None
-    if landmarks is None:
-        landmarks = _rank_definitions(inquiry, primary or files)
-        if question.path is None and not inquiry.partial:
-            inquiry.view.memo[draw_map] = landmarks
+    landmarks = (_load_ranking if question.path is None else _rank_definitions)(inquiry, primary or files)
     languages = Counter(map(inquiry.view.language, files)).most_common(4)
     lines = [
         escape_line(f"Code map of {inquiry.view.info.describe()}{'; partial' * inquiry.partial}"),
@@ -62,6 +62,20 @@ def draw_map(inquiry: Inquiry, question: DrawCodeMap) -> CodeMap:
             room -= tokens
     lines += _describe_landmarks(landmarks, question.max_tokens - token_count.count("\n".join(lines)) - 1)
     return inquiry.answer(CodeMap, text=token_count.cut("\n".join(lines), question.max_tokens - 1))
+
+
+def _load_ranking(inquiry: Inquiry, files: Sequence[str]) -> list[_Landmark]:
+    """The ranking of the whole tree, which all trees of the same content share."""
+    view = inquiry.view
+    # The count of parsed files tells apart the states of one revision: half indexed, or with another size limit.
+    revision = f"{view.tree.revision}:{len(view.sources)}"
+    if stored := rankings.read_ranking(view.db, revision):
+        with suppress(msgspec.DecodeError):  # a damaged row is replaced below
+            return msgspec.msgpack.decode(stored, type=list[_Landmark])
+    landmarks = _rank_definitions(inquiry, files)
+    if not inquiry.partial and not view.tree.unindexed:
+        rankings.store_ranking(view.db, revision, msgspec.msgpack.encode(landmarks))
+    return landmarks
 
 
 def _describe_folders(files: Sequence[str], primary: Sequence[str]) -> Iterator[str]:

@@ -189,8 +189,9 @@ def _format_calls(report: CallReport) -> Iterator[str]:
         yield from _format_impact(report)
         return
     # The counts decide, since a face may have shortened the lists.
-    if not report.edges.total and report.mode == "callers" and report.notes:
-        yield f"Nothing in this tree is known to call {_name_units(report.units)}."
+    if not report.edges.total and report.mode != "callees" and report.notes and not (report.partial or report.unparsed):
+        verb = "call" if report.mode == "callers" else "use"
+        yield f"Nothing in this tree is known to {verb} {_name_units(report.units)}."
     elif not report.edges.total:
         yield _say_none(report, f"{report.mode} of {_name_units(report.units)}")
     elif len(report.units) > 1:

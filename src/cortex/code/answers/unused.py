@@ -6,11 +6,12 @@ from collections.abc import Iterator
 
 from cortex.code.answers.inquiry import Inquiry, is_anonymous
 from cortex.code.answers.lookup import find_code_files
+from cortex.code.answers.mentions import UNFOLLOWED_FILE, find_code_mentions
 from cortex.code.answers.questions import FindUnused
 from cortex.code.answers.results import UnusedReport
 from cortex.code.answers.testing import is_test_case, is_test_code
 from cortex.code.resolve.edges import CodeEdge
-from cortex.code.units import CALLABLE_KINDS, TYPE_KINDS, UnitId
+from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, TYPE_KINDS, UnitId
 from cortex.syntax.decoding import decode_source
 
 # A name that this many files mention for each file that defines it is taken as used, without resolving them all.
@@ -29,9 +30,6 @@ _INERT_DECORATOR = re.compile(
 _INERT_BASE = re.compile(r"\b(object|ABC|Generic|Protocol|NamedTuple|TypedDict|\w*Enum|\w*Exception|Clone|Copy)$")
 # Where any name can be imported, being public says nothing about use from outside.
 _WITHOUT_EXPORTS = {"python", "ruby"}
-_CONFIGURATION = re.compile(
-    r"\.(toml|cfg|ini|ya?ml|xml|xaml|html|vue|svelte|astro|erb|jinja2?|j2|sh)$|(Proc|Docker)file$"
-)
 _WORD = re.compile(r"\w+")
 # "charge", "billing.charge", "name = billing:charge" and Ruby's :charge; not a sentence.
 _QUOTED_NAME = re.compile(r"""["'](?:[\w-]+ ?= ?)?(?:\w+[.:#@/]+)*(\w+)["']|[ (\[]:(\w+)""")
@@ -59,9 +57,9 @@ def find_unused(inquiry: Inquiry, question: FindUnused) -> UnusedReport:
             continue
         elif name in named or name.startswith(prefixes):
             exempt["named in a string, configuration or unparsed file"] += 1
-        elif find_doubtful_mentions(inquiry, unit):
-            exempt["a method of its name is used"] += 1
-        else:
+        elif any(find_code_mentions(inquiry, unit)):
+            exempt["its name occurs in other code"] += 1
+        elif not inquiry.partial:
             unused.append(unit)
             covered.update(inquiry.list_members(unit))
     exports = {unit for unit in unused if _is_exported(inquiry, unit)}
@@ -89,19 +87,9 @@ def find_exemption(inquiry: Inquiry, unit_id: UnitId) -> str | None:
         return "called by the language"
     if not all(map(_INERT_DECORATOR.match, unit.decorators)):
         return "decorated"
+    if inquiry.list_units(unit_id.path)[unit.parent or MODULE_UNIT].signature.startswith("declare "):
+        return "declares part of another module"
     return _find_inherited_exemption(inquiry, unit_id)
-
-
-def find_doubtful_mentions(inquiry: Inquiry, unit_id: UnitId) -> list[str]:
-    """The files that use the name of a method that no other class of the tree has.
-
-    The resolver gives no edge where it takes the receiver for a library's object, but a library can return ours.
-    """
-    unit = inquiry.get_unit(unit_id)
-    if unit.kind not in ("method", "property"):
-        return []
-    namesakes = {inquiry.get_unit(other).qualified_name for other in inquiry.find_named(unit.name)}
-    return inquiry.view.files_mentioning(unit.name) if len(namesakes) == 1 else []
 
 
 def _find_inherited_exemption(inquiry: Inquiry, unit_id: UnitId) -> str | None:
@@ -181,7 +169,7 @@ def _scan_texts(inquiry: Inquiry) -> tuple[set[str], tuple[str, ...]]:
     defined, named, prefixes = set(view.unit_names()), set[str](), set[str]()
     for path in inquiry.until_deadline(view.files):
         is_code = inquiry.has_edges(path)
-        if not is_code and not _CONFIGURATION.search(path):
+        if not is_code and not UNFOLLOWED_FILE.search(path):
             continue
         text = decode_source(view.read_file(path) or b"")
         if is_code and path not in broken:

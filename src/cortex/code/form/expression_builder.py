@@ -98,6 +98,7 @@ class ExpressionBuilder:
 
         The keyword `""` spreads a mapping. With the kinds `iterate`, `enter` and `raise`, `callee` is the object that
         is looped over, entered or raised. An `operator` is a call that gives an edge only to a method in the tree.
+        Two kinds give no edge: `result` is what the callee returns, and `type_of` is any value of the callee's type.
         """
         call = ex.CallExpr(callee, self.scope_index, node.start_point[0] + 1, tuple(arguments), tuple(keywords), kind)
         if keywords:

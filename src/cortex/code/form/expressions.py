@@ -19,7 +19,7 @@ TRAILING_ARGUMENT = "<last>"
 # The member of a class in which those are looked up that it lacks.
 FORWARD = "<forward>"
 
-CallKind = Literal["call", "decorate", "iterate", "enter", "raise", "operator"]
+CallKind = Literal["call", "decorate", "iterate", "enter", "raise", "operator", "result", "type_of"]
 
 
 class Expression(Struct, tag_field="op", array_like=True, omit_defaults=True, gc=False):

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import apsw
 
+from cortex.code.index.vector_rescue import keep_vectors
 from cortex.code.storage import BUSY_TIMEOUT_MS, hold_lock, identify_file, transaction
 from cortex.db.connect import create_file, enable_wal, integer
 from cortex.errors import Corrupt
@@ -15,13 +16,15 @@ from cortex.errors import Corrupt
 INDEX_FILE_NAME = "index.db"
 
 _PACKAGE = Path(__file__).parents[2]
-# The files that decide what is stored for a blob.
+# The files that decide which text is embedded for a unit.
+_TEXT_FILES = ("code/search/documents.py", "code/search/terms.py")
+# The files that decide what is stored.
 _DERIVING_FILES = (
     "code/index/schema.sql",
     "code/index/derive.py",
     "code/index/names.py",
-    "code/search/documents.py",
-    "code/search/terms.py",
+    *_TEXT_FILES,
+    "code/answers/overview.py",
     "code/units.py",
     "code/form/*.py",
     "code/languages/**/*.py",
@@ -91,7 +94,8 @@ class IndexFile:
             self._connect()
             self._identity = identify_file(self.path)
             if self._read_generation() is None:
-                self._create_tables()
+                with keep_vectors(lambda: self.db, _hash_files(_TEXT_FILES)):
+                    self._create_tables()
             self.db.execute(_PRAGMAS).fetchall()
             self.generation = integer(self.db, "SELECT generation FROM state")
 
@@ -116,18 +120,25 @@ class IndexFile:
         enable_wal(self.db, BUSY_TIMEOUT_MS)
         with transaction(self.db):
             self.db.execute(Path(__file__).with_name("schema.sql").read_text(encoding="utf-8"))
-            self.db.execute("INSERT INTO state VALUES (?, random(), unixepoch())", (compute_version(),))
+            versions = compute_version(), _hash_files(_TEXT_FILES)
+            self.db.execute("INSERT INTO state VALUES (?, ?, random(), unixepoch())", versions)
 
 
 @cache
 def compute_version() -> str:
     """A checksum of the code and the grammars that fill the index, so that no change to them can go unnoticed."""
-    digest = hashlib.sha256()
-    for pattern in _DERIVING_FILES:
-        for file in sorted(_PACKAGE.glob(pattern)):
-            digest.update(file.read_bytes())
+    digest = hashlib.sha256(_hash_files(_DERIVING_FILES).encode())
     spec = importlib.util.find_spec("tree_sitter")
     if spec and spec.origin:
         for distribution in sorted(Path(spec.origin).parents[1].glob("tree_sitter*.dist-info")):
             digest.update(distribution.name.encode())
+    return digest.hexdigest()
+
+
+@cache
+def _hash_files(patterns: tuple[str, ...]) -> str:
+    digest = hashlib.sha256()
+    for pattern in patterns:
+        for file in sorted(_PACKAGE.glob(pattern)):
+            digest.update(file.read_bytes())
     return digest.hexdigest()

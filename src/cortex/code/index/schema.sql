@@ -1,8 +1,10 @@
 -- All of this is derived. The file is emptied when this schema or the code that fills it changes.
 
 -- `generation` changes when blobs are deleted, which tells other processes to drop the row ids that they hold.
+-- Vectors outlive a change of `version` as long as `text_version` stays.
 CREATE TABLE state (
     version      TEXT NOT NULL,
+    text_version TEXT NOT NULL,
     generation   INTEGER NOT NULL,
     collected_at INTEGER NOT NULL
 ) STRICT;
@@ -58,6 +60,13 @@ CREATE TABLE entry (
     previous TEXT,
     PRIMARY KEY (tree, path)
 ) STRICT, WITHOUT ROWID;
+
+-- See rankings.py.
+CREATE TABLE ranking (
+    id          INTEGER PRIMARY KEY,
+    revision    TEXT NOT NULL UNIQUE,
+    definitions BLOB NOT NULL
+) STRICT;
 
 -- Search; see search/DESIGN.md. `records` has one record of fixed size for each unit.
 CREATE TABLE search_blob (

@@ -46,7 +46,7 @@ MARKUP_BYTES_MAX = 256 * 1024
 # Their macros look like syntax errors too often for a search for broken statements to pay.
 _PREPROCESSED = ("c", "cpp")
 # Here any error may come from an unclosed string far above it.
-_MULTILINE_STRINGS = ("ruby", "php")
+_MULTILINE_STRINGS = ("java", "rust", "ruby", "php")
 
 
 class LanguageSupport(NamedTuple):

@@ -29,9 +29,9 @@ FOLLOWED_CANDIDATES_MAX = 12
 STAND_IN_EDGES_MAX = 50
 
 
-def find_caller_edges(solver: Solver, definition: Definition) -> Iterator[CodeEdge]:
+def find_caller_edges(solver: Solver, definition: Definition, guesses: bool = True) -> Iterator[CodeEdge]:
     """The calls of a function, or the instantiations of a class."""
-    finder = _CallerFinder(solver, definition)
+    finder = _CallerFinder(solver, definition, guesses)
     with solver.without_parameters():
         yield from finder.link_candidates()
     yield from finder.follow_parameters()
@@ -42,9 +42,9 @@ def find_caller_edges(solver: Solver, definition: Definition) -> Iterator[CodeEd
 class _CallerFinder:
     """The three steps of one question."""
 
-    def __init__(self, solver: Solver, definition: Definition) -> None:
+    def __init__(self, solver: Solver, definition: Definition, guesses: bool) -> None:
         self.solver, self.definition = solver, definition
-        self.search = CallSearch(solver, definition, thorough=True)
+        self.search = CallSearch(solver, definition, thorough=True, guesses=guesses)
         self._followed_max = FOLLOWED_CANDIDATES_MAX if solver.level else 0
         self._postponed_named: list[Site] = []
         self._postponed_indirect: list[Site] = []
@@ -94,7 +94,7 @@ class _CallerFinder:
         is_function = search.named == [definition] and isinstance(definition, v.FunctionValue)
         if not self._has_callers or (is_function and not (search.flow.is_complete and self._has_indirect_callers)):
             yield from _link_handovers(search, has_callers=self._has_callers)
-        if self._has_callers:
+        if self._has_callers or not search.guesses:
             return
         for site in ([] if search.escapes else self._unresolved_indirect + search.doubtful_escapes)[
             :STAND_IN_EDGES_MAX

@@ -2,7 +2,10 @@
 
 from collections.abc import Iterator
 
+from msgspec.structs import replace
+
 from cortex.code.form import expressions as ex
+from cortex.code.resolve.call_edges import SiteLinker
 from cortex.code.resolve.edges import Certainty, CodeEdge, EdgeKind
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.bindings import assigned_expression
@@ -10,17 +13,22 @@ from cortex.code.resolve.evaluate.call_sites import Definition, find_definition_
 from cortex.code.resolve.evaluate.functions import evaluate_bindings
 from cortex.code.resolve.evaluate.names import NamedExpression, look_up
 from cortex.code.resolve.evaluate.solver import Site, Solver
+from cortex.code.resolve.evaluate.targets import find_targets
 from cortex.code.resolve.hierarchy import may_dispatch, may_replace_member
 from cortex.code.units import UnitId
 
 _REEXPORTS_MAX = 20
 
 
-def find_reference_edges(solver: Solver, unit: UnitId, definition: Definition | None) -> Iterator[CodeEdge]:
+def find_reference_edges(
+    solver: Solver, unit: UnitId, definition: Definition | None, guesses: bool = True
+) -> Iterator[CodeEdge]:
     """The references to a function or class, or, without a `definition`, to a variable."""
     declared = solver.form(unit.path).unit(unit.ordinal)
     for path, index in (
-        find_definition_uses(solver, definition) if definition else find_uses(solver, unit.path, declared.name)
+        find_definition_uses(solver, definition, guesses=guesses)
+        if definition
+        else find_uses(solver, unit.path, declared.name)
     ):
         use = solver.form(path).expression(index)
         assert isinstance(use, NamedExpression)
@@ -30,12 +38,36 @@ def find_reference_edges(solver: Solver, unit: UnitId, definition: Definition | 
             if definition
             else _rate_variable(solver, found, (unit.path, declared.expression))
         )
+        if (
+            certainty == "certain"
+            and definition
+            and (chosen := _link_overload(solver, (path, index), definition)) is not None
+        ):
+            yield from (replace(edge, target=unit) for edge in chosen)
+            continue
         if certainty is None and use.name == declared.name and _is_doubtful(solver, path, use, found, definition):
             certainty = "possible"
         if certainty is not None:
             yield CodeEdge(
                 solver.unit_id(path, use.scope), unit, use.line, certainty, _classify(solver, path, index, use)
             )
+
+
+def _link_overload(solver: Solver, use: Site, definition: Definition) -> list[CodeEdge] | None:
+    """A name means all its overloads, but a call only those that fit. None where no call makes that choice."""
+    (path, index), form = use, solver.form(use[0])
+    if not (solver.rules(path).overloads and isinstance(definition, v.FunctionValue)):
+        return None
+    for consumer in form.consumers(index):
+        call = form.expression(consumer)
+        if isinstance(call, ex.CallExpr) and call.callee == index and call.kind == "call":
+            targets = find_targets(solver, path, consumer)
+            names = {solver.scope(one).name for one in targets if isinstance(one, v.FunctionValue)}
+            if solver.scope(definition).name in names:
+                return list(
+                    map(SiteLinker(solver, (path, consumer)).link_entered, select_definition(targets, definition))
+                )
+    return None
 
 
 def _is_doubtful(

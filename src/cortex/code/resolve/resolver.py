@@ -33,6 +33,7 @@ class Resolver:
 
     `level` is how many times a parameter is followed to the arguments of its callers. `deadline` is a reading of
     `time.monotonic`; past it, an answer holds what was found so far, and asking again goes on from there.
+    Without `guesses`, uses on unknown receivers may be left out: they are the same for all methods of one name.
     """
 
     def __init__(
@@ -41,9 +42,9 @@ class Resolver:
         self._solver = Solver(tree, rules_for, EVALUATORS, cache)
         self._lock = threading.Lock()
 
-    def callers(self, unit: UnitId, level: int = 1, *, deadline: float | None = None) -> EdgeList:
+    def callers(self, unit: UnitId, level: int = 1, *, guesses: bool = True, deadline: float | None = None) -> EdgeList:
         """The calls of a function or property, or the instantiations of a class."""
-        return self._answer(_ask_of_definition, (unit, find_caller_edges), deadline, level)
+        return self._answer(_find_callers, (unit, guesses), deadline, level)
 
     def callees(self, unit: UnitId, level: int = 1, *, deadline: float | None = None) -> EdgeList:
         """The calls in a unit and in its lambdas."""
@@ -53,11 +54,11 @@ class Resolver:
         """The calls in all units of a file."""
         return self._answer(_find_file_calls, (path, True), deadline, level)
 
-    def references(self, unit: UnitId, *, deadline: float | None = None) -> EdgeList:
+    def references(self, unit: UnitId, *, guesses: bool = True, deadline: float | None = None) -> EdgeList:
         """The places that name a unit, calls included; for a file, its importers."""
         if unit.ordinal == MODULE_UNIT:
             return self.importers(unit.path, deadline=deadline)
-        return self._answer(_find_references, (unit,), deadline)
+        return self._answer(_find_references, (unit, guesses), deadline)
 
     def bases(self, unit: UnitId, *, deadline: float | None = None) -> EdgeList:
         """Edges from a class to its direct bases and interfaces."""
@@ -175,17 +176,21 @@ def _find_running_unit(solver: Solver, unit: UnitId) -> UnitId:
 def _ask_of_definition(
     solver: Solver, unit: UnitId, find: Callable[[Solver, Definition], Iterator[CodeEdge]]
 ) -> Iterable[CodeEdge]:
+    definition = _find_definition(solver, unit)
+    return find(solver, definition) if definition else ()
+
+
+def _find_callers(solver: Solver, unit: UnitId, guesses: bool) -> Iterable[CodeEdge]:
     if definition := _find_definition(solver, unit):
-        return find(solver, definition)
+        return find_caller_edges(solver, definition, guesses)
     # A variable may hold a function, and then the calls that name it are its callers.
-    references = _find_references(solver, unit) if find is find_caller_edges else ()
-    return (edge for edge in references if edge.kind == "call")
+    return (edge for edge in _find_references(solver, unit, guesses) if edge.kind == "call")
 
 
-def _find_references(solver: Solver, unit: UnitId) -> Iterable[CodeEdge]:
+def _find_references(solver: Solver, unit: UnitId, guesses: bool) -> Iterable[CodeEdge]:
     if not MODULE_UNIT < unit.ordinal < solver.form(unit.path).unit_count:
         return ()
-    return find_reference_edges(solver, unit, _find_definition(solver, unit))
+    return find_reference_edges(solver, unit, _find_definition(solver, unit), guesses)
 
 
 def _find_unit_calls(solver: Solver, unit: UnitId) -> Iterable[CodeEdge]:

@@ -64,6 +64,8 @@ class LanguageRules:
     implicit_extensions: ClassVar[bool] = False
     # Functions of one name coexist, and a call picks among them by the number and types of its arguments.
     overloads: ClassVar[bool] = False
+    # Of the bases that have a member, the one at the least depth counts, whatever their order.
+    nearest_base_wins: ClassVar[bool] = False
     # A name can be used above its definition.
     hoisting: ClassVar[bool] = True
     # A declared type is final: bodies are not read for a result, nor subclasses for a missing member.

@@ -19,9 +19,9 @@ def insert_documents(tx: Tx, blob: int, documents: BlobDocuments) -> None:
 
 def delete_documents(tx: Tx, blobs: Iterable[int]) -> None:
     """Delete the documents of blobs, and the vectors that no other blob needs."""
-    unused: set[int] = set()
+    unused = {key for (key,) in tx.execute("SELECT key FROM text_vector")}
     for blob in blobs:
-        unused.update(_list_keys(tx.execute("DELETE FROM search_blob WHERE blob = ? RETURNING records", (blob,)).get))
+        tx.execute("DELETE FROM search_blob WHERE blob = ?", (blob,))
         tx.execute("DELETE FROM word WHERE rowid >= ? AND rowid < ?", (blob << ORDINAL_BITS, blob + 1 << ORDINAL_BITS))
     for (records,) in tx.execute("SELECT records FROM search_blob"):
         unused.difference_update(_list_keys(records))
@@ -74,5 +74,5 @@ def read_generation(db: Tx) -> int:
     return integer(db, "SELECT generation FROM state")
 
 
-def _list_keys(records: bytes | None) -> list[int]:
-    return [record[0] for record in UNIT_RECORD.iter_unpack(records or b"")]
+def _list_keys(records: bytes) -> list[int]:
+    return [record[0] for record in UNIT_RECORD.iter_unpack(records)]

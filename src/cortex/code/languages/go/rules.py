@@ -33,6 +33,7 @@ class GoRules(LanguageRules):
     family = "go"
     constructors = ()
     static_types = True
+    nearest_base_wins = True
     exports_wildcards = False
     items_are_attributes = True
     vague_types = frozenset({"any", "comparable", "error"})

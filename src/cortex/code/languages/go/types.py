@@ -23,7 +23,10 @@ class GoTypeLowering(ExpressionLowering):
     on_qualified_type = on_type_identifier
 
     def on_generic_type(self, node: Node) -> int:
-        return self.builder.instance(self.lower_type_name(node), self.lower_each(node.children[-1]))
+        name, arguments = self.text(node.children[0]), self.lower_each(node.children[-1])
+        if name in ("iter.Seq", "iter.Seq2") and arguments:  # `range` reads them like a map
+            return self.builder.collection("map", arguments[-1], arguments[0])
+        return self.builder.instance(self.lower_type_name(node), arguments)
 
     def on_slice_type(self, node: Node) -> int:
         return self.builder.collection("slice", self.lower_last(node))

@@ -107,6 +107,9 @@ class JavaScriptDeclarationLowering(JavaScriptBindingLowering):
         if value is not None and value.type == "object_type" and not find_children(value, "index_signature"):
             self.on_class_declaration(node)
             return
+        for parameter in code_children(node.child_by_field_name("type_parameters")):
+            self.lower_field(parameter, "constraint")
+            self.lower_field(parameter, "value")
         aliased, statement = self.builder.type_of(self.lower(value)), find_statement(node)
         with self.merging(self.text(name)):
             self._describe(self.builder.variable("type", self.text(name), aliased, statement, name), statement)

@@ -26,7 +26,10 @@ class JavaScriptTypeLowering(ExpressionLowering):
     """The handlers for types."""
 
     on_type_annotation = on_parenthesized_type = on_readonly_type = on_optional_type = Lowering.lower_last
-    on_constraint = on_literal_type = on_type_query = Lowering.lower_last
+    on_constraint = on_literal_type = Lowering.lower_last
+
+    def on_type_query(self, node: Node) -> int:
+        return self.builder.call(self.lower_last(node), [], node, kind="type_of")
 
     def on_type_identifier(self, node: Node) -> int:
         return self._lower_named_type(self.text(node), node)
@@ -74,6 +77,9 @@ class JavaScriptTypeLowering(ExpressionLowering):
             is_method = member.child_by_field_name("parameters")
             value = self.on_function_type(member) if is_method else self.lower_field(member, "type")
             if member.type == "index_signature":
+                for keys in find_children(member, "mapped_type_clause"):
+                    self.lower_field(keys, "type")
+                    self.lower_field(keys, "alias")
                 return self.builder.collection("Record", value, OPAQUE)
             pairs.append((self.builder.constant("string", self.field_text(member, "name")), value))
         return self.builder.mapping("Object", pairs)
@@ -103,6 +109,8 @@ class JavaScriptTypeLowering(ExpressionLowering):
             return self.builder.collection(name, arguments[0])
         if name in MAPPING_TYPES:
             return self.builder.collection(name, arguments[-1], arguments[0])
+        if name == "ReturnType":
+            return self.builder.call(arguments[0], [], node, kind="result")
         if name == "InstanceType":
             return self.builder.instance(arguments[0])
         return self.builder.instance(self.lower_dotted_name(name, node, is_type=True), arguments)

@@ -31,7 +31,8 @@ JVM = StandardLibrary(
     results={
         "subject": """.stream .parallelStream .filter .filterNot .filterNotNull .sorted .sortedBy .distinct .limit .skip
             .peek .findFirst .findAny .iterator .reversed .subList .take .drop .onEach .orEmpty .toMutableMap
-            java.util.Objects.requireNonNull java.util.Arrays.stream requireNotNull checkNotNull""",
+            java.util.Objects.requireNonNull java.util.Arrays.stream requireNotNull checkNotNull Objects.requireNonNull
+            Arrays.stream""",
         "one_element": """.next .orElse .orElseGet .orElseThrow .poll .pop .getFirst .getLast .first .last .single .find
             .firstOrNull .lastOrNull .singleOrNull .maxByOrNull .minByOrNull .removeLast .removeFirst""",
         "one_value": ".get .getOrDefault .getOrNull .getOrPut .getOrElse .computeIfAbsent",

@@ -62,20 +62,34 @@ def is_local(solver: Solver, definition: Definition) -> bool:
     return scope.name.startswith("<lambda") or (parent.kind == "function" and scope.name in parent.bindings)
 
 
-def find_uses(solver: Solver, path: str, name: str) -> Iterator[Site]:
-    """The expressions of the tree that spell a name or one of its aliases, those of the file `path` first."""
+def find_uses(solver: Solver, path: str, name: str, *, guesses: bool = True) -> Iterator[Site]:
+    """The expressions of the tree that spell a name or one of its aliases, those of the file `path` first.
+
+    Without `guesses`, other files' uses on an unknown receiver are left out, unless arguments can tell namesakes apart.
+    """
     for alias in list_aliases(solver, path, name):
         for file in dict.fromkeys([path, *solver.files_mentioning(alias, path)]):
             solver.check_deadline()
-            for index in solver.form(file).uses(alias):
+            wants_all = guesses or file == path or solver.rules(path).overloads
+            for index in solver.form(file).uses(alias) if wants_all else _list_traceable_uses(solver, file, alias):
                 yield file, index
 
 
-def find_definition_uses(solver: Solver, definition: Definition) -> Iterator[Site]:
+@structure_query
+def _list_traceable_uses(solver: Solver, path: str, name: str) -> tuple[int, ...]:
+    uses = [(index, solver.form(path).expression(index)) for index in solver.form(path).uses(name)]
+    return tuple(
+        index
+        for index, use in uses
+        if not (isinstance(use, ex.AttributeExpr) and solver.evaluate(path, use.owner) <= v.UNKNOWNS)
+    )
+
+
+def find_definition_uses(solver: Solver, definition: Definition, *, guesses: bool = True) -> Iterator[Site]:
     """The expressions that may name a function or class."""
     scope, form = solver.scope(definition), solver.form(definition.path)
     if not is_local(solver, definition):
-        return find_uses(solver, definition.path, scope.name)
+        return find_uses(solver, definition.path, scope.name, guesses=guesses)
     parent = form.scope(scope.parent or 0)
     return ((definition.path, use) for use in form.uses(scope.name) if parent.start <= use < parent.end)
 
@@ -88,7 +102,8 @@ class CallSearch:
     serves to evaluate a parameter is not `thorough`.
     """
 
-    def __init__(self, solver: Solver, definition: Definition, *, thorough: bool) -> None:
+    def __init__(self, solver: Solver, definition: Definition, *, thorough: bool, guesses: bool = True) -> None:
+        self.guesses = guesses
         self.thorough = thorough
         self.solver = solver
         self.definition = definition
@@ -123,7 +138,7 @@ class CallSearch:
         ignored = (ex.ImportExpr, ex.NameExpr) if needs_owner else (ex.ImportExpr,)
         if not is_accessor:
             self.flow.add(definition.path, scope.start)
-        for path, use in find_definition_uses(solver, definition):
+        for path, use in find_definition_uses(solver, definition, guesses=self.guesses):
             form = solver.form(path)
             if isinstance(form.expression(use), ignored):
                 continue

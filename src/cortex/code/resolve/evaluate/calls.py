@@ -27,6 +27,11 @@ def evaluate_call(solver: Solver, path: str, index: int, call: ex.CallExpr) -> V
         return unite([_enter_context(solver, one) for one in callees])
     if call.kind in ("iterate", "raise"):
         return callees
+    if call.kind == "type_of":
+        return frozenset(
+            v.SignatureValue((), _call_function(solver, path, call, one)) if isinstance(one, v.FunctionValue) else one
+            for one in callees
+        )
     callees = choose_overloads(solver, path, call, callees)
     wrapped = [one for one in callees if isinstance(one, v.FunctionValue) and one.role != "direct"]
     if wrapped and solver.level:

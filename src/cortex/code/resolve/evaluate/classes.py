@@ -101,6 +101,11 @@ def list_ancestors(solver: Solver, cls: ClassValue) -> tuple[AbstractValue, ...]
     order: list[AbstractValue] = [cls]
     if len(lines) == 1:
         order += [one for one in lines[0] if one != cls]
+    elif solver.rules(cls.path).nearest_base_wins:
+        inherited = {one for line in lines for one in line}
+        for ancestor in order:
+            if isinstance(ancestor, ClassValue):
+                order.extend([one for one in list_bases(solver, ancestor) if one in inherited and one not in order])
     else:
         lines.append(bases)
         while lines := [rest for line in lines if (rest := [one for one in line if one != order[-1]])]:

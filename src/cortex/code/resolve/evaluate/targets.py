@@ -30,6 +30,8 @@ def find_targets(solver: Solver, path: str, index: int) -> Values:
     if isinstance(call, ex.NameExpr | ex.AttributeExpr | ex.StoreExpr):
         return _find_accessors(solver, path, index, call)
     assert isinstance(call, ex.CallExpr)
+    if call.kind in ("result", "type_of"):
+        return NOTHING
     callees = solver.evaluate(path, call.callee)
     if call.kind in ("iterate", "enter", "raise"):
         return unite([_find_implicit_targets(solver, call.kind, one) for one in callees]) | (

@@ -1,0 +1,84 @@
+"""A check of the text before an answer says that nothing uses a unit. It catches what the resolver cannot follow."""
+
+import re
+from collections.abc import Iterator
+from itertools import chain, islice
+
+from cortex.code.answers.inquiry import Inquiry
+from cortex.code.search import rows
+from cortex.code.search.terms import list_terms
+from cortex.code.units import MODULE_UNIT, UnitId
+from cortex.syntax.decoding import decode_source
+
+# Configuration, templates, and languages whose calls are not followed.
+UNFOLLOWED_FILE = re.compile(
+    r"\.(toml|cfg|ini|ya?ml|xml|xaml|html|vue|svelte|astro|mdx|erb|haml|slim|jinja2?|j2|twig|ejs|hbs|tmpl|jsp|razor"
+    r"|cshtml|qml|ui|sh|ipynb|pyx|scala|groovy|gradle|swift|mm?|lua|cu|[sS])$|(Proc|Docker)file$"
+)
+_NOTED_PLACES_MAX = 3
+# The uses of more namesakes than this are not resolved, so each of their mentions stays unexplained.
+_NAMESAKES_MAX = 12
+_COMMENT = re.compile(r"\s*(//|/\*|\* |# )")
+
+
+def note_mentions(inquiry: Inquiry, unit: UnitId) -> bool:
+    """Say where the name of a unit without edges occurs nevertheless. Returns whether it does."""
+    if unit.ordinal == MODULE_UNIT or not inquiry.has_edges(unit.path):
+        return False
+    mentions = chain(find_code_mentions(inquiry, unit), _find_unfollowed_mentions(inquiry, unit))
+    if places := list(islice(mentions, _NOTED_PLACES_MAX + 1)):
+        shown = ", ".join(places[:_NOTED_PLACES_MAX]) + " and elsewhere" * (len(places) > _NOTED_PLACES_MAX)
+        inquiry.notes.append(f"The name of {inquiry.locate(unit).address} occurs at {shown}: check for a use.")
+    return bool(places)
+
+
+def find_code_mentions(inquiry: Inquiry, unit: UnitId) -> Iterator[str]:
+    """Each `path:line` of code that spells the unit's name, and neither defines nor certainly uses a namesake."""
+    definition, spellings = inquiry.get_unit(unit), _list_spellings(inquiry, unit)
+    namesakes = inquiry.find_named(definition.name)
+    for path in inquiry.until_deadline(sorted(filter(inquiry.has_edges, _list_files_with_terms(inquiry, spellings)))):
+        units = inquiry.view.units(path)
+        for number, line in _find_lines(inquiry, path, spellings):
+            is_own = path == unit.path and definition.line <= number <= definition.end_line
+            is_definition = any(one.name == definition.name and one.name_line == number for one in units)
+            is_prose = _COMMENT.match(line) or any(line.strip(" \t\"'") in one.docstring for one in units)
+            if not (is_own or is_definition or is_prose or _uses_any(inquiry, namesakes, path, number)):
+                yield f"{path}:{number}"
+
+
+def _find_unfollowed_mentions(inquiry: Inquiry, unit: UnitId) -> Iterator[str]:
+    spellings = _list_spellings(inquiry, unit)
+    containing = _list_files_with_terms(inquiry, spellings)
+    for path in inquiry.until_deadline(inquiry.list_paths(UNFOLLOWED_FILE)):
+        if path in containing or path not in inquiry.view.sources:
+            yield from (f"{path}:{number}" for number, _ in _find_lines(inquiry, path, spellings))
+
+
+def _list_spellings(inquiry: Inquiry, unit: UnitId) -> list[str]:
+    """The unit's name, and for a Kotlin property the accessors by which Java reaches it."""
+    name = inquiry.get_unit(unit).name
+    if inquiry.view.language(unit.path) != "kotlin" or inquiry.get_unit(unit).kind in ("function", "method"):
+        return [name]
+    return [name, *(verb + name[:1].upper() + name[1:] for verb in ("get", "set"))]
+
+
+def _list_files_with_terms(inquiry: Inquiry, names: list[str]) -> set[str]:
+    """The parsed files that may contain one of the names. The last term of an identifier stands for all of it."""
+    terms = [term for name in names for term in list_terms(name.encode(errors="replace"))[-1:]]
+    blobs = (blob for term in terms for blob in rows.find_blobs(inquiry.view.db, term))
+    return {path for blob in blobs for path in inquiry.view.paths_by_blob.get(blob, ())}
+
+
+def _find_lines(inquiry: Inquiry, path: str, names: list[str]) -> Iterator[tuple[int, str]]:
+    text = decode_source(inquiry.view.read_file(path) or b"")
+    if any(name in text for name in names):
+        word = re.compile(rf"(?<!\w)({'|'.join(map(re.escape, names))})(?!\w)")
+        yield from ((number, line) for number, line in enumerate(text.split("\n"), 1) if word.search(line))
+
+
+def _uses_any(inquiry: Inquiry, units: list[UnitId], path: str, line: int) -> bool:
+    return len(units) <= _NAMESAKES_MAX and any(
+        (edge.source.path, edge.line, edge.certainty) == (path, line, "certain")
+        for unit in units
+        for edge in inquiry.ask(inquiry.resolver.references, unit)
+    )

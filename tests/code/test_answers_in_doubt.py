@@ -1,0 +1,106 @@
+"""Code that is in use, by ways that are hard to follow, is never said to be unused."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from cortex.code.answers import questions as ask
+from cortex.code.answers.text import format_answer
+from cortex.code.languages.registry import lower_file
+from repositories import CodeHome, Repository
+
+FILES = {
+    "window.cpp": 'struct Window {\n void onClick() {}\n void wire() { connect(this, SLOT(onClick()), "x"); }\n};',
+    "Cart.kt": "class Cart {\n    val total: Int\n        get() = 1\n}\n",
+    "Till.java": "class Till { int sum(Cart cart) { return cart.getTotal(); } }",
+    "Log.java": "class Log {\n void put(Cart c) {}\n void put(Till t) {}\n void any() { put(lib.X.y()); }\n"
+    " void top() { any(); }\n void till(Till t) { put(t); }\n}",
+    "views.py": "".join(f"class View{n}:\n    def get(self): pass\n" for n in range(7)),
+    "urls.py": "import views\ndef last(): views.View6().get()\ndef blind(x):\n" + "    x.get()\n" * 101,
+    "money.js": "export function price() {}\nexport function round() {}\nround()",
+    "Shop.vue": "<script setup>price(round())</script>",
+    "jobs.py": 'def nightly(): pass\ndef dead(): pass\n# dead\ndef f():\n    """Not dead."""\nRUN = "call nightly now"',
+    "other.py": "def dead(): pass\ndead()\ndef banner(): pass",
+    "page.html": "<p>{{ banner() }}</p>",
+    "types.ts": "type Blank = {}\ntype Keys = 'a'\ntype T = 1\nexport type Row<T = Blank> = { [K in Keys]: T }\n"
+    "declare module 'web' {\n interface Variables {}\n}",
+    "speed.js": "import { round } from './money'\nbench('round', () => round())",
+}
+
+pytestmark = pytest.mark.xdist_group("answers in doubt")
+
+
+@pytest.fixture(scope="module")
+def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Repository]:
+    with CodeHome(tmp_path_factory.mktemp("home"), code_deadline_ms=60_000) as home:
+        yield Repository(tmp_path_factory.mktemp("shop"), home).write(FILES)
+
+
+@pytest.mark.parametrize(
+    ("name", "place"),
+    [
+        ("onClick", "window.cpp:3"),
+        ("total", "Till.java:1"),
+        ("price", "Shop.vue"),
+        ("round", "Shop.vue"),
+        ("nightly", "jobs.py:6"),
+        ("banner", "page.html:1"),
+    ],
+)
+def test_a_use_that_is_not_followed_is_named(shop: Repository, name: str, place: str) -> None:
+    for question in (ask.FindCallers, ask.FindReferences, ask.AssessImpact):
+        text = "\n".join(format_answer(shop.ask(question(name=name))))
+
+        assert place in text
+        assert not text.startswith("No ")
+
+
+def test_comments_and_uses_of_a_namesake_raise_no_doubt(shop: Repository) -> None:
+    assert "No callers of jobs.py:dead." == format_answer(shop.ask(ask.FindCallers(name="jobs.py:dead")))[0]
+
+
+def test_only_dead_code_is_unused(shop: Repository) -> None:
+    report = shop.ask(ask.FindUnused())
+    unused = {unit.name for unit in report.units + report.exported}
+
+    assert {"dead"} == unused & {"dead", "total", "price", "nightly", "banner", "Blank", "Keys", "Variables"}
+
+
+@pytest.mark.parametrize("name", ["Blank", "Keys"])
+def test_type_parameters_and_mapped_keys_refer_to_types(shop: Repository, name: str) -> None:
+    assert 1 == shop.ask(ask.FindReferences(name=name)).edges.certain
+
+
+def test_impact_follows_a_call_that_fits_several_overloads(shop: Repository) -> None:
+    report = shop.ask(ask.AssessImpact(name="Log.java:2"))
+
+    assert ["any", "top"] == [unit.name for unit in report.affected]
+    assert "or another overload" in "\n".join(format_answer(report))
+
+
+def test_the_call_of_one_overload_is_no_caller_of_another(shop: Repository) -> None:
+    assert ["any"] == [unit.name for unit in shop.ask(ask.FindCallers(name="Log.java:2")).callers]
+
+
+def test_many_namesakes_share_their_possible_callers_and_keep_their_certain_ones(shop: Repository) -> None:
+    callers = shop.ask(ask.FindCallers(name="get")).callers
+
+    assert [("last", "views.py:View6.get"), ("blind", "views.py:View0.get")] == [(one.name, one.via) for one in callers]
+
+
+def test_a_benchmark_is_not_a_test_to_run(shop: Repository) -> None:
+    assert [] == shop.ask(ask.FindTests(name="round")).commands
+
+
+@pytest.mark.parametrize("broken", ["if (x) {", "call(1,", 'call("text', "x = = ;", "x."])
+@pytest.mark.parametrize(
+    ("language", "owner", "keyword"),
+    [("java", "class", "void"), ("csharp", "class", "void"), ("kotlin", "class", "fun"), ("rust", "impl", "fn")],
+)
+def test_the_methods_around_a_syntax_error_stay(language: str, owner: str, keyword: str, broken: str) -> None:
+    bodies = {"before": "go();", "edited": broken, "after": 'go("a");'}
+    methods = "".join(f"    {keyword} {name}() {{\n        {body}\n    }}\n" for name, body in bodies.items())
+
+    parsed = lower_file(f"{owner} A {{\n{methods}}}\n".encode(), language)
+
+    assert {"A.before", "A.edited", "A.after"} <= {unit.qualified_name for unit in parsed.units}
