@@ -96,6 +96,8 @@ if TYPE_CHECKING:  # code memory is imported when one of its methods is called
         UnitListing,
         UnusedReport,
     )
+    from cortex.code.flush.model import CommandRun, CommandRuns, FlushReport, ResolvedFlush, WorkspaceCommands
+    from cortex.code.locks.jobs import LockList, ReleasedLocks, TakenLock
     from cortex.code.search.jobs import CodeHits, EmbeddedTree
     from cortex.code.vfs.results import (
         ChangedFiles,
@@ -1678,6 +1680,122 @@ class Methods:
     ) -> "CopiedTree":
         """Copy a folder into a workspace as a read-only source; importing it again updates it."""
         return await self.call(_make_request("workspace.import", locals()))
+
+    async def flush_preview(
+        self,
+        tree: str | None = None,
+        *,
+        workspace: str | None = None,
+        to: str | None = None,
+        branch: str | None = None,
+        lock_tokens: "int | Ellipsis | None" = None,
+    ) -> "FlushReport":
+        """Show what flushing a virtual tree or session would write, and what conflicts."""
+        return await self.call(_make_request("flush.preview", locals()))
+
+    async def flush_run(
+        self,
+        tree: str | None = None,
+        *,
+        workspace: str | None = None,
+        to: str | None = None,
+        branch: str | None = None,
+        lock_tokens: "int | Ellipsis | None" = None,
+        message: str | None = None,
+        checks: "str | Ellipsis | None" = None,
+        expected_plan: str | None = None,
+        dry_run: bool | None = None,
+    ) -> "FlushReport":
+        """Write a virtual tree or session to a folder or branch, all or nothing.
+
+        It is refused where the target has changed the same files.
+        """
+        return await self.call(_make_request("flush.run", locals()))
+
+    async def flush_resolve(
+        self,
+        tree: str | None = None,
+        path: str | None = None,
+        *,
+        workspace: str | None = None,
+        to: str | None = None,
+        branch: str | None = None,
+        lock_tokens: "int | Ellipsis | None" = None,
+        use: Literal["merge", "tree", "target"] | None = None,
+    ) -> "ResolvedFlush":
+        """Resolve the conflicts of a flush in the tree. The target changes only with the next flush."""
+        return await self.call(_make_request("flush.resolve", locals()))
+
+    async def command_set(
+        self,
+        name: str,
+        command: str,
+        *,
+        workspace: str | None = None,
+        timeout_seconds: int | None = None,
+        allow_remote: bool | None = None,
+        search_path: str | None = None,
+    ) -> "WorkspaceCommands":
+        """Set a shell command of the workspace, such as its build or tests. It runs only on request."""
+        return await self.call(_make_request("command.set", locals()))
+
+    async def command_unset(self, name: str, *, workspace: str | None = None) -> "WorkspaceCommands":
+        """Remove a command of the workspace."""
+        return await self.call(_make_request("command.unset", locals()))
+
+    async def command_list(self, *, workspace: str | None = None) -> "WorkspaceCommands":
+        """List the commands of the workspace."""
+        return await self.call(_make_request("command.list", locals()))
+
+    async def command_run(self, name: str, *, workspace: str | None = None, tree: str | None = None) -> "CommandRun":
+        """Run a command of the workspace, such as its tests, and keep the result.
+
+        A virtual tree or a revision is copied to a temporary folder for it.
+        """
+        return await self.call(_make_request("command.run", locals()))
+
+    async def command_results(
+        self, name: str | None = None, *, workspace: str | None = None, id: int | None = None, limit: int | None = None
+    ) -> "CommandRuns":
+        """Show the kept results of commands, the newest first."""
+        return await self.call(_make_request("command.results", locals()))
+
+    async def lock_take(
+        self,
+        target: str,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        shared: bool | None = None,
+        ttl_seconds: int | None = None,
+        wait_seconds: float | None = None,
+        reason: str | None = None,
+        token: int | None = None,
+    ) -> "TakenLock":
+        """Lock a file, folder or unit in all trees of the workspace, or renew your lock.
+
+        Writes through Cortex must then carry the token. Agents that edit with other tools are warned, not stopped.
+        """
+        return await self.call(_make_request("lock.take", locals()))
+
+    async def lock_release(
+        self,
+        target: str | None = None,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        token: int | None = None,
+        all: bool | None = None,
+        force: bool | None = None,
+    ) -> "ReleasedLocks":
+        """Release a lock by its target or token, or all of yours in the tree."""
+        return await self.call(_make_request("lock.release", locals()))
+
+    async def lock_list(
+        self, target: str | None = None, *, workspace: str | None = None, tree: str | None = None
+    ) -> "LockList":
+        """List who holds which locks, or only the locks that overlap a target."""
+        return await self.call(_make_request("lock.list", locals()))
 
     async def code_stop(self) -> "StoppedWorkers":
         """Stop the background process of code memory.

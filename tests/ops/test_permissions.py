@@ -16,6 +16,7 @@ IN_REACH: dict[Scope, str] = {
         agent.list memory.audit transfer.documents memory.hook_facts code.search search.semantic code.similar
         code.embed code.map code.show code.outline code.callers code.callees code.references code.hierarchy
         code.impact code.tests code.dependencies code.cycles code.unused code.paths code.graph code.list_units
+        flush.preview command.list command.results lock.list
         code.status workspace.list workspace.show workspace.verify
         vfs.read vfs.list vfs.history vfs.diff vfs.status
         code.facts episode.list pattern.list
@@ -25,11 +26,12 @@ IN_REACH: dict[Scope, str] = {
         fact.forget memory.relate vote.cast vote.cast_batch vote_ledger.prove ledger.prove code.index
         vfs.write vfs.create_file vfs.update_file vfs.edit vfs.move vfs.copy vfs.delete vfs.restore vfs.snapshot
         vfs.drop workspace.fork
+        flush.run flush.resolve command.run lock.take lock.release
         episode.record pattern.draw
     """,
     "admin": """
         project.rename project.delete fact.forget_tagged fact.forget_many fact.retract_many workspace.create
-        workspace.delete workspace.import vfs.forget vfs.watch
+        command.set command.unset workspace.delete workspace.import vfs.forget vfs.watch
     """,
 }
 OF_THE_WHOLE: dict[Scope, str] = {

@@ -28,7 +28,7 @@ SUBJECTS = {
     "trust": {"votes", "agents"},
     "ledgers": {"ledger", "vote-ledger"},
     "keys": {"keys"},
-    "code": {"code", "workspaces", "vfs"},
+    "code": {"code", "workspaces", "flush", "commands", "command-runs", "locks", "vfs"},
     "node": set[str](),
 }
 

@@ -5,10 +5,13 @@ import typing
 from collections.abc import Callable
 from typing import Any
 
+from msgspec.structs import replace
+
 from cortex.code.answers import calls, dependencies, edit_notes, graph, impact, listing, overview, unused
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.questions import CodeQuestion, DescribeEdit
 from cortex.code.answers.results import CodeAnswer
+from cortex.code.locks.edit_warnings import describe_locks
 from cortex.code.vfs.authors import record_author
 from cortex.code.worker.context import JobContext
 from cortex.code.workspaces.access import OpenedTree, ask_tree
@@ -36,7 +39,12 @@ def make_handler(answer: Callable[[Inquiry, Any], CodeAnswer]) -> Callable[[JobC
 def describe_edit(ctx: JobContext, job: DescribeEdit) -> CodeAnswer:
     """What a hook asks after an edit. The author is recorded first, since indexing may take long."""
     record_author(ctx, job, job.paths)
-    return make_handler(edit_notes.describe_edit)(ctx, job)
+
+    def answer(inquiry: Inquiry, question: DescribeEdit) -> CodeAnswer:
+        notes = edit_notes.describe_edit(inquiry, question)
+        return replace(notes, lines=[*describe_locks(inquiry, ctx.caller.actor, question.paths), *notes.lines])
+
+    return make_handler(answer)(ctx, job)
 
 
 HANDLERS = (

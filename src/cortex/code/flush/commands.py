@@ -20,6 +20,8 @@ from cortex.code.workspaces.access import use_workspace
 from cortex.code.workspaces.model import WorkspaceRecord
 from cortex.db.connect import Tx
 from cortex.errors import Forbidden, NotFound, TooLarge, Unavailable
+from cortex.sensitive import credentials
+from cortex.sensitive.match import redact
 
 COMMANDS_MAX = 100
 KEPT_RUNS_MAX = 100
@@ -98,7 +100,7 @@ def run_command(
         seconds=round(time.monotonic() - started, 3),
         outcome=result.outcome,
         exit_code=result.exit_code,
-        output=result.output,
+        output=redact(result.output, credentials.find(result.output)),
         left_out=list(place.left_out),
     )
     with use_workspace(ctx, record) as workspace, transaction(workspace.work_db) as tx:

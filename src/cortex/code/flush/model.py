@@ -4,6 +4,7 @@ from typing import Literal, TypeAlias
 
 from msgspec import Struct
 
+FileAction: TypeAlias = Literal["added", "changed", "deleted"]
 RunOutcome: TypeAlias = Literal["passed", "failed", "timeout", "too_much_output"]
 
 
@@ -50,3 +51,47 @@ class CommandRuns(Struct, frozen=True):
     """Kept runs, the newest first."""
 
     runs: list[CommandRun]
+
+
+class FlushedFile(Struct, frozen=True):
+    """What a flush does to a file of its target."""
+
+    path: str
+    change: FileAction
+
+
+class FlushConflict(Struct, frozen=True):
+    """A path that cannot be written without losing something in the target."""
+
+    path: str
+    reason: str
+
+
+class FlushReport(Struct, frozen=True, kw_only=True):
+    """The plan of a flush to a `folder` or a `branch`, and whether it was carried out.
+
+    `plan` is a digest of the changes. `blocked` says what refuses the flush apart from conflicts, such as a lock.
+    """
+
+    tree: str
+    folder: str | None
+    branch: str | None
+    plan: str
+    files: list[FlushedFile]
+    conflicts: list[FlushConflict]
+    authors: list[str]
+    blocked: str | None = None
+    checks: list[CommandRun] = []
+    flushed: bool = False
+    commit: str | None = None
+
+    @property
+    def ok(self) -> bool:
+        return not (self.conflicts or self.blocked) and all(check.ok for check in self.checks)
+
+
+class ResolvedFlush(Struct, frozen=True):
+    """The paths that were resolved, and the conflicts that are left."""
+
+    resolved: list[str]
+    conflicts: list[FlushConflict]

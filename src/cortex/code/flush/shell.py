@@ -80,8 +80,10 @@ def run_shell(
         finally:
             _kill_group(process.pid)
     reader.join(_DRAIN_SECONDS)  # a daemon that left the group may keep the pipe open
+    if reader.size > OUTPUT_BYTES_MAX:
+        return ShellResult("too_much_output", None, reader.read_text())
     if code is None:
-        return ShellResult("too_much_output" if reader.size > OUTPUT_BYTES_MAX else "timeout", None, reader.read_text())
+        return ShellResult("timeout", None, reader.read_text())
     return ShellResult("failed" if code else "passed", code, reader.read_text())
 
 

@@ -1,6 +1,5 @@
-"""What locks mean for edits: a write through Cortex is refused, and any other edit gets a warning."""
+"""Refusing the writes through Cortex that a lock forbids."""
 
-from collections.abc import Collection
 from typing import TYPE_CHECKING
 
 from cortex.code.locks import leases
@@ -10,12 +9,9 @@ from cortex.code.trees.blobs import hash_blob
 from cortex.code.trees.tree import Tree
 from cortex.code.units import Unit
 from cortex.code.workspaces.workspace import Workspace
-from cortex.db.connect import Tx
 
 if TYPE_CHECKING:
     from cortex.code.vfs.writing import FileWrite, WriteBatch
-
-_WARNINGS_MAX = 3
 
 
 def check_locks(workspace: Workspace, tree: Tree, batch: "WriteBatch") -> None:
@@ -29,7 +25,7 @@ def check_locks(workspace: Workspace, tree: Tree, batch: "WriteBatch") -> None:
     for token in batch.lock_tokens:
         leases.get_own_lease(held, token, batch.author)
     files = {file.path: file for file in batch.files}
-    touched = _add_ancestors(files)
+    touched = {*files, *(folder for path in files for folder in paths.ancestors(path))}
     for lease in held:
         is_carried = lease.token in batch.lock_tokens or (batch.source and batch.source.id == lease.holder.tree_id)
         path, unit = lease.target
@@ -39,19 +35,6 @@ def check_locks(workspace: Workspace, tree: Tree, batch: "WriteBatch") -> None:
             is_own = lease.holder == LockHolder(batch.author, tree.id)
             hint = f"if it is yours, give the lock token {lease.token}" if is_own else "wait, or work elsewhere"
             raise lease.make_conflict(hint)
-
-
-def describe_locks(db: Tx, editor: LockHolder, edited: Collection[str]) -> list[str]:
-    """A line for each of the first few locks that others hold in or above the edited files."""
-    touched = _add_ancestors(edited)
-    found = [lease for lease in leases.list_leases(db) if lease.holder != editor and lease.target.path in touched]
-    lines = [f"Locked: {lease.show().describe()}." for lease in found[:_WARNINGS_MAX]]
-    more = len(found) - len(lines)
-    return [*lines, f"`cortex lock list` shows {more:,} more there."] if more else lines
-
-
-def _add_ancestors(files: Collection[str]) -> set[str]:
-    return {*files, *(folder for path in files for folder in paths.ancestors(path))}
 
 
 def _changes_unit(workspace: Workspace, tree: Tree, file: "FileWrite", target: LockTarget) -> bool:

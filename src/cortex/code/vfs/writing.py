@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from cortex import times
 from cortex.code.flush import journal, targets
+from cortex.code.locks.fencing import check_locks
 from cortex.code.storage import hold_lock, transaction
 from cortex.code.trees import paths
 from cortex.code.trees.blobs import CONTENT_BYTES_MAX, hash_blob
@@ -60,7 +61,7 @@ class _Step(NamedTuple):
 
 # A guard refuses by raising. It runs in the committing transaction before anything changes, so it refreshes no tree.
 WriteGuard: TypeAlias = Callable[[Workspace, Tree, WriteBatch], None]
-WRITE_GUARDS: tuple[WriteGuard, ...] = ()
+WRITE_GUARDS: tuple[WriteGuard, ...] = (check_locks,)
 
 
 def write_files(workspace: Workspace, tree: Tree, batch: WriteBatch) -> list[FileVersion]:

@@ -7,6 +7,8 @@ from msgspec import Struct
 
 from cortex.code.anchors import handlers as anchors
 from cortex.code.answers import handlers as answers
+from cortex.code.flush import handlers as flush
+from cortex.code.locks import handlers as locks
 from cortex.code.search import handlers as search
 from cortex.code.vfs import handlers as vfs
 from cortex.code.worker.context import JobContext
@@ -20,4 +22,6 @@ HANDLERS: tuple[Handler, ...] = (
     *vfs.HANDLERS,
     *search.HANDLERS,
     *anchors.HANDLERS,
+    *flush.HANDLERS,
+    *locks.HANDLERS,
 )

@@ -3,6 +3,7 @@
 from cortex.ops.anchors import with_code
 from cortex.ops.code import answers, search, stop
 from cortex.ops.episodes import operations as episodes
+from cortex.ops.flush import operations as flush
 from cortex.ops.operation import Operation
 from cortex.ops.vfs import operations as vfs
 from cortex.ops.workspace import operations as workspace
@@ -14,5 +15,6 @@ OPERATIONS: tuple[Operation, ...] = (
     *episodes.OPERATIONS,
     *workspace.OPERATIONS,
     *vfs.OPERATIONS,
+    *flush.OPERATIONS,
     stop.stop_worker,
 )

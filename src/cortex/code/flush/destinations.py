@@ -1,0 +1,262 @@
+"""Where a flush writes to: a worktree of the workspace, any other folder, or a branch."""
+
+from abc import ABC, abstractmethod
+from collections.abc import Collection, Container, Sequence
+from functools import cached_property, partial
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from cortex.code.flush import branches, journal, targets
+from cortex.code.flush.jobs import FlushJob
+from cortex.code.flush.sources import FlushMark, FlushSource
+from cortex.code.flush.staging import make_sync_conflict
+from cortex.code.locks.fencing import check_locks
+from cortex.code.storage import transaction
+from cortex.code.trees import paths
+from cortex.code.trees.git_layout import real_path
+from cortex.code.trees.model import FileEntry, PathChange, compare_files
+from cortex.code.trees.tree import ReadBlob, Tree
+from cortex.code.versions.secret_files import is_secret_file
+from cortex.code.vfs import writing
+from cortex.code.vfs.writing import FileWrite, WriteBatch
+from cortex.code.worker.context import JobContext
+from cortex.code.workspaces import registry
+from cortex.code.workspaces.access import expand_folder
+from cortex.code.workspaces.locating import locate_root
+from cortex.code.workspaces.workspace import Workspace
+from cortex.db.connect import Tx
+from cortex.errors import Forbidden, Invalid, NotFound, OutOfScope, Sensitive, TooLarge
+
+
+class FlushOrder(NamedTuple):
+    """What to write and for whom. `agreed` are the paths at which the target then has the tree's version."""
+
+    changes: Sequence[PathChange]
+    agreed: Collection[str]
+    actor: str
+    lock_tokens: Sequence[int]
+    authors: Sequence[str]
+    message: str = ""
+
+
+class Destination(ABC):
+    """The target of a flush as one job sees it. `name` is its folder or reference, `tree` what it holds."""
+
+    branch: str | None = None
+
+    def __init__(self, workspace: Workspace, source: FlushSource, name: str, tree: Tree) -> None:
+        self.workspace, self.source, self.name, self.tree = workspace, source, name, tree
+
+    def list_inherited(self) -> set[str]:
+        """Paths at which the target may lack what the source began with."""
+        return set()
+
+    def read(self, path: str) -> bytes:
+        """The content of a file of the target."""
+        return self.tree.read(path)
+
+    @abstractmethod
+    def find_entry(self, path: str) -> FileEntry | None:
+        """What the target has at a path."""
+
+    @abstractmethod
+    def is_untouched(self, path: str, entry: FileEntry | None) -> bool:
+        """Whether the target's entry is still what it was when the source began."""
+
+    @abstractmethod
+    def find_obstacle(self, path: str, deleted: Container[str]) -> str | None:
+        """A file of the target above or below a new file."""
+
+    @abstractmethod
+    def check(self, order: FlushOrder) -> None:
+        """Raise what would refuse the write, such as a lock."""
+
+    @abstractmethod
+    def write(self, order: FlushOrder) -> str | None:
+        """Write all changes and their marks, or none. Returns the commit of a branch."""
+
+    def _make_batch(self, order: FlushOrder) -> WriteBatch:
+        tree = self.source.tree
+        files = [
+            FileWrite(change.path, tree.read(change.path), change.new.mode)
+            if change.new
+            else FileWrite(change.path, None)
+            for change in order.changes
+        ]
+        return WriteBatch(files, order.actor, "flush", lock_tokens=order.lock_tokens, source=tree)
+
+    def _make_reader(self, order: FlushOrder) -> ReadBlob:
+        by_blob = {change.new.blob: change.path for change in order.changes if change.new}
+        return lambda blob: self.source.tree.read(by_blob[blob])
+
+    def _save_marks(self, tx: Tx, order: FlushOrder, result: Tree) -> None:
+        marks = {path: FlushMark(self.source.tree.files.get(path), result.files.get(path)) for path in order.agreed}
+        self.source.save_marks(tx, self.name, marks)
+
+
+class _Folder(Destination):
+    """The disk is asked directly, since a file that git ignores must not be overwritten either."""
+
+    @cached_property
+    def root(self) -> Path:
+        return Path(self.name)
+
+    def find_entry(self, path: str) -> FileEntry | None:
+        return targets.read_file(self.root, path, self.workspace.trees.algorithm)[0]
+
+    def find_obstacle(self, path: str, deleted: Container[str]) -> str | None:
+        return targets.find_obstacle(self.root, path, deleted)
+
+    def check(self, order: FlushOrder) -> None:
+        journal.check_destinations(self.workspace, self.root, order.changes)
+
+
+class WorktreeDestination(_Folder):
+    """A worktree gets the source's changes. What they replace is kept as a version."""
+
+    def is_untouched(self, path: str, entry: FileEntry | None) -> bool:
+        is_listed = entry == self.tree.files.get(path)
+        return entry == self.source.base.files.get(path) or (is_listed and path not in self._changed)
+
+    def check(self, order: FlushOrder) -> None:
+        super().check(order)
+        batch = self._make_batch(order)
+        for guard in writing.WRITE_GUARDS:
+            guard(self.workspace, self.tree, batch)
+
+    def write(self, order: FlushOrder) -> None:
+        def record(tx: Tx) -> None:
+            if unexpected := targets.list_unexpected(self.root, order.changes, self.workspace.trees.algorithm):
+                raise make_sync_conflict(self.root, unexpected)
+            self._save_marks(tx, order, self.source.tree)
+
+        writing.write_files(self.workspace, self.tree, self._make_batch(order)._replace(record=record))
+
+    @cached_property
+    def _changed(self) -> set[str]:
+        return {change.path for change in self.workspace.changes(self.tree, self.source.base)}
+
+
+class ExportDestination(_Folder):
+    """A folder that is no tree of the workspace gets every file of the source."""
+
+    def list_inherited(self) -> set[str]:
+        return set(self.source.base.files)
+
+    def read(self, path: str) -> bytes:
+        _, content = targets.read_file(self.root, path, self.workspace.trees.algorithm)
+        if content is None:
+            raise TooLarge(f"{path} in {self.root} is over the size cap")
+        return content
+
+    def is_untouched(self, path: str, entry: FileEntry | None) -> bool:
+        return entry in {None, self.source.base.files.get(path)}
+
+    def write(self, order: FlushOrder) -> None:
+        record = partial(self._save_marks, order=order, result=self.source.tree)
+        journal.write_files(self.workspace, self.root, order.changes, self._make_reader(order), record)
+
+
+class BranchDestination(Destination):
+    """A branch gets one commit with what the source has beyond its base commit, where a new branch starts."""
+
+    branch: str
+
+    def __init__(self, workspace: Workspace, source: FlushSource, branch: str) -> None:
+        if workspace.trees.git is None:
+            raise Invalid(f"{workspace.record.root} is not a git repository", "flush to a folder")
+        self.branch, self._git = branch, workspace.trees.git
+        self._tip = branches.read_branch(self._git, branch)
+        self._start = workspace.trees.open_commit(source.base.head.commit)
+        tree = workspace.trees.open_commit(self._tip) if self._tip else self._start
+        super().__init__(workspace, source, f"refs/heads/{branch}", tree)
+
+    def list_inherited(self) -> set[str]:
+        """What was uncommitted at the fork, apart from what only seems so in a sparse or converted checkout."""
+        base = self.source.base.files
+        differing = {change.path for change in compare_files(self._start.files, base)}
+        if not differing:
+            return differing
+        checkout = self.workspace.tree(start=_find_origin(self.workspace, self.source))
+        self.workspace.refresh(checkout)
+        real = {change.path for change in self.workspace.changes(checkout, self._start)}
+        return {path for path in differing if path in real or checkout.files.get(path) != base.get(path)}
+
+    def find_entry(self, path: str) -> FileEntry | None:
+        return self.tree.files.get(path)
+
+    def is_untouched(self, path: str, entry: FileEntry | None) -> bool:
+        return entry in {self._start.files.get(path), self.source.base.files.get(path)}
+
+    def find_obstacle(self, path: str, deleted: Container[str]) -> str | None:
+        files = self.tree.files
+        below = [file for file in files if file.startswith(f"{path}/")] if path in self._folders else []
+        return next((file for file in (*paths.ancestors(path), *below) if file in files and file not in deleted), None)
+
+    def check(self, order: FlushOrder) -> None:
+        branches.refuse_checked_out(self._git, self.branch)
+        batch = self._make_batch(order)
+        check_locks(self.workspace, self.tree, batch)
+        for file in batch.files:
+            if file.path not in self.tree.files and is_secret_file(file.path, file.content or b""):
+                raise Sensitive(f"{file.path} is a secrets file and is not committed", "add it to .gitignore")
+
+    def write(self, order: FlushOrder) -> str:
+        parents, read = [self.tree.head.commit] if self.tree.head.commit else [], self._make_reader(order)
+        commit = branches.create_commit(
+            self._git, parents, order.changes, read, authors=order.authors, message=order.message
+        )
+        result, batch = self.workspace.trees.open_commit(commit), self._make_batch(order)
+        with transaction(self.workspace.work_db) as tx:
+            check_locks(self.workspace, self.tree, batch)
+            self._save_marks(tx, order, result)
+            branches.move_branch(self._git, self.branch, self._tip, commit)
+        return commit
+
+    @cached_property
+    def _folders(self) -> set[str]:
+        return {folder for path in self.tree.files for folder in paths.ancestors(path)}
+
+
+def open_destination(ctx: JobContext, workspace: Workspace, source: FlushSource, job: FlushJob[Any]) -> Destination:
+    """The target that a job names; by default the worktree that the source came from."""
+    if job.branch and job.to:
+        raise Invalid("a flush has one target", "give a folder or a branch")
+    if job.branch:
+        return BranchDestination(workspace, source, job.branch)
+    root = _find_folder(ctx, workspace, job.to) if job.to else _find_origin(workspace, source)
+    if root is None:
+        raise NotFound(f"{source.tree.name} did not come from a worktree that exists", "give a folder or a branch")
+    if root == source.tree.root:
+        raise Invalid(f"{root} is the folder of the session itself", "give another folder or a branch")
+    if str(root) not in {worktree.root for worktree in workspace.worktrees()}:
+        _check_export(ctx, workspace, root)
+        return ExportDestination(workspace, source, str(root), source.tree)
+    tree = workspace.tree(start=root)
+    workspace.refresh(tree, ctx.progress)
+    return WorktreeDestination(workspace, source, str(root), tree)
+
+
+def _find_origin(workspace: Workspace, source: FlushSource) -> Path | None:
+    return next((Path(worktree.root) for worktree in workspace.worktrees() if worktree.root == source.origin), None)
+
+
+def _find_folder(ctx: JobContext, workspace: Workspace, name: str) -> Path:
+    worktrees = workspace.worktrees()
+    if any(name in {worktree.root, worktree.name, worktree.branch} for worktree in worktrees):
+        root = workspace.trees.open_named(name, worktrees, workspace.trees.root).root
+        assert root is not None
+        return root
+    if Path(name).name == name or (workspace.trees.git and workspace.trees.git.find_commit(f"refs/heads/{name}")):
+        raise NotFound(f"there is no worktree {name}", f"write ./{name} for a folder, or give it as the branch")
+    return expand_folder(name, Path(ctx.caller.folder or workspace.record.root))
+
+
+def _check_export(ctx: JobContext, workspace: Workspace, root: Path) -> None:
+    if not ctx.caller.may_register:
+        raise Forbidden("only an admin may flush to a folder that is no worktree", "name a worktree or a branch")
+    targets.check_path(root.relative_to(root.anchor).as_posix())
+    reserved = (real_path(ctx.settings.folder), *(workspace.trees.git_folders or ()))
+    others = registry.list_workspaces(ctx.settings.folder).workspaces
+    if any(map(root.is_relative_to, reserved)) or any(map(locate_root(root).belongs_to, others)):
+        raise OutOfScope(f"{root} belongs to git, Cortex or another workspace", "choose another folder")

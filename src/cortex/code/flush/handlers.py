@@ -1,0 +1,144 @@
+"""Previewing and running flushes, and the jobs about commands."""
+
+import os
+from contextlib import ExitStack
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from cortex.code.flush import commands, jobs
+from cortex.code.flush.commands import RunPlace
+from cortex.code.flush.destinations import FlushOrder
+from cortex.code.flush.model import CommandRun, CommandRuns, FlushReport, WorkspaceCommand, WorkspaceCommands
+from cortex.code.flush.plans import FlushPlan, open_plan
+from cortex.code.flush.resolving import resolve_flush
+from cortex.code.flush.scratch import export_files, make_scratch_folder
+from cortex.code.trees.model import name_some
+from cortex.code.trees.tree import Tree
+from cortex.code.worker.context import JobContext
+from cortex.code.workspaces.access import JobTarget, find_target, open_workspace, use_workspace
+from cortex.errors import Conflict, Forbidden, NotFound, Sensitive, SyncConflict
+
+
+def preview_flush(ctx: JobContext, job: jobs.PreviewFlush) -> FlushReport:
+    with open_plan(ctx, find_target(ctx, job), job) as plan:
+        return _preview(plan, plan.make_order(ctx.caller.actor, job))
+
+
+def run_flush(ctx: JobContext, job: jobs.RunFlush) -> FlushReport:
+    place = find_target(ctx, job)
+    checks = _run_checks(ctx, place, job) if job.checks else []
+    with open_plan(ctx, place, job) as plan:
+        if job.dry_run or not all(check.ok for check in checks):
+            return replace(_preview(plan, plan.make_order(ctx.caller.actor, job)), checks=checks)
+        order = _approve(ctx, plan, job)
+        if checks and checks[0].revision != _build_result(plan).revision:
+            raise SyncConflict("the tree or the target changed during the checks; nothing was written", "try again")
+        ctx.check_cancelled()
+        commit = plan.target.write(order._replace(message=job.message or f"Flush {plan.source.tree.name}"))
+        return replace(plan.make_report(order), checks=checks, flushed=True, commit=commit)
+
+
+def set_command(ctx: JobContext, job: jobs.SetCommand) -> WorkspaceCommands:
+    _require_admin(ctx)
+    search_path = job.search_path or os.defpath
+    with open_workspace(ctx, job) as workspace:
+        command = WorkspaceCommand(job.name, job.command, job.timeout_seconds, job.allow_remote, search_path)
+        commands.save_command(workspace.work_db, command)
+        return WorkspaceCommands(commands.list_commands(workspace.work_db))
+
+
+def unset_command(ctx: JobContext, job: jobs.UnsetCommand) -> WorkspaceCommands:
+    _require_admin(ctx)
+    with open_workspace(ctx, job) as workspace:
+        commands.delete_command(workspace.work_db, job.name)
+        return WorkspaceCommands(commands.list_commands(workspace.work_db))
+
+
+def list_commands(ctx: JobContext, job: jobs.ListCommands) -> WorkspaceCommands:
+    with open_workspace(ctx, job) as workspace:
+        return WorkspaceCommands(commands.list_commands(workspace.work_db))
+
+
+def run_command(ctx: JobContext, job: jobs.RunCommand) -> CommandRun:
+    place = find_target(ctx, job)
+    with ExitStack() as stack:
+        with use_workspace(ctx, place.record) as workspace:
+            command = commands.get_command(workspace.work_db, ctx.caller, job.name)
+            tree = workspace.tree(place.tree_name, place.root)
+            workspace.retry(lambda: workspace.refresh(tree, ctx.progress))
+            folder = tree.root or stack.enter_context(make_scratch_folder())
+            left_out = [] if tree.root else export_files(folder, tree.files, tree.read)
+            run_place = RunPlace(folder, place.tree_name or tree.name, tree.revision, left_out)
+        return commands.run_command(ctx, place.record, command, run_place)
+
+
+def list_runs(ctx: JobContext, job: jobs.ListCommandRuns) -> CommandRuns:
+    with open_workspace(ctx, job) as workspace:
+        kept = commands.list_runs(workspace.work_db)
+    runs = [run for run in kept if job.name in {None, run.name} and job.id in {None, run.id}]
+    if job.id and not runs:
+        raise NotFound(f"there is no run {job.id}", f"the last {commands.KEPT_RUNS_MAX} are kept")
+    return CommandRuns(runs[: job.limit])
+
+
+def _require_admin(ctx: JobContext) -> None:
+    if not ctx.caller.may_register:
+        raise Forbidden("a command can reach the whole machine", "use an admin key that is not limited to projects")
+
+
+def _preview(plan: FlushPlan, order: FlushOrder) -> FlushReport:
+    try:
+        plan.target.check(order)
+    except (Conflict, Forbidden, Sensitive) as refusal:
+        return replace(plan.make_report(order), blocked=str(refusal))
+    return plan.make_report(order)
+
+
+def _approve(ctx: JobContext, plan: FlushPlan, job: jobs.RunFlush) -> FlushOrder:
+    """The order for a plan that nothing refuses."""
+    if plan.conflicts:
+        names = name_some([conflict.path for conflict in plan.conflicts])
+        raise SyncConflict(
+            f"{plan.target.name} has changed at {names}; nothing was written",
+            "`cortex flush preview` shows the conflicts, and `cortex flush resolve` resolves them",
+        )
+    if job.expected_plan not in {None, plan.digest}:
+        raise SyncConflict("the plan has changed since the preview; nothing was written", "preview it again")
+    order = plan.make_order(ctx.caller.actor, job)
+    plan.target.check(order)
+    return order
+
+
+def _run_checks(ctx: JobContext, place: JobTarget, job: jobs.RunFlush) -> list[CommandRun]:
+    """Run the commands in order, in one copy of what the target would become, until one fails."""
+    runs = []
+    with make_scratch_folder() as folder:
+        with open_plan(ctx, place, job) as plan:
+            chosen = [commands.get_command(plan.workspace.work_db, ctx.caller, name) for name in job.checks]
+            _approve(ctx, plan, job)
+            run_place = _export_result(plan, folder)
+        for command in chosen:
+            runs.append(commands.run_command(ctx, place.record, command, run_place))
+            if not runs[-1].ok:
+                break
+    return runs
+
+
+def _build_result(plan: FlushPlan) -> Tree:
+    result = Tree("", "", "virtual", plan.workspace.trees.read_blob)
+    result.copy_files(plan.target.tree)
+    result.apply(plan.changes)
+    return result
+
+
+def _export_result(plan: FlushPlan, folder: Path) -> RunPlace:
+    result, changed = _build_result(plan), {change.path for change in plan.changes}
+
+    def read(path: str) -> bytes:
+        return (plan.source.tree if path in changed else plan.target.tree).read(path)
+
+    return RunPlace(folder, plan.source.tree.name, result.revision, export_files(folder, result.files, read))
+
+
+HANDLERS = (preview_flush, run_flush, resolve_flush, set_command, unset_command, list_commands, run_command, list_runs)

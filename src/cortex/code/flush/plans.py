@@ -1,0 +1,102 @@
+"""What a flush would write: for each path the tree's version, nothing, or a conflict."""
+
+import hashlib
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+import msgspec
+
+from cortex.code.flush import targets
+from cortex.code.flush.destinations import Destination, FlushOrder, open_destination
+from cortex.code.flush.jobs import FlushJob
+from cortex.code.flush.model import FileAction, FlushConflict, FlushedFile, FlushReport
+from cortex.code.flush.sources import open_source
+from cortex.code.trees import paths
+from cortex.code.trees.model import FileEntry, PathChange
+from cortex.code.worker.context import JobContext
+from cortex.code.workspaces.access import JobTarget, use_workspace
+from cortex.errors import Unavailable
+
+
+class FlushPlan:
+    """`diverged` are the changes that would overwrite a change of the target; each is among the `conflicts`."""
+
+    def __init__(self, target: Destination) -> None:
+        self.target, self.source, self.workspace = target, target.source, target.workspace
+        self.changes: list[PathChange] = []
+        self.diverged: list[PathChange] = []
+        self._agreed: list[str] = []
+        self._marks = self.source.read_marks(self.workspace.work_db, target.name)
+        edited = {change.path for change in self.workspace.changes(self.source.tree, self.source.base)}
+        edited.update(self._marks)
+        for path in sorted(edited | target.list_inherited()):
+            targets.check_path(path)
+            self._decide(PathChange(path, target.find_entry(path), self.source.tree.files.get(path)), edited)
+        self.conflicts = [*map(self._describe_conflict, self.diverged), *self._find_obstacles()]
+
+    @property
+    def digest(self) -> str:
+        """Equal for two plans that replace the same versions by the same versions."""
+        return hashlib.blake2b(msgspec.json.encode([self.target.name, self.changes]), digest_size=8).hexdigest()
+
+    def find_ancestor(self, path: str) -> FileEntry | None:
+        """The last version of a path that both sides had."""
+        return self._marks[path].in_tree if path in self._marks else self.source.base.files.get(path)
+
+    def make_order(self, actor: str, job: FlushJob[Any]) -> FlushOrder:
+        """The plan as the target takes it."""
+        changed = {change.path for change in self.changes}
+        authors = self.source.list_authors(self.workspace.work_db, changed) or [self.source.owner or actor]
+        return FlushOrder(self.changes, [*changed, *self._agreed], actor, job.lock_tokens, authors)
+
+    def make_report(self, order: FlushOrder) -> FlushReport:
+        """The plan as answers show it."""
+        return FlushReport(
+            tree=self.source.tree.name,
+            folder=None if self.target.branch else self.target.name,
+            branch=self.target.branch,
+            plan=self.digest,
+            files=[FlushedFile(change.path, _name_change(change.old, change.new)) for change in self.changes],
+            conflicts=self.conflicts,
+            authors=list(order.authors),
+        )
+
+    def _decide(self, change: PathChange, edited: set[str]) -> None:
+        mark = self._marks.get(change.path)
+        if change.old == change.new or mark == (change.new, change.old):
+            self._agreed.append(change.path)
+        elif self.target.is_untouched(change.path, change.old) or (mark and mark.in_target == change.old):
+            self.changes.append(change)
+        elif change.path in edited and change.new != self.find_ancestor(change.path):
+            self.diverged.append(change)
+
+    def _describe_conflict(self, change: PathChange) -> FlushConflict:
+        ancestor = self.find_ancestor(change.path)
+        ours, theirs = _name_change(ancestor, change.new), _name_change(ancestor, change.old)
+        return FlushConflict(change.path, f"{ours} in the tree and {theirs} in the target")
+
+    def _find_obstacles(self) -> Iterator[FlushConflict]:
+        deleted = {change.path for change in (*self.changes, *self.diverged) if change.new is None}
+        for change in self.changes:
+            if change.old is None and (obstacle := self.target.find_obstacle(change.path, deleted)):
+                yield FlushConflict(change.path, f"{paths.printable(obstacle)} is in the way; move or delete one")
+
+
+@contextmanager
+def open_plan(ctx: JobContext, place: JobTarget, job: FlushJob[Any]) -> Iterator[FlushPlan]:
+    """The plan for a job, with its workspace held."""
+
+    def make_plan() -> FlushPlan:
+        source = open_source(workspace, workspace.tree(place.tree_name, place.root))
+        return FlushPlan(open_destination(ctx, workspace, source, job))
+
+    with use_workspace(ctx, place.record) as workspace:
+        try:
+            yield workspace.retry(make_plan)
+        except OSError as error:
+            raise Unavailable(f"a file cannot be read or written ({error})", "nothing was flushed") from None
+
+
+def _name_change(old: FileEntry | None, new: FileEntry | None) -> FileAction:
+    return "deleted" if new is None else "changed" if old else "added"

@@ -1,0 +1,65 @@
+"""Resolving a conflict: the tree gets the version that is wanted, and the target's version counts as seen."""
+
+import posixpath
+from contextlib import closing
+
+from cortex.code.flush.jobs import ResolveFlush
+from cortex.code.flush.model import ResolvedFlush
+from cortex.code.flush.plans import FlushPlan, open_plan
+from cortex.code.flush.sources import FlushMark
+from cortex.code.merging.file_merger import FileMerger
+from cortex.code.merging.merge_orders import MergeOrder
+from cortex.code.storage import transaction
+from cortex.code.trees.model import LINK, PathChange
+from cortex.code.vfs.opening import is_at_or_below
+from cortex.code.vfs.writing import FileWrite, WriteBatch, write_files
+from cortex.code.worker.context import JobContext
+from cortex.code.workspaces.access import find_target
+from cortex.db.connect import Tx
+from cortex.errors import MergeFailed, NotFound
+
+_CHOOSE_HINT = "use `tree` (after editing it there, if need be) or `target` for this file"
+
+
+def resolve_flush(ctx: JobContext, job: ResolveFlush) -> ResolvedFlush:
+    with open_plan(ctx, find_target(ctx, job), job) as plan:
+        top, revision = posixpath.normpath(f"/{job.path}").lstrip("/"), plan.source.tree.revision
+        chosen = [change for change in plan.diverged if is_at_or_below(change.path, top)]
+        if not chosen:
+            raise NotFound(f"no file at {job.path} was changed on both sides", "see `cortex flush preview`")
+        marks = {change.path: FlushMark(change.old, change.old) for change in chosen}
+
+        def record(tx: Tx) -> None:
+            plan.source.save_marks(tx, plan.target.name, marks)
+
+        if job.use == "tree":
+            with transaction(plan.workspace.work_db) as tx:
+                record(tx)
+        else:
+            with closing(FileMerger(plan.workspace, ctx.check_cancelled)) as merger:
+                files = [_merge(plan, merger, each) if job.use == "merge" else _copy(plan, each) for each in chosen]
+            batch = WriteBatch(files, ctx.caller.actor, "resolve", revision, job.lock_tokens, record=record)
+            write_files(plan.workspace, plan.source.tree, batch._replace(source=plan.source.tree))
+        return ResolvedFlush(list(marks), FlushPlan(plan.target).conflicts)
+
+
+def _copy(plan: FlushPlan, change: PathChange) -> FileWrite:
+    if change.old is None:
+        return FileWrite(change.path, None)
+    return FileWrite(change.path, plan.target.read(change.path), change.old.mode)
+
+
+def _merge(plan: FlushPlan, merger: FileMerger, change: PathChange) -> FileWrite:
+    path, ancestor, tree = change.path, plan.find_ancestor(change.path), plan.source.tree
+    if change.old is None or change.new is None or LINK in {change.old.mode, change.new.mode}:
+        raise MergeFailed(f"{path} is deleted or a link on one side", _CHOOSE_HINT)
+    base = tree.read_blob(ancestor.blob) if ancestor else b""
+    if base is None:
+        raise MergeFailed(f"the version of {path} that both sides began with is not kept", _CHOOSE_HINT)
+    merge = merger.merge(MergeOrder(path=path, base=base, ours=plan.target.read(path), theirs=tree.read(path)))
+    if merge is None:
+        raise MergeFailed(f"merging {path} takes too much time or memory", _CHOOSE_HINT)
+    if merge.content is None:
+        first = merge.conflicts[0]
+        raise MergeFailed(f"{path}:{first.theirs_lines.start} cannot be merged: {first.reason}", _CHOOSE_HINT)
+    return FileWrite(path, merge.content, change.old.mode if ancestor and ancestor.mode == change.new.mode else None)

@@ -1,0 +1,1 @@
+"""Flushes, the commands of a workspace, and locks."""

@@ -1,0 +1,93 @@
+"""Flushes, commands and locks as lines of text."""
+
+from collections.abc import Iterator
+
+from cortex.code.flush.model import (
+    CommandRun,
+    CommandRuns,
+    FlushConflict,
+    FlushReport,
+    ResolvedFlush,
+    WorkspaceCommands,
+)
+from cortex.code.locks.jobs import LockList, ReleasedLocks, TakenLock
+from cortex.code.trees.model import name_some, quote_path
+from cortex.plurals import counted
+from cortex.quoting import flatten, label
+
+_FILES_MAX = 200
+_OUTPUT_LINES_MAX = 100
+_OUTCOMES = {"passed": "passed", "failed": "failed", "timeout": "timed out", "too_much_output": "printed too much"}
+
+
+def format_flush(report: FlushReport) -> Iterator[str]:
+    target = quote_path(report.folder or f"the branch {report.branch}")
+    verb = "Flushed" if report.flushed else "Would flush" if report.ok else "Cannot flush"
+    yield f"{verb} {label(report.tree)} to {target}: {counted(len(report.files), 'file')}, plan {report.plan}"
+    if report.blocked:
+        yield f"Blocked: {flatten(report.blocked)}"
+    if report.commit and report.files:
+        yield f"Commit {report.commit} by {', '.join(map(label, report.authors))}"
+    yield from _format_conflicts(report.conflicts)
+    for file in report.files[:_FILES_MAX]:
+        yield f"  {file.change:<8}  {quote_path(file.path)}"
+    if len(report.files) > _FILES_MAX:
+        yield f"  and {len(report.files) - _FILES_MAX:,} more"
+    for check in report.checks:
+        yield from [_summarize_run(check)] if check.ok else format_run(check)
+
+
+def format_resolved(result: ResolvedFlush) -> Iterator[str]:
+    yield f"Resolved {name_some(result.resolved)}; {counted(len(result.conflicts), 'conflict')} left."
+    yield from _format_conflicts(result.conflicts)
+
+
+def format_commands(listed: WorkspaceCommands) -> Iterator[str]:
+    for command in listed.commands:
+        remote = ", also for remote writers" if command.allow_remote else ""
+        yield f"{command.name} (at most {command.timeout_seconds:,} s{remote}): {flatten(command.command)}"
+    if not listed.commands:
+        yield "No commands. Set one with `cortex command set NAME COMMAND`."
+
+
+def format_run(run: CommandRun) -> Iterator[str]:
+    yield _summarize_run(run)
+    if run.left_out:
+        yield f"Too large to be copied: {name_some(run.left_out)}"
+    lines = run.output.splitlines()
+    if len(lines) > _OUTPUT_LINES_MAX:
+        yield f"The last {_OUTPUT_LINES_MAX} of {len(lines):,} lines; the JSON result has all:"
+    for line in lines[-_OUTPUT_LINES_MAX:]:
+        yield "  | " + "".join(filter(str.isprintable, line.expandtabs()))
+
+
+def format_runs(listed: CommandRuns) -> Iterator[str]:
+    if not listed.runs:
+        yield "No results."
+    yield from format_run(listed.runs[0]) if len(listed.runs) == 1 else map(_summarize_run, listed.runs)
+
+
+def format_taken(lock: TakenLock) -> Iterator[str]:
+    verb = "Renewed" if lock.renewed else "Took"
+    yield f"{verb} the {lock.mode} lock on {quote_path(lock.target)} for {lock.seconds_left:,} s: token {lock.token}"
+
+
+def format_locks(listed: LockList) -> Iterator[str]:
+    for lock in listed.locks:
+        yield f"{lock.token}  {lock.describe()}, {lock.seconds_left:,} s left"
+    if not listed.locks:
+        yield "No locks."
+
+
+def format_released(result: ReleasedLocks) -> Iterator[str]:
+    yield f"Released {name_some([lock.target for lock in result.released]) or 'no lock'}"
+
+
+def _format_conflicts(conflicts: list[FlushConflict]) -> Iterator[str]:
+    return (f"  conflict  {quote_path(conflict.path)}: {flatten(conflict.reason)}" for conflict in conflicts)
+
+
+def _summarize_run(run: CommandRun) -> str:
+    outcome = _OUTCOMES[run.outcome] + (f" with exit code {run.exit_code}" if run.exit_code else "")
+    place = f"{label(run.tree)} at revision {run.revision[:8]}"
+    return f"Run {run.id}: {run.name} {outcome} after {run.seconds:.1f} s in {place} ({run.started_at[:19]}Z)"

@@ -1,0 +1,90 @@
+"""The commands of a workspace: who sets and runs them, where they run, and their limits."""
+
+import os
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+from tests.code.flush.drafts import REMOTE_WRITER, edit
+from tests.kills import run_until_step
+from tests.repositories import Repository
+
+from cortex.code.flush import shell
+from cortex.errors import Forbidden, NotFound, SyncConflict
+from cortex.requests import ListCommandRuns, RunCommand, RunFlush, SetCommand, UnsetCommand
+
+CHECKED_FLUSH = RunFlush(tree="draft", checks=("test",))
+
+
+def test_a_command_runs_on_a_copy_of_a_virtual_tree_and_its_result_is_kept(shop: Repository) -> None:
+    edit(shop, {"notes.txt": "two\n"})
+    shop.ask(SetCommand(name="test", command="cat - notes.txt; pwd >&2; exit 3"))
+
+    virtual, real = shop.ask(RunCommand(name="test", tree="draft")), shop.ask(RunCommand(name="test"))
+    shop.ask(UnsetCommand(name="test"))
+    shop.home.close()
+
+    text, folder = virtual.output.splitlines()
+    assert ("two", False, "failed", 3) == (text, Path(folder).exists(), virtual.outcome, virtual.exit_code)
+    assert f"one\n{shop.root}\n" == real.output
+    assert [real, virtual] == shop.ask(ListCommandRuns()).runs
+    with pytest.raises(NotFound):
+        shop.ask(RunCommand(name="test"))
+
+
+def test_a_remote_writer_sets_no_command_and_runs_only_those_opened_to_it(shop: Repository) -> None:
+    shop.ask(SetCommand(name="test", command="true"))
+    shop.ask(SetCommand(name="open", command="true", allow_remote=True))
+
+    for job in (SetCommand(name="x", command="true"), RunCommand(name="test"), CHECKED_FLUSH):
+        with pytest.raises(Forbidden):
+            shop.ask(job, **REMOTE_WRITER)
+    assert shop.ask(RunCommand(name="open"), **REMOTE_WRITER).ok
+
+
+def test_a_flush_counts_only_if_its_checks_pass_on_what_the_target_would_become(shop: Repository) -> None:
+    edit(shop, {"notes.txt": "two\n"})
+    shop.ask(SetCommand(name="test", command="grep two notes.txt && grep mine old.txt"))
+
+    assert (False, "one\n") == (shop.ask(CHECKED_FLUSH).ok, (shop.root / "notes.txt").read_text())
+    assert shop.write({"old.txt": "mine\n"}).ask(CHECKED_FLUSH).flushed
+
+
+def test_others_work_during_a_check_and_unchecked_changes_are_not_flushed(shop: Repository, tmp_path: Path) -> None:
+    os.mkfifo(gate := tmp_path / "gate")
+    shop.ask(SetCommand(name="test", command=f"cat '{gate}'", timeout_seconds=60))
+
+    with ThreadPoolExecutor() as threads:
+        flush = threads.submit(shop.ask, CHECKED_FLUSH)
+        with gate.open("w"):
+            edit(shop, {"notes.txt": "two\n"})
+
+    with pytest.raises(SyncConflict, match="during the checks"):
+        flush.result()
+
+
+def test_time_and_output_are_limited(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(shell, "OUTPUT_BYTES_MAX", 1 << 20)
+
+    slow = shell.run_shell("sleep 60", tmp_path, os.environ, 0.01, int)
+    endless = shell.run_shell("echo start; yes", tmp_path, os.environ, 60, int)
+
+    assert ("timeout", "too_much_output") == (slow.outcome, endless.outcome)
+    assert endless.output.startswith("start\n")
+    assert len(endless.output) < shell.KEPT_START_BYTES + shell.KEPT_END_BYTES + 50
+
+
+def test_a_command_ends_when_cortex_is_killed(tmp_path: Path) -> None:
+    os.mkfifo(tmp_path / "pipe")
+    reader = os.open(tmp_path / "pipe", os.O_RDONLY | os.O_NONBLOCK)
+    command = "(touch started; sleep 60; echo survived) >pipe & wait"
+
+    def die_once_started() -> None:
+        if (tmp_path / "started").exists():
+            os.kill(os.getpid(), 9)
+
+    assert run_until_step(lambda: shell.run_shell(command, tmp_path, os.environ, 90, die_once_started), None) is None
+
+    os.set_blocking(reader, True)
+    with os.fdopen(reader) as pipe:
+        assert "" == pipe.read()
