@@ -40,7 +40,7 @@ def test_a_generated_project_repeats_parses_and_imports_its_own_files() -> None:
     assert list(generate_project(70))[:60] == list(files.items())
     assert [] == [path for path in files if tree.parsed[path].error_lines]
     resolver = Resolver(tree)
-    imported = {edge.target.path for path in files for edge in resolver.imports(path) if edge.target}
+    imported = {edge.target.path for path in files for edge in resolver.imports(path).edges if edge.target}
     assert {".py", ".ts"} == {Path(path).suffix for path in imported}
 
 
