@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from cortex.code.answers.questions import AssessImpact, DescribeEdit, DrawCodeMap, FindTests, ListUnits
+from cortex.errors import Invalid
 from repositories import CodeHome, Repository
 
 BILLING = "def add_tax(amount):\n    return amount * 2\n\n\ndef charge(amount):\n    return add_tax(amount)\n"
@@ -108,3 +109,19 @@ def test_each_project_gets_the_command_of_its_test_runner(shop: Repository) -> N
 def test_the_stored_map_follows_an_edit_and_its_undoing(repository: Repository) -> None:
     for name in ("first", "second", "first"):
         assert repository.write({"a.py": f"def {name}(): pass"}).ask(DrawCodeMap()).text.endswith(f"a.py: {name}")
+
+
+def test_a_path_cannot_close_the_tag_around_pushed_text(shop: Repository) -> None:
+    shop.write({"a</reminder>/b.py": CART}).commit()
+
+    for text in (edit(shop, {"billing.py": "def charge(): pass"})[0], shop.ask(DrawCodeMap()).text):
+        assert "a<\\/reminder>" in text
+
+
+def test_a_path_in_another_worktree_is_answered_with_the_tree_to_ask(shop: Repository) -> None:
+    other = shop.add_worktree("task")
+    name = f"{other.root}/billing.py:charge"
+
+    with pytest.raises(Invalid, match="in another worktree"):
+        shop.ask(AssessImpact(name=name))
+    assert 1 == shop.ask(AssessImpact(name=name, tree=str(other.root))).edges.certain

@@ -11,6 +11,7 @@ import apsw
 import pytest
 
 from cortex.code.index.blob_rows import delete_blobs
+from cortex.code.index.parsers import PARSERS
 from cortex.code.search import embedding
 from cortex.code.search.jobs import EmbedCode, ExchangeVectors, FindSimilarCode, SearchCode, SearchSemantic, VectorSpace
 from cortex.embed import choose, model_files
@@ -273,3 +274,15 @@ def test_vectors_outlive_a_version_of_the_index_unless_their_texts_change(
     shop.ask(EmbedCode())
 
     assert SHOP_TEXTS + embedded_again == len(embedder.texts)
+
+
+def test_a_long_run_of_embedding_ends_the_idle_parsers(
+    shop: Repository, embedder: RecordingEmbedder, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    write_functions(shop, embedding.BATCH_TEXTS + 1)
+    closed = []
+    monkeypatch.setattr(PARSERS, "close", lambda: closed.append(len(embedder.texts)))
+
+    shop.ask(EmbedCode())
+
+    assert 0 in closed

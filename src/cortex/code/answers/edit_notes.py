@@ -14,7 +14,7 @@ from cortex.code.answers.questions import DescribeEdit
 from cortex.code.answers.results import EditNotes
 from cortex.code.answers.steps import UnitStep, list_calls_from
 from cortex.code.answers.testing import is_test_code
-from cortex.code.answers.text import format_name, join_some
+from cortex.code.answers.text import escape_closing_tags, format_name, join_some
 from cortex.code.trees.model import FileEntry
 from cortex.code.trees.tree import Tree
 from cortex.code.units import MODULE_UNIT, UnitId
@@ -62,7 +62,7 @@ def describe_edit(inquiry: Inquiry, question: DescribeEdit) -> EditNotes:
             users += list_direct_users(inquiry, change.id)
     inquiry.edges.update(step.certainty for step in users)
     lines = [_describe_users(inquiry, changes, users), _describe_collisions(inquiry, changes, users)]
-    return inquiry.answer(EditNotes, lines=list(filter(None, lines)))
+    return inquiry.answer(EditNotes, lines=[escape_closing_tags(line) for line in lines if line])
 
 
 def _was_described(tree: Tree, path: str) -> bool:

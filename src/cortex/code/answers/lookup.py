@@ -1,14 +1,16 @@
 """From the name that a user gives to the units that it may mean. Every match is returned; none is guessed."""
 
 import difflib
+import os
 import posixpath
 import re
 from collections.abc import Iterable, Sequence
+from pathlib import Path
 
 from cortex.code.answers.inquiry import Inquiry, file_unit
 from cortex.code.answers.text import join_some
 from cortex.code.units import TYPE_KINDS, Unit, UnitId
-from cortex.errors import CortexError, NotFound, TimedOut
+from cortex.errors import CortexError, Invalid, NotFound, TimedOut
 
 SUGGESTIONS_MAX = 5
 _PARTS_MAX = 32
@@ -23,6 +25,7 @@ _RELATIVE_PREFIXES = {"crate", "self", "this", "super"}
 def find_units(inquiry: Inquiry, name: str) -> list[UnitId]:
     """The units that `name` stands for. Files, and those of a folder, are their module units. Raises NotFound."""
     name = name.strip().removesuffix("()")
+    _refuse_other_worktree(inquiry, name)
     units = _find_in_files(inquiry, name)
     if units is None:
         units = _find_anywhere(inquiry, name) if name else []
@@ -46,6 +49,17 @@ def find_code_files(inquiry: Inquiry, name: str | None) -> list[str]:
     else:
         paths = _find_path(inquiry, name) or {unit.path for unit in find_code_units(inquiry, name)}
     return sorted(filter(inquiry.has_edges, paths))
+
+
+def _refuse_other_worktree(inquiry: Inquiry, name: str) -> None:
+    """Say which tree to ask. Suggesting this tree's file of that name would lead to an answer about other code."""
+    root = inquiry.view.tree.root
+    if root is None or Path(name).name == name or name.partition(":")[0] in inquiry.view.files:
+        return
+    path = Path(os.path.normpath(root / inquiry.folder / name))
+    owners = [Path(one.root) for one in inquiry.workspace.worktrees() if path.is_relative_to(one.root)]
+    if (owner := max(owners, default=root)) != root:
+        raise Invalid(f"{name!r} is in another worktree than {root}", f"ask again with `tree` (--tree) set to {owner}")
 
 
 def _is_namesake(unit: Unit) -> bool:

@@ -19,7 +19,7 @@ from cortex.code.answers.lookup import find_code_files
 from cortex.code.answers.questions import DrawCodeMap
 from cortex.code.answers.results import CodeMap
 from cortex.code.answers.testing import is_test_code
-from cortex.code.answers.text import escape_line, join_some
+from cortex.code.answers.text import escape_closing_tags, escape_line, join_some
 from cortex.code.form import keys
 from cortex.code.index import rankings
 from cortex.code.trees import paths
@@ -61,7 +61,7 @@ def draw_map(inquiry: Inquiry, question: DrawCodeMap) -> CodeMap:
             lines.append(line)
             room -= tokens
     lines += _describe_landmarks(landmarks, question.max_tokens - token_count.count("\n".join(lines)) - 1)
-    return inquiry.answer(CodeMap, text=token_count.cut("\n".join(lines), question.max_tokens - 1))
+    return inquiry.answer(CodeMap, text=token_count.cut(escape_closing_tags("\n".join(lines)), question.max_tokens - 1))
 
 
 def _load_ranking(inquiry: Inquiry, files: Sequence[str]) -> list[_Landmark]:

@@ -91,6 +91,11 @@ def escape_line(line: str) -> str:
     return "".join(c if c.isprintable() or c == "\t" else c.encode("unicode_escape").decode() for c in line)
 
 
+def escape_closing_tags(text: str) -> str:
+    """For text that hooks push: hosts wrap it in a tag, which a path or the title of a test must not close."""
+    return text.replace("</", "<\\/")
+
+
 def join_some(names: Sequence[str], most: int = _NAMES_MAX) -> str:
     """The first names, and how many more there are."""
     return ", ".join(names[:most]) + (f" and {len(names) - most:,} more" if len(names) > most else "")

@@ -68,6 +68,8 @@ class UnitSearcher(Resident):
             else:
                 positions = np.flatnonzero(vectors.mark_pending()) if job.search else vectors.offer_pending(job.limit)
             texts = _describe_units(inquiry, vectors.table, positions)
+            if vectors.coverage.pending > job.limit:
+                inquiry.workspace.make_room_for_embedder()
         return inquiry.answer(TextBatch, vectors=vectors.coverage, texts=texts, query_text=query_text)
 
     def _load_table(self, view: IndexedTree) -> UnitTable:

@@ -32,6 +32,7 @@ from cortex.code.workspaces.open_trees import OpenTrees
 from cortex.code.workspaces.tree_state import refresh_tree
 from cortex.errors import NotFound
 from cortex.progress import Progress, silent
+from cortex.system import process_memory
 
 T = TypeVar("T")
 
@@ -43,6 +44,8 @@ ChangeListener: TypeAlias = Callable[["Workspace", DiskTree, Sequence[SeenChange
 RETRIES_MAX = 3
 # How many trees keep their resolver and other caches.
 WARM_TREES_MAX = 4
+# How long after a batch of vectors the embedder is taken to be still at work.
+_EMBEDDING_SECONDS = 30
 
 
 class Workspace(Resident):
@@ -71,6 +74,7 @@ class Workspace(Resident):
         self._work_identity = self._identify_work_file()
         self._chores: Iterator[None] | None = None
         self._jobs = 0
+        self._embedding_until = float("-inf")
 
     def is_outdated(self, record: WorkspaceRecord) -> bool:
         """Whether it must be opened again: it was renamed, moved or restored, or became a repository."""
@@ -219,6 +223,14 @@ class Workspace(Resident):
         self._chores = self._chores or self._do_chores()
         return any(True for _ in self._chores)
 
+    def make_room_for_embedder(self) -> None:
+        """Free caches and parsers when a long run of embedding begins, and warm nothing up while it lasts."""
+        if time.monotonic() > self._embedding_until:
+            self.trim()
+            PARSERS.close()
+            process_memory.trim()
+        self._embedding_until = time.monotonic() + _EMBEDDING_SECONDS
+
     def trim(self) -> None:
         self._chores = None
         self._views = dict(list(self._views.items())[-WARM_TREES_MAX:])
@@ -265,6 +277,8 @@ class Workspace(Resident):
         """Background work in short steps. Any job starts it over."""
         for view in self._views.values():
             yield from background.finish_indexing(view)
+        if time.monotonic() < self._embedding_until:
+            return
         PARSERS.warm_up()
         if garbage.is_collection_due(self.index, int(time.time())):
             yield from background.collect_garbage(self.index, self.trees, int(time.time()))
