@@ -12,7 +12,7 @@ from cortex.code.answers.questions import DescribeEdit
 from cortex.code.locks import clock
 from cortex.errors import Forbidden, Invalid, LockConflict, NotFound, TimedOut
 from cortex.ops.code.declare import describe_caller, open_client
-from cortex.requests import ListLocks, PreviewFlush, ReleaseLock, RunFlush, TakeLock
+from cortex.requests import DropTree, ListLocks, PreviewFlush, ReleaseLock, RunFlush, TakeLock
 
 SetClock = Callable[[str, float, float], None]
 
@@ -88,6 +88,8 @@ def test_a_flush_passes_only_the_locks_of_its_own_tree(shop: Repository) -> None
     shop.ask(ReleaseLock(target="src", force=True))
 
     assert shop.ask(RunFlush(tree="draft")).flushed
+    shop.ask(DropTree(name="draft"))
+    assert [] == list_targets(shop)
 
 
 def test_a_lease_lasts_its_time_whatever_the_wall_clock_does(shop: Repository, set_clock: SetClock) -> None:
@@ -131,6 +133,6 @@ def test_an_agent_that_edits_with_its_own_tools_is_shown_the_lock(shop: Reposito
     warning = ['Locked: ada in shop holds an exclusive lock on notes.txt ("new wording").']
 
     assert warning == other.write({"notes.txt": "two"}).ask(DescribeEdit(paths=["notes.txt"]), actor="ada").lines
-    assert warning == other.write({"notes.txt": "by a shell"}).ask(DescribeEdit(), actor="ada").lines
+    assert warning == other.write({"notes.txt": "by a shell"}).ask(DescribeEdit(paths=[]), actor="ada").lines
     assert [] == other.write({"old.txt": "two"}).ask(DescribeEdit(paths=["old.txt"])).lines
     assert [] == shop.write({"notes.txt": "two"}).ask(DescribeEdit(paths=["notes.txt"]), actor="ada").lines

@@ -8,7 +8,8 @@ from typing import Any, NamedTuple
 
 from cortex.code.flush import branches, journal, targets
 from cortex.code.flush.jobs import FlushJob
-from cortex.code.flush.sources import FlushMark, FlushSource
+from cortex.code.flush.marks import FlushMark, FlushMarks
+from cortex.code.flush.sources import FlushSource
 from cortex.code.flush.staging import make_sync_conflict
 from cortex.code.locks.fencing import check_locks
 from cortex.code.storage import transaction
@@ -46,6 +47,7 @@ class Destination(ABC):
 
     def __init__(self, workspace: Workspace, source: FlushSource, name: str, tree: Tree) -> None:
         self.workspace, self.source, self.name, self.tree = workspace, source, name, tree
+        self.marks = FlushMarks(source.row.id, name)
 
     def list_inherited(self) -> set[str]:
         """Paths at which the target may lack what the source began with."""
@@ -91,7 +93,7 @@ class Destination(ABC):
 
     def _save_marks(self, tx: Tx, order: FlushOrder, result: Tree) -> None:
         marks = {path: FlushMark(self.source.tree.files.get(path), result.files.get(path)) for path in order.agreed}
-        self.source.save_marks(tx, self.name, marks)
+        self.marks.save(tx, marks)
 
 
 class _Folder(Destination):

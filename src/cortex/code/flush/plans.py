@@ -27,7 +27,7 @@ class FlushPlan:
         self.changes: list[PathChange] = []
         self.diverged: list[PathChange] = []
         self._agreed: list[str] = []
-        self._marks = self.source.read_marks(self.workspace.work_db, target.name)
+        self._marks = target.marks.read(self.workspace.work_db)
         edited = {change.path for change in self.workspace.changes(self.source.tree, self.source.base)}
         edited.update(self._marks)
         for path in sorted(edited | target.list_inherited()):
@@ -46,7 +46,7 @@ class FlushPlan:
 
     def make_order(self, actor: str, job: FlushJob[Any]) -> FlushOrder:
         """The plan as the target takes it."""
-        changed = {change.path for change in self.changes}
+        changed = {change.path: self.find_ancestor(change.path) for change in self.changes}
         authors = self.source.list_authors(self.workspace.work_db, changed) or [self.source.owner or actor]
         return FlushOrder(self.changes, [*changed, *self._agreed], actor, job.lock_tokens, authors)
 

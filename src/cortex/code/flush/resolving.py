@@ -4,9 +4,9 @@ import posixpath
 from contextlib import closing
 
 from cortex.code.flush.jobs import ResolveFlush
+from cortex.code.flush.marks import FlushMark
 from cortex.code.flush.model import ResolvedFlush
 from cortex.code.flush.plans import FlushPlan, open_plan
-from cortex.code.flush.sources import FlushMark
 from cortex.code.merging.file_merger import FileMerger
 from cortex.code.merging.merge_orders import MergeOrder
 from cortex.code.storage import transaction
@@ -30,7 +30,7 @@ def resolve_flush(ctx: JobContext, job: ResolveFlush) -> ResolvedFlush:
         marks = {change.path: FlushMark(change.old, change.old) for change in chosen}
 
         def record(tx: Tx) -> None:
-            plan.source.save_marks(tx, plan.target.name, marks)
+            plan.target.marks.save(tx, marks)
 
         if job.use == "tree":
             with transaction(plan.workspace.work_db) as tx:

@@ -1,10 +1,8 @@
-"""The tree that a flush writes, and what the work file remembers of its earlier flushes."""
+"""The tree that a flush writes, and who wrote it."""
 
 from collections import Counter
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from typing import NamedTuple
-
-import msgspec
 
 from cortex.code.trees.model import FileEntry, name_some
 from cortex.code.trees.tree import Tree
@@ -16,13 +14,6 @@ from cortex.db.connect import Tx
 from cortex.errors import Invalid
 
 
-class FlushMark(NamedTuple):
-    """The last version of a path that tree and target agreed on. The two differ only if git converted line ends."""
-
-    in_tree: FileEntry | None
-    in_target: FileEntry | None
-
-
 class FlushSource(NamedTuple):
     """A refreshed tree and the base that its changes count from. `origin` names the tree that it was made from."""
 
@@ -32,22 +23,17 @@ class FlushSource(NamedTuple):
     origin: str | None
     owner: str | None
 
-    def list_authors(self, db: Tx, paths: Collection[str]) -> list[str]:
-        """The agents that wrote these files in the tree: first the one that wrote most of them."""
-        versions = reversed(rows.list_versions(db, self.row.id, ""))
-        edits = (each for each in versions if each.path in paths and each.cause not in {"follow", "resolve"})
-        written = dict.fromkeys((each.author or self.owner, each.path) for each in edits)
-        return [author for author, _ in Counter(author for author, _ in written).most_common() if author]
-
-    def read_marks(self, db: Tx, target: str) -> dict[str, FlushMark]:
-        """The marks for a target, by path."""
-        found = db.execute("SELECT path, mark FROM flush_mark WHERE tree = ? AND target = ?", (self.row.id, target))
-        return {path: msgspec.json.decode(mark, type=FlushMark) for path, mark in found}
-
-    def save_marks(self, tx: Tx, target: str, marks: Mapping[str, FlushMark]) -> None:
-        """Add or replace marks."""
-        values = [(self.row.id, target, path, msgspec.json.encode(mark)) for path, mark in marks.items()]
-        tx.executemany("INSERT OR REPLACE INTO flush_mark VALUES (?, ?, ?, ?)", values)
+    def list_authors(self, db: Tx, ancestors: Mapping[str, FileEntry | None]) -> list[str]:
+        """The agents that wrote these files since they had these entries: first the one that wrote most of them."""
+        pending, written = dict(ancestors), set()
+        for version in rows.list_versions(db, self.row.id, ""):
+            if version.path not in pending or version.cause in {"follow", "resolve"}:
+                continue
+            if version.entry == pending[version.path]:
+                del pending[version.path]
+            elif author := version.author or self.owner:
+                written.add((author, version.path))
+        return [author for author, _ in Counter(author for author, _ in sorted(written)).most_common()]
 
 
 def open_source(workspace: Workspace, tree: Tree) -> FlushSource:

@@ -5,6 +5,8 @@ from contextlib import closing, suppress
 from itertools import count
 from pathlib import Path
 
+from cortex.code.flush.marks import select_unflushed
+from cortex.code.locks.leases import release_tree
 from cortex.code.storage import transaction
 from cortex.code.trees.blobs import CONTENT_BYTES_MAX
 from cortex.code.trees.disk_tree import DiskTree
@@ -66,8 +68,9 @@ def drop_tree(ctx: JobContext, job: jobs.DropTree) -> results.DroppedTree:
         row = rows.find_tree(tx, job.name)
         if row is None or not row.is_named:
             raise NotFound(f"there is no snapshot, fork or source {job.name}", "`cortex vfs status` lists them")
-        if not job.force and (changes := workspace.store.list_changes(row)):
+        if not job.force and (changes := select_unflushed(tx, row.id, workspace.store.list_changes(row))):
             raise Conflict(f"{row.name} has {counted(len(changes), 'changed file')}", "add --force to lose them")
+        release_tree(tx, workspace.store.open_tree(row).id)
         rows.delete_tree(tx, row.name)
         return results.DroppedTree(row.name)
 

@@ -2,8 +2,7 @@
 CREATE TABLE committed_write (id TEXT NOT NULL) STRICT;
 INSERT INTO committed_write VALUES ('');
 
--- Where a tree and a target of its flushes last agreed on a path, as entries in JSON: what the tree had, what the
--- target had, and what the target is to get. `result` differs from `found` only for a resolution not yet flushed.
+-- Where a tree and a target of its flushes last agreed on a path. `mark` is a FlushMark in JSON.
 CREATE TABLE flush_mark (
     tree   INTEGER NOT NULL REFERENCES tree ON DELETE CASCADE,
     target TEXT NOT NULL,
