@@ -20,6 +20,6 @@ def test_every_operation_that_is_declared_is_in_the_catalog() -> None:
 
 def test_what_answers_with_a_secret_says_so() -> None:
     for operation in OPERATIONS:
-        assert operation.secret == bool({"secret", "api_key", "token"} & set(operation.response.__struct_fields__)), (
-            operation.name
-        )
+        public = {"token"} if operation.name == "lock.take" else set()  # a fencing token, which every reader can list
+        fields = set(operation.response.__struct_fields__) - public
+        assert operation.secret == bool({"secret", "api_key", "token"} & fields), operation.name

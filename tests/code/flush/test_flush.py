@@ -2,6 +2,7 @@
 
 import random
 import shutil
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -145,8 +146,9 @@ def test_a_commit_has_what_git_would_add_from_a_sparse_and_converted_checkout(re
     ],
 )
 def test_a_killed_flush_leaves_the_target_as_before_or_as_after(
-    shop: Repository, tmp_path: Path, job: RunFlush, rounds: int
+    shop: Repository, tmp_path: Path, job: RunFlush, rounds: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(tempfile, "tempdir", tempfile.mkdtemp(dir=tmp_path))  # for what the killed leave behind
     edit(shop, EDITS | {"src/pay.py": None, "src": "a file\n", "new/deep/file.txt": "new\n"})
     shop.home.close()
     folders = (shop.root, shop.home.settings.code_folder)
@@ -161,7 +163,7 @@ def test_a_killed_flush_leaves_the_target_as_before_or_as_after(
     for number, step in enumerate([0, steps - 1, *random.Random(22).choices(range(steps), k=rounds - 2)]):
         for folder, copy in saved.items():
             folder.rename(tmp_path / f"{folder.name}-{number}")  # git may still be writing there
-            shutil.copytree(copy, folder)
+            shutil.copytree(copy, folder, dirs_exist_ok=True)
 
         run_until_step(lambda: run_job(shop, job), step, after="_approve")
         run_job(shop, ListLocks())
