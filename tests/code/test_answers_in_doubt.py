@@ -24,6 +24,7 @@ FILES = {
     "page.html": "<p>{{ banner() }}</p>",
     "types.ts": "type Blank = {}\ntype Keys = 'a'\ntype T = 1\nexport type Row<T = Blank> = { [K in Keys]: T }\n"
     "declare module 'web' {\n interface Variables {}\n}",
+    "lazy.ts": "let lazy = () => {\n lazy = () => 1\n}\nlazy()\nexport namespace JSX {\n export interface Element {}\n}",
     "speed.js": "import { round } from './money'\nbench('round', () => round())",
 }
 
@@ -63,7 +64,8 @@ def test_only_dead_code_is_unused(shop: Repository) -> None:
     report = shop.ask(ask.FindUnused())
     unused = {unit.name for unit in report.units + report.exported}
 
-    assert {"dead"} == unused & {"dead", "total", "price", "nightly", "banner", "Blank", "Keys", "Variables"}
+    assert "dead" in unused
+    assert not unused & {"total", "price", "nightly", "banner", "Blank", "Keys", "Variables", "lazy", "Element"}
 
 
 @pytest.mark.parametrize("name", ["Blank", "Keys"])

@@ -35,7 +35,8 @@ def note_mentions(inquiry: Inquiry, unit: UnitId) -> bool:
 def find_code_mentions(inquiry: Inquiry, unit: UnitId) -> Iterator[str]:
     """Each `path:line` of code that spells the unit's name, and neither defines nor certainly uses a namesake."""
     definition, spellings = inquiry.get_unit(unit), _list_spellings(inquiry, unit)
-    namesakes = inquiry.find_named(definition.name)
+    # A function may replace itself with one that it defines, so the uses of the outer one explain nothing.
+    namesakes = [one for one in inquiry.find_named(definition.name) if one != UnitId(unit.path, definition.parent or 0)]
     for path in inquiry.until_deadline(sorted(filter(inquiry.has_edges, _list_files_with_terms(inquiry, spellings)))):
         units = inquiry.view.units(path)
         for number, line in _find_lines(inquiry, path, spellings):

@@ -83,7 +83,7 @@ def find_exemption(inquiry: Inquiry, unit_id: UnitId) -> str | None:
         return "test"
     if any(inquiry.get_unit(member).name in _ENTRY_POINTS for member in members):
         return "entry point"
-    if unit.kind == "constructor" or _RUNTIME_METHODS.fullmatch(unit.name):
+    if unit.kind == "constructor" or _RUNTIME_METHODS.fullmatch(unit.name) or unit.qualified_name.startswith("JSX."):
         return "called by the language"
     if not all(map(_INERT_DECORATOR.match, unit.decorators)):
         return "decorated"

@@ -62,7 +62,8 @@ class JavaScriptTypeLowering(ExpressionLowering):
     def on_lookup_type(self, node: Node) -> int:
         owner, key = self.lower(node.named_child(0)), node.named_children[-1]
         if key.type == "literal_type" and not self.text(key).isdigit():
-            return self.builder.attribute(owner, self.string_value(key), node)
+            member = self.builder.attribute(owner, self.string_value(key), node)
+            return self.builder.call(member, [], node, kind="type_of")
         return self.builder.subscript(owner, self.lower(key))
 
     def on_function_type(self, node: Node) -> int:
