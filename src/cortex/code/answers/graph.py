@@ -33,6 +33,11 @@ def draw_graph(inquiry: Inquiry, question: DrawCodeGraph) -> CodeGraph:
     """The graph of the whole tree, or of what leads to and from some units."""
     wants_calls = question.calls and question.format not in NOTATIONS
     if question.name is None:
+        inquiry.check_files(filter(inquiry.has_edges, inquiry.list_broken()))
+        if not question.imports and not choose_graph_level(len(find_code_files(inquiry, None))):
+            inquiry.notes.append("In a tree this large, edges through an argument are only drawn around a named unit.")
+        if wants_calls and question.limit is None:
+            return _draw_all_calls(inquiry, question)
         edges = _list_all_edges(inquiry, question)
     else:
         edges = _list_edges_around(inquiry, question, find_code_units(inquiry, question.name))
@@ -43,7 +48,7 @@ def draw_graph(inquiry: Inquiry, question: DrawCodeGraph) -> CodeGraph:
         inquiry.notes.append(f"Left out unless asked for: {' and '.join(left_out)} edges.")
     links = inquiry.cut([link for link in links if not hidden.get(link.certainty)], question.limit or len(links))
     if wants_calls:
-        calls = _list_calls(inquiry, question, links)
+        calls = _list_calls(links)
         return inquiry.answer(CodeGraph, format=question.format, nodes=[], links=[], calls=calls)
     linked = [nodes[name] for name in sorted({name for link in links for name in (link.source, link.target)})]
     text = NOTATIONS[question.format](linked, links) if question.format in NOTATIONS else None
@@ -95,7 +100,6 @@ def _search_chains(
 
 
 def _list_all_edges(inquiry: Inquiry, question: DrawCodeGraph) -> Iterator[CodeEdge]:
-    inquiry.check_files(filter(inquiry.has_edges, inquiry.list_broken()))
     paths = find_code_files(inquiry, None)
     for path in inquiry.until_deadline(paths):
         if question.imports:
@@ -156,12 +160,19 @@ def _join_edges(
     return nodes, list(links.values())
 
 
-def _list_calls(inquiry: Inquiry, question: DrawCodeGraph, links: Sequence[CodeLink]) -> dict[str, list[str]]:
-    if question.name is None and question.limit is None and not inquiry.partial:
-        # The resolver's own graph follows the conventions by which call graphs are scored.
-        graph = inquiry.resolver.call_graph(possible=question.possible, deadline=inquiry.deadline)
-        inquiry.partial |= graph.partial
-        return graph.calls
+def _draw_all_calls(inquiry: Inquiry, question: DrawCodeGraph) -> CodeGraph:
+    """The resolver's own graph follows the conventions by which call graphs are scored."""
+    graph = inquiry.resolver.call_graph(
+        question.possible, deadline=inquiry.deadline, check_cancelled=inquiry.check_cancelled
+    )
+    inquiry.partial |= graph.partial
+    inquiry.edges.update(graph.counts)
+    if inquiry.edges["possible"] and not question.possible:
+        inquiry.notes.append("Left out unless asked for: possible edges.")
+    return inquiry.answer(CodeGraph, format=question.format, nodes=[], links=[], calls=graph.calls)
+
+
+def _list_calls(links: Sequence[CodeLink]) -> dict[str, list[str]]:
     calls = defaultdict(list)
     for link in links:
         calls[link.source].append(link.target)

@@ -11,7 +11,7 @@ from cortex.code.answers.changes import UnitChange, find_dangling_uses, list_eff
 from cortex.code.answers.inquiry import Inquiry, file_unit
 from cortex.code.answers.lookup import find_code_units
 from cortex.code.answers.mentions import note_mentions
-from cortex.code.answers.questions import AssessImpact, FindTests
+from cortex.code.answers.questions import ITEMS_DEFAULT, ITEMS_MAX, AssessImpact, FindTests
 from cortex.code.answers.results import CallReport, ChangeRisk, RelatedUnit, RiskLevel
 from cortex.code.answers.steps import (
     UnitStep,
@@ -34,6 +34,7 @@ _AFFECTED_UNITS = (5, 20, 100)
 _AFFECTED_FILES = (10,)
 _COMPLEXITY = 15
 _HIGH_RISK_POINTS = 3
+_SEARCHED_FILES_PER_ITEM = 4
 
 
 class _Spread(NamedTuple):
@@ -44,12 +45,46 @@ class _Spread(NamedTuple):
     changes: list[UnitChange] | None
     dangling: list[UnitStep]
     steps: list[UnitStep]
-    has_unfollowed_mentions: bool = False
+    is_incomplete: bool = False
+
+
+class _BoundedWalk:
+    """Five steps from the core of a large tree reach most of it, which takes seconds and fits in no answer.
+
+    So once more units are reached than `limit` lets an answer list, one is followed only while the files to search for
+    its name fit a budget. The budget counts files and not time, so the answer depends on the tree alone.
+    """
+
+    def __init__(self, inquiry: Inquiry, first: Iterable[UnitStep], limit: int) -> None:
+        self.skipped: set[UnitId] = set()
+        self._inquiry, self._limit = inquiry, limit
+        self._reached = {step.unit for step in first}
+        self._files_left = limit * _SEARCHED_FILES_PER_ITEM
+
+    def list_users(self, unit_id: UnitId) -> list[UnitStep]:
+        """The steps from an affected unit; none where the walk ends."""
+        if unit_id.ordinal == MODULE_UNIT or is_test_case(unit_id.path, self._inquiry.get_unit(unit_id)):
+            return []
+        files = self._count_files(unit_id) if self._files_left > 0 else 1
+        if len(self._reached) > self._limit and files > self._files_left:
+            self.skipped.add(unit_id)
+            return []
+        self._files_left -= files
+        steps = _list_further_users(self._inquiry, unit_id)
+        self._reached.update(step.unit for step in steps)
+        return steps
+
+    def _count_files(self, unit_id: UnitId) -> int:
+        """Constructors and special methods are searched for by the name of their class."""
+        unit = self._inquiry.get_unit(unit_id)
+        is_special = unit.kind == "constructor" or unit.name.endswith("__")
+        names = unit.qualified_name.split(".")[-2:] if is_special else [unit.name]
+        return max(1, len(self._inquiry.view.files_mentioning(names[0])))
 
 
 def assess_impact(inquiry: Inquiry, question: AssessImpact) -> CallReport:
     """The affected units by depth, the risk, and the tests."""
-    spread = _trace_spread(inquiry, question.name, question.depth)
+    spread = _trace_spread(inquiry, question.name, question.depth, max(question.limit, ITEMS_DEFAULT))
     tests = _select_tests(inquiry, spread)
     origins = set(spread.origins) - {step.unit for step in spread.dangling}
     affected = _keep_surest(
@@ -66,7 +101,7 @@ def assess_impact(inquiry: Inquiry, question: AssessImpact) -> CallReport:
 
 def find_tests(inquiry: Inquiry, question: FindTests) -> CallReport:
     """The tests that reach the units, and the commands that run them."""
-    spread = _trace_spread(inquiry, question.name, question.depth)
+    spread = _trace_spread(inquiry, question.name, question.depth, ITEMS_MAX)
     return _report_tests(inquiry, question, spread, _select_tests(inquiry, spread), None)
 
 
@@ -101,7 +136,7 @@ def _report_tests(
     )
 
 
-def _trace_spread(inquiry: Inquiry, name: str | None, depth: int) -> _Spread:
+def _trace_spread(inquiry: Inquiry, name: str | None, depth: int, limit: int) -> _Spread:
     if name is None:
         changes, dangling = _list_uncommitted(inquiry)
         # A class or file that changed outside of its members, such as in an import, may change any of them.
@@ -117,9 +152,15 @@ def _trace_spread(inquiry: Inquiry, name: str | None, depth: int) -> _Spread:
         if unit.ordinal == MODULE_UNIT:
             importers = step_back(inquiry, unit, inquiry.ask(inquiry.resolver.importers, unit.path))
             first += [step for step in importers if step.site not in seen]
-    steps = walk_steps(inquiry, spread.dangling + first, lambda unit: _list_further_users(inquiry, unit), depth)
+    walk = _BoundedWalk(inquiry, first, limit)
+    steps = walk_steps(inquiry, spread.dangling + first, walk.list_users, depth)
+    if walk.skipped:
+        inquiry.notes.append(
+            f"It reaches further: the users of {counted(len(walk.skipped), 'affected unit')} were not followed, "
+            "so tests may be missing. Raise the limit, or ask for the tests alone."
+        )
     mentioned = [] if steps else [unit for unit in spread.units or spread.origins if note_mentions(inquiry, unit)]
-    return spread._replace(steps=steps, has_unfollowed_mentions=bool(mentioned))
+    return spread._replace(steps=steps, is_incomplete=bool(mentioned or walk.skipped))
 
 
 def _list_uncommitted(inquiry: Inquiry) -> tuple[list[UnitChange], list[UnitStep]]:
@@ -141,8 +182,6 @@ def _list_uncommitted(inquiry: Inquiry) -> tuple[list[UnitChange], list[UnitStep
 def _list_further_users(inquiry: Inquiry, unit_id: UnitId) -> list[UnitStep]:
     """As `list_direct_users`, at less cost: arguments are not traced, and callers spare the search for other uses."""
     unit = inquiry.get_unit(unit_id)
-    if unit_id.ordinal == MODULE_UNIT or is_test_case(unit_id.path, unit):
-        return []
     edges = list(inquiry.ask(inquiry.resolver.callers, unit_id, level=0))
     if not edges or unit.kind not in CALLABLE_KINDS:
         edges += [edge for edge in inquiry.ask(inquiry.resolver.references, unit_id) if edge.kind != "import"]
@@ -260,7 +299,7 @@ def _judge_risk(
         (tested, 0, f"reached by {counted(tested, 'test')}"),
         (not tested and spread.changes != [], int(bool(product)), "no test is known to reach it"),
         (
-            inquiry.partial or bool(inquiry.unparsed) or spread.has_unfollowed_mentions,
+            inquiry.partial or bool(inquiry.unparsed) or spread.is_incomplete,
             1,
             "not all code could be followed",
         ),

@@ -12,7 +12,7 @@ from cortex.code.answers.results import CodeAnswer, EdgeCounts, UnitLocation, Un
 from cortex.code.index.view import IndexedTree
 from cortex.code.languages.registry import WITH_EDGES
 from cortex.code.resolve.edges import CodeEdge, EdgeList
-from cortex.code.units import MODULE_UNIT, TYPE_KINDS, VARIABLE_KINDS, Unit, UnitId
+from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, TYPE_KINDS, VARIABLE_KINDS, Unit, UnitId
 from cortex.code.workspaces.access import OpenedTree
 from cortex.errors import Invalid
 from cortex.syntax.decoding import decode_source, is_binary
@@ -24,6 +24,7 @@ UNPARSED_FILES_MAX = 20
 # Broken files beyond this number are judged by what the index has of them, without being read.
 _SEARCHED_FILES_MAX = 50
 _CACHED_FILES_MAX = 8
+_CACHED_UNITS_MAX = 5_000
 # These hold scripts that are not parsed, and that call into the tree's JavaScript and TypeScript.
 _COMPONENT_FILE = re.compile(r"\.(vue|svelte|astro)$")
 _SCRIPT_LANGUAGES = ("javascript", "typescript", "tsx")
@@ -44,7 +45,9 @@ class Inquiry:
         self.unparsed: dict[str, str] = {}
         self.notes: list[str] = []
         self.read_lines = lru_cache(_CACHED_FILES_MAX)(partial(_read_lines, opened.view))
-        self._check_cancelled = check_cancelled
+        self.check_cancelled = check_cancelled
+        # A walk reaches more files than the view keeps decoded, and returns to the same few units of each.
+        self._units: dict[UnitId, Unit] = {}
 
     def answer(self, kind: type[A], **fields: Any) -> A:
         """An answer with these fields and with all that was recorded on the way."""
@@ -68,7 +71,7 @@ class Inquiry:
 
     def is_overdue(self) -> bool:
         """Whether work must stop, which makes the answer partial."""
-        self._check_cancelled()
+        self.check_cancelled()
         self.partial |= time.monotonic() >= self.deadline
         return self.partial
 
@@ -96,7 +99,12 @@ class Inquiry:
         return self.view.units(path) or [Unit("module", "", "", 1, len(self.read_lines(path)) or 1, 0, 0)]
 
     def get_unit(self, unit: UnitId) -> Unit:
-        return self.list_units(unit.path)[unit.ordinal]
+        found = self._units.get(unit)
+        if found is None:
+            if len(self._units) >= _CACHED_UNITS_MAX:
+                self._units.clear()
+            found = self._units[unit] = self.list_units(unit.path)[unit.ordinal]
+        return found
 
     def locate(self, unit: UnitId) -> UnitLocation:
         return locate_unit(unit.path, self.get_unit(unit))
@@ -110,6 +118,8 @@ class Inquiry:
 
     def find_owner(self, source: UnitId, line: int) -> UnitId:
         """The named unit that code at this line of `source` belongs to: never a lambda, but maybe a variable."""
+        if (own := self.get_unit(source)).kind in CALLABLE_KINDS and not is_anonymous(own):
+            return source
         units, ordinal = self.list_units(source.path), source.ordinal
         while is_anonymous(units[ordinal]):
             ordinal = units[ordinal].parent or MODULE_UNIT

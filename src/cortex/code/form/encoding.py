@@ -75,7 +75,7 @@ def encode_form(
 
 def _encode_table(records: Iterable[object]) -> _Table:
     encoded = list(map(_encode, records))
-    return _Table(_pack_numbers("I", accumulate(map(len, encoded), initial=0)), b"".join(encoded))
+    return _Table(_pack_numbers("I", list(accumulate(map(len, encoded), initial=0))), b"".join(encoded))
 
 
 def _pack_numbers(code: Literal["I", "Q"], numbers: Iterable[int]) -> bytes:
@@ -152,7 +152,9 @@ class Form:
 
     def consumers(self, operand: int) -> list[int]:
         """The expressions into which the value of `operand` goes."""
-        first = operand << LINK_SHIFT
-        start = bisect_left(self._links, first)
-        stop = bisect_left(self._links, (operand + 1) << LINK_SHIFT, start)
-        return [operand + link - first for link in self._links[start:stop]]
+        links, first, found = self._links, operand << LINK_SHIFT, []
+        position = bisect_left(links, first)
+        while position < len(links) and links[position] >> LINK_SHIFT == operand:
+            found.append(operand + links[position] - first)
+            position += 1
+        return found

@@ -7,7 +7,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing, suppress
 from typing import NamedTuple
 
-from cortex.code.index import blob_rows
+from cortex.code.index import blob_rows, names
 from cortex.code.index.blob_data import BlobKey, BlobSummary, DerivedBlob, skip_blob
 from cortex.code.index.blob_rows import BlobRow
 from cortex.code.index.index_file import IndexFile
@@ -20,11 +20,12 @@ from cortex.errors import NotFound, TooLarge
 from cortex.progress import Progress
 from cortex.syntax.detection import detect_language, needs_head
 
-_COMMIT_SECONDS = 0.25
+_COMMIT_SECONDS = 0.5
 _QUEUED_FILES_MAX = 64
 _QUEUED_BYTES_MAX = 2 << 20
 # From this many files on, a second parser process is worth its start.
 _PARALLEL_FILES_MIN = 12
+_MERGE_FILES_MIN = 500
 
 
 class _QueuedFile(NamedTuple):
@@ -47,7 +48,7 @@ class BlobIndexer:
     def __init__(self, file: IndexFile, source_bytes_max: int) -> None:
         self.file = file
         self.source_bytes_max = source_bytes_max
-        self.parsed_count = 0
+        self.parsed_count = self._merged_at_count = 0
         # Parses that outlasted a deadline. The next run takes them over, so a slow file is not started again and again.
         self._unfinished: dict[BlobKey, Future[DerivedBlob]] = {}
 
@@ -69,6 +70,10 @@ class BlobIndexer:
             missing = {key: path for key, path in missing.items() if self.find(key) is None}
             with closing(self._derive_all(missing, read, deadline)) as derived:
                 self._store(derived, len(missing), progress)
+            if self.parsed_count - self._merged_at_count >= _MERGE_FILES_MIN and not self._unfinished:
+                with transaction(self.file.db) as tx:
+                    names.merge_segments(tx)
+                self._merged_at_count = self.parsed_count
             if len(missing) >= _PARALLEL_FILES_MIN:
                 self.file.shrink_log()
             if not self._unfinished:

@@ -21,6 +21,11 @@ def encode_names(role: str, names: Iterable[str]) -> str:
     return " ".join(role + name[:_NAME_CHARACTERS_MAX].encode(errors="replace").hex() for name in names)
 
 
+def merge_segments(tx: "Tx") -> None:
+    """Join the segments that many commits have left, since each look-up reads all of them."""
+    tx.execute("INSERT INTO name (name) VALUES ('optimize')")
+
+
 def find_blobs(db: "Tx", role: str, name: str) -> list[int]:
     """The blobs of all trees in which a name has this role."""
     return [row for (row,) in db.execute("SELECT rowid FROM name WHERE name MATCH ?", (encode_names(role, [name]),))]

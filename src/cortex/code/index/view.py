@@ -172,7 +172,7 @@ class IndexedTree:
         return sorted(self._folders.folders_by_name.get(name, ()))
 
     def form_key(self, path: str) -> Hashable | None:
-        return (self.files[path].blob, self.language(path)) if path in self.sources else None
+        return f"{self.files[path].blob} {self.language(path)}" if path in self.sources else None
 
     def read_form(self, path: str) -> bytes:
         return blob_rows.read_form(self.db, self.sources[path]) if path in self.sources else b""

@@ -10,12 +10,16 @@ from cortex.code.form.encoding import Form
 from cortex.code.resolve.edges import CodeEdge
 
 FORM_BYTES_MAX = 24 * 1024 * 1024
-MEMO_BYTES_MAX = 36 * 1024 * 1024
-_RECOUNTS_PER_TURNOVER = 16
+MEMO_BYTES_MAX = 28 * 1024 * 1024
+_RECOUNTS_PER_TURNOVER = 8
 _ENTRY_BYTES = 200
 _RESULT_BYTES = 260
 _ITEM_BYTES = 90
 _EDGE_BYTES = 160
+
+
+def _estimate_answer_bytes(edges: tuple[CodeEdge, ...]) -> int:
+    return 2 * _ENTRY_BYTES + _EDGE_BYTES * len(edges)
 
 
 class MemoTable:
@@ -38,14 +42,18 @@ class MemoTable:
 
     def put_answer(self, key: Hashable, edges: tuple[CodeEdge, ...]) -> None:
         self.answers[key] = edges
-        size = 2 * _ENTRY_BYTES + _EDGE_BYTES * len(edges)
+        size = _estimate_answer_bytes(edges)
         self.size_bytes += size
         self._answer_bytes += size
 
     def shrink(self, answer_bytes_max: int) -> None:
-        """Drop the intermediate results. Answers save the most work for their size, so they stay if they fit."""
-        if self._answer_bytes > answer_bytes_max:
-            self.answers, self._answer_bytes = {}, 0
+        """Drop the intermediate results. Answers save the most work for their size, so the newest stay."""
+        answers, self._answer_bytes = [], 0
+        for key, edges in reversed(self.answers.copy().items()):
+            if self._answer_bytes + _estimate_answer_bytes(edges) <= answer_bytes_max:
+                answers.append((key, edges))
+                self._answer_bytes += _estimate_answer_bytes(edges)
+        self.answers = dict(reversed(answers))
         self.results, self._distinct, self.size_bytes = {}, {}, self._answer_bytes
 
 
@@ -94,12 +102,12 @@ class ResolverCache:
             for table in tables:
                 if excess > 0:
                     excess -= table.size_bytes
-                    table.shrink(self.memo_bytes_max * 2 // 3 if table is current else 0)
+                    table.shrink(self.memo_bytes_max // 2 if table is current else 0)
 
     def clear(self) -> None:
         """Drop all forms and empty all memo tables."""
         with self._lock:
-            self.forms, self.form_bytes = OrderedDict(), 0
+            self.forms, self.form_bytes, self._counted_bytes = OrderedDict(), 0, {}
             for table in list(self._tables):
                 table.shrink(0)
 

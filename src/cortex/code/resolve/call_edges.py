@@ -96,11 +96,15 @@ def _suits_access(flags: tuple[str, ...], access: _Access) -> bool:
 def find_callee_edges(
     solver: Solver, path: str, scope: int, *, nested: bool, possible: bool = True
 ) -> Iterator[CodeEdge]:
-    """The calls that a scope and its lambdas make; with `nested`, those of all definitions inside it too."""
+    """The calls that a scope and its lambdas make; with `nested`, those of all definitions inside it too.
+
+    Without `possible`, no overriders, namesakes or properties are looked for: an unresolved call gets no target.
+    """
     form = solver.form(path)
     for index, expression in form.read_scope(scope):
         if (
             isinstance(expression, _Access)
+            and (possible or isinstance(expression, ex.CallExpr))
             and (nested or _runs_in(solver, path, expression.scope, scope))
             and _may_call(solver, path, expression)
         ):
@@ -110,6 +114,8 @@ def find_callee_edges(
             yield from (call.link(None, "outside", name=one.name) for one in targets if isinstance(one, v.OutsideValue))
             if possible:
                 yield from _link_possible_callees(call, targets)
+            elif isinstance(expression, ex.CallExpr) and call.is_unresolved(targets):
+                yield call.link(None, "possible", name=call.name)
 
 
 def _runs_in(solver: Solver, path: str, inner: int, outer: int) -> bool:

@@ -54,7 +54,8 @@ class EdgeList(Struct, frozen=True):
 
 
 class CallGraph(Struct, frozen=True):
-    """Every caller with its callees, by qualified name."""
+    """Every caller with its callees, by qualified name. `counts` includes the possible edges that were left out."""
 
     calls: dict[str, list[str]]
+    counts: dict[Certainty, int]
     partial: bool = False

@@ -88,13 +88,17 @@ def list_overriders(solver: Solver, method: Definition) -> tuple[FunctionValue, 
 def may_dispatch(solver: Solver, called: FunctionValue, method: Definition) -> bool:
     """Whether a call that names the method `called` may run `method`, because its receiver may be of a subtype."""
     receiver = called.receiver
-    if solver.scope(called).name != solver.scope(method).name or is_constructor(solver, method):
+    if solver.scope(called).name != solver.scope(method).name:
         return False
     if isinstance(receiver, InstanceValue) and receiver.origin != "constructed":
         receiver = receiver.type
     elif not isinstance(receiver, ClassValue) or "class_method" not in solver.scope(called).flags:
         return False
-    return _has_same_shape(solver, called, method) and _is_reached_through(solver, method, receiver)
+    return (
+        _has_same_shape(solver, called, method)
+        and not is_constructor(solver, method)
+        and _is_reached_through(solver, method, receiver)
+    )
 
 
 def may_replace_member(solver: Solver, path: str, access: AttributeExpr, method: Definition) -> bool:
@@ -113,9 +117,9 @@ def may_replace_member(solver: Solver, path: str, access: AttributeExpr, method:
 
 def _may_follow(solver: Solver, first: ClassValue, second: ClassValue, name: str) -> bool:
     own = set(classes.find_own_bindings(solver, second, name))
-    for heir in classes.list_few_descendants(solver, second) or ():
+    for heir in classes.list_common_heirs(solver, second, first):
         order = classes.list_ancestors(solver, heir)
-        if first in order and not own.isdisjoint(
+        if heir != second and not own.isdisjoint(
             classes.find_class_bindings(solver, heir, name, order.index(first) + 1)
         ):
             return True
@@ -123,29 +127,41 @@ def _may_follow(solver: Solver, first: ClassValue, second: ClassValue, name: str
 
 
 def _is_reached_through(solver: Solver, method: Definition, declared: ClassValue) -> bool:
-    declaring = list_declaring_classes(solver, method)
-    if any(declared in classes.list_ancestors(solver, cls)[1:] for cls in declaring):
-        return True
-    return declared in _list_receiver_types(solver, method)
+    return bool(_list_joining_classes(solver, method, declared))
 
 
 @structure_query
-def _list_receiver_types(solver: Solver, method: Definition) -> tuple[AbstractValue, ...]:
-    """The types, beside its class's bases, through which a method is reached: interfaces, and a mixin's partners."""
-    name = solver.scope(method).name
-    types: list[AbstractValue] = []
+def _list_joining_classes(solver: Solver, method: Definition, declared: ClassValue) -> tuple[ClassValue, ...]:
+    """Subtypes of `declared` that have a method: its own class, or those that take it from a mixin."""
+    joining: list[ClassValue] = []
     for cls in list_declaring_classes(solver, method):
-        own = classes.find_class_bindings(solver, cls, name, 0)
-        for heir in (cls, *(classes.list_few_descendants(solver, cls) or ())):
-            if set(own) <= set(classes.find_class_bindings(solver, heir, name, 0)):
-                types += [
-                    one
-                    for one in classes.list_ancestors(solver, heir)
-                    if isinstance(one, ClassValue) and cls not in classes.list_ancestors(solver, one)
-                ]
-                for interface in _list_interfaces(solver, heir, name):
-                    types += [interface, *classes.list_descendants(solver, interface)]
-    return tuple(dict.fromkeys(types))
+        if declared in classes.list_ancestors(solver, cls)[1:] or declared in _list_served_interfaces(solver, method):
+            joining.append(cls)
+        elif cls not in classes.list_ancestors(solver, declared):
+            heirs = classes.list_common_heirs(solver, cls, declared)
+            joining += [heir for heir in heirs if _inherits(solver, heir, cls, solver.scope(method).name)]
+    return tuple(joining)
+
+
+def _inherits(solver: Solver, heir: ClassValue, base: ClassValue, name: str) -> bool:
+    inherited = classes.find_class_bindings(solver, base, name, 0)
+    return set(inherited) <= set(classes.find_class_bindings(solver, heir, name, 0))
+
+
+@structure_query
+def _list_served_interfaces(solver: Solver, method: Definition) -> tuple[ClassValue, ...]:
+    """The structural interfaces, with their subtypes, that a class satisfies with the help of a method."""
+    name = solver.scope(method).name
+    if not solver.files_mentioning(keys.REQUIREMENT + name, method.path):
+        return ()
+    interfaces = dict.fromkeys(
+        interface
+        for cls in list_declaring_classes(solver, method)
+        for heir in (cls, *classes.list_descendants(solver, cls))
+        if _inherits(solver, heir, cls, name)
+        for interface in _list_interfaces(solver, heir, name)
+    )
+    return tuple(one for interface in interfaces for one in (interface, *classes.list_descendants(solver, interface)))
 
 
 def _has_same_shape(solver: Solver, one: Definition, other: Definition) -> bool:

@@ -8,8 +8,14 @@ from cortex.code.form import expressions as ex
 from cortex.code.resolve.call_edges import SiteLinker
 from cortex.code.resolve.edges import Certainty, CodeEdge, EdgeKind
 from cortex.code.resolve.evaluate import values as v
-from cortex.code.resolve.evaluate.bindings import assigned_expression
-from cortex.code.resolve.evaluate.call_sites import Definition, find_definition_uses, find_uses, select_definition
+from cortex.code.resolve.evaluate.bindings import assigned_expression, is_computed_variable
+from cortex.code.resolve.evaluate.call_sites import (
+    Definition,
+    find_definition_uses,
+    find_uses,
+    is_local,
+    select_definition,
+)
 from cortex.code.resolve.evaluate.functions import evaluate_bindings
 from cortex.code.resolve.evaluate.names import NamedExpression, look_up
 from cortex.code.resolve.evaluate.solver import Site, Solver
@@ -25,6 +31,9 @@ def find_reference_edges(
 ) -> Iterator[CodeEdge]:
     """The references to a function or class, or, without a `definition`, to a variable."""
     declared = solver.form(unit.path).unit(unit.ordinal)
+    # A function's own variable hides a definition outside it, so the variable need not be evaluated.
+    is_shared = definition and not is_local(solver, definition) and not solver.rules(unit.path).static_types
+    certainties: dict[v.Values, Certainty | None] = {}
     for path, index in (
         find_definition_uses(solver, definition, guesses=guesses)
         if definition
@@ -32,12 +41,16 @@ def find_reference_edges(
     ):
         use = solver.form(path).expression(index)
         assert isinstance(use, NamedExpression)
+        if is_shared and isinstance(use, ex.NameExpr) and is_computed_variable(solver.form(path), use):
+            continue
         found = look_up(solver, path, index, use)
-        certainty = (
-            _rate_definition(solver, found, definition)
-            if definition
-            else _rate_variable(solver, found, (unit.path, declared.expression))
-        )
+        if found not in certainties:
+            certainties[found] = (
+                _rate_definition(solver, found, definition)
+                if definition
+                else _rate_variable(solver, found, (unit.path, declared.expression))
+            )
+        certainty = certainties[found]
         if (
             certainty == "certain"
             and definition

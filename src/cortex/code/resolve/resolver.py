@@ -1,6 +1,9 @@
 """The questions that can be asked about the edges of a tree."""
 
+import functools
+import sys
 import threading
+from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Iterator
 
 from cortex.code.form import expressions as ex
@@ -10,7 +13,7 @@ from cortex.code.resolve import hierarchy
 from cortex.code.resolve.cache import PROCESS_CACHE, ResolverCache
 from cortex.code.resolve.call_edges import find_callee_edges
 from cortex.code.resolve.caller_edges import find_caller_edges
-from cortex.code.resolve.edges import CERTAINTIES, CallGraph, CodeEdge, EdgeList
+from cortex.code.resolve.edges import CERTAINTIES, CallGraph, Certainty, CodeEdge, EdgeList
 from cortex.code.resolve.evaluate.call_sites import Definition
 from cortex.code.resolve.evaluate.evaluators import EVALUATORS
 from cortex.code.resolve.evaluate.memo import ResolutionTimeout
@@ -23,7 +26,9 @@ from cortex.code.resolve.tree_view import TreeView
 from cortex.code.units import MODULE_UNIT, UnitId
 
 GRAPH_LEVEL = 3
-DEEP_GRAPH_FILES_MAX = 500
+DEEP_GRAPH_FILES_MAX = 300
+FOLLOWING_GRAPH_FILES_MAX = 1_000
+_NO_UNIT = UnitId("", 0)
 # The call graph names the functions that call expressions enter.
 _GRAPH_KINDS = frozenset({"call", "callback", "dispatch", "overload"})
 
@@ -52,7 +57,7 @@ class Resolver:
 
     def calls_in(self, path: str, level: int = 1, *, deadline: float | None = None) -> EdgeList:
         """The calls in all units of a file."""
-        return self._answer(_find_file_calls, (path, True), deadline, level)
+        return self._answer(_find_file_calls, (path,), deadline, level)
 
     def references(self, unit: UnitId, *, guesses: bool = True, deadline: float | None = None) -> EdgeList:
         """The places that name a unit, calls included; for a file, its importers."""
@@ -90,25 +95,31 @@ class Resolver:
         name = form.unit(unit.ordinal).qualified_name if unit.ordinal < form.unit_count else ""
         return join_names(self._solver.rules(unit.path).module_name(unit.path), name)
 
-    def call_graph(self, possible: bool = False, *, deadline: float | None = None) -> CallGraph:
+    def call_graph(
+        self,
+        possible: bool = False,
+        *,
+        deadline: float | None = None,
+        check_cancelled: Callable[[], None] = lambda: None,
+    ) -> CallGraph:
         """Every caller with its callees. What a class body calls counts for the function or file around it."""
-        calls: dict[str, set[str]] = {}
+        calls: dict[str, list[str]] = {}
+        counts: Counter[Certainty] = Counter()
         partial = False
         paths = sorted(path for path in self._solver.tree.paths() if self._solver.rules(path).family)
-        level = choose_graph_level(len(paths))
+        name_unit = functools.cache(self.qualified_name)
         for path in paths:
-            found = self._answer(_find_file_calls, (path, possible), deadline, level)
+            check_cancelled()
+            found = self._answer(_find_graph_calls, (path, possible), deadline, choose_graph_level(len(paths)))
+            counts.update(edge.certainty for edge in found.edges)
             for edge in found.edges:
                 # Overloads share their name, so the graph need not know which of them is meant.
-                is_wanted = edge.certainty != "possible" or edge.kind == "overload" or (possible and edge.target)
-                if edge.kind in _GRAPH_KINDS and is_wanted:
-                    callee = self.qualified_name(edge.target) if edge.target else edge.name
-                    calls.setdefault(self.qualified_name(_find_running_unit(self._solver, edge.source)), set()).add(
-                        callee
-                    )
+                if edge.certainty != "possible" or edge.kind == "overload" or (possible and edge.target):
+                    callee = name_unit(edge.target) if edge.target else sys.intern(edge.name)
+                    calls.setdefault(name_unit(_find_running_unit(self._solver, edge.source)), []).append(callee)
             if partial := found.partial:
                 break
-        return CallGraph({caller: sorted(calls[caller]) for caller in sorted(calls)}, partial)
+        return CallGraph({caller: sorted(set(calls[caller])) for caller in sorted(calls)}, counts, partial)
 
     def _answer(
         self,
@@ -135,16 +146,14 @@ class Resolver:
 
 def choose_graph_level(source_files: int) -> int:
     """The level for the graph of a whole tree. In a large tree the higher levels cost several times as much."""
-    return GRAPH_LEVEL if source_files <= DEEP_GRAPH_FILES_MAX else 1
+    return GRAPH_LEVEL if source_files <= DEEP_GRAPH_FILES_MAX else int(source_files <= FOLLOWING_GRAPH_FILES_MAX)
 
 
 def _order_edges(edges: list[CodeEdge]) -> tuple[CodeEdge, ...]:
     """Sort edges, and keep the surest of those that join the same line and target."""
     surest: dict[tuple[str, int, int, UnitId, str], CodeEdge] = {}
     for edge in sorted(edges, key=lambda edge: (CERTAINTIES.index(edge.certainty), edge.kind)):
-        surest.setdefault(
-            (edge.source.path, edge.line, edge.source.ordinal, edge.target or UnitId("", 0), edge.name), edge
-        )
+        surest.setdefault((edge.source.path, edge.line, edge.source.ordinal, edge.target or _NO_UNIT, edge.name), edge)
     return tuple(surest[key] for key in sorted(surest))
 
 
@@ -198,5 +207,16 @@ def _find_unit_calls(solver: Solver, unit: UnitId) -> Iterable[CodeEdge]:
     return () if scope is None else find_callee_edges(solver, unit.path, scope, nested=False)
 
 
-def _find_file_calls(solver: Solver, path: str, possible: bool) -> Iterable[CodeEdge]:
-    return find_callee_edges(solver, path, 0, nested=True, possible=possible)
+def _find_file_calls(solver: Solver, path: str) -> Iterable[CodeEdge]:
+    return find_callee_edges(solver, path, 0, nested=True)
+
+
+def _find_graph_calls(solver: Solver, path: str, possible: bool) -> Iterable[CodeEdge]:
+    """The surest edge from each unit of a file to each of its callees."""
+    edges = find_callee_edges(solver, path, 0, nested=True, possible=possible)
+    ordered = sorted((edge for edge in edges if edge.kind in _GRAPH_KINDS), key=_rank_edge, reverse=True)
+    return {(edge.source, edge.target, edge.name): edge for edge in ordered}.values()
+
+
+def _rank_edge(edge: CodeEdge) -> tuple[int, bool]:
+    return CERTAINTIES.index(edge.certainty), edge.kind != "overload"

@@ -66,6 +66,8 @@ class LanguageRules:
     overloads: ClassVar[bool] = False
     # Of the bases that have a member, the one at the least depth counts, whatever their order.
     nearest_base_wins: ClassVar[bool] = False
+    # The lowering may use `extension`. Where it never does, looking for the parts of each class is spared.
+    has_extensions: ClassVar[bool] = True
     # A name can be used above its definition.
     hoisting: ClassVar[bool] = True
     # A declared type is final: bodies are not read for a result, nor subclasses for a missing member.

@@ -46,6 +46,7 @@ class PythonRules(LanguageRules):
     binds_functions = True
     type_tests = frozenset({"isinstance", "issubclass", "super", "cast"})
     hoisting = False
+    has_extensions = False
     protocols = {
         "call": ("__call__",),
         "subscript": ("__getitem__",),
@@ -115,6 +116,12 @@ class PythonRules(LanguageRules):
             if (dotted or ending.startswith("/")) and self.tree.has_file(path := (base + ending).lstrip("/")):
                 return path
         return base + "/" if not base or self.tree.has_folder(base) else None
+
+    def may_be_inside(self, specifier: str) -> bool:
+        """Where the root is itself a package, its name is not known, so `any.cart` may be its `cart.py`."""
+        top, _, rest = specifier.partition(".")
+        is_candidate = rest and top not in sys.stdlib_module_names and self.tree.has_file("__init__.py")
+        return bool(is_candidate and self._find_below("", rest))
 
     def module_files(self, module: str) -> Sequence[str]:
         return () if module.endswith("/") else (module,)

@@ -45,14 +45,16 @@ def list_declaring_classes(solver: Solver, definition: Definition) -> tuple[v.Cl
 
 def is_constructor(solver: Solver, definition: Definition) -> bool:
     """Whether a definition is a constructor of its class."""
+    return bool(_list_constructed_classes(solver, definition))
+
+
+@structure_query
+def _list_constructed_classes(solver: Solver, definition: Definition) -> tuple[v.ClassValue, ...]:
     form, scope = solver.form(definition.path), solver.scope(definition)
-    names = [
-        scope.name,
-        *[one.name for one in map(form.expression, form.consumers(scope.start)) if isinstance(one, ex.AssignExpr)],
-    ]
-    return any(name in solver.rules(definition.path).constructors for name in names) and bool(
-        list_declaring_classes(solver, definition)
-    )
+    consumers = map(form.expression, form.consumers(scope.start))
+    names = {scope.name, *[one.name for one in consumers if isinstance(one, ex.AssignExpr)]}
+    is_named = not names.isdisjoint(solver.rules(definition.path).constructors)
+    return list_declaring_classes(solver, definition) if is_named else ()
 
 
 def is_local(solver: Solver, definition: Definition) -> bool:

@@ -73,7 +73,8 @@ def find_owners(solver: Solver, path: str, scope_index: int) -> tuple[ClassValue
 @structure_query
 def list_parts(solver: Solver, cls: ClassValue) -> tuple[ScopeValue, ...]:
     """The scopes that give a class its members: its bodies and its extensions."""
-    extensions = listed_scopes(solver, keys.EXTENSION + solver.scope(cls).name, cls.path)
+    key = keys.EXTENSION + solver.scope(cls).name
+    extensions = listed_scopes(solver, key, cls.path) if solver.rules(cls.path).has_extensions else ()
     return (
         *_list_partial_definitions(solver, ScopeValue(cls.path, cls.scope)),
         *[one for one in extensions if cls in find_owners(solver, one.path, one.scope)],
@@ -129,12 +130,26 @@ def list_subclasses(solver: Solver, cls: ClassValue) -> tuple[ClassValue, ...]:
 @structure_query
 def list_descendants(solver: Solver, cls: ClassValue) -> tuple[ClassValue, ...]:
     """The subclasses of a class at any depth."""
+    return tuple(_walk_family(solver, cls))[1:]
+
+
+def _walk_family(solver: Solver, cls: ClassValue) -> Iterator[ClassValue]:
     family, seen = [cls], {cls}
     for member in family:
+        yield member
         fresh = [one for one in list_subclasses(solver, member) if one not in seen]
         seen.update(fresh)
         family.extend(fresh)
-    return tuple(family[1:])
+
+
+@structure_query
+def list_common_heirs(solver: Solver, first: ClassValue, second: ClassValue) -> tuple[ClassValue, ...]:
+    """The classes that are, or derive from, both of two classes. Only the smaller family is read to its end."""
+    family = _list_small_family(solver, first) or _list_small_family(solver, second)
+    if not family:
+        pairs = zip(_walk_family(solver, first), _walk_family(solver, second), strict=False)
+        family = tuple(dict.fromkeys(one for pair in pairs for one in pair))
+    return tuple(one for one in family if {first, second} <= set(list_ancestors(solver, one)))
 
 
 def list_few_descendants(solver: Solver, cls: ClassValue) -> tuple[ClassValue, ...] | None:

@@ -11,6 +11,9 @@ from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, Values, is_spe
 
 def evaluate_bindings(solver: Solver, found: Values) -> Values:
     """Evaluate the bindings that a look-up has found. A property stays a function."""
+    if len(found) == 1:
+        (one,) = found
+        return _evaluate_binding(solver, one) if isinstance(one, v.BindingValue) else found
     return unite([_evaluate_binding(solver, one) if isinstance(one, v.BindingValue) else only(one) for one in found])
 
 
@@ -31,6 +34,8 @@ def read_bindings(solver: Solver, found: Values) -> Values:
     """Evaluate the bindings that a look-up has found, and run the properties among them."""
     values = evaluate_bindings(solver, found)
     members = [one for one in values if isinstance(one, v.FunctionValue) and is_accessor_bound(solver, one)]
+    if not members:
+        return values
     getters = [one for one in members if "property" in solver.scope(one).flags]
     setters = [one for one in members if "setter" in solver.scope(one).flags]
     if not getters and not setters:

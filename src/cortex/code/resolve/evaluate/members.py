@@ -26,6 +26,8 @@ _Object = v.ClassValue | v.InstanceValue | v.SuperValue
 
 def find_members(solver: Solver, owners: Values, name: str, path: str) -> Values:
     """The member `name` of any of the owners, as the file `path` sees it."""
+    if owners <= v.UNKNOWNS:
+        return owners
     return unite([_find_member(solver, one, name, path) for owner in owners for one in _expand_type(solver, owner)])
 
 

@@ -114,6 +114,8 @@ def _may_be_type(solver: Solver, found: v.AbstractValue) -> bool:
 
 def _find_bound(solver: Solver, path: str, scope: FormScope, name: str, position: int, block: int) -> Values:
     form, rules, bindings = solver.form(path), solver.rules(path), scope.bindings[name]
+    if len(bindings) == 1 and scope.namespace is None and not bindings[0].block and bindings[0].expression <= position:
+        return only(v.BindingValue(path, bindings[0].expression))
     if scope.namespace is not None:
         # The others are found as members of the namespace, with what other files add to it.
         bindings = [binding for binding in bindings if binding.visibility != "scope"]
