@@ -18,6 +18,7 @@ import warnings
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import chdir
+from functools import cache
 from itertools import pairwise
 from pathlib import Path
 from typing import NamedTuple
@@ -26,6 +27,9 @@ import cortex
 from cortex.anchors import Anchor
 
 RENAME_SIMILARITY_MIN = 0.6
+# Short methods of unrelated classes look alike, so a new name in another file needs more.
+DISTANT_SIMILARITY_MIN = 0.8
+COMMON_WORDS = {"def", "class", "self", "return"}
 
 
 class Place(NamedTuple):
@@ -39,7 +43,7 @@ class Version(NamedTuple):
 
 
 def git(*words: str) -> str:
-    return subprocess.check_output(["git", *words], text=True, errors="replace")  # noqa: S603, S607
+    return subprocess.check_output(["git", *words], text=True, errors="replace")
 
 
 def walk_units(node: ast.AST, lines: list[str], prefix: str = "") -> Iterator[tuple[str, tuple[str, ...]]]:
@@ -65,16 +69,25 @@ def read_units(paths: list[str]) -> dict[Place, list[tuple[str, ...]]]:
     return units
 
 
+@cache
+def list_words(body: tuple[str, ...]) -> list[str]:
+    return [word for word in re.findall(r"\w+", " ".join(body)) if word not in COMMON_WORDS]
+
+
 def find_successor(old: Version, added: list[Version], renamed: dict[str, str]) -> Place | None:
     """Among the units that one commit added: the same name, or else mostly the same words in the same order."""
 
     def compare(new: Version) -> float:
-        return difflib.SequenceMatcher(None, *(re.findall(r"\w+", " ".join(one.body)) for one in (old, new))).ratio()
+        is_near = new.place.path == renamed.get(old.place.path)
+        least = 0 if namesakes else RENAME_SIMILARITY_MIN if is_near else DISTANT_SIMILARITY_MIN
+        matcher.set_seq1(list_words(new.body))
+        return ratio if matcher.quick_ratio() >= least and (ratio := matcher.ratio()) >= least else 0
 
+    matcher = difflib.SequenceMatcher(None, [], list_words(old.body))
     namesakes = [new for new in added if new.place.name == old.place.name]
     in_renamed_file = [new for new in namesakes if new.place.path == renamed.get(old.place.path)]
     best = max(in_renamed_file or namesakes or added, key=compare, default=None)
-    return best.place if best and (namesakes or compare(best) >= RENAME_SIMILARITY_MIN) else None
+    return best.place if best and (namesakes or compare(best)) else None
 
 
 def trace_units(commits: list[str]) -> list[dict[Place, Version]]:
@@ -109,7 +122,7 @@ def classify(origin: Place, now: Version | None) -> str:
 
 def choose_units(states: list[dict[Place, Version]], count: int, seed: int) -> list[Place]:
     """Up to a quarter each of units that will be renamed, moved and deleted, and the rest at random."""
-    places = random.Random(seed).sample(sorted(states[0]), len(states[0]))  # noqa: S311
+    places = random.Random(seed).sample(sorted(states[0]), len(states[0]))
     chosen = []
     for fate in ("renamed", "moved", "deleted"):
         chosen += [place for place in places if classify(place, states[-1].get(place)) == fate][: count // 4]

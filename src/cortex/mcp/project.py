@@ -68,8 +68,8 @@ class ProjectResolver:
         return self._folders.get(await self.project(calling))
 
     def known_folder(self, project: str) -> Path | None:
-        """The folder in which a project was found, without asking the client."""
-        return self._folders.get(project)
+        """The client's folder as far as it is known without asking. A setting may have named the project."""
+        return self._folders.get(project) or next(reversed(self._folders.values()), self._folder)
 
     def changed(self) -> None:
         """The client has other roots now."""

@@ -75,7 +75,7 @@ class ClientSession:
             operation = BY_REQUEST[type(request)]
             if operation.destructive:
                 context = replace(context, caller=replace(context.caller, full_ids=True))
-            if operation.order == "home":
+            if operation.order == "home" or getattr(request, "at", None):
                 return await self._run_in_workspace(app, context, calling, request)
             folder = self.resolver.known_folder(caller.project) if self.grant.key is None else None
             if folder != context.caller.folder:  # anchors are checked in the client's own worktree

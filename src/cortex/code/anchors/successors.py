@@ -19,6 +19,8 @@ SAME_QUALIFIED_NAME = 0.35
 SAME_NAME = 0.1
 SAME_FILE_NAME = 0.1
 SAME_FOLDERS = 0.05
+# Taken off for a member in another file while its class is still in place: such a member was most often deleted.
+LEFT_ITS_CLASS = 0.3
 # With less of a lead over the second candidate, choosing the first would be a guess.
 LEAD_MIN = 0.01
 # Shorter bodies, such as `pass` or `= 0`, are alike by chance.
@@ -39,6 +41,8 @@ class SuccessorSearch:
         self._name = record.name.rpartition(".")[2]
         self._pairs = pair_tokens(body or "", self._name)
         self._former_files = reader.list_cited_files(record)
+        owner = record.name.rpartition(".")[0]
+        self._class_remains = bool(owner) and any(one.qualified_name == owner for one in reader.list_units(record.path))
 
     def find(self) -> PlacedUnit | None:
         """The one new unit that is clearly the cited one, renamed or moved."""
@@ -95,10 +99,14 @@ class SuccessorSearch:
             + SAME_QUALIFIED_NAME * keeps_name
             + SAME_NAME * bool(self._name and unit.name == self._name)
             + SAME_FILE_NAME * self._has_same_file_name(path)
+            - LEFT_ITS_CLASS * (self._class_remains and path != record.path and not keeps_name)
             + SAME_FOLDERS * measure_similarity(Counter(path.split("/")), Counter(record.path.split("/")))
         )
 
     def _has_same_file_name(self, path: str) -> bool:
+        """While the cited file exists, others of its name, such as every `views.py`, are unrelated."""
+        if self._record.path in self._reader.tree.files:
+            return path == self._record.path
         return posixpath.basename(path) == posixpath.basename(self._record.path)
 
     def _is_new(self, placed: PlacedUnit) -> bool:

@@ -1,0 +1,275 @@
+"""Facts that cite code: their states, where they are shown, and how they travel."""
+
+import json
+import shlex
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from tests.mcp.client import spawned
+
+import cortex
+from cortex import token_count
+from cortex.api import SyncCortex
+from cortex.code.anchors import reader
+from cortex.integrations.hooks import anchored_facts, command
+from cortex.memory.project_access import ProjectAccess
+from cortex.ops.client.vote_signing import _check_digest
+from cortex.ops.permissions import Permissions
+from cortex.requests import ShowCode
+from nodes import running
+from repositories import Repository
+
+CHARGE = """def charge(card, amount):
+    if amount <= 0:
+        raise ValueError("nothing to charge")
+    receipt = gateway.submit(card.token, amount, retries=3)
+    return receipt.number
+"""
+CHANGED = CHARGE.replace("retries=3", "retries=5")
+CART = "class Cart:\n    def total(self):\n        return add_tax(1)\n\n\ndef add_tax(net):\n    return net * 2\n"
+OPTIONS: dict[str, Any] = {
+    "project": "shop",
+    "code_worker": "off",
+    "embedder_kind": "none",
+    "code_deadline_ms": 120_000,
+}
+VARIABLES = {f"CORTEX_{name.upper()}": str(value) for name, value in OPTIONS.items()}
+
+
+@pytest.fixture
+def shop(repository: Repository, monkeypatch: pytest.MonkeyPatch) -> Repository:
+    monkeypatch.chdir(repository.root)
+    repository.home.environ.update(VARIABLES)
+    return repository.write({"billing.py": CHARGE, "cart.py": CART}).commit()
+
+
+@pytest.fixture
+def memory(shop: Repository) -> Iterator[SyncCortex]:
+    with cortex.open(shop.home.settings.db, **OPTIONS) as opened:
+        yield opened
+
+
+@pytest.fixture
+def fact(memory: SyncCortex) -> str:
+    return memory.store("Payments are retried", at=["billing.py:charge"], meta={"ticket": 7}).id
+
+
+def describe(memory: SyncCortex, fact: str) -> str:
+    return "; ".join(anchor.describe() for anchor in memory.show(fact).anchors)
+
+
+def test_an_anchor_follows_its_unit(shop: Repository, memory: SyncCortex, fact: str) -> None:
+    was = ", was billing.py:charge"
+    for billing, money, expected in [
+        ("import os\n\n" + CHARGE.replace("\n", "\r\n"), "", "fresh at billing.py:charge"),
+        (CHANGED, "", "stale at billing.py:charge"),
+        (CHARGE.replace("def charge", "def bill"), "", f"moved to billing.py:bill{was}"),
+        ("", CHARGE, f"moved to money.py:charge{was}"),
+        ("", CHANGED.replace("def charge", "def bill"), f"stale at money.py:bill{was}"),
+        (
+            "",
+            CHARGE.replace("def charge", "def a") + CHARGE.replace("def charge", "def b"),
+            "gone from billing.py:charge",
+        ),
+        ("", "def refund(order):\n    return order.lines[0].cancel()\n", "gone from billing.py:charge"),
+        ("def (((", "", "unchecked at billing.py:charge"),
+        (CHARGE, CHARGE, "fresh at billing.py:charge"),
+    ]:
+        shop.write({"billing.py": billing, "money.py": money})
+        assert expected == describe(memory, fact)
+
+
+def test_a_deleted_unit_is_not_mistaken_for_its_twin(shop: Repository, memory: SyncCortex) -> None:
+    shop.write({"legacy.py": CHARGE}).commit()
+    fact = memory.store("Payments are retried", at=["billing.py:charge"]).id
+
+    shop.write({"billing.py": None, "legacy.py": f"import os\n{CHARGE}"})
+
+    assert "gone from billing.py:charge" == describe(memory, fact)
+
+
+def test_a_deleted_method_does_not_jump_to_a_similar_class(shop: Repository, memory: SyncCortex) -> None:
+    fact = memory.store("Totals include tax", at=["cart.py:Cart.total"]).id
+
+    shop.write({"cart.py": "class Cart: ...", "b.py": "class Tip:\n    def total(self):\n        return round(2)\n"})
+
+    assert "gone from cart.py:Cart.total" == describe(memory, fact)
+
+
+def test_files_and_other_languages_are_followed(shop: Repository, memory: SyncCortex) -> None:
+    go = "package a\n\nfunc (c *Cart) Sum(n int) int {\n\treturn c.net*n + c.shipping(1)\n}\n"
+    shop.write({"a.go": go, "notes.txt": "one\ntwo\n"}).commit()
+    fact = memory.store("Shipping is included", at=["Cart.Sum", "notes.txt"]).id
+
+    shop.write({"a.go": go.replace("Sum", "Gross"), "notes.txt": None, "docs/notes.txt": "one\ntwo\n"})
+
+    assert ["a.go:Cart.Gross", "docs/notes.txt"] == [anchor.address for anchor in memory.show(fact).anchors]
+
+
+def test_every_answer_is_for_the_askers_tree_as_it_is_now(
+    shop: Repository, memory: SyncCortex, fact: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def read_states() -> list[str]:
+        found = [memory.show(fact), memory.search("payments")[0].fact, *memory.list_facts()]
+        recalled = [*memory.recall().facts, *memory.recall("payments").facts, *memory.code_show("charge").facts]
+        assert all(one.meta == {"ticket": 7} for one in found)
+        return [one.anchors[0].state for one in (*found, *recalled)]
+
+    assert ["fresh"] * 6 == read_states()
+    shop.write({"billing.py": CHANGED})
+    assert ["stale"] * 6 == read_states()
+    assert "+    receipt = gateway.submit(card.token, amount, retries=5)" in str(memory.show(fact).anchors[0].diff)
+    monkeypatch.chdir(shop.add_worktree("other").root)
+    assert ["fresh"] * 6 == read_states()
+
+
+def test_names_in_a_text_are_cited_only_without_doubt(shop: Repository, memory: SyncCortex) -> None:
+    def cite(text: str, **more: Any) -> list[str]:
+        return [anchor.address for anchor in memory.store(text, **more).anchors]
+
+    assert [] == cite("add_tax has no workspace yet")
+    assert not shop.home.settings.code_folder.exists()
+    shop.write({"legacy.py": CHARGE})
+    memory.code_index()
+
+    assert ["cart.py:Cart.total", "cart.py:add_tax"] == cite("Cart.total() calls add_tax.")
+    assert ["legacy.py:charge"] == cite("`charge` in legacy.py is unused")
+    assert [] == cite("The total of a Cart, charge(), other.add_tax and https://a.example/add_tax")
+    assert [] == cite("add_tax is left alone", at=[]) == cite("Changed add_tax", type="episode")
+    assert {None} == {one.meta for one in memory.list_facts()}
+
+
+def test_a_store_builds_no_index(memory: SyncCortex, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(reader, "EDITED_FILES_MAX", -1)
+    monkeypatch.delattr(reader.UnitReader, "complete_index")
+
+    assert ["fresh"] == [one.state for one in memory.store("Retried", at=["billing.py:charge"]).anchors]
+    assert ["add_tax"] == [one.name for one in memory.store("cart.py:add_tax doubles").anchors]
+
+
+def test_a_wrong_name_stores_nothing(shop: Repository, memory: SyncCortex) -> None:
+    shop.write({"legacy.py": CHARGE})
+    for name, message in [("billing.py:charges", "no unit"), ("charge", "fits 2"), ("../x.py:f", "outside")]:
+        with pytest.raises(cortex.CortexError, match=message):
+            memory.store("Retried", at=[name])
+
+    assert [] == memory.list_facts()
+
+
+def test_only_a_statement_about_the_text_confirms(shop: Repository, memory: SyncCortex, fact: str) -> None:
+    shop.write({"billing.py": CHANGED})
+
+    again = memory.store("Payments are retried", at=["billing.py:charge"])
+    assert (True, "stale", 1) == (again.duplicate, again.anchors[0].state, len(again.notes))
+    assert "stale" == memory.revise(fact, tags=["money"], clear=["meta"]).anchors[0].state
+    revised = memory.revise(fact, content="Payments are retried five times")
+    assert ("fresh", None) == (revised.anchors[0].state, revised.meta)
+    assert revised.revision == memory.revise(fact, confirm=True).revision
+    assert [] == memory.revise(fact, clear=["anchors"]).anchors
+
+
+def test_the_command_that_an_audit_names_settles_it(shop: Repository, memory: SyncCortex, fact: str) -> None:
+    shop.write({"billing.py": CHANGED})
+    [finding] = memory.audit().findings
+
+    assert 0 == shop.run_cli(*shlex.split(finding.settle[0])[1:]).returncode
+
+    assert (fact, []) == (finding.facts[0].id, memory.audit().findings)
+
+
+def test_a_briefing_begins_with_the_code_being_worked_on(shop: Repository, memory: SyncCortex, fact: str) -> None:
+    for number in range(12):
+        memory.store(f"Warehouse {number} opens at {number + 5}", type="decision")
+    assert fact not in [one.id for one in memory.recall(max_tokens=150).facts]
+    assert fact == memory.recall("speed up charge()").facts[0].id
+
+    shop.write({"billing.py": CHANGED})
+
+    assert fact == (briefing := memory.recall(max_tokens=150)).facts[0].id
+    assert token_count.count(briefing.text) <= 150
+
+
+def test_code_shows_only_its_own_facts_within_reach(shop: Repository, memory: SyncCortex) -> None:
+    memory.store("Totals include tax", at=["cart.py:total"])
+    memory.store("Margins are thin", at=["cart.py:total"], project="board")
+    memory.store("Tax doubles", at=["cart.py:add_tax"])
+
+    shown = shop.ask(ShowCode(name="Cart"), grant=Permissions(scope="read", reach=ProjectAccess(("shop",))))
+
+    assert ["Totals include tax"] == [one.content for one in shown.facts]
+    assert 2 == memory.code_facts("Cart", all_projects=True).total
+
+
+@pytest.mark.parametrize("name", ["facts.jsonl", "facts.csv"])
+def test_an_anchor_travels_to_a_clone_of_another_name(
+    shop: Repository, memory: SyncCortex, fact: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    _check_digest(memory.show(fact))
+    memory.export_facts(str(tmp_path / name))
+    shop.write({"billing.py": CHANGED}).commit().git("clone", "-q", ".", "../copy")
+
+    with cortex.open(tmp_path / "laptop" / "memory.db", **OPTIONS) as other:
+        other.import_files([str(tmp_path / name)])
+        monkeypatch.chdir(tmp_path / "laptop")
+        assert "unchecked" == other.list_facts()[0].anchors[0].state
+        monkeypatch.chdir(tmp_path / "copy")
+        assert "retries=5" in str(other.list_facts()[0].anchors[0].diff)
+
+
+def test_forgetting_leaves_nothing(shop: Repository, memory: SyncCortex, fact: str) -> None:
+    assert memory.code_show("charge").facts
+
+    memory.forget(fact)
+
+    assert [] == memory.code_show("charge").facts
+    assert b"billing.py" not in shop.home.settings.db.read_bytes()
+
+
+def test_malformed_records_are_plain_meta(memory: SyncCortex) -> None:
+    meta = {"cortex.anchors": [{"path": "a.py", "blob": "not an id"}]}
+
+    stored = memory.store("Odd", meta=meta)
+
+    assert (meta, [], 1) == (stored.meta, stored.anchors, len(memory.recall().facts))
+
+
+def test_hooks_tell_a_stale_fact_once(shop: Repository, fact: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name, value in (VARIABLES | {"CORTEX_HOME": str(shop.home.settings.home), "CORTEX_CODE_WORKER": "on"}).items():
+        monkeypatch.setenv(name, value)
+    monkeypatch.setattr(command, "CODE_SECONDS", 120)
+    monkeypatch.setattr(anchored_facts, "CHECK_SECONDS", 120)
+    event = {"cwd": str(shop.root), "session_id": "s", "tool_name": "Edit", "tool_input": {"file_path": "billing.py"}}
+    monkeypatch.setattr(command, "_standard_input", lambda: json.dumps(event).encode())
+    shop.write({"billing.py": CHANGED})
+
+    told = ["".join(command._answer(["codex", name, "--no-keep"])) for name in ("SessionStart", *["PostToolUse"] * 2)]
+
+    assert [True, True, False] == [fact[-8:] in text and "stale at billing.py:charge" in text for text in told]
+
+
+def test_a_model_anchors_and_confirms_with_the_default_tools(shop: Repository, tmp_path: Path) -> None:
+    with spawned(tmp_path / "home", CLAUDE_PROJECT_DIR=str(shop.root), **VARIABLES) as client:
+        client.initialize()
+        stored = client.text("cortex_store", {"content": "Payments are retried", "at": ["billing.py:charge"]})
+        fact = stored.partition("[")[2][:8]
+        shop.write({"billing.py": CHANGED})
+
+        assert "stale at billing.py:charge" in client.text("cortex_search", {"query": "payments"})
+        assert "retries=5" in client.text("cortex_show", {"id": fact})
+        assert "fresh at" in client.text("cortex_revise", {"id": fact, "confirm": True})
+
+
+@pytest.mark.soak
+def test_a_node_checks_the_tree_of_a_command_beside_it_and_else_the_main_one(shop: Repository, tmp_path: Path) -> None:
+    other = shop.add_worktree("other")
+    with running(tmp_path, **VARIABLES) as node, cortex.open(node.url, key=node.key, project="shop") as remote:
+        shop.home.environ["HOME"] = str(tmp_path / "node")
+        assert "" == other.run_cli("store", "Payments are retried", "--at", "billing.py:charge").stderr
+        other.write({"billing.py": CHANGED})
+
+        assert "stale at" in other.run_cli("search", "payments").stdout
+        assert "fresh" == remote.search("payments")[0].fact.anchors[0].state
+        assert "add_tax" == remote.store("Tax doubles", at=["cart.py:add_tax"]).anchors[0].name
+        assert [remote.record_episode("Retry").id] == [episode.id for episode in remote.list_episodes()]

@@ -1,0 +1,114 @@
+"""Episodes, and the patterns that are drawn from them."""
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import cortex
+from cortex.api import SyncCortex
+from cortex.integrations.hooks import session_episode
+from cortex.integrations.hooks.session_summary import summarize
+from cortex.integrations.hooks.transcripts import SessionLog
+from cortex.requests import ListUnits
+from repositories import Repository
+
+OPTIONS: dict[str, Any] = {"project": "shop", "code_worker": "off", "embedder_kind": "none"}
+SOURCE = "def one():\n    return 1\n\n\ndef two():\n    return 2\n"
+
+
+@pytest.fixture
+def memory(tmp_path: Path) -> Iterator[SyncCortex]:
+    with cortex.open(tmp_path / "memory.db", **OPTIONS) as opened:
+        yield opened
+
+
+def record(memory: SyncCortex, task: str, **more: Any) -> str:
+    return memory.record_episode(task, **{"outcome": "success", "at": ["db.py:migrate"], **more}).id
+
+
+def record_migrations(memory: SyncCortex) -> list[str]:
+    return [
+        record(memory, "Add a migration for orders", outcome="failure", lessons=["Stop the zebra queue first"]),
+        record(memory, "Migrate the users table"),
+        record(memory, "Migrate the users table"),
+    ]
+
+
+def test_an_episode_names_the_units_that_changed(
+    repository: Repository, memory: SyncCortex, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(repository.write({"a.py": SOURCE}).commit().write({"a.py": SOURCE.replace("2", "3")}).root)
+
+    uncommitted = memory.record_episode("Count to three", outcome="partial")
+    repository.commit()
+
+    assert ["a.py:two"] == uncommitted.units == memory.record_episode("Commit it", since="HEAD~1").units
+    assert [uncommitted.id] == [one.id for one in memory.list_episodes(at="a.py", outcome="partial")]
+    assert uncommitted.id == memory.search("three")[0].fact.id
+
+
+def test_a_saved_session_names_the_units_of_its_commits(
+    repository: Repository, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(session_episode, "TOUCHED_SECONDS", 120)
+    repository.write({"a.py": SOURCE}).commit().write({"a.py": SOURCE.replace("2", "3")}).commit()
+    repository.write({"by_another.py": SOURCE}).ask(ListUnits(path="a.py"))
+    log = SessionLog(files={"a.py": None}, commits={repository.git("rev-parse", "--short", "HEAD"): "Count to three"})
+    summary = summarize("Codex", log, repository.root)
+    assert summary
+
+    episode = session_episode.describe_episode(repository.home.settings, "codex", repository.root, log, summary)
+
+    assert episode
+    assert ("Count to three", "success", ["a.py:two"]) == (episode.task, episode.outcome, episode.units)
+
+
+def test_episodes_that_went_alike_become_one_pattern(memory: SyncCortex) -> None:
+    evidence = record_migrations(memory)
+    record(memory, "Add a dark theme", at=["theme.css"])
+    record(memory, "Migrate the users table", outcome="unknown")
+
+    [pattern] = memory.draw_patterns()
+
+    assert (evidence, 0.667, ["db.py:migrate"]) == (pattern.evidence, pattern.success_rate, pattern.units)
+    assert 2 == memory.show(pattern.id).revision
+    assert "succeeded in 2 of 3" in memory.recall().text
+    memory.retract(evidence[0])
+    assert [(1.0, [])] == [(one.success_rate, one.lessons) for one in memory.draw_patterns()]
+    memory.retract(pattern.id)
+    assert [] == memory.draw_patterns()
+
+
+def test_an_unused_pattern_fades_and_returns_with_use(memory: SyncCortex) -> None:
+    record_migrations(memory)
+    for _ in range(3):
+        record(memory, "Renew the certificate", at=[], valid_from="2001-01-01T00:00:00Z")
+    recent, faded = memory.list_patterns()
+    assert (1.0, 0.08) == (faded.success_rate, faded.rank)
+
+    record(memory, "Repair TLS", at=[], patterns=[faded.id])
+
+    assert [faded.id, recent.id] == [pattern.id for pattern in memory.list_patterns()]
+
+
+def test_a_written_pattern_gains_evidence_and_keeps_its_text(memory: SyncCortex) -> None:
+    written = memory.store("Deploy in the morning", type="pattern")
+
+    episode = record(memory, "Release", patterns=[written.id])
+
+    assert [(written.content, [episode])] == [(one.task, one.evidence) for one in memory.list_patterns()]
+    assert written.content == memory.show(written.id).content
+
+
+def test_forgetting_an_episode_reaches_its_patterns_also_after_an_import(memory: SyncCortex, tmp_path: Path) -> None:
+    record_migrations(memory)
+    memory.export_facts(str(tmp_path / "facts.jsonl"))
+    with cortex.open(tmp_path / "copy.db", **OPTIONS) as copy:
+        copy.import_files([str(tmp_path / "facts.jsonl")])
+
+        for each in (memory, copy):
+            assert "1 pattern" in each.forget(each.list_episodes("zebra")[0].id).note
+
+    assert not any(b"zebra" in path.read_bytes() for path in tmp_path.glob("*.db"))
