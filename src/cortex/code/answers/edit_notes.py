@@ -1,10 +1,8 @@
 """The line or two that an agent reads after an edit: what it touches elsewhere, and who else changes that code."""
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
-from itertools import islice
-from typing import NamedTuple
 from weakref import WeakKeyDictionary
 
 from cortex.code.answers.changes import UnitChange, find_dangling_uses, list_unit_changes
@@ -12,34 +10,25 @@ from cortex.code.answers.impact import list_direct_users
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.questions import DescribeEdit
 from cortex.code.answers.results import EditNotes
-from cortex.code.answers.steps import UnitStep, list_calls_from
+from cortex.code.answers.steps import UnitStep
 from cortex.code.answers.testing import is_test_code
 from cortex.code.answers.text import escape_closing_tags, format_name, join_some
+from cortex.code.sessions.collisions import CHANGE_VERBS, CollisionSearch, quote_name
+from cortex.code.sessions.peers import list_peers
 from cortex.code.trees.model import FileEntry
 from cortex.code.trees.tree import Tree
 from cortex.code.units import MODULE_UNIT, UnitId
 from cortex.errors import Invalid
-from cortex.quoting import label
 
 CHANGED_UNITS_MAX = 40
-# Only the most recently active worktrees are compared: some repositories have hundreds.
+# Only the most recently active worktrees and sessions are compared: some repositories have hundreds.
 SIBLINGS_MAX = 12
 _RECENT_FILES_MAX = 20
 _CLAUSES_MAX = 3
 _PLACES_MAX = 3
-_NAME_CHARS_MAX = 100
-# In the order of their urgency.
-_VERBS = {"removed": "removed", "signature": "changed the signature of", "body": "changed", "added": "added"}
 
 # The last described version of each file, so that a shell command does not bring up earlier edits again.
 _described: WeakKeyDictionary[Tree, dict[str, FileEntry | None]] = WeakKeyDictionary()
-
-
-class _Concern(NamedTuple):
-    """Why another tree's change of a unit matters to this edit."""
-
-    urgency: int
-    wording: str
 
 
 def describe_edit(inquiry: Inquiry, question: DescribeEdit) -> EditNotes:
@@ -55,7 +44,7 @@ def describe_edit(inquiry: Inquiry, question: DescribeEdit) -> EditNotes:
         # A syntax error in the middle of an edit can hide units that are still there.
         if change.id.ordinal != MODULE_UNIT and not (change.kind == "removed" and path in inquiry.view.syntax_errors)
     ]
-    changes = inquiry.cut(sorted(changes, key=lambda change: list(_VERBS).index(change.kind)), CHANGED_UNITS_MAX)
+    changes = inquiry.cut(sorted(changes, key=lambda change: list(CHANGE_VERBS).index(change.kind)), CHANGED_UNITS_MAX)
     users = find_dangling_uses(inquiry, changes, old_blobs)
     for change in changes:
         if change.kind in ("signature", "body"):
@@ -93,7 +82,9 @@ def _describe_users(inquiry: Inquiry, changes: Sequence[UnitChange], users: Sequ
         if steps:
             places = join_some([_name_place(inquiry, step) for step in steps], _PLACES_MAX)
             still = "still " * (change.kind == "removed")
-            clauses.append(f"{_VERBS[change.kind]} {_quote(change.unit.qualified_name)}, {still}used by {places}")
+            clauses.append(
+                f"{CHANGE_VERBS[change.kind]} {quote_name(change.unit.qualified_name)}, {still}used by {places}"
+            )
     return f"You {_join_clauses(clauses)}" if clauses else ""
 
 
@@ -106,69 +97,26 @@ def _is_worth_noting(change: UnitChange, user: UnitStep, edited: set[UnitId]) ->
 def _describe_collisions(inquiry: Inquiry, changes: Sequence[UnitChange], users: Sequence[UnitStep]) -> str:
     if not changes:
         return ""
-    concerns = _list_concerns(inquiry, changes, users)
-    trees: dict[tuple[int, str], list[str]] = defaultdict(list)
-    for sibling in inquiry.until_deadline(islice(inquiry.workspace.siblings(inquiry.view.tree), SIBLINGS_MAX)):
-        for change in _list_foreign_changes(inquiry, sibling, concerns):
-            path, name = change.id.path, change.unit.qualified_name
-            concern = concerns[path][name]
-            clause = f"{_VERBS[change.kind]} {_quote(name)} ({_quote(path)}), {concern.wording}"
-            trees[concern.urgency, clause].append(_quote(sibling.name))
-    clauses = [f"worktree {join_some(sorted(set(trees[key])), _PLACES_MAX)} {key[1]}" for key in sorted(trees)]
+    search = CollisionSearch(inquiry, changes, users)
+    # Only a change that breaks callers is worth searching the other trees' new code for.
+    breaking = [change for change in changes if change.kind in ("removed", "signature")]
+    peers = list_peers(inquiry.workspace, inquiry.view.tree, search.concerns, SIBLINGS_MAX, whole=bool(breaking))
+    trees: dict[tuple[int, str, str], set[str]] = defaultdict(set)
+    for peer in inquiry.until_deadline(peers):
+        for collision in search.compare(peer, breaking):
+            kind, name = collision.name_peer()
+            trees[collision.urgency, collision.clause, kind].add(name)
+    clauses = [
+        f"{kind} {join_some(sorted(names), _PLACES_MAX)} {clause}" for (_, clause, kind), names in sorted(trees.items())
+    ]
     return f"Meanwhile {_join_clauses(clauses)}" if clauses else ""
 
 
-def _list_concerns(
-    inquiry: Inquiry, changes: Sequence[UnitChange], users: Sequence[UnitStep]
-) -> dict[str, dict[str, _Concern]]:
-    """By path and qualified name: the edited units, what they call, and what calls them."""
-    concerns: dict[str, dict[str, _Concern]] = defaultdict(dict)
-    for change in changes:
-        verb = change.kind if change.kind in ("added", "removed") else "changed"
-        concerns[change.id.path][change.unit.qualified_name] = _Concern(0, f"which you {verb} here")
-    for change in changes:
-        name, address = _quote(change.unit.qualified_name), change.describe().address
-        calls = list_calls_from(inquiry, change.id) if change.kind != "removed" else []
-        callees = [edge.target for edge in calls if edge.target and edge.certainty != "possible"]
-        callers = [step.unit for step in users if step.via == address and not step.is_guess and step.unit.ordinal]
-        for units, concern in (
-            (callees, _Concern(1, f"which your {name} calls")),
-            (callers, _Concern(2, f"which uses your {name}")),
-        ):
-            for unit in units:
-                concerns[unit.path].setdefault(inquiry.get_unit(unit).qualified_name, concern)
-    return concerns
-
-
-def _list_foreign_changes(
-    inquiry: Inquiry, sibling: Tree, concerns: Mapping[str, Mapping[str, _Concern]]
-) -> Iterator[UnitChange]:
-    """The sibling's changes of those units since the trees parted, unless this tree has the same."""
-    tree = inquiry.view.tree
-    differing = [path for path in sorted(concerns) if sibling.files.get(path) != tree.files.get(path)]
-    base = inquiry.workspace.merge_base(tree, sibling) if differing else None
-    if base is None:
-        return
-    for path in differing:
-        if base.files.get(path) == sibling.files.get(path):
-            continue
-        ours = {(unit.qualified_name, unit.body_hash) for unit in inquiry.view.units(path)}
-        for change in list_unit_changes(inquiry, sibling, path, base.files[path].blob if path in base.files else None):
-            name = change.unit.qualified_name
-            is_same = name not in dict(ours) if change.kind == "removed" else (name, change.unit.body_hash) in ours
-            if name in concerns[path] and not is_same:
-                yield change
-
-
 def _name_place(inquiry: Inquiry, step: UnitStep) -> str:
-    name, place = format_name(inquiry.locate(step.unit)), f"{_quote(step.site)}:{step.lines[0]}"
+    name, place = format_name(inquiry.locate(step.unit)), f"{quote_name(step.site)}:{step.lines[0]}"
     return "possibly " * (step.certainty == "possible") + (f"{name} ({place})" if step.unit.ordinal else place)
 
 
 def _join_clauses(clauses: Sequence[str]) -> str:
     more = len(clauses) - _CLAUSES_MAX
     return "; ".join(clauses[:_CLAUSES_MAX]) + (f"; and {more:,} more such changes." if more > 0 else ".")
-
-
-def _quote(name: str) -> str:
-    return label(name, _NAME_CHARS_MAX)

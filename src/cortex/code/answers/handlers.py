@@ -12,6 +12,7 @@ from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.questions import CodeQuestion, DescribeEdit
 from cortex.code.answers.results import CodeAnswer
 from cortex.code.locks.edit_warnings import describe_locks
+from cortex.code.sessions.following import follow_target
 from cortex.code.vfs.authors import record_author
 from cortex.code.worker.context import JobContext
 from cortex.code.workspaces.access import OpenedTree, ask_tree
@@ -27,6 +28,8 @@ def make_handler(answer: Callable[[Inquiry, Any], CodeAnswer]) -> Callable[[JobC
         deadline = None if job.deadline_ms is None else time.monotonic() + job.deadline_ms / 1000
 
         def inquire(opened: OpenedTree) -> CodeAnswer:
+            if follow_target(ctx, opened.workspace, opened.view.tree):
+                opened.view.catch_up(ctx.progress, deadline)
             default = time.monotonic() + ctx.settings.deadline_ms * job.deadline_factor / 1000
             return answer(Inquiry(opened, deadline or default, ctx.check_cancelled), job)
 

@@ -10,6 +10,7 @@ from cortex.code.answers.inquiry import Inquiry, is_anonymous
 from cortex.code.answers.lookup import find_units
 from cortex.code.answers.questions import ListUnits, OutlineCode, ShowCode
 from cortex.code.answers.results import UnitDetails, UnitListing
+from cortex.code.sessions.guards import guard_read
 from cortex.code.units import MODULE_UNIT, UnitId
 from cortex.errors import Invalid
 from cortex.quoting import abridge
@@ -23,6 +24,7 @@ def show_code(inquiry: Inquiry, question: ShowCode) -> UnitListing:
     """Show every match. The budget goes first to naming them all, then in equal shares to their text."""
     units = find_units(inquiry, question.name)
     inquiry.check_files(unit.path for unit in units)
+    guard_read(inquiry.workspace, inquiry.view.tree, sorted({unit.path for unit in units}))
     first_line, most = question.from_line or 1, question.max_tokens // _HEADING_TOKENS_MIN
     units = [unit for unit in units if inquiry.get_unit(unit).end_line >= first_line]
     if not units:

@@ -21,6 +21,7 @@ class MergeDecisions:
         self.strategy = strategy
         self.open: list[TreeConflict] = []
         self.resolved: list[TreeConflict] = []
+        self.applied: list[ConflictResolution] = []
         self._author = author
         self._resolutions = {resolution.conflict: resolution for resolution in resolutions}
 
@@ -35,6 +36,7 @@ class MergeDecisions:
         if resolution is None or resolution.choice not in conflict.choices:
             resolution = self._apply_strategy(conflict)
         if resolution:
+            self.applied.append(resolution)
             self.resolved.append(replace(conflict, resolution=resolution.choice, resolved_by=resolution.author))
         else:
             self.open.append(conflict)

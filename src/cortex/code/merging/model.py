@@ -6,6 +6,7 @@ As in git, `ours` is the tree that is merged into and `theirs` the one that is m
 from typing import Literal, TypeAlias
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 MergeStrategy: TypeAlias = Literal["auto", "ours", "theirs", "manual", "force"]
 ResolutionChoice: TypeAlias = Literal["ours", "theirs", "base", "proposal", "text", "accept"]
@@ -32,6 +33,17 @@ class TreeConflict(Struct, frozen=True, kw_only=True):
     choices: tuple[ResolutionChoice, ...] = ("ours", "theirs")
     resolution: ResolutionChoice | None = None
     resolved_by: str | None = None
+
+    @property
+    def texts(self) -> dict[str, str]:
+        """The texts that it has, by their field."""
+        texts = {"base": self.base, "ours": self.ours, "theirs": self.theirs, "proposal": self.proposal}
+        return {name: text for name, text in texts.items() if text is not None}
+
+    def abridge(self, chars: int) -> "TreeConflict":
+        """The conflict with each text cut to this length."""
+        cut = {name: text[:chars] for name, text in self.texts.items() if len(text) > chars}
+        return replace(self, abridged=True, **cut) if cut else self
 
 
 class ConflictResolution(Struct, frozen=True):

@@ -97,7 +97,7 @@ def _pair_similar(old: Tree, new: Tree, deleted: list[str], added: list[str]) ->
             if (score := length / max(size, sizes[path])) >= SIMILARITY_MIN:
                 scores[source][path] = scores[path][source] = score
     favourites = {path: _choose_favourite(path, rivals) for path, rivals in scores.items()}
-    return {source: path for source in deleted if (path := favourites.get(source)) and favourites[path] == source}
+    return {source: best for source in deleted if (best := favourites.get(source)) and favourites[best] == source}
 
 
 def _choose_favourite(path: str, scores: Mapping[str, float]) -> str | None:

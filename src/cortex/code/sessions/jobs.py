@@ -41,6 +41,10 @@ ConflictField = Annotated[_Line, Meta(description="The id of a conflict.")]
 ChoiceField = Annotated[ResolutionChoice, Meta(description="ours is the target, theirs the session.")]
 TextField = Annotated[str, Meta(max_length=1 << 20, description="The lines that replace the conflict.")]
 PathField = Annotated[_Line, Meta(description="Show only this file or folder.")]
+LessonsField = Annotated[
+    list[Annotated[str, Meta(min_length=1, max_length=1_000)]],
+    Meta(max_length=10, description="What to know next time, for the session's episode."),
+]
 KeepOpenField = Annotated[bool, Meta(description="Go on working in the session afterwards.")]
 
 
@@ -143,6 +147,7 @@ class MergeSession(MergeJob[results.SessionMerge], frozen=True, kw_only=True):
     check_with: CheckField | None = None
     expected_revision: Annotated[_Line, Meta(description="Only if the target is at this revision.")] | None = None
     keep_open: KeepOpenField = False
+    lessons: LessonsField = []
     lock_tokens: Annotated[list[int], Meta(max_length=100, description="Tokens of locks on the files.")] = []
 
 
@@ -166,6 +171,7 @@ class AbandonSession(SessionJob[results.SessionDetails], frozen=True, kw_only=Tr
     writes: ClassVar[bool] = True
 
     session: Annotated[_Line, Meta(description="The session.")]
+    lessons: LessonsField = []
 
 
 class CleanSessions(WorkspaceJob[results.SessionCleanup], frozen=True, kw_only=True):

@@ -93,6 +93,7 @@ class SessionChanges(Struct, frozen=True, kw_only=True):
     """What a session changed. `session` is None in a worktree that is none. `omitted` counts items beyond the limit."""
 
     workspace: str
+    project: str
     session: CodeSession | None
     files: list[SessionFile]
     collisions: list[SessionCollision] = []

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from cortex.code.flush.marks import select_unflushed
 from cortex.code.locks.leases import release_tree
+from cortex.code.sessions.rows import find_by_tree
 from cortex.code.storage import transaction
 from cortex.code.trees.blobs import CONTENT_BYTES_MAX
 from cortex.code.trees.disk_tree import DiskTree
@@ -68,6 +69,8 @@ def drop_tree(ctx: JobContext, job: jobs.DropTree) -> results.DroppedTree:
         row = rows.find_tree(tx, job.name)
         if row is None or not row.is_named:
             raise NotFound(f"there is no snapshot, fork or source {job.name}", "`cortex vfs status` lists them")
+        if (session := find_by_tree(tx, workspace.store.open_tree(row))) and not session.ended_at:
+            raise Conflict(f"{row.name} is an open session", "merge or abandon it first")
         if not job.force and (changes := select_unflushed(tx, row.id, workspace.store.list_changes(row))):
             raise Conflict(f"{row.name} has {counted(len(changes), 'changed file')}", "add --force to lose them")
         release_tree(tx, workspace.store.open_tree(row).id)

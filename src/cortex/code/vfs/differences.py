@@ -2,9 +2,11 @@
 
 import difflib
 import io
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import NamedTuple
 
-from cortex.code.trees.model import quote_path
+from cortex.code.trees.model import FileEntry, quote_path
 from cortex.code.versions.model import FileVersion
 from cortex.code.versions.store import VirtualTree
 from cortex.code.vfs import jobs, results
@@ -18,6 +20,14 @@ DIFF_CHARACTERS_MAX = 8 << 20
 _CONTEXT_LINES = 3
 # Matching takes quadratic time at worst. A changed stretch that is longer is shown as replaced whole.
 _MATCHED_LINES_MAX = 10_000
+
+
+class PatchSide(NamedTuple):
+    """A file before or after a change. `read_text` gives None for a binary one, or raises NotFound or TooLarge."""
+
+    path: str
+    entry: FileEntry | None
+    read_text: Callable[[], str | None]
 
 
 def diff_files(ctx: JobContext, job: jobs.DiffFiles) -> results.FileDifferences:
@@ -40,6 +50,29 @@ def diff_files(ctx: JobContext, job: jobs.DiffFiles) -> results.FileDifferences:
             if (size := size + len(files[-1].diff)) > DIFF_CHARACTERS_MAX:
                 break
         return results.FileDifferences(tree=opened.info, files=files, total=len(pairs))
+
+
+def format_patch(old: PatchSide, new: PatchSide) -> str:
+    """The change of one file in git's format."""
+    old_name, new_name = quote_path(f"a/{old.path}"), quote_path(f"b/{new.path}")
+    old_file, new_file = (side.entry or FileEntry("", 0) for side in (old, new))
+    text = f"diff --git {old_name} {new_name}\n"
+    if not (old.entry and new.entry):
+        text += f"{'new' if new.entry else 'deleted'} file mode {old_file.mode or new_file.mode:o}\n"
+    elif old_file.mode != new_file.mode:
+        text += f"old mode {old_file.mode:o}\nnew mode {new_file.mode:o}\n"
+    if old.path != new.path:
+        text += f"rename from {quote_path(old.path)}\nrename to {quote_path(new.path)}\n"
+    try:
+        before, after = old.read_text(), new.read_text()
+    except (NotFound, TooLarge) as error:
+        return f"{text}{error.message}\n"
+    if before is None or after is None:
+        text += f"Binary files {old_name} and {new_name} differ\n" if old_file.blob != new_file.blob else ""
+    elif before != after:
+        text += f"--- {old_name if old.entry else '/dev/null'}\n+++ {new_name if new.entry else '/dev/null'}\n"
+        text += "".join(format_hunks(before, after))
+    return text
 
 
 def format_hunks(old_text: str, new_text: str) -> Iterator[str]:
@@ -108,22 +141,10 @@ def _compare_versions(
     source: VersionedTree, old: FileVersion, opened: VersionedTree, new: FileVersion
 ) -> results.FileDifference:
     opened.check_reads([new.path])
-    old_name, new_name = quote_path(f"a/{old.path}"), quote_path(f"b/{new.path}")
-    text = f"diff --git {old_name} {new_name}\n"
-    if old.mode is None or new.mode is None:
-        text += f"{'new' if new.mode else 'deleted'} file mode {old.mode or new.mode:o}\n"
-    elif old.mode != new.mode:
-        text += f"old mode {old.mode:o}\nnew mode {new.mode:o}\n"
-    try:
-        before, after = _read_text(source, old), _read_text(opened, new)
-    except (NotFound, TooLarge) as error:
-        text += f"{error.message}\n"
-    else:
-        if before is None or after is None:
-            text += f"Binary files {old_name} and {new_name} differ\n" if old.blob != new.blob else ""
-        elif before != after:
-            text += f"--- {old_name if old.blob else '/dev/null'}\n+++ {new_name if new.blob else '/dev/null'}\n"
-            text += "".join(format_hunks(before, after))
+    text = format_patch(
+        PatchSide(old.path, old.entry, partial(_read_text, source, old)),
+        PatchSide(new.path, new.entry, partial(_read_text, opened, new)),
+    )
     return results.FileDifference(
         new.path, "deleted" if not new.blob else "changed" if old.blob else "added", old.version, new.version, text
     )

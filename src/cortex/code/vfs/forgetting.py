@@ -43,6 +43,7 @@ def erase_contents(workspace: Workspace, blobs: set[str]) -> None:
         tx.execute("UPDATE version SET omitted = 'forgotten' WHERE oid IN (SELECT value FROM json_each(?))", (listed,))
         tx.execute("UPDATE tree SET origin_revision = NULL")  # the next fork must not count on this content
         tx.execute("DELETE FROM command_run")  # the output of a test may quote any file
+        tx.execute("DELETE FROM session_resolution WHERE text NOT NULL")
     workspace.index.reset()
     workspace.check_index()
     workspace.trim()

@@ -10,6 +10,8 @@ from typing import Any, TypeAlias
 from msgspec.structs import replace
 
 from cortex.code.jobs import TreeJob
+from cortex.code.sessions.following import follow_target
+from cortex.code.sessions.guards import guard_read
 from cortex.code.trees import paths
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.model import TreeInfo
@@ -25,7 +27,7 @@ from cortex.errors import Forgotten, Invalid, NotFound, TooLarge
 
 # Is given the paths whose content is about to be read, and refuses by raising.
 ReadGuard: TypeAlias = Callable[[Workspace, Tree, Sequence[str]], None]
-READ_GUARDS: tuple[ReadGuard, ...] = ()
+READ_GUARDS: tuple[ReadGuard, ...] = (guard_read,)
 
 
 class VersionedTree:
@@ -34,6 +36,7 @@ class VersionedTree:
     def __init__(self, ctx: JobContext, workspace: Workspace, tree: Tree, folder: str = "") -> None:
         self.ctx, self.workspace, self.store, self.tree, self.folder = ctx, workspace, workspace.store, tree, folder
         workspace.retry(lambda: workspace.refresh(tree, ctx.progress))
+        follow_target(ctx, workspace, tree)
         self.row = recording.record_tree(self.store, tree) if isinstance(tree, DiskTree) else self.store.find_row(tree)
         self.is_removed = tree.root is None and self.row is not None and self.row.kind == "disk"
 

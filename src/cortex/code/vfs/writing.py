@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from cortex import times
 from cortex.code.flush import journal, targets
 from cortex.code.locks.fencing import check_locks
+from cortex.code.sessions.guards import guard_write
 from cortex.code.storage import hold_lock, transaction
 from cortex.code.trees import paths
 from cortex.code.trees.blobs import CONTENT_BYTES_MAX, hash_blob
@@ -61,7 +62,7 @@ class _Step(NamedTuple):
 
 # A guard refuses by raising. It runs in the committing transaction before anything changes, so it refreshes no tree.
 WriteGuard: TypeAlias = Callable[[Workspace, Tree, WriteBatch], None]
-WRITE_GUARDS: tuple[WriteGuard, ...] = (check_locks,)
+WRITE_GUARDS: tuple[WriteGuard, ...] = (guard_write, check_locks)
 
 
 def write_files(workspace: Workspace, tree: Tree, batch: WriteBatch) -> list[FileVersion]:

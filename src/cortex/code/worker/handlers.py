@@ -10,6 +10,7 @@ from cortex.code.answers import handlers as answers
 from cortex.code.flush import handlers as flush
 from cortex.code.locks import handlers as locks
 from cortex.code.search import handlers as search
+from cortex.code.sessions import handlers as sessions
 from cortex.code.vfs import handlers as vfs
 from cortex.code.worker.context import JobContext
 from cortex.code.workspaces import handlers as workspaces
@@ -22,6 +23,7 @@ HANDLERS: tuple[Handler, ...] = (
     *vfs.HANDLERS,
     *search.HANDLERS,
     *anchors.HANDLERS,
+    *sessions.HANDLERS,
     *flush.HANDLERS,
     *locks.HANDLERS,
 )

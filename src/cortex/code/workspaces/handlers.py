@@ -8,6 +8,7 @@ from pathlib import Path
 from msgspec.structs import asdict
 
 from cortex.code.index import blob_rows
+from cortex.code.sessions.rows import count_sessions
 from cortex.code.storage import measure_database, transaction
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.versions.watch_threads import WATCHERS
@@ -93,6 +94,8 @@ def delete_workspace(ctx: JobContext, job: jobs.DeleteWorkspace) -> WorkspaceDel
                 "add --force to delete it anyway",
             )
         WATCHERS.stop(workspace.folder)
+        if not job.force and (sessions := count_sessions(workspace.work_db, "open")):
+            raise Conflict(f"{record.name} has {counted(sessions, 'open session')}", "add --force to delete it anyway")
         ctx.discard(workspace.folder)
         registry.delete_workspace(ctx.settings.folder, record)
     return WorkspaceDeleted(record.name, record.root)

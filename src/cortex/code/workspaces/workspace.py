@@ -16,6 +16,7 @@ from cortex.code.index.parsers import PARSERS
 from cortex.code.index.view import IndexedTree
 from cortex.code.jobs import CodeSettings
 from cortex.code.resolve.cache import PROCESS_CACHE
+from cortex.code.sessions.rows import find_session
 from cortex.code.storage import identify_file, transaction
 from cortex.code.trees.comparison import compare_trees
 from cortex.code.trees.disk_tree import ChangedMeanwhile, DiskTree
@@ -130,12 +131,14 @@ class Workspace(Resident):
         return self.trees.list_worktrees(sorted(Path(row.root) for row in tree_rows.list_trees(self.index.db)))
 
     def tree(self, name: str | None = None, start: Path | None = None) -> Tree:
-        """A virtual tree, worktree or revision by name; without one, the worktree at `start`, or the main one."""
+        """A virtual tree, session, worktree or revision by name; else the worktree at `start`, or the main one."""
         start = start or self.trees.root
         if name is None:
             return self.trees.open_root(start)
         if (row := rows.find_tree(self.work_db, name)) and row.kind != "disk":
             return self.store.open_tree(row)
+        if (session := find_session(self.work_db, name)) and session.name == name and not session.ended_at:
+            name = session.folder or name
         return self.trees.open_named(name, self.worktrees(), start)
 
     def refresh(self, tree: Tree, progress: Progress = silent) -> None:

@@ -5,6 +5,7 @@ from cortex.ops.code import answers, search, stop
 from cortex.ops.episodes import operations as episodes
 from cortex.ops.flush import operations as flush
 from cortex.ops.operation import Operation
+from cortex.ops.session import operations as session
 from cortex.ops.vfs import operations as vfs
 from cortex.ops.workspace import operations as workspace
 
@@ -15,6 +16,7 @@ OPERATIONS: tuple[Operation, ...] = (
     *episodes.OPERATIONS,
     *workspace.OPERATIONS,
     *vfs.OPERATIONS,
+    *session.OPERATIONS,
     *flush.OPERATIONS,
     stop.stop_worker,
 )

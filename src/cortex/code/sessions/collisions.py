@@ -1,0 +1,153 @@
+"""Silent conflicts: changes in other trees to the units that we changed, to what they call, and to what calls them."""
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple, get_args
+
+from cortex.code.answers.changes import UnitChange
+from cortex.code.answers.inquiry import Inquiry
+from cortex.code.answers.steps import UnitStep, list_calls_from
+from cortex.code.merging.drafts import read_available
+from cortex.code.sessions.peers import PeerTree, list_changed_units
+from cortex.code.sessions.results import CollisionRelation, SessionCollision
+from cortex.code.trees.model import PathChange
+from cortex.code.units import CALLABLE_KINDS, TYPE_KINDS, UnitId
+from cortex.code.workspaces.access import OpenedTree
+from cortex.quoting import label
+
+# In the order of their urgency.
+CHANGE_VERBS = {"removed": "removed", "signature": "changed the signature of", "body": "changed", "added": "added"}
+
+_NAME_CHARS_MAX = 100
+# Of a tree that changed more files, such as a branch from long ago, only these many are searched for new callers.
+_SEARCHED_FILES_MAX = 200
+
+
+class UnitCollision(NamedTuple):
+    """A peer's change that concerns one of ours. `clause` says so, without naming the peer."""
+
+    peer: str
+    agent: str | None
+    relation: CollisionRelation
+    our_unit: str
+    their_unit: str
+    clause: str
+
+    @property
+    def urgency(self) -> int:
+        """0 for the most urgent."""
+        return get_args(CollisionRelation).index(self.relation)
+
+    def name_peer(self) -> tuple[str, str]:
+        """What the peer is, and its name with its agent."""
+        name = quote_name(self.peer)
+        return ("session", f"{name} ({quote_name(self.agent)})") if self.agent else ("worktree", name)
+
+    def describe(self) -> SessionCollision:
+        """The collision as answers show it."""
+        return SessionCollision(
+            tree=self.peer,
+            agent=self.agent,
+            relation=self.relation,
+            our_unit=self.our_unit,
+            their_unit=self.their_unit,
+            message=" ".join((*self.name_peer(), self.clause)),
+        )
+
+
+class CollisionSearch:
+    """Compares `changes` of the inquiry's tree with peers. `users` is the code of this tree that uses them."""
+
+    def __init__(self, inquiry: Inquiry, changes: Sequence[UnitChange], users: Sequence[UnitStep]) -> None:
+        self._inquiry = inquiry
+        # By path and qualified name: the units whose change would concern us, and how it relates to which of ours.
+        self.concerns: dict[str, dict[str, tuple[CollisionRelation, UnitChange]]] = defaultdict(dict)
+        by_address = {change.describe().address: change for change in changes}
+        for change in changes:
+            if change.unit.qualified_name:
+                self.concerns[change.id.path][change.unit.qualified_name] = "same_unit", change
+        for change in changes:
+            for callee in _list_callees(inquiry, change):
+                self._add_concern(callee, "calls", change)
+        for step in users:
+            if step.via in by_address and not step.is_guess and step.unit.ordinal:
+                self._add_concern(step.unit, "called_by", by_address[step.via])
+
+    def compare(self, peer: PeerTree, callees: Iterable[UnitChange] = ()) -> list[UnitCollision]:
+        """The collisions with one peer. Its new code is also searched for calls of `callees`, which takes longer."""
+        found = [
+            _make_collision(peer, *self.concerns[file.path][change.unit.qualified_name], change)
+            for file in peer.changes
+            if file.path in self.concerns
+            for change in self._list_foreign_changes(peer, file)
+            if change.unit.qualified_name in self.concerns[file.path]
+        ]
+        return list(dict.fromkeys([*found, *self._find_new_callers(peer, callees)]))
+
+    def _add_concern(self, unit: UnitId, relation: CollisionRelation, change: UnitChange) -> None:
+        self.concerns[unit.path].setdefault(self._inquiry.get_unit(unit).qualified_name, (relation, change))
+
+    def _list_foreign_changes(self, peer: PeerTree, file: PathChange) -> Iterator[UnitChange]:
+        """The peer's changes in a file, unless this tree has the same."""
+        view = self._inquiry.view
+        if file.new == view.files.get(file.path):
+            return
+        ours = {(unit.qualified_name, unit.body_hash) for unit in view.units(file.path)}
+        names = {name for name, _ in ours}
+        for change in list_changed_units(self._inquiry.workspace, peer.base, peer.tree, file):
+            name = change.unit.qualified_name
+            if name in names if change.kind == "removed" else (name, change.unit.body_hash) not in ours:
+                yield change
+
+    def _find_new_callers(self, peer: PeerTree, callees: Iterable[UnitChange]) -> Iterator[UnitCollision]:
+        """These calls exist only in the peer, so they are resolved there, if one of its files has the name at all."""
+        ours = {one.describe().address: one for one in callees if one.unit.kind in CALLABLE_KINDS | TYPE_KINDS}
+        words = {word for one in ours.values() for word in re.findall(rb"\w+", one.unit.qualified_name.encode())}
+        inquiry = self._inquiry
+        files = [file for file in peer.changes if file.new and inquiry.has_edges(file.path)] if ours else []
+        if len(files) > _SEARCHED_FILES_MAX:
+            inquiry.notes.append(
+                f"Only {_SEARCHED_FILES_MAX} changed files of {peer.name} were searched for new calls."
+            )
+        files = [file for file in files[:_SEARCHED_FILES_MAX] if not words.isdisjoint(_read_words(peer, file))]
+        if not files:
+            return
+        view = inquiry.workspace.view(peer.open(), deadline=inquiry.deadline)
+        theirs = Inquiry(OpenedTree(inquiry.workspace, view, ""), inquiry.deadline, lambda: None)
+        current = (file for file in inquiry.until_deadline(files) if view.files.get(file.path) == file.new)
+        for change in (change for file in current for change in self._list_foreign_changes(peer, file)):
+            for callee in _list_callees(theirs, change):
+                own = ours.get(theirs.locate(callee).address)
+                if own and (own.kind == "removed" or own.unit.body_hash != theirs.get_unit(callee).body_hash):
+                    yield _make_collision(peer, "called_by", own, change)
+
+
+def quote_name(name: str) -> str:
+    """A name from a repository, fit for one line of a note."""
+    return label(name, _NAME_CHARS_MAX)
+
+
+def _list_callees(inquiry: Inquiry, change: UnitChange) -> list[UnitId]:
+    is_there = change.kind != "removed" and change.id.path in inquiry.view.sources
+    calls = list_calls_from(inquiry, change.id) if is_there else []
+    return [edge.target for edge in calls if edge.target and edge.certainty != "possible"]
+
+
+def _read_words(peer: PeerTree, file: PathChange) -> list[bytes]:
+    assert file.new is not None
+    is_listed = peer.tree.files.get(file.path) == file.new
+    content = read_available(peer.tree, file.path) if is_listed else peer.tree.read_blob(file.new.blob)
+    return re.findall(rb"\w+", content or b"")
+
+
+def _make_collision(peer: PeerTree, relation: CollisionRelation, ours: UnitChange, theirs: UnitChange) -> UnitCollision:
+    own, other = (quote_name(change.unit.qualified_name or change.id.path) for change in (ours, theirs))
+    wordings = {
+        "same_unit": f"you {ours.kind if ours.kind in {'added', 'removed'} else 'changed'} here",
+        "calls": f"your {own} calls",
+        "called_by": f"uses your {own}",
+    }
+    clause = f"{CHANGE_VERBS[theirs.kind]} {other} ({quote_name(theirs.id.path)}), which {wordings[relation]}"
+    agent = peer.session.agent if peer.session else None
+    return UnitCollision(peer.name, agent, relation, ours.describe().address, theirs.describe().address, clause)

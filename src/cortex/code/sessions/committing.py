@@ -1,0 +1,174 @@
+"""Merging a session: the plan, the project's check of its result, and the one write that makes it count."""
+
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from functools import partial
+from typing import Any
+
+from msgspec.structs import replace
+
+from cortex import times
+from cortex.code.flush import commands, scratch
+from cortex.code.locks.fencing import check_locks
+from cortex.code.merging.decisions import MergeDecisions
+from cortex.code.merging.model import ConflictResolution
+from cortex.code.sessions import ending, following, guards, opening, planning, reports, rows, scripts, sides
+from cortex.code.sessions.jobs import MergeJob, MergeSession
+from cortex.code.sessions.local_files import bring_local_files, find_local_files
+from cortex.code.sessions.planning import MergePlan
+from cortex.code.sessions.results import CodeSession, MergeCheck, SessionCollision, SessionMerge, SessionMergeRecord
+from cortex.code.trees.disk_tree import ChangedMeanwhile, DiskTree
+from cortex.code.vfs.writing import WriteBatch, write_files
+from cortex.code.worker.context import JobContext
+from cortex.code.workspaces.workspace import Workspace
+from cortex.db.connect import Tx
+from cortex.errors import LockConflict, SyncConflict, VersionConflict
+
+# How often a merge is worked out, and its check run, while the two sides keep changing.
+ATTEMPTS_MAX = 4
+
+
+def merge_session(ctx: JobContext, job: MergeSession) -> SessionMerge:
+    """No lock is held during a check. So the merge is planned again after it, and counts only with the same result."""
+    checks: dict[str, MergeCheck] = {}
+    while True:
+        with ExitStack() as scratch_folders:
+            with opening.open_session(ctx, job) as (workspace, session):
+                job, record = replace(job, session=session.name), workspace.record
+                plan, report = _merge_if_ready(ctx, workspace, session, job, checks)
+                if not report.ok or report.check or job.check_with is None:
+                    break
+                if len(checks) == ATTEMPTS_MAX:
+                    raise VersionConflict(f"the files changed during each of {len(checks)} checks", "merge again")
+                run_check = _prepare_check(ctx, workspace, plan, job.check_with, scratch_folders)
+            checks[plan.result.revision] = run_check()
+    if report.session.ended_at:
+        return replace(report, notes=report.notes + ending.release_folder(ctx, record, report.session))
+    return report
+
+
+def make_plan(
+    ctx: JobContext, workspace: Workspace, session: CodeSession, job: MergeJob[Any], *tried: ConflictResolution
+) -> MergePlan:
+    """The plan that a job asks for, with the session's stored decisions and those that are `tried`."""
+    guards.require_open(session)
+    into = opening.open_named_target(ctx, workspace, job.into) if job.into else None
+    decisions = MergeDecisions(
+        job.strategy, ctx.caller.actor, [*rows.list_resolutions(workspace.work_db, session), *tried]
+    )
+    return planning.plan_merge(ctx, workspace, session, into, decisions)
+
+
+def preview_plan(
+    ctx: JobContext, workspace: Workspace, plan: MergePlan, job: MergeJob[Any], top: str = ""
+) -> SessionMerge:
+    """A plan with its collisions in all other trees, and with a lock that would refuse it."""
+    report = reports.describe_plan(workspace, plan, job.limit, top)
+    try:
+        check_locks(workspace, plan.target, _make_batch(ctx, plan, job))
+    except LockConflict as error:
+        report = replace(report, ok=False, notes=[*report.notes, f"{error}."])
+    collisions, notes = reports.find_collisions(ctx, workspace, plan.trees)
+    omitted = report.omitted + len(collisions[job.limit :])
+    return replace(report, collisions=collisions[: job.limit], omitted=omitted, notes=report.notes + notes)
+
+
+def _merge_if_ready(
+    ctx: JobContext, workspace: Workspace, session: CodeSession, job: MergeSession, checks: dict[str, MergeCheck]
+) -> tuple[MergePlan, SessionMerge]:
+    """An edit of the target between plan and write fails the compare-and-set, and the merge starts over."""
+    for _ in range(ATTEMPTS_MAX - 1):
+        with suppress(VersionConflict, SyncConflict, ChangedMeanwhile):
+            return _attempt_merge(ctx, workspace, session, job, checks)
+    return _attempt_merge(ctx, workspace, session, job, checks)
+
+
+def _attempt_merge(
+    ctx: JobContext, workspace: Workspace, session: CodeSession, job: MergeSession, checks: dict[str, MergeCheck]
+) -> tuple[MergePlan, SessionMerge]:
+    collisions: list[SessionCollision] = []
+    notes: list[str] = []
+    if not job.preview:  # before the plan, since the search refreshes the trees that a plan reads
+        guards.require_running(session)
+        into = opening.open_named_target(ctx, workspace, job.into) if job.into else None
+        trees = sides.open_sides(workspace, session, into)
+        collisions, notes = workspace.retry(lambda: reports.find_collisions(ctx, workspace, trees, only_target=True))
+    plan = workspace.retry(lambda: make_plan(ctx, workspace, session, job))
+    if job.expected_revision not in {None, plan.target_revision}:
+        message = f"{plan.target.name} is at revision {plan.target_revision}, not {job.expected_revision}"
+        raise VersionConflict(message, "preview the merge again")
+    report = (
+        preview_plan(ctx, workspace, plan, job) if job.preview else reports.describe_plan(workspace, plan, job.limit)
+    )
+    if check := checks.get(plan.result.revision):
+        report = replace(report, check=check, ok=report.ok and check.passed)
+    if job.preview:
+        return plan, report
+    is_ready = report.ok and (check is not None or job.check_with is None)
+    if is_ready:
+        batch = _make_batch(ctx, plan, job)._replace(record=partial(_record_merge, ctx, workspace, plan, job))
+        write_files(workspace, plan.target, batch)
+        notes += following.update_following_folders(ctx, workspace, sides.name_target(workspace, plan.target))
+    else:
+        rows.update_session(workspace.work_db, session, state="merging")
+    return plan, replace(
+        report,
+        merged=is_ready,
+        session=rows.read_again(workspace.work_db, session),
+        collisions=collisions[: job.limit],
+        notes=report.notes + notes,
+    )
+
+
+def _make_batch(ctx: JobContext, plan: MergePlan, job: MergeJob[Any]) -> WriteBatch:
+    """The session's agent is the author, unless the caller presents tokens of its own locks."""
+    tokens = job.lock_tokens if isinstance(job, MergeSession) else []
+    writes, author = planning.list_writes(plan.result, plan.changes), ctx.caller.actor if tokens else plan.session.agent
+    return WriteBatch(writes, author, "merge", plan.target_revision, tokens, source=plan.trees.tree)
+
+
+def _record_merge(ctx: JobContext, workspace: Workspace, plan: MergePlan, job: MergeSession, tx: Tx) -> None:
+    """Runs in the transaction that commits the files."""
+    session, tree = plan.session, plan.trees.tree
+    if session.kind == "virtual" and sides.get_stored_tree(workspace, session.name).revision != tree.revision:
+        raise VersionConflict(f"{session.name} was written to during its merge", "merge again")
+    record = SessionMergeRecord(
+        at=times.now(),
+        author=ctx.caller.actor,
+        strategy=job.strategy,
+        target=str(plan.target.root or plan.target.name),
+        revision_before=plan.target_revision,
+        revision_after=plan.result.revision,
+        files=len(plan.changes),
+        checked_by=job.check_with,
+        decisions=[replace(resolution, text=None) for resolution in plan.decisions.applied],
+        overwritten=plan.overwritten,
+    )
+    rows.insert_merge(tx, session, record)
+    if not job.keep_open:
+        ending.end_session(workspace, session, plan.trees, "merged")
+        return
+    rows.clear_merge_state(tx, session)
+    rows.update_session(tx, session, state="active")
+    if sides.name_target(workspace, plan.target) == session.target:  # otherwise its own target still lacks the work
+        sides.save_snapshot(workspace, session, "base", plan.offered)
+        rows.update_session(tx, session, target_branch=plan.target.head.branch)
+
+
+def _prepare_check(
+    ctx: JobContext, workspace: Workspace, plan: MergePlan, name: str, scratch_folders: ExitStack
+) -> Callable[[], MergeCheck]:
+    """Lay the result out in a scratch folder. The function that is returned runs the command there."""
+    command, record = commands.get_command(workspace.work_db, ctx.caller, name), workspace.record
+    folder = scratch_folders.enter_context(scratch.make_scratch_folder())
+    left_out = scratch.export_files(folder, plan.result.files, plan.result.read)
+    git = plan.target.git if isinstance(plan.target, DiskTree) else None
+    notes = bring_local_files(find_local_files(git), folder) if git else []
+    place = commands.RunPlace(folder, plan.session.name, plan.result.revision, left_out)
+
+    def run_check() -> MergeCheck:
+        run = commands.run_command(ctx, record, command, place, scripts.list_variables(plan.session))
+        ending_notes = [] if run.ok else [f"The run ended as: {run.outcome}.", *notes]
+        return MergeCheck(command=name, passed=run.ok, output="\n".join([run.output.rstrip(), *ending_notes]))
+
+    return run_check

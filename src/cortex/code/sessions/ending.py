@@ -1,0 +1,110 @@
+"""Ending a session, and removing its folder when nothing would be lost."""
+
+import os
+from pathlib import Path
+from typing import Literal
+
+from cortex import times
+from cortex.code.locks import leases
+from cortex.code.sessions import folders, guards, opening, rows, sides
+from cortex.code.sessions.jobs import AbandonSession, CleanSessions
+from cortex.code.sessions.results import CodeSession, SessionCleanup, SessionDetails
+from cortex.code.sessions.scripts import run_folder_script
+from cortex.code.storage import transaction
+from cortex.code.trees.disk_tree import DiskTree
+from cortex.code.trees.git_layout import real_path
+from cortex.code.worker.context import JobContext
+from cortex.code.workspaces.access import find_target
+from cortex.code.workspaces.model import WorkspaceRecord
+from cortex.code.workspaces.workspace import Workspace
+from cortex.errors import Unavailable
+
+
+def abandon_session(ctx: JobContext, job: AbandonSession) -> SessionDetails:
+    """End a session and keep its files."""
+    with opening.open_session(ctx, job) as (workspace, chosen):
+        guards.require_open(chosen)
+        session, record = _abandon(workspace, chosen), workspace.record
+    notes = release_folder(ctx, record, session)
+    tree = sides.name_snapshot(session, "last") if session.folder else session.name
+    notes.append(
+        f"Its files stay readable as the tree {tree}, and `cortex session diff {session.name}` shows its work."
+    )
+    with opening.lock_sessions(ctx, record) as workspace:
+        return opening.describe_session(workspace, session, notes)
+
+
+def clean_sessions(ctx: JobContext, job: CleanSessions) -> SessionCleanup:
+    """Try again to remove the folders that ended sessions have left."""
+    record, notes = find_target(ctx, job).record, []
+    with opening.lock_sessions(ctx, record) as workspace:
+        expired = rows.list_sessions(workspace.work_db, "expired") if job.expired else []
+        ended = rows.list_sessions(workspace.work_db, "ended")
+    left = [session for session in ended if _has_own_folder(session)]
+    candidates = [str(session.folder) for session in (*expired, *left) if _has_own_folder(session)]
+    for listed in expired:  # one at a time, so that other jobs go on and open trees are closed
+        with opening.lock_sessions(ctx, record) as workspace:
+            session = rows.read_again(workspace.work_db, listed)
+            if session.state != "expired":
+                continue
+            session = _abandon(workspace, session)
+        notes += [f"Abandoned {session.name}.", *release_folder(ctx, record, session)]
+    for session in left:
+        notes += _remove_folder(ctx, record, session)
+    return SessionCleanup(removed=sorted({one for one in candidates if not os.path.lexists(one)}), notes=notes)
+
+
+def end_session(
+    workspace: Workspace, session: CodeSession, trees: sides.SessionSides, state: Literal["merged", "abandoned"]
+) -> CodeSession:
+    """In the caller's transaction: keep the last state of its folder, release its locks, and mark it as ended."""
+    if session.folder:
+        sides.save_snapshot(workspace, session, "base", trees.base)
+        sides.save_snapshot(workspace, session, "last", trees.tree)
+    leases.release_tree(workspace.work_db, trees.tree.id)
+    rows.clear_merge_state(workspace.work_db, session)
+    return rows.update_session(workspace.work_db, session, state=state, ended_at=times.now())
+
+
+def release_folder(ctx: JobContext, record: WorkspaceRecord, session: CodeSession) -> list[str]:
+    """Run `teardown` in a folder that Cortex made, and remove it if it can. Call it without holding the workspace."""
+    if not _has_own_folder(session):
+        return []
+    return run_folder_script(ctx, record, session, "teardown") + _remove_folder(ctx, record, session)
+
+
+def _abandon(workspace: Workspace, session: CodeSession) -> CodeSession:
+    trees = sides.open_sides(workspace, session)
+    with transaction(workspace.work_db):
+        return end_session(workspace, session, trees, "abandoned")
+
+
+def _has_own_folder(session: CodeSession) -> bool:
+    return session.kind == "folder" and session.folder is not None and os.path.lexists(session.folder)
+
+
+def _remove_folder(ctx: JobContext, record: WorkspaceRecord, session: CodeSession) -> list[str]:
+    folder = Path(str(session.folder))
+    with opening.lock_sessions(ctx, record) as workspace:
+        git, latest = workspace.trees.git, rows.find_by_folder(workspace.work_db, str(folder))
+        if git is None or latest is None or latest.id != session.id:
+            return []
+        try:
+            if reason := _find_obstacle(ctx, workspace, session, folder):
+                return [f"{folder} stays: {reason}. `cortex session clean` tries again."]
+            workspace.trees.close_tree(folder)
+            folders.remove_worktree(git, folder)
+            rows.update_session(workspace.work_db, session, folder=None)
+            is_spare = folders.delete_spare_branch(git, str(session.branch))
+        except (Unavailable, OSError) as error:
+            return [f"{folder} could not be cleaned up: {error}."]
+    return [] if is_spare else [f"Its commits stay on the branch {session.branch}."]
+
+
+def _find_obstacle(ctx: JobContext, workspace: Workspace, session: CodeSession, folder: Path) -> str | None:
+    if ctx.caller.folder and real_path(Path(ctx.caller.folder)).is_relative_to(folder):
+        return "you are working in it"
+    tree = sides.open_worktree(workspace, folder)
+    if not isinstance(tree, DiskTree):
+        return "it is no worktree any more"
+    return folders.find_reason_to_keep(workspace, session, tree)

@@ -1,0 +1,136 @@
+"""The git worktrees that Cortex makes for sessions: adding, filling and removing them."""
+
+import filecmp
+import os
+import shutil
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import islice
+from pathlib import Path
+
+from cortex.code.flush import scratch
+from cortex.code.sessions import sides
+from cortex.code.sessions.local_files import ENVIRONMENT_CACHES
+from cortex.code.sessions.results import CodeSession
+from cortex.code.trees import paths
+from cortex.code.trees.disk_tree import DiskTree
+from cortex.code.trees.git import Git
+from cortex.code.trees.git_layout import find_git_folders
+from cortex.code.trees.model import compare_files, name_some
+from cortex.code.trees.tree import Tree
+from cortex.code.workspaces.workspace import Workspace
+from cortex.errors import Unavailable
+
+_UNFINISHED_GIT_WORK = ("MERGE_HEAD", "CHERRY_PICK_HEAD", "REVERT_HEAD", "rebase-merge", "rebase-apply")
+_CACHE_FOLDERS = {"__pycache__", ".pytest_cache", ".mypy_cache", ".ruff_cache"}
+_UNKEPT_FILES_MAX = 3
+# The repository's hooks do not run. Large trees are checked out on all cores.
+_GIT_OPTIONS = ("-c", f"core.hooksPath={os.devnull}", "-c", "checkout.workers=0")
+
+
+def add_worktree(git: Git, folder: Path, branch: str, commit: str) -> None:
+    """Check a commit out on a new branch."""
+    git.run(*_GIT_OPTIONS, "worktree", "add", "--quiet", "-b", branch, str(folder), commit)
+    if find_git_folders(folder) is None:
+        raise Unavailable(f"git could not make a worktree in {folder}", "see what `git worktree add` says")
+
+
+def remove_worktree(git: Git, folder: Path) -> None:
+    """Remove a worktree with all that is in it."""
+    git.run(*_GIT_OPTIONS, "worktree", "remove", "--force", str(folder))
+
+
+def delete_spare_branch(git: Git, branch: str) -> bool:
+    """Delete a branch if other references hold all its commits. Returns whether it is gone."""
+    reference = f"refs/heads/{branch}"
+    if (commit := git.find_commit(reference)) and _list_references(git, commit) - {reference}:
+        git.run(*_GIT_OPTIONS, "branch", "--quiet", "-D", branch)
+    return git.find_commit(reference) is None
+
+
+def copy_uncommitted(origin: Tree, committed: Tree, folder: Path, submodules: set[str]) -> None:
+    """Make a fresh checkout of `committed` equal to `origin`, byte for byte. Raises OSError."""
+    changes = [
+        change
+        for change in compare_files(committed.files, origin.files)
+        if not paths.is_below(change.path, submodules)
+        and (change.new or not (isinstance(origin, DiskTree) and origin.is_hidden(change.path)))
+    ]
+    for path in (change.path for change in changes if change.old):
+        (folder / path).unlink(missing_ok=True)
+        with suppress(OSError):  # the folder is not empty
+            os.removedirs((folder / path).parent)
+    oversized = scratch.export_files(folder, {change.path: change.new for change in changes if change.new}, origin.read)
+    for path in oversized if origin.root else ():
+        (folder / path).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy2(f"{origin.root}/{path}", folder / path)
+
+
+def have_same_content(one: Path, other: Path) -> bool:
+    """Whether two files exist and are equal."""
+    try:
+        filecmp.clear_cache()
+        return filecmp.cmp(one, other, shallow=False)
+    except OSError:
+        return False
+
+
+def has_unfinished_merge(tree: Tree) -> bool:
+    """Whether git stopped in the middle of a merge, rebase or the like. Files may then hold conflict markers."""
+    found = tree.git_folders if isinstance(tree, DiskTree) else None
+    return found is not None and any((found.private / name).exists() for name in _UNFINISHED_GIT_WORK)
+
+
+def find_reason_to_keep(workspace: Workspace, session: CodeSession, tree: DiskTree) -> str | None:
+    """Why the folder of an ended session must not be removed; None if all in it is kept elsewhere."""
+    git = tree.git
+    if git is None:
+        return "git does not run there"
+    if has_unfinished_merge(tree):
+        return "a merge or rebase of git is unfinished there"
+    if (git.folders.private / "modules").exists():
+        return "its submodules may have commits of their own"
+    if tree.head.commit and not tree.head.branch and not _list_references(git, tree.head.commit):
+        return f"its commit {tree.head.commit[:8]} is on no branch"
+    if staged := _list_only_staged(git, tree):
+        return f"git's index has the only copy of a version of {name_some(staged)}"
+    last = sides.open_own_tree(workspace, session)
+    changed = {change.path for change in workspace.changes(tree, last)}
+    kept = {".git", *(path for path in tree.files if path not in changed and _has_content(workspace, last, path))}
+    originals = {workspace.trees.root, workspace.trees.root / session.target}
+    unkept = list(islice(_list_unkept(tree.root, "", kept, originals), _UNKEPT_FILES_MAX))
+    return f"it has files that are kept nowhere else, such as {name_some(unkept)}" if unkept else None
+
+
+def _has_content(workspace: Workspace, last: Tree, path: str) -> bool:
+    """Whether the checked-out commit or the work file has a file of the snapshot. It may have been forgotten."""
+    entry = last.files[path]
+    is_committed = workspace.trees.open_commit(last.head.commit).files.get(path) == entry
+    return is_committed or workspace.trees.read_blob(entry.blob) is not None
+
+
+def _list_references(git: Git, commit: str) -> set[str]:
+    lasting = ("refs/heads", "refs/tags", "refs/remotes")
+    return set(git.run("for-each-ref", "--count=2", "--format=%(refname)", "--contains", commit, *lasting).split())
+
+
+def _list_only_staged(git: Git, tree: DiskTree) -> list[str]:
+    fields = git.run("diff-index", "--cached", "--diff-filter=AMT", "-z", "HEAD", "--").split("\0")[:-1]
+    staged = {path: details.split()[3] for details, path in zip(fields[::2], fields[1::2], strict=True)}
+    return [path for path, blob in staged.items() if path not in tree.files or tree.files[path].blob != blob]
+
+
+def _list_unkept(root: Path, folder: str, kept: set[str], originals: set[Path]) -> Iterator[str]:
+    """The files, ignored ones too, that are neither kept, nor a cache, nor a copy of or link to an original."""
+    caches = ENVIRONMENT_CACHES if folder.endswith("node_modules") else _CACHE_FOLDERS
+    for file in sorted((root / folder).iterdir()):
+        path = paths.join(folder, file.name)
+        if path in kept:
+            continue
+        if file.is_symlink():
+            if not any(file.readlink() == original / path for original in originals):
+                yield paths.printable(path)
+        elif file.is_dir():
+            yield from () if file.name in caches else _list_unkept(root, path, kept, originals)
+        elif not any(have_same_content(file, original / path) for original in originals):
+            yield paths.printable(path)

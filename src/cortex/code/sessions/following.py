@@ -1,0 +1,101 @@
+"""Bringing a target's changes into a session: on request, or by itself under `read_committed`."""
+
+from collections.abc import Iterable
+from contextlib import closing
+from weakref import WeakKeyDictionary
+
+from cortex.code.merging.contents import ContentMerger
+from cortex.code.merging.decisions import MergeDecisions
+from cortex.code.merging.drafts import read_shareable
+from cortex.code.merging.file_merger import FileMerger
+from cortex.code.merging.references import check_merged_tree
+from cortex.code.merging.trees import MergedTree, TrackedFile, merge_trees
+from cortex.code.sessions import guards, planning, rows, sides
+from cortex.code.sessions.results import CodeSession
+from cortex.code.trees.model import compare_files, name_some
+from cortex.code.trees.tree import Tree
+from cortex.code.vfs.writing import WriteBatch, write_files
+from cortex.code.worker.context import JobContext
+from cortex.code.workspaces.workspace import Workspace
+from cortex.db.connect import Tx
+from cortex.errors import CortexError
+from cortex.merge.versions import Three
+from cortex.plurals import counted
+
+# For each open tree that follows a target: the revisions of both after its last update.
+_followed: WeakKeyDictionary[Tree, tuple[str, str]] = WeakKeyDictionary()
+
+
+def follow_target(ctx: JobContext, workspace: Workspace, tree: Tree) -> bool:
+    """Update a tree that is about to be used, if it is a virtual `read_committed` session. True if it changed."""
+    session = rows.find_by_tree(workspace.work_db, tree) if tree.kind == "virtual" else None
+    if session is None or session.isolation != "read_committed" or session.state not in {"active", "merging"}:
+        return False
+    before, target = tree.revision, sides.open_target(workspace, session.target)
+    if target and target.head.branch == session.target_branch and _followed.get(tree) != (before, target.revision):
+        update_from_target(ctx, workspace, session)
+        _followed[tree] = tree.revision, target.revision
+    return tree.revision != before
+
+
+def update_following_folders(ctx: JobContext, workspace: Workspace, target: str) -> list[str]:
+    """After a merge, update the folders that follow its target, since their agents read them without Cortex."""
+    notes = []
+    for session in rows.list_following_folders(workspace.work_db, target):
+        try:
+            update_from_target(ctx, workspace, session)
+        except CortexError as error:  # the merge has succeeded, so its caller gets this as a note
+            notes.append(f"The session {session.name} could not be updated: {error.message}.")
+    return notes
+
+
+def update_from_target(ctx: JobContext, workspace: Workspace, session: CodeSession) -> list[str]:
+    """Write what merges cleanly into the session, and move its base along for exactly those files."""
+    base, tree, found = sides.open_sides(workspace, session)
+    target, changes = planning.require_target(session, found), sides.list_changes(workspace, base, tree)
+    ours = sides.build_side(base, target, sides.list_changes(workspace, base, target))
+    trees, gates = Three(base, ours, sides.build_side(base, tree, changes)), MergeDecisions()
+    with closing(FileMerger(workspace, ctx.check_cancelled)) as files:
+        merged = merge_trees(ContentMerger(workspace, trees, files, MergeDecisions()))
+    discarded = sides.list_discarded(workspace, base, tree, changes) if session.folder else []
+    held = _list_held_paths(merged, trees.theirs, discarded)
+    merged.tree.take_files(trees.theirs, held)
+    ours.take_files(base, held)
+    # Once the base has moved, the merge could no longer tell that a new use and a removal came from different sides.
+    applied = [file for file in merged.files if held.isdisjoint(file.list_paths())]
+    check_merged_tree(ctx, workspace, trees, MergedTree(merged.tree, applied + _keep_theirs(merged, held)), gates)
+    if gates.open:
+        return ["Nothing was updated.", *(f"{conflict.path}: {conflict.reason}." for conflict in gates.open)]
+    incoming = compare_files(trees.theirs.files, merged.tree.files)
+
+    def record(tx: Tx) -> None:
+        sides.save_snapshot(workspace, session, "base", ours)
+        read = rows.list_reads(tx, session).keys() & {change.path for change in incoming}
+        rows.save_reads(tx, session, read, outdated=True)
+
+    if ours.revision != base.revision:
+        writes = planning.list_writes(merged.tree, incoming)
+        batch = WriteBatch(writes, ctx.caller.actor, guards.FOLLOW_CAUSE, tree.revision, record=record)
+        write_files(workspace, tree, batch)
+    waiting = sorted(path for path in held if base.files.get(path) != target.files.get(path))
+    return [f"Updated {counted(len(incoming), 'file')}."] + [f"Not updated: {name_some(waiting)}."] * bool(waiting)
+
+
+def _list_held_paths(merged: MergedTree, own: Tree, discarded: Iterable[str]) -> set[str]:
+    """All paths of the files that conflict, and of those that cannot be copied, such as secrets."""
+    held = set(discarded)
+    for file in merged.files:
+        is_incoming = file.path and merged.tree.files[file.path] != own.files.get(file.path)
+        is_uncopyable = is_incoming and read_shareable(merged.tree, file.path) is None
+        if file.is_conflicted or is_uncopyable or not held.isdisjoint(file.list_paths()):
+            held |= file.list_paths()
+    return held
+
+
+def _keep_theirs(merged: MergedTree, held: set[str]) -> list[TrackedFile]:
+    """The held files, as if the target had not touched them."""
+    return [
+        TrackedFile(file.places._replace(ours=file.places.base), file.places.theirs)
+        for file in merged.files
+        if not held.isdisjoint(file.list_paths())
+    ]

@@ -1,0 +1,90 @@
+"""What a session may still do: its state, its globs and its read set, checked at each read and write through Cortex."""
+
+import re
+from collections.abc import Sequence
+from functools import lru_cache
+from typing import TYPE_CHECKING
+
+from pathspec import GitIgnoreSpec
+
+from cortex.code.sessions import rows
+from cortex.code.sessions.results import CodeSession
+from cortex.code.storage import transaction
+from cortex.code.trees.tree import Tree
+from cortex.code.workspaces.workspace import Workspace
+from cortex.errors import Conflict, Invalid, OutOfScope, SessionExpired, VersionConflict
+
+if TYPE_CHECKING:  # that module lists the guard below
+    from cortex.code.vfs.writing import WriteBatch
+
+# The cause of the versions by which a session takes in its target's changes. Globs and locks do not apply to them.
+FOLLOW_CAUSE = "follow"
+
+# Globs become regular expressions, whose time grows with this power of a path's length.
+_WILDCARDS_MAX = 5
+
+
+@lru_cache(64)
+def compile_globs(*globs: str) -> GitIgnoreSpec:
+    """Globs in the syntax of `.gitignore`. Raises Invalid."""
+    if any(glob.replace("**", "*").count("*") > _WILDCARDS_MAX for glob in globs):
+        raise Invalid(f"a glob has more than {_WILDCARDS_MAX} wildcards", "give several simpler ones")
+    try:
+        return GitIgnoreSpec.from_lines(glob[1:] if glob.startswith("./") else glob for glob in globs)
+    except (ValueError, re.error) as error:
+        raise Invalid(f"a glob is not valid ({error})", "write it as in .gitignore") from None
+
+
+def may_write(session: CodeSession, path: str) -> bool:
+    """Whether the write globs cover a path."""
+    return not session.write or compile_globs(*session.write).match_file(path)
+
+
+def may_read(session: CodeSession, path: str) -> bool:
+    """Whether the read globs cover a path, or write globs that were given."""
+    return not session.read or any(compile_globs(*globs).match_file(path) for globs in (session.read, session.write))
+
+
+def require_open(session: CodeSession) -> None:
+    """Refuse a session that was merged or abandoned."""
+    if session.ended_at:
+        raise Conflict(f"the session {session.name} was {session.state} at {session.ended_at}", "start a new one")
+
+
+def require_running(session: CodeSession) -> None:
+    """Refuse a session that has ended or expired."""
+    require_open(session)
+    if session.state == "expired":
+        raise SessionExpired(
+            f"the session {session.name} expired at {session.expires_at}",
+            f"its work is kept: `cortex session extend {session.name}` makes it active again",
+        )
+
+
+def guard_write(workspace: Workspace, tree: Tree, batch: "WriteBatch") -> None:
+    """Refuse a write that a tree's session may not make."""
+    session = rows.find_by_tree(workspace.work_db, tree)
+    if session is None:
+        return
+    require_running(session)
+    outdated = rows.list_reads(workspace.work_db, session)
+    for file in batch.files if batch.cause != FOLLOW_CAUSE else ():
+        if not may_write(session, file.path):
+            message = f"the session {session.name} may not write {file.path}"
+            raise OutOfScope(message, f"it may write {', '.join(session.write)}")
+        if outdated.get(file.path) and file.path in tree.files:
+            raise VersionConflict(f"{file.path} was updated from the target since it was read", "read it again")
+
+
+def guard_read(workspace: Workspace, tree: Tree, paths: Sequence[str]) -> None:
+    """Refuse a read outside the globs of a tree's session, and add the others to its read set."""
+    session = rows.find_by_tree(workspace.work_db, tree)
+    if session is None or session.ended_at:
+        return
+    for path in paths:
+        if not may_read(session, path):
+            hint = f"it may read {', '.join(session.read + session.write)}"
+            raise OutOfScope(f"the session {session.name} may not read {path}", hint)
+    if session.isolation != "snapshot":
+        with transaction(workspace.work_db) as tx:
+            rows.save_reads(tx, session, paths, outdated=False)

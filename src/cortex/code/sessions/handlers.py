@@ -1,0 +1,173 @@
+"""The handlers of jobs on sessions."""
+
+import re
+from pathlib import Path
+
+from msgspec.structs import asdict, replace
+
+from cortex import times
+from cortex.code.merging.model import ConflictResolution
+from cortex.code.sessions import (
+    committing,
+    ending,
+    following,
+    guards,
+    jobs,
+    opening,
+    planning,
+    reports,
+    results,
+    rows,
+    sides,
+    starting,
+)
+from cortex.code.trees.model import PathChange, name_some
+from cortex.code.versions.secret_files import is_secret_file
+from cortex.code.worker.context import JobContext
+from cortex.code.workspaces.access import find_target, open_workspace, use_workspace
+from cortex.code.workspaces.workspace import Workspace
+from cortex.errors import Invalid, NotFound
+
+_CONFLICT_MARKER = re.compile(r"^(<{7}|>{7})( |$)", re.MULTILINE)
+
+
+def list_sessions(ctx: JobContext, job: jobs.ListSessions) -> results.SessionList:
+    """Reads rows only, and no tree."""
+    with open_workspace(ctx, job) as workspace:
+        return results.SessionList(
+            workspace=workspace.record.name,
+            sessions=rows.list_sessions(workspace.work_db, job.state, job.limit, job.offset),
+            total=rows.count_sessions(workspace.work_db, job.state),
+        )
+
+
+def show_session(ctx: JobContext, job: jobs.ShowSession) -> results.SessionDetails:
+    """Reads rows only, and no tree."""
+    with opening.open_session(ctx, job) as (workspace, session):
+        return opening.describe_session(workspace, session, [])
+
+
+def show_status(ctx: JobContext, job: jobs.ShowSessionStatus) -> results.SessionChanges:
+    """In a worktree that is no session, the changes count from where it left the main checkout's branch."""
+    place = find_target(ctx, job)
+    with use_workspace(ctx, place.record) as workspace:
+        session = opening.choose_session(ctx, workspace, job.session, place.root)
+        return workspace.retry(lambda: _describe_status(ctx, workspace, session, place.root, job.limit))
+
+
+def diff_session(ctx: JobContext, job: jobs.DiffSession) -> results.SessionChanges:
+    """The patch from the session's base to its files."""
+
+    def describe() -> results.SessionChanges:
+        trees = base, tree, _ = sides.open_sides(workspace, session)
+        files = reports.describe_files(base, tree, _list_own_changes(workspace, trees), tree.locate(job.path or ""))
+        return _make_changes(workspace, session, reports.add_patches(base, tree, files[: job.limit]), len(files))
+
+    with opening.open_session(ctx, job) as (workspace, session):
+        return workspace.retry(describe)
+
+
+def extend_session(ctx: JobContext, job: jobs.ExtendSession) -> results.SessionDetails:
+    """The time is added to what is left, up to the longest time to live."""
+    with opening.open_session(ctx, job) as (workspace, session):
+        guards.require_open(session)
+        now = times.now()
+        wanted = times.later(max(now, session.expires_at), seconds=job.ttl_seconds or session.ttl_seconds)
+        expires_at = min(wanted, times.later(now, seconds=jobs.TTL_SECONDS_MAX))
+        rows.update_session(workspace.work_db, session, expires_at=expires_at)
+        return opening.describe_session(workspace, session, [])
+
+
+def update_session(ctx: JobContext, job: jobs.UpdateSession) -> results.SessionDetails:
+    """The notes say what was updated and what was not."""
+    with opening.open_session(ctx, job) as (workspace, session):
+        guards.require_running(session)
+        return opening.describe_session(workspace, session, following.update_from_target(ctx, workspace, session))
+
+
+def preview_merge(ctx: JobContext, job: jobs.PreviewMerge) -> results.SessionMerge:
+    """An expired session can be previewed too."""
+
+    def describe() -> results.SessionMerge:
+        plan = committing.make_plan(ctx, workspace, session, job)
+        report = committing.preview_plan(ctx, workspace, plan, job, plan.trees.tree.locate(job.path or ""))
+        files = reports.add_patches(plan.target, plan.result, report.files) if job.patch else report.files
+        return replace(report, files=files, omitted=report.omitted + len(report.files) - len(files))
+
+    with opening.open_session(ctx, job) as (workspace, session):
+        return workspace.retry(describe)
+
+
+def resolve_conflict(ctx: JobContext, job: jobs.ResolveConflict) -> results.SessionResolved:
+    """A decision is stored only after a plan has worked with it."""
+    resolution = ConflictResolution(job.conflict, "", job.take, ctx.caller.actor, job.text)
+    with opening.open_session(ctx, job) as (workspace, session):
+        guards.require_running(session)
+        plan = workspace.retry(lambda: committing.make_plan(ctx, workspace, session, job, resolution))
+        conflict = next((one for one in plan.decisions.open + plan.decisions.resolved if one.id == job.conflict), None)
+        if conflict is None:
+            hint = "ids change when a side edits those lines: preview the merge again, with the same strategy"
+            raise NotFound(f"the merge of {session.name} has no conflict {job.conflict}", hint)
+        if job.take not in conflict.choices:
+            raise Invalid(f"this conflict cannot be resolved by {job.take}", f"take {' or '.join(conflict.choices)}")
+        had_markers = any(_CONFLICT_MARKER.search(text or "") for text in (conflict.ours, conflict.theirs))
+        if _CONFLICT_MARKER.search(job.text or "") and not had_markers:
+            raise Invalid("the text has conflict markers", "give the lines as they should be")
+        rows.save_resolution(workspace.work_db, session, replace(resolution, path=conflict.path))
+        plan = plan._replace(session=rows.update_session(workspace.work_db, session, state="merging"))
+        return results.SessionResolved(**asdict(reports.describe_plan(workspace, plan, job.limit)))
+
+
+def _describe_status(
+    ctx: JobContext, workspace: Workspace, session: results.CodeSession | None, root: Path | None, limit: int
+) -> results.SessionChanges:
+    trees = base, tree, _ = sides.open_sides(workspace, session) if session else _open_worktree(workspace, root)
+    files = reports.describe_files(base, tree, _list_own_changes(workspace, trees))
+    shown = [reports.add_units(workspace, base, tree, file) for file in files[:limit]]
+    status = _make_changes(workspace, session, shown, len(files))
+    if session and session.ended_at:
+        return status
+    collisions, notes = reports.find_collisions(ctx, workspace, trees)
+    if session and (outside := [file.path for file in files if not guards.may_write(session, file.path)]):
+        notes.append(f"Outside its write globs, so they will not merge: {name_some(outside)}.")
+    if session and session.folder and tree.root is None:
+        notes.append("Its folder is gone. These are the files that Cortex last saw there.")
+    return replace(status, collisions=collisions[:limit], omitted=status.omitted + len(collisions[limit:]), notes=notes)
+
+
+def _open_worktree(workspace: Workspace, root: Path | None) -> sides.SessionSides:
+    tree, main = workspace.tree(start=root), workspace.tree()
+    workspace.refresh(tree)
+    workspace.refresh(main)
+    return sides.SessionSides(workspace.merge_base(tree, main) or tree, tree, None)
+
+
+def _list_own_changes(workspace: Workspace, trees: sides.SessionSides) -> list[PathChange]:
+    """Without the secrets files that were only brought along."""
+    changes = sides.list_changes(workspace, trees.base, trees.tree)
+    return [one for one in changes if not (is_secret_file(one.path) and planning.is_copy_of_target(trees, one.path))]
+
+
+def _make_changes(
+    workspace: Workspace, session: results.CodeSession | None, files: list[results.SessionFile], total: int
+) -> results.SessionChanges:
+    record = workspace.record
+    return results.SessionChanges(
+        workspace=record.name, project=record.project, session=session, files=files, omitted=total - len(files)
+    )
+
+
+HANDLERS = (
+    starting.start_session,
+    list_sessions,
+    show_session,
+    show_status,
+    diff_session,
+    extend_session,
+    update_session,
+    preview_merge,
+    committing.merge_session,
+    resolve_conflict,
+    ending.abandon_session,
+    ending.clean_sessions,
+)

@@ -1,0 +1,83 @@
+"""From a job to its session."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from cortex.code.sessions import rows, sides
+from cortex.code.sessions.jobs import SessionJob
+from cortex.code.sessions.results import CodeSession, SessionDetails
+from cortex.code.storage import hold_lock
+from cortex.code.trees.model import name_some
+from cortex.code.trees.tree import Tree
+from cortex.code.versions.store import MAIN_TREE_NAME, VirtualTree
+from cortex.code.worker.context import JobContext
+from cortex.code.workspaces.access import expand_folder, find_target, use_workspace
+from cortex.code.workspaces.model import WorkspaceRecord
+from cortex.code.workspaces.workspace import Workspace
+from cortex.errors import Invalid, NotFound
+
+
+@contextmanager
+def lock_sessions(ctx: JobContext, record: WorkspaceRecord) -> Iterator[Workspace]:
+    """A workspace in which no other process starts, merges or ends a session meanwhile."""
+    with use_workspace(ctx, record) as workspace, hold_lock(workspace.folder / "sessions.lock", ctx.progress):
+        yield workspace
+
+
+@contextmanager
+def open_session(ctx: JobContext, job: SessionJob[Any]) -> Iterator[tuple[Workspace, CodeSession]]:
+    """The job's session, under the lock if the job writes."""
+    place = find_target(ctx, job)
+    with (lock_sessions if job.writes else use_workspace)(ctx, place.record) as workspace:
+        session = choose_session(ctx, workspace, job.session, place.root)
+        if session is None:
+            names = name_some([other.name for other in rows.list_sessions(workspace.work_db, "open", 3)])
+            hint = f"name one, such as {names}" if names else "start one with `cortex session start`"
+            raise NotFound("this folder is no session", f"{hint}, or adopt a worktree with `session start --adopt`")
+        yield workspace, session
+
+
+def choose_session(ctx: JobContext, workspace: Workspace, name: str | None, root: Path | None) -> CodeSession | None:
+    """The named session; else that of the caller's worktree; in the main checkout, the caller's only open one."""
+    if name is not None:
+        session = rows.find_session(workspace.work_db, name) or rows.find_by_folder(workspace.work_db, name)
+        if session is None:
+            raise NotFound(f"{workspace.record.name} has no session {name}", "`cortex session list` shows them")
+        return session
+    if root not in {None, workspace.trees.root}:
+        return rows.find_by_folder(workspace.work_db, str(root))
+    own = rows.list_sessions(workspace.work_db, "open", 2, agent=ctx.caller.actor)
+    return own[0] if len(own) == 1 else None
+
+
+def open_named_target(ctx: JobContext, workspace: Workspace, name: str) -> Tree:
+    """The refreshed tree that a job's `into` names."""
+    if ctx.caller.folder and name.startswith((".", "~", "/")):
+        name = str(expand_folder(name, Path(ctx.caller.folder)))
+    session = rows.find_session(workspace.work_db, name)
+    if session and not session.ended_at:
+        tree = sides.open_own_tree(workspace, session)
+    else:
+        tree = workspace.tree(None if name == MAIN_TREE_NAME else name)
+        workspace.refresh(tree, ctx.progress)
+    if not is_writable(tree):
+        hint = "`cortex flush run` commits a session to a branch that is not checked out"
+        raise Invalid(f"{name} is neither a worktree nor a virtual tree", hint)
+    return tree
+
+
+def is_writable(tree: Tree) -> bool:
+    """Whether a session can be merged into a tree."""
+    return tree.root is not None or (isinstance(tree, VirtualTree) and tree.row.kind == "virtual")
+
+
+def describe_session(workspace: Workspace, session: CodeSession, notes: list[str]) -> SessionDetails:
+    """A session as it is now."""
+    return SessionDetails(
+        workspace=workspace.record.name,
+        session=rows.read_again(workspace.work_db, session),
+        merges=rows.list_merges(workspace.work_db, session),
+        notes=notes,
+    )

@@ -1,0 +1,85 @@
+"""The other trees in which work goes on, each with what it changed since it parted from ours."""
+
+from collections.abc import Callable, Collection, Iterator
+from functools import partial
+from itertools import islice
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from cortex.code.answers.changes import UnitChange, compare_units
+from cortex.code.sessions import rows, sides
+from cortex.code.sessions.results import CodeSession
+from cortex.code.trees.model import PathChange, compare_files
+from cortex.code.trees.tree import Tree
+from cortex.code.workspaces.workspace import Workspace
+
+
+class PeerTree(NamedTuple):
+    """Another tree. `base` and `tree` serve only to read the blobs of `changes`; `open` gives the whole tree."""
+
+    name: str
+    session: CodeSession | None
+    changes: list[PathChange]
+    base: Tree
+    tree: Tree
+    open: Callable[[], Tree]
+
+
+def list_peers(
+    workspace: Workspace, tree: Tree, paths: Collection[str], limit: int, *, whole: bool
+) -> Iterator[PeerTree]:
+    """The target of our session, then up to `limit` worktrees and as many virtual sessions, the most active ones.
+
+    Only changes of `paths` are listed, unless `whole` is set. Sessions that wrote nothing are never looked at.
+    """
+    db, wanted = workspace.work_db, None if whole else paths
+    own, target = rows.find_by_tree(db, tree), None
+    if own:
+        base, _, target = sides.open_sides(workspace, own)
+        if target:
+            yield make_peer(workspace, base, target, wanted)
+    for sibling in islice(workspace.siblings(tree), limit):
+        differs = whole or any(sibling.files.get(path) != tree.files.get(path) for path in paths)
+        if differs and sibling is not target and (parted := _find_base(workspace, tree, sibling)):
+            yield make_peer(workspace, parted, sibling, wanted)
+    writers = rows.list_virtual_writers(db, paths, limit) + (
+        rows.list_virtual_writers(db, None, limit) if whole else []
+    )
+    for session in {session.id: session for session in writers}.values():
+        if not (own and session.name in {own.name, own.target}):
+            yield _make_virtual_peer(workspace, session, tree)
+
+
+def make_peer(workspace: Workspace, base: Tree, tree: Tree, paths: Collection[str] | None = None) -> PeerTree:
+    """An open tree as a peer, with its changes of these paths or of all."""
+    if paths is None:
+        changes = sides.list_changes(workspace, base, tree)
+    else:
+        changes = compare_files(
+            *({path: one.files[path] for path in paths if path in one.files} for one in (base, tree))
+        )
+    session = rows.find_by_tree(workspace.work_db, tree)
+    return PeerTree(session.name if session else tree.name, session, changes, base, tree, lambda: tree)
+
+
+def list_changed_units(workspace: Workspace, base: Tree, tree: Tree, change: PathChange) -> list[UnitChange]:
+    """The units that differ in a changed file; none if its new version cannot be parsed."""
+    old = workspace.units_of(base, change.path, change.old.blob) if change.old else []
+    new = workspace.units_of(tree, change.path, change.new.blob) if change.new else []
+    return [] if change.new and not new else compare_units(change.path, old, new)
+
+
+def _find_base(workspace: Workspace, tree: Tree, sibling: Tree) -> Tree | None:
+    if session := rows.find_by_tree(workspace.work_db, sibling):
+        return None if session.ended_at else sides.open_sides(workspace, session).base
+    git, ours, theirs = workspace.trees.git, tree.head.commit, sibling.head.commit
+    shared = sides.find_shared_commit(git, ours, theirs) if git and ours and theirs else None
+    return workspace.trees.open_commit(shared) if shared else None
+
+
+def _make_virtual_peer(workspace: Workspace, session: CodeSession, reader: Tree) -> PeerTree:
+    """Built from the session's rows, so its cost does not grow with the tree. Any tree can read stored blobs."""
+    store, row = workspace.store, sides.get_stored_tree(workspace, session.name)
+    changes = store.list_changes(replace(row, base=sides.get_base_row(workspace, session).base))
+    return PeerTree(session.name, session, changes, reader, reader, partial(store.open_tree, row))

@@ -1,0 +1,163 @@
+"""Working out the merge of a session, without changing anything."""
+
+from collections.abc import Iterable
+from contextlib import closing
+from typing import NamedTuple
+
+from cortex.code.merging.contents import ContentMerger
+from cortex.code.merging.decisions import MergeDecisions, show_files
+from cortex.code.merging.drafts import DraftTree, read_available, read_shareable
+from cortex.code.merging.file_merger import FileMerger
+from cortex.code.merging.references import check_merged_tree
+from cortex.code.merging.renames import find_renames
+from cortex.code.merging.trees import merge_trees, overwrite_tree
+from cortex.code.sessions import guards, rows, sides
+from cortex.code.sessions.folders import has_unfinished_merge, have_same_content
+from cortex.code.sessions.results import CodeSession
+from cortex.code.trees.model import PathChange, compare_files, name_some
+from cortex.code.trees.tree import Tree
+from cortex.code.versions.secret_files import is_secret_file
+from cortex.code.vfs.writing import FileWrite
+from cortex.code.worker.context import JobContext
+from cortex.code.workspaces.workspace import Workspace
+from cortex.errors import Conflict, Invalid, NotFound
+from cortex.merge.versions import Three
+
+
+class MergePlan(NamedTuple):
+    """What a merge would do to `target`. `offered` is the part of the session that takes part in it."""
+
+    session: CodeSession
+    trees: sides.SessionSides
+    target: Tree
+    target_revision: str
+    offered: Tree
+    result: Tree
+    changes: list[PathChange]
+    decisions: MergeDecisions
+    overwritten: list[str]
+    notes: list[str]
+
+
+def plan_merge(
+    ctx: JobContext, workspace: Workspace, session: CodeSession, into: Tree | None, decisions: MergeDecisions
+) -> MergePlan:
+    """The merge of a session into its target, or into another tree."""
+    opened = base, tree, _ = sides.open_sides(workspace, session, into)
+    target = into or require_target(session, opened.target)
+    if target is tree:
+        raise Invalid("a session cannot be merged into itself", "name another tree")
+    for side in filter(has_unfinished_merge, (tree, target)):
+        raise Conflict(f"a merge or rebase of git is unfinished in {side.root}", "finish or abort it first")
+    changes, notes = _select_changes(session, opened, sides.list_changes(workspace, base, tree), decisions)
+    incoming = sides.list_changes(workspace, base, target)
+    ours, theirs = sides.build_side(base, target, incoming), sides.build_side(base, tree, changes)
+    if session.isolation == "serializable":
+        _check_reads(workspace, session, Three(base, ours, theirs), decisions)
+    if session.folder:
+        base = _protect_uncommitted(workspace, Three(base, ours, theirs), changes, decisions)
+    trees = Three(base, ours, theirs)
+    if decisions.strategy == "force":
+        merged, overwritten = overwrite_tree(trees)
+    else:
+        merged, overwritten = _merge_and_check(ctx, workspace, trees, decisions, notes), []
+    changes = compare_files(ours.files, merged.files)
+    result = sides.build_side(target, merged, changes)
+    return MergePlan(session, opened, target, target.revision, theirs, result, changes, decisions, overwritten, notes)
+
+
+def require_target(session: CodeSession, target: Tree | None) -> Tree:
+    """The session's own target, unless it is gone or has another branch checked out by now."""
+    if target is None or target.kind == "commit":
+        raise NotFound(f"the target {session.target} of {session.name} is not checked out", "name another with into")
+    if session.target_branch not in {None, target.head.branch}:
+        raise Conflict(
+            f"{target.root} is no longer on {session.target_branch}, from which {session.name} started",
+            "switch back, or name it with into to merge there anyway",
+        )
+    return target
+
+
+def list_writes(result: Tree, changes: Iterable[PathChange]) -> list[FileWrite]:
+    """The writes that make these changes. A new file expects version 0, so that it never replaces an ignored one."""
+    return [
+        FileWrite(change.path, result.read(change.path), change.new.mode, None if change.old else 0)
+        if change.new
+        else FileWrite(change.path, None)
+        for change in changes
+    ]
+
+
+def _merge_and_check(
+    ctx: JobContext, workspace: Workspace, trees: Three[Tree], decisions: MergeDecisions, notes: list[str]
+) -> DraftTree:
+    with closing(FileMerger(workspace, ctx.check_cancelled)) as files:
+        merger = ContentMerger(workspace, trees, files, decisions)
+        merged = merge_trees(merger)
+    notes += merger.warnings
+    if not any(file.is_conflicted for file in merged.files):
+        check_merged_tree(ctx, workspace, trees, merged, decisions)
+    return merged.tree
+
+
+def _select_changes(
+    session: CodeSession, trees: sides.SessionSides, changes: list[PathChange], decisions: MergeDecisions
+) -> tuple[list[PathChange], list[str]]:
+    """The changes that can be merged. Secrets are left out with a note, anything else only by a decision."""
+    selected, secrets = [], []
+    moved = {change.old.blob for change in changes if change.old and not change.new}
+    for change in changes:
+        path, content = change.path, read_available(trees.tree, change.path) if change.new else b""
+        is_secret = change.new and change.new.blob not in moved and is_secret_file(path, content or b"")
+        if (is_secret or content is None) and is_copy_of_target(trees, path):
+            continue
+        if is_secret:
+            secrets.append(path)
+        elif not guards.may_write(session, path):
+            reason = f"the session may write only {', '.join(session.write)}; ours leaves this change out"
+            decisions.decide(path, "out_of_scope", reason, change, choices=("ours",))
+        elif content is None:
+            reason = "the file is too large or no longer kept; copy it to the target yourself, or leave it out"
+            decisions.decide(path, "unreadable", reason, change, choices=("ours",))
+        else:
+            selected.append(change)
+    return selected, [f"Secrets files are never merged: {name_some(secrets)}."] * bool(secrets)
+
+
+def is_copy_of_target(trees: sides.SessionSides, path: str) -> bool:
+    """Whether a file on disk equals the target's. Secrets and oversized files are brought along, but are in no base."""
+    own, other = trees.tree.root, trees.target.root if trees.target else None
+    return own is not None and other is not None and have_same_content(own / path, other / path)
+
+
+def _check_reads(workspace: Workspace, session: CodeSession, trees: Three[Tree], decisions: MergeDecisions) -> None:
+    """Reads in a folder cannot be seen, so there all that the session may read counts as read."""
+    reads = rows.list_reads(workspace.work_db, session)
+    stale = {path for path, is_outdated in reads.items() if is_outdated}
+    for change in compare_files(trees.base.files, trees.ours.files):
+        own = trees.theirs.files.get(change.path)
+        may_have_read = session.folder and guards.may_read(session, change.path)
+        was_read = change.path in reads or own != change.old or may_have_read
+        if was_read and own != change.new and (change.old or read_shareable(trees.ours, change.path) is not None):
+            stale.add(change.path)
+    for path in sorted(stale):
+        reason = "the target changed a file that the session read; update the session and read it again"
+        texts = show_files(trees, [path] * 3)
+        decisions.decide(path, "stale_read", reason, trees.ours.files.get(path), choices=("accept",), **texts)
+
+
+def _protect_uncommitted(
+    workspace: Workspace, trees: Three[Tree], changes: list[PathChange], decisions: MergeDecisions
+) -> Tree:
+    """Ask before work is undone that the session found uncommitted. Returns a base in which it is a change of ours."""
+    base, committed = DraftTree(trees.base), workspace.trees.open_commit(trees.base.head.commit)
+    discarded = sides.list_discarded(workspace, trees.base, trees.theirs, changes)
+    renamed = find_renames(trees.base, trees.theirs, changes) if discarded else {}
+    for path in discarded:
+        entries = [tree.files.get(path) for tree in trees]
+        if path not in renamed and entries[1] != entries[2]:
+            reason = "the session undid uncommitted work of the target, perhaps by git stash or reset; ours keeps it"
+            resolution = decisions.decide(path, "discarded", reason, entries, **show_files(trees, [path] * 3))
+            if resolution is None or resolution.choice == "ours":
+                base.take_files(committed, [path])
+    return base

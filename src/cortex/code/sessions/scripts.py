@@ -1,0 +1,36 @@
+"""The project's commands `setup` and `teardown`, which look after what a folder needs beyond its files."""
+
+from pathlib import Path
+from typing import Literal
+
+from cortex.code.flush import commands
+from cortex.code.sessions.results import CodeSession
+from cortex.code.worker.context import JobContext
+from cortex.code.workspaces.access import use_workspace
+from cortex.code.workspaces.model import WorkspaceRecord
+from cortex.errors import Forbidden, NotFound, Unavailable
+from cortex.quoting import quote
+
+_OUTPUT_CHARS_MAX = 300
+
+
+def list_variables(session: CodeSession) -> dict[str, str]:
+    """What a command learns of its session. No two sessions have the same id, so ports can be derived from it."""
+    return {"SESSION_NAME": session.name, "SESSION_ID": str(session.id)}
+
+
+def run_folder_script(
+    ctx: JobContext, record: WorkspaceRecord, session: CodeSession, name: Literal["setup", "teardown"]
+) -> list[str]:
+    """Run the command in the session's folder, if the workspace has it, and say how that went."""
+    assert session.folder is not None
+    try:
+        with use_workspace(ctx, record) as workspace:
+            command = commands.get_command(workspace.work_db, ctx.caller, name)
+        place = commands.RunPlace(Path(session.folder), session.name, "")
+        run = commands.run_command(ctx, record, command, place, list_variables(session))
+    except NotFound:
+        return []
+    except (Forbidden, Unavailable) as error:
+        return [f"The command {name} was not run: {error.message}."]
+    return [f"The command {name} " + ("succeeded." if run.ok else f"failed: {quote(run.output[-_OUTPUT_CHARS_MAX:])}")]

@@ -1,0 +1,188 @@
+"""The three trees of a session: its own, its target, and the base from which both count their changes."""
+
+import os
+from collections import Counter
+from contextlib import suppress
+from functools import lru_cache
+from pathlib import Path
+from typing import Literal, NamedTuple
+
+from cortex.code.merging.drafts import DraftTree, read_available
+from cortex.code.sessions import rows
+from cortex.code.sessions.results import CodeSession
+from cortex.code.trees.git import Git, GitHead
+from cortex.code.trees.git_layout import find_git_folders
+from cortex.code.trees.model import PathChange, compare_files
+from cortex.code.trees.tree import Tree
+from cortex.code.versions import rows as tree_rows
+from cortex.code.versions.model import StoredTree
+from cortex.code.versions.store import MAIN_TREE_NAME
+from cortex.code.workspaces.workspace import Workspace
+from cortex.errors import NotFound, Unavailable
+from cortex.merge.deadline import limit_time
+from cortex.merge.diff import merge_lines
+from cortex.merge.versions import Three
+
+_LINE_MERGE_SECONDS_MAX = 2
+
+
+class SessionSides(NamedTuple):
+    """Refreshed trees. There is no target if it is gone, or if the session has ended."""
+
+    base: Tree
+    tree: Tree
+    target: Tree | None
+
+
+def open_sides(workspace: Workspace, session: CodeSession, into: Tree | None = None) -> SessionSides:
+    """The trees of a session; `into` replaces its target."""
+    tree, base = open_own_tree(workspace, session), workspace.store.open_base(get_base_row(workspace, session))
+    target = into or (None if session.ended_at else open_target(workspace, session.target))
+    if target and session.kind != "virtual":
+        base = _follow_history(workspace, base, tree, target)
+    return SessionSides(base, tree, target)
+
+
+def name_snapshot(session: CodeSession, role: Literal["base", "last"]) -> str:
+    """The name of the stored tree with a session's base, or with the last state of its folder."""
+    return f"sessions/{session.id}/{role}"
+
+
+def save_snapshot(workspace: Workspace, session: CodeSession, role: Literal["base", "last"], tree: Tree) -> None:
+    """Store or replace a snapshot, in the caller's transaction."""
+    tree_rows.delete_tree(workspace.work_db, name_snapshot(session, role))
+    workspace.store.fork_tree(tree, name_snapshot(session, role), session.agent, "snapshot")
+
+
+def get_base_row(workspace: Workspace, session: CodeSession) -> StoredTree:
+    """The stored tree that began with the session's base. For a virtual session that is its own, until it moves."""
+    moved = tree_rows.find_tree(workspace.work_db, name_snapshot(session, "base"))
+    return moved or get_stored_tree(workspace, name_snapshot(session, "base") if session.folder else session.name)
+
+
+def get_stored_tree(workspace: Workspace, name: str) -> StoredTree:
+    """A stored tree that a session needs. Raises NotFound."""
+    row = tree_rows.find_tree(workspace.work_db, name)
+    if row is None:
+        raise NotFound(f"the tree {name} was deleted")
+    return row
+
+
+def open_own_tree(workspace: Workspace, session: CodeSession) -> Tree:
+    """The files of a session. If its folder was removed, they are those that Cortex last saw there."""
+    if session.kind == "virtual":
+        row = get_stored_tree(workspace, session.name)
+    elif session.ended_at or session.folder is None:
+        row = get_stored_tree(workspace, name_snapshot(session, "last"))
+    elif tree := open_worktree(workspace, Path(session.folder)) or _follow_moved_folder(workspace, session):
+        return tree
+    else:
+        row = tree_rows.find_tree(workspace.work_db, session.folder) or get_base_row(workspace, session)
+    return workspace.store.open_tree(row)
+
+
+def name_target(workspace: Workspace, tree: Tree) -> str:
+    """How a session refers to a tree as its target."""
+    return workspace.store.name_root(tree.root) if tree.root else tree.name
+
+
+def open_target(workspace: Workspace, name: str) -> Tree | None:
+    """The tree that `name_target` named; None if it is gone."""
+    if name == MAIN_TREE_NAME or Path(name).is_absolute():
+        return open_worktree(workspace, workspace.trees.root / name)
+    row = tree_rows.find_tree(workspace.work_db, name)
+    return workspace.store.open_tree(row) if row else None
+
+
+def open_worktree(workspace: Workspace, root: Path) -> Tree | None:
+    """The refreshed tree of a folder; None if that is no worktree of the workspace any more."""
+    found, own = find_git_folders(root), workspace.trees.git_folders
+    if root != workspace.trees.root and not (found and own and found.common == own.common):
+        return None
+    tree = workspace.tree(start=root)
+    workspace.refresh(tree)
+    return tree
+
+
+def list_changes(workspace: Workspace, base: Tree, tree: Tree) -> list[PathChange]:
+    """What a side changed. Neither git's conversions count, nor a file that is still there and is now ignored."""
+    return [
+        change
+        for change in workspace.changes(tree, base)
+        if change.new or not (tree.root and _is_listed_file(tree.root / change.path))
+    ]
+
+
+def build_side(base: Tree, tree: Tree, changes: list[PathChange]) -> DraftTree:
+    """The base with these changes of a tree and no others."""
+    side = DraftTree(base)
+    side.take_files(tree, (change.path for change in changes))
+    return side
+
+
+def list_discarded(workspace: Workspace, base: Tree, tree: Tree, changes: list[PathChange]) -> list[str]:
+    """The files that lost all the uncommitted work that the base has, as after `git stash`, `reset` or `clean`."""
+    committed = workspace.trees.open_commit(base.head.commit)
+    return [
+        change.path
+        for change in changes
+        if change.old != (entry := committed.files.get(change.path))
+        and (change.new == entry or _lacks_edits(Three(committed, base, tree), change.path))
+    ]
+
+
+def _lacks_edits(trees: Three[Tree], path: str) -> bool:
+    """Whether theirs has none of the edits of ours, and did not rewrite those lines either."""
+    base, ours, theirs = (Counter((read_available(tree, path) or b"").splitlines()) for tree in trees)
+    edited = [line for line in (ours - base) + (base - ours) if line.strip()]
+    return bool(edited) and all(theirs[line] == base[line] for line in edited) and _merge_lines(trees, path) is not None
+
+
+def _is_listed_file(file: Path) -> bool:
+    """The exact name is looked for, since a rename may have changed only its case."""
+    return file.is_file() and file.parent.resolve() == file.parent and file.name in os.listdir(file.parent)  # noqa: PTH208
+
+
+def _follow_moved_folder(workspace: Workspace, session: CodeSession) -> Tree | None:
+    for worktree in workspace.worktrees()[1:] if session.branch else ():
+        if worktree.branch == session.branch and not rows.find_by_folder(workspace.work_db, worktree.root):
+            rows.update_session(workspace.work_db, session, folder=worktree.root)
+            return open_worktree(workspace, Path(worktree.root))
+    return None
+
+
+def _follow_history(workspace: Workspace, base: Tree, tree: Tree, target: Tree) -> Tree:
+    """After a pull, merge or rebase the sides share other commits than at the start. Those belong to the base."""
+    git, started, own, aimed = workspace.trees.git, base.head.commit, tree.head.commit, target.head.commit
+    if not (git and started and own and aimed) or own == started:
+        return base
+    before, now = find_shared_commit(git, started, aimed), find_shared_commit(git, own, aimed)
+    if now is None or now == before:
+        return base
+    trees = Three(workspace.trees.open_commit(before), base, workspace.trees.open_commit(now))
+    moved = DraftTree(base)
+    moved.head = GitHead(None, now)
+    for change in compare_files(trees.base.files, trees.theirs.files):
+        moved.take_files(trees.theirs, [change.path])
+        if base.files.get(change.path) not in {change.old, change.new} and (both := _merge_lines(trees, change.path)):
+            moved.replace_content(change.path, both, workspace.trees.algorithm)
+    return moved
+
+
+@lru_cache(256)
+def find_shared_commit(git: Git, one: str, other: str) -> str | None:
+    """The best common ancestor of two commits; None also if git has pruned one of them."""
+    try:
+        return one if one == other else git.find_merge_base(one, other)
+    except Unavailable:
+        if git.find_commit(one) and git.find_commit(other):
+            raise
+        return None
+
+
+def _merge_lines(trees: Three[Tree], path: str) -> bytes | None:
+    base, ours, theirs = (read_available(tree, path) for tree in trees)
+    if base is not None and ours is not None and theirs is not None:
+        with suppress(TimeoutError), limit_time(_LINE_MERGE_SECONDS_MAX):
+            return merge_lines(Three(base, ours, theirs))
+    return None

@@ -1,0 +1,208 @@
+"""Starting a session: virtual, with a new worktree, or in a worktree that a host made."""
+
+import os
+import re
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from itertools import chain, count
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from cortex import times
+from cortex.code.sessions import folders, guards, opening, rows, sides
+from cortex.code.sessions.jobs import StartSession
+from cortex.code.sessions.local_files import bring_local_files, find_local_files
+from cortex.code.sessions.results import CodeSession, SessionDetails
+from cortex.code.sessions.scripts import run_folder_script
+from cortex.code.storage import transaction
+from cortex.code.trees.disk_tree import DiskTree
+from cortex.code.trees.git import Git
+from cortex.code.trees.git_layout import read_text, real_path
+from cortex.code.trees.tree import Tree
+from cortex.code.versions import rows as tree_rows
+from cortex.code.worker.context import JobContext
+from cortex.code.workspaces.access import expand_folder, find_target
+from cortex.code.workspaces.workspace import Workspace
+from cortex.errors import Conflict, Forbidden, Invalid, Unavailable
+
+BRANCH_PREFIX = "cortex-"
+# Beside the workspaces' folders, so that deleting a workspace deletes no worktree.
+FOLDERS_NAME = "sessions"
+
+
+def start_session(ctx: JobContext, job: StartSession) -> SessionDetails:
+    """Start a session, and run the project's `setup` in a new folder."""
+    guards.compile_globs(*job.write, *job.read)
+    place = find_target(ctx, job)
+    notes: list[str] = []
+    with opening.lock_sessions(ctx, place.record) as workspace:
+        origin = workspace.tree(place.tree_name, place.root)
+        if job.adopt:
+            session = _adopt_worktree(ctx, workspace, job, origin)
+        elif job.virtual or not (job.folder or ctx.caller.folder):
+            session = _start_virtual(ctx, workspace, job, origin)
+        elif workspace.trees.git and (commit := _read_commit(origin)):
+            session, notes = _start_with_folder(ctx, workspace, job, origin, commit)
+        elif job.folder:
+            raise Invalid("a session's folder is a git worktree, and there is no commit here", "start it virtual")
+        else:
+            session = _start_virtual(ctx, workspace, job, origin)
+            notes = ["It is virtual, since a folder of its own needs a git commit to start from."]
+    if session.kind == "folder":
+        notes += run_folder_script(ctx, place.record, session, "setup")
+    return SessionDetails(workspace=place.record.name, session=session, notes=notes)
+
+
+def _read_commit(tree: Tree) -> str | None:
+    """The commit of a tree that need not have been refreshed."""
+    if isinstance(tree, DiskTree) and tree.git_folders:
+        return Git(tree.root, tree.git_folders).read_head().commit
+    return tree.head.commit
+
+
+def _choose_name(workspace: Workspace, wanted: str | None, suggestion: str = "") -> str:
+    """A name that no open session and no stored tree has."""
+    db = workspace.work_db
+    if wanted is None:
+        names = chain(filter(None, [suggestion]), (f"s{number}" for number in count(rows.read_next_id(db))))
+        return next(name for name in names if not (rows.find_session(db, name) or tree_rows.find_tree(db, name)))
+    if (earlier := rows.find_session(db, wanted)) and earlier.name == wanted:
+        if not earlier.ended_at:
+            raise Conflict(f"{earlier.agent} has an open session named {wanted}", "choose another name")
+        with transaction(db) as tx:
+            rows.retire_name(tx, earlier)
+    if tree_rows.find_tree(db, wanted):
+        raise Conflict(f"a tree named {wanted} exists already", "choose another name")
+    return wanted
+
+
+def _choose_target(ctx: JobContext, workspace: Workspace, job: StartSession, origin: Tree) -> Tree:
+    """The tree that was asked for; else the origin, if the session is a copy and can go back; else the main one."""
+    if job.into:
+        return opening.open_named_target(ctx, workspace, job.into)
+    if opening.is_writable(origin) and not job.adopt:
+        return origin
+    main = workspace.tree()
+    workspace.refresh(main, ctx.progress)
+    return main
+
+
+def _draft_session(ctx: JobContext, workspace: Workspace, job: StartSession, name: str, target: Tree) -> CodeSession:
+    now = times.now()
+    return CodeSession(
+        id=0,
+        name=name,
+        agent=ctx.caller.actor,
+        purpose=job.purpose,
+        kind="virtual",
+        state="active",
+        isolation=job.isolation,
+        write=job.write,
+        read=job.read,
+        target=sides.name_target(workspace, target),
+        target_branch=target.head.branch,
+        ttl_seconds=job.ttl_seconds,
+        started_at=now,
+        expires_at=times.later(now, seconds=job.ttl_seconds),
+    )
+
+
+def _start_virtual(ctx: JobContext, workspace: Workspace, job: StartSession, origin: Tree) -> CodeSession:
+    workspace.refresh(origin, ctx.progress)
+    if job.name and (job.name in {"HEAD", origin.name} or _has_branch(workspace, job.name)):
+        raise Conflict(f"{job.name} names a branch or worktree, which the session would hide", "choose another name")
+    target = _choose_target(ctx, workspace, job, origin)
+    with transaction(workspace.work_db) as tx:
+        session = _draft_session(ctx, workspace, job, _choose_name(workspace, job.name), target)
+        return rows.insert_session(tx, session, workspace.store.fork_tree(origin, session.name, session.agent).id)
+
+
+def _adopt_worktree(ctx: JobContext, workspace: Workspace, job: StartSession, tree: Tree) -> CodeSession:
+    if tree.root in {None, workspace.trees.root}:
+        raise Invalid("only a linked git worktree can be adopted", "run this in one, or name it as tree")
+    earlier = rows.find_by_folder(workspace.work_db, str(tree.root))
+    if earlier and not earlier.ended_at:
+        raise Conflict(f"{tree.root} is the session {earlier.name} already", "go on with that")
+    workspace.refresh(tree, ctx.progress)
+    target = _choose_target(ctx, workspace, job, tree)
+    base = workspace.merge_base(tree, target)
+    if base is None or target is tree:
+        raise Invalid(f"{tree.name} did not branch off {target.name}", "name another target with into")
+    name = _choose_name(workspace, job.name, re.sub(r"[^A-Za-z0-9_]+", "-", tree.name).strip("-_")[:64])
+    draft = _draft_session(ctx, workspace, job, name, target)
+    return _insert(workspace, replace(draft, kind="adopted", folder=str(tree.root), branch=tree.head.branch), base)
+
+
+def _start_with_folder(
+    ctx: JobContext, workspace: Workspace, job: StartSession, origin: Tree, commit: str
+) -> tuple[CodeSession, list[str]]:
+    """All that can be done while git checks the files out is done then. A failure leaves no worktree behind."""
+    git, name = workspace.trees.git, _choose_name(workspace, job.name)
+    assert git is not None
+    folder, branch = _choose_folder(ctx, workspace, job, name)
+    with ExitStack() as on_failure:
+        on_failure.callback(_undo_worktree, git, folder, branch)
+        with ThreadPoolExecutor(1, "cortex-checkout") as pool:
+            checkout = pool.submit(folders.add_worktree, git, folder, branch, commit)
+            if job.folder:  # it may lie inside the origin, which must not take it for source
+                checkout.result()
+            workspace.refresh(origin, ctx.progress)
+            target = _choose_target(ctx, workspace, job, origin)
+            source = next((tree.git for tree in (origin, target) if isinstance(tree, DiskTree)), None)
+            local, committed = source and find_local_files(source), workspace.trees.open_commit(commit)
+        checkout.result()
+        try:
+            folders.copy_uncommitted(origin, committed, folder, set(git.submodules))
+        except OSError as error:
+            raise Unavailable(f"uncommitted files cannot be copied to {folder} ({error})", "try again") from None
+        notes = bring_local_files(local, folder) if local else []
+        draft = _draft_session(ctx, workspace, job, name, target)
+        session = _insert(workspace, replace(draft, kind="folder", folder=str(folder), branch=branch), origin)
+        on_failure.pop_all()
+    return session, notes + ["Its submodules are not checked out."] * bool(git.submodules)
+
+
+def _choose_folder(ctx: JobContext, workspace: Workspace, job: StartSession, name: str) -> tuple[Path, str]:
+    """A folder and a branch that do not exist. An earlier session of the name may have left them, or versions."""
+    parent = real_path(ctx.settings.folder) / FOLDERS_NAME / workspace.record.id
+    free = next(
+        one
+        for one in chain([name], (f"{name}-{number}" for number in count(2)))
+        if not (os.path.lexists(parent / one) or _has_branch(workspace, BRANCH_PREFIX + one))
+        and not tree_rows.find_tree(workspace.work_db, str(parent / one))
+    )
+    if job.folder is None:
+        return parent / free, BRANCH_PREFIX + free
+    if not ctx.caller.may_register:
+        raise Forbidden("only an admin may choose a folder on this machine", "leave folder out")
+    folder = expand_folder(job.folder, Path(ctx.caller.folder or workspace.trees.root))
+    earlier = rows.find_by_folder(workspace.work_db, str(folder))
+    if os.path.lexists(folder) or (earlier and not earlier.ended_at):
+        raise Conflict(f"{folder} exists already, or belongs to an open session", "name a new folder")
+    return folder, BRANCH_PREFIX + free
+
+
+def _has_branch(workspace: Workspace, name: str) -> bool:
+    """Read from git's files where that is possible, since running git takes longer than starting a session."""
+    git, reference = workspace.trees.git, f"refs/heads/{name}"
+    if git is None:
+        return False
+    common = git.folders.common
+    if os.access(f"{common}/reftable", os.F_OK):
+        return git.find_commit(reference) is not None
+    # Packed references are sorted, so branches are in the part of the file that is read.
+    return os.access(f"{common}/{reference}", os.F_OK) or f" {reference}\n" in f"{read_text(common / 'packed-refs')}\n"
+
+
+def _undo_worktree(git: Git, folder: Path, branch: str) -> None:
+    if os.access(folder / ".git", os.F_OK):
+        folders.remove_worktree(git, folder)
+    folders.delete_spare_branch(git, branch)
+
+
+def _insert(workspace: Workspace, draft: CodeSession, base: Tree) -> CodeSession:
+    with transaction(workspace.work_db) as tx:
+        session = rows.insert_session(tx, draft)
+        sides.save_snapshot(workspace, session, "base", base)
+    return session

@@ -1,0 +1,37 @@
+"""Recording an episode in the memory when a session ends."""
+
+from typing import Any, cast
+
+from msgspec.structs import replace
+
+from cortex.code.jobs import Job
+from cortex.code.sessions.jobs import AbandonSession, MergeSession, ShowSessionStatus
+from cortex.code.sessions.results import SessionDetails, SessionMerge
+from cortex.errors import CortexError
+from cortex.memory.episodes.model import EPISODE_UNITS_MAX
+from cortex.ops.code.declare import run_job
+from cortex.ops.context import Context
+from cortex.ops.episodes.messages import RecordEpisode
+from cortex.ops.episodes.operations import record_episode
+
+
+async def end_with_episode(ctx: Context, job: MergeSession | AbandonSession) -> SessionMerge | SessionDetails:
+    """Run the job. If it ends a session that has a purpose or lessons, record what that touched and how it went."""
+    result: SessionMerge | SessionDetails = await run_job(ctx, cast("Job[Any]", job))
+    session = result.session
+    if not (session.ended_at and (session.purpose.strip() or job.lessons)):
+        return result
+    try:
+        status = await run_job(ctx, ShowSessionStatus(workspace=result.workspace, session=session.name))
+        episode = RecordEpisode(
+            task=session.purpose.strip() or f"Session {session.name}",
+            outcome="success" if session.state == "merged" else "failure",
+            lessons=job.lessons,
+            at=[unit.address for file in status.files for unit in file.units][:EPISODE_UNITS_MAX],
+            project=status.project,
+        )
+        episode.check()
+        await record_episode(ctx, episode)
+    except CortexError as error:  # the session has ended all the same, so the caller gets this as a note
+        return replace(result, notes=[*result.notes, f"No episode was recorded: {error.message}."])
+    return result

@@ -1,0 +1,181 @@
+"""Sessions, their changes and their merges as lines of text."""
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import TypeVar
+
+from msgspec.structs import replace
+
+from cortex.code.merging.model import TreeConflict
+from cortex.code.sessions import results
+from cortex.code.trees.model import name_some, quote_path
+from cortex.plurals import counted
+from cortex.quoting import flatten, label, quote
+
+Report = TypeVar("Report", results.SessionChanges, results.SessionMerge)
+
+_PURPOSE_CHARS_MAX = 80
+_TEXT_HEADINGS = {"ours": "ours (the target)", "theirs": "theirs (the session)"}
+# Ever smaller answers: how many items a list keeps, and how many characters a text.
+_SIZES = ((100, 20_000), (30, 8_000), (10, 4_000), (3, 4_000), (1, 2_000), (1, 200))
+
+
+def format_details(details: results.SessionDetails) -> Iterator[str]:
+    """A session, where to work in it, and its merges."""
+    session = details.session
+    yield _format_heading(session)
+    if session.folder:
+        yield f"  folder   {quote_path(session.folder)}" + (f" (branch {session.branch})" if session.branch else "")
+    elif session.kind == "virtual":
+        yield f"  files    virtual: give {session.name} as the tree of vfs and code commands"
+    target = "the main checkout" if session.target == "." else quote_path(session.target)
+    yield f"  target   {target} (isolation: {session.isolation})"
+    for name, globs in (("write", session.write), ("read", session.read)):
+        if globs:
+            yield f"  {name:<8} {', '.join(map(quote_path, globs))}"
+    yield f"  {'ended' if session.ended_at else 'expires':<8} {(session.ended_at or session.expires_at)[:19]}Z"
+    for merge in details.merges:
+        yield f"  merge    {merge.at[:19]}Z by {label(merge.author)}, {merge.strategy}: {counted(merge.files, 'file')}"
+        yield from (f"    {quote_path(one.path)}: {one.choice}, by {label(one.author)}" for one in merge.decisions)
+        yield from (f"    {quote_path(path)}: overwritten" for path in merge.overwritten)
+    yield from map(flatten, details.notes)
+
+
+def format_list(listing: results.SessionList) -> Iterator[str]:
+    """One line for each session."""
+    for session in listing.sessions:
+        yield _format_heading(session) + (f"  {quote_path(session.folder)}" if session.folder else "")
+    if not listing.total:
+        yield "No such sessions. `cortex session start` starts one."
+    yield from _format_omitted(listing.total - len(listing.sessions))
+
+
+def format_changes(changes: results.SessionChanges) -> Iterator[str]:
+    """A status, or a diff as a bare patch."""
+    if not any(file.patch for file in changes.files):
+        heading = _format_heading(changes.session) if changes.session else "This folder is no session"
+        yield heading if changes.files else f"{heading}; no changes"
+    yield from _format_files(changes.files)
+    yield from _format_collisions(changes.collisions)
+    yield from _format_omitted(changes.omitted)
+    yield from map(flatten, changes.notes)
+
+
+def encode_changes(changes: results.SessionChanges) -> bytes:
+    """For a pipe or file: a patch keeps its tabs and line ends, so that it can be applied."""
+    return "".join(f"{line}\n" for line in format_changes(changes)).encode()
+
+
+def format_merge(merge: results.SessionMerge) -> Iterator[str]:
+    """The outcome first, then what stands in the way."""
+    subject = f"{merge.session.name} into {quote_path(merge.target)}"
+    if merge.merged:
+        yield f"Merged {subject}. The changes are not committed."
+    elif merge.ok:
+        yield f"Ready to merge {subject} (at revision {merge.target_revision})."
+    else:
+        yield f"Cannot merge {subject}" + (
+            f": {counted(merge.open_conflicts, 'conflict')}." if merge.open_conflicts else "."
+        )
+    yield from _format_files(merge.files)
+    for conflict in merge.conflicts:
+        yield from _format_conflict(conflict)
+    if merge.conflicts:
+        strategy = " --strategy manual" * (merge.strategy == "manual")
+        yield f"Decide each: cortex session resolve {merge.session.name} ID --take CHOICE (or --text LINES){strategy}"
+    yield from (f"Resolved {one.id} in {quote_path(one.path)}: {one.resolution}" for one in merge.resolved)
+    yield from (f"The decision on {one.conflict} in {quote_path(one.path)} no longer applies." for one in merge.stale)
+    yield from _format_collisions(merge.collisions)
+    if merge.check:
+        yield f"The check {merge.check.command} {'passed.' if merge.check.passed else 'failed:'}"
+        yield from () if merge.check.passed else _indent(merge.check.output)
+    yield from _format_omitted(merge.omitted)
+    yield from map(flatten, merge.notes)
+
+
+def format_cleanup(cleanup: results.SessionCleanup) -> Iterator[str]:
+    """What went, and what stays."""
+    yield f"Removed {counted(len(cleanup.removed), 'folder')}."
+    yield from map(flatten, cleanup.notes)
+
+
+def format_step(step: results.SessionStep) -> Iterator[str]:
+    """Whichever answer the action gave."""
+    yield from format_details(step.details) if step.details else ()
+    yield from format_list(step.listing) if step.listing else ()
+    yield from format_changes(step.changes) if step.changes else ()
+    yield from format_merge(step.merge) if step.merge else ()
+
+
+def shorten_report(report: Report, fits: Callable[[Report], bool]) -> Report:
+    """Fewer items and shorter texts until the report fits. Whatever is cut is counted or marked."""
+    shorter = report
+    for items, chars in _SIZES:
+        if fits(shorter):
+            break
+        files = [_cut_file(file, items, chars) for file in report.files]
+        lists: dict[str, Sequence[object]] = {"files": files, "collisions": report.collisions, "notes": report.notes}
+        if isinstance(report, results.SessionMerge):
+            lists["conflicts"] = [conflict.abridge(chars) for conflict in report.conflicts]
+            lists["resolved"] = [conflict.abridge(0) for conflict in report.resolved]
+            if report.check:
+                shorter = replace(shorter, check=replace(report.check, output=report.check.output[-chars:]))
+        omitted = report.omitted + sum(len(found[items:]) for found in lists.values())
+        omitted += sum(len(file.units[items:]) for file in report.files[:items])
+        shorter = replace(shorter, omitted=omitted, **{name: found[:items] for name, found in lists.items()})
+    return shorter
+
+
+def shorten_step(step: results.SessionStep, fits: Callable[[results.SessionStep], bool]) -> results.SessionStep:
+    """Shorten the answer inside a step."""
+    if step.merge:
+        return replace(step, merge=shorten_report(step.merge, lambda merge: fits(replace(step, merge=merge))))
+    if step.changes:
+        return replace(step, changes=shorten_report(step.changes, lambda cut: fits(replace(step, changes=cut))))
+    while step.listing and step.listing.sessions and not fits(step):
+        step = replace(step, listing=replace(step.listing, sessions=step.listing.sessions[:-1]))
+    return step
+
+
+def _cut_file(file: results.SessionFile, items: int, chars: int) -> results.SessionFile:
+    patch = f"{file.patch[:chars]}\n[the patch is cut here]\n" if file.patch and file.patch[chars:] else file.patch
+    return replace(file, patch=patch, units=file.units[:items])
+
+
+def _format_heading(session: results.CodeSession) -> str:
+    purpose = f", {quote(session.purpose, _PURPOSE_CHARS_MAX)}" if session.purpose else ""
+    return f"Session {session.name} of {label(session.agent)}: {session.state}{purpose}"
+
+
+def _format_files(files: Sequence[results.SessionFile]) -> Iterator[str]:
+    for file in files:
+        if file.patch:
+            yield from file.patch.removesuffix("\n").split("\n")
+        else:
+            units = name_some([unit.qualified_name for unit in file.units])
+            path = " -> ".join(map(quote_path, filter(None, (file.old_path, file.path))))
+            yield f"  {file.change:<8} {path}" + (f": {units}" if units else "")
+
+
+def _format_conflict(conflict: TreeConflict) -> Iterator[str]:
+    place = quote_path(conflict.path) + (f":{conflict.line}" if conflict.line else "")
+    unit = f" ({label(conflict.unit)})" if conflict.unit else ""
+    yield f"Conflict {conflict.id} in {place}{unit}: {flatten(conflict.reason)}"
+    for name, text in conflict.texts.items():
+        yield f"  {_TEXT_HEADINGS.get(name, name)}:"
+        yield from _indent(text)
+    yield (
+        f"  choices: {', '.join(conflict.choices)}"
+        + "; the texts are cut, preview this path for more" * conflict.abridged
+    )
+
+
+def _format_collisions(collisions: Sequence[results.SessionCollision]) -> Iterator[str]:
+    return (f"Warning: {collision.message}." for collision in collisions)
+
+
+def _format_omitted(count: int) -> list[str]:
+    return [f"{count:,} more not shown."] if count else []
+
+
+def _indent(text: str) -> Iterator[str]:
+    return (f"    | {line}" for line in text.splitlines())

@@ -1,0 +1,72 @@
+"""`cortex_session`: the everyday operations on sessions as one tool, since each listed tool costs a model tokens."""
+
+from typing import Annotated, Any, ClassVar, Literal
+
+import msgspec
+from msgspec import Meta
+
+from cortex.code.jobs import Job, TreeJob
+from cortex.code.sessions import jobs, results
+from cortex.errors import Invalid
+from cortex.ops.code.declare import run_job
+from cortex.ops.context import Context
+from cortex.ops.session.episodes import end_with_episode
+
+SessionAction = Literal["start", "list", "status", "diff", "update", "preview", "merge", "resolve", "extend", "abandon"]
+
+# The job of each action, and the field of the answer that takes its result.
+_ACTIONS: dict[SessionAction, tuple[type[Job[Any]], str]] = {
+    "start": (jobs.StartSession, "details"),
+    "list": (jobs.ListSessions, "listing"),
+    "status": (jobs.ShowSessionStatus, "changes"),
+    "diff": (jobs.DiffSession, "changes"),
+    "update": (jobs.UpdateSession, "details"),
+    "preview": (jobs.PreviewMerge, "merge"),
+    "merge": (jobs.MergeSession, "merge"),
+    "resolve": (jobs.ResolveConflict, "merge"),
+    "extend": (jobs.ExtendSession, "details"),
+    "abandon": (jobs.AbandonSession, "details"),
+}
+
+
+class UseSession(TreeJob[results.SessionStep], frozen=True, kw_only=True, omit_defaults=True):
+    """Work apart from other agents, then merge.
+
+    start gives you a folder to edit. status names colliding changes of others. merge writes all or nothing; resolve
+    each conflict, then merge again.
+    """
+
+    writes: ClassVar[bool] = True
+
+    action: Annotated[SessionAction, Meta(description="What to do.")]
+    session: Annotated[str, Meta(max_length=4096, description="Its name.")] | None = None
+    purpose: jobs.PurposeField = ""
+    adopt: jobs.AdoptField = False
+    virtual: jobs.VirtualField = False
+    path: jobs.PathField | None = None
+    strategy: jobs.StrategyField = "auto"
+    check_with: jobs.CheckField | None = None
+    keep_open: jobs.KeepOpenField = False
+    conflict: jobs.ConflictField | None = None
+    take: jobs.ChoiceField | None = None
+    text: jobs.TextField | None = None
+
+
+async def use_session(ctx: Context, request: UseSession) -> results.SessionStep:
+    """Run the job that the action stands for."""
+    arguments = msgspec.to_builtins(request)
+    kind, field = _ACTIONS[arguments.pop("action")]
+    if kind is jobs.StartSession:
+        arguments["name"] = arguments.pop("session", None)
+    elif "tree" in arguments:  # an agent that moved to a worktree gives that folder to every tool
+        arguments.setdefault("session", arguments.pop("tree"))
+    try:
+        job = msgspec.convert(arguments, kind)
+    except msgspec.ValidationError as error:
+        raise Invalid(f"the arguments do not fit the action {request.action}: {error}") from None
+    job.check()
+    if isinstance(job, jobs.MergeSession | jobs.AbandonSession):
+        result: Any = await end_with_episode(ctx, job)
+    else:
+        result = await run_job(ctx, job)
+    return results.SessionStep(**{field: result})
