@@ -99,6 +99,15 @@ if TYPE_CHECKING:  # code memory is imported when one of its methods is called
     from cortex.code.flush.model import CommandRun, CommandRuns, FlushReport, ResolvedFlush, WorkspaceCommands
     from cortex.code.locks.jobs import LockList, ReleasedLocks, TakenLock
     from cortex.code.search.jobs import CodeHits, EmbeddedTree
+    from cortex.code.sessions.results import (
+        SessionChanges,
+        SessionCleanup,
+        SessionDetails,
+        SessionList,
+        SessionMerge,
+        SessionResolved,
+        SessionStep,
+    )
     from cortex.code.vfs.results import (
         ChangedFiles,
         CopiedTree,
@@ -1680,6 +1689,154 @@ class Methods:
     ) -> "CopiedTree":
         """Copy a folder into a workspace as a read-only source; importing it again updates it."""
         return await self.call(_make_request("workspace.import", locals()))
+
+    async def session(
+        self,
+        action: Literal[
+            "start", "list", "status", "diff", "update", "preview", "merge", "resolve", "extend", "abandon"
+        ],
+        session: str | None = None,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        purpose: str | None = None,
+        adopt: bool | None = None,
+        virtual: bool | None = None,
+        path: str | None = None,
+        strategy: Literal["auto", "ours", "theirs", "manual", "force"] | None = None,
+        check_with: str | None = None,
+        keep_open: bool | None = None,
+        conflict: str | None = None,
+        take: Literal["ours", "theirs", "base", "proposal", "text", "accept"] | None = None,
+        text: str | None = None,
+    ) -> "SessionStep":
+        """Work apart from other agents, then merge.
+
+        start gives you a folder to edit. status names colliding changes of others. merge writes all or nothing; resolve
+        each conflict, then merge again.
+        """
+        return await self.call(_make_request("session.use", locals()))
+
+    async def session_start(
+        self,
+        name: str | None = None,
+        *,
+        workspace: str | None = None,
+        tree: str | None = None,
+        purpose: str | None = None,
+        virtual: bool | None = None,
+        adopt: bool | None = None,
+        folder: str | None = None,
+        into: str | None = None,
+        isolation: Literal["snapshot", "read_committed", "serializable"] | None = None,
+        write: list[str] | None = None,
+        read: list[str] | None = None,
+        ttl_seconds: int | None = None,
+    ) -> "SessionDetails":
+        """Start a session: an isolated copy of a tree, with its uncommitted files, to merge later.
+
+        It gets a git worktree of its own. In a plain folder and over the network it is virtual.
+        """
+        return await self.call(_make_request("session.start", locals()))
+
+    async def session_list(
+        self,
+        *,
+        workspace: str | None = None,
+        state: Literal["open", "all", "active", "merging", "merged", "abandoned", "expired"] | None = None,
+        limit: int | None = None,
+        offset: int | None = None,
+    ) -> "SessionList":
+        """List the sessions of a workspace, the newest first."""
+        return await self.call(_make_request("session.list", locals()))
+
+    async def session_show(self, session: str | None = None, *, workspace: str | None = None) -> "SessionDetails":
+        """Show a session and the record of its merges."""
+        return await self.call(_make_request("session.show", locals()))
+
+    async def session_status(
+        self, session: str | None = None, *, workspace: str | None = None, limit: int | None = None
+    ) -> "SessionChanges":
+        """Show what a session changed, and which changes of other sessions and worktrees collide with that."""
+        return await self.call(_make_request("session.status", locals()))
+
+    async def session_diff(
+        self,
+        session: str | None = None,
+        *,
+        workspace: str | None = None,
+        path: str | None = None,
+        limit: int | None = None,
+    ) -> "SessionChanges":
+        """Show the changes of a session as a patch, committed or not."""
+        return await self.call(_make_request("session.diff", locals()))
+
+    async def session_extend(
+        self, session: str | None = None, *, workspace: str | None = None, ttl_seconds: int | None = None
+    ) -> "SessionDetails":
+        """Give a session more time, by default as much as at its start. An expired one becomes active again."""
+        return await self.call(_make_request("session.extend", locals()))
+
+    async def session_update(self, session: str | None = None, *, workspace: str | None = None) -> "SessionDetails":
+        """Bring the target's changes into a session. Files that would conflict stay as they are."""
+        return await self.call(_make_request("session.update", locals()))
+
+    async def session_preview(
+        self,
+        session: str | None = None,
+        *,
+        workspace: str | None = None,
+        into: str | None = None,
+        strategy: Literal["auto", "ours", "theirs", "manual", "force"] | None = None,
+        limit: int | None = None,
+        path: str | None = None,
+        patch: bool | None = None,
+    ) -> "SessionMerge":
+        """Show what merging a session would change, with its conflicts and collisions."""
+        return await self.call(_make_request("session.preview", locals()))
+
+    async def session_merge(
+        self,
+        session: str | None = None,
+        *,
+        workspace: str | None = None,
+        into: str | None = None,
+        strategy: Literal["auto", "ours", "theirs", "manual", "force"] | None = None,
+        limit: int | None = None,
+        preview: bool | None = None,
+        check_with: str | None = None,
+        expected_revision: str | None = None,
+        keep_open: bool | None = None,
+        lessons: list[str] | None = None,
+        lock_tokens: list[int] | None = None,
+    ) -> "SessionMerge":
+        """Merge all of a session into the files of its target, or nothing. It makes no commit."""
+        return await self.call(_make_request("session.merge", locals()))
+
+    async def session_resolve(
+        self,
+        conflict: str,
+        *,
+        workspace: str | None = None,
+        session: str | None = None,
+        into: str | None = None,
+        strategy: Literal["auto", "ours", "theirs", "manual", "force"] | None = None,
+        limit: int | None = None,
+        take: Literal["ours", "theirs", "base", "proposal", "text", "accept"] | None = None,
+        text: str | None = None,
+    ) -> "SessionResolved":
+        """Decide one conflict of a session. The decision holds until either side changes those lines."""
+        return await self.call(_make_request("session.resolve", locals()))
+
+    async def session_abandon(
+        self, session: str, *, workspace: str | None = None, lessons: list[str] | None = None
+    ) -> "SessionDetails":
+        """End a session without merging it. Its files stay readable, and its commits stay on their branch."""
+        return await self.call(_make_request("session.abandon", locals()))
+
+    async def session_clean(self, *, workspace: str | None = None, expired: bool | None = None) -> "SessionCleanup":
+        """Remove the folders of ended sessions, unless they hold something that is kept nowhere else."""
+        return await self.call(_make_request("session.clean", locals()))
 
     async def flush_preview(
         self,

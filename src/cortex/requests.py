@@ -87,6 +87,20 @@ if TYPE_CHECKING:
     )
     from cortex.code.locks.jobs import ListLocks, ReleaseLock, TakeLock
     from cortex.code.search.jobs import EmbedCode, FindSimilarCode, SearchCode, SearchSemantic
+    from cortex.code.sessions.jobs import (
+        AbandonSession,
+        CleanSessions,
+        DiffSession,
+        ExtendSession,
+        ListSessions,
+        MergeSession,
+        PreviewMerge,
+        ResolveConflict,
+        ShowSession,
+        ShowSessionStatus,
+        StartSession,
+        UpdateSession,
+    )
     from cortex.code.vfs.jobs import (
         CopyFiles,
         CreateFile,
@@ -120,6 +134,7 @@ if TYPE_CHECKING:
     from cortex.ops.anchors.with_code import ListAnchoredFacts
     from cortex.ops.code.stop import StopCodeWorker
     from cortex.ops.episodes.messages import DrawPatterns, ListEpisodes, ListPatterns, RecordEpisode
+    from cortex.ops.session.tool import UseSession
 else:
 
     def __getattr__(name: str) -> type:
@@ -133,17 +148,20 @@ else:
                 "cortex.code.flush.jobs",
                 "cortex.code.locks.jobs",
                 "cortex.code.search.jobs",
+                "cortex.code.sessions.jobs",
                 "cortex.code.vfs.jobs",
                 "cortex.code.workspaces.jobs",
                 "cortex.ops.anchors.with_code",
                 "cortex.ops.code.stop",
                 "cortex.ops.episodes.messages",
+                "cortex.ops.session.tool",
             ],
         )
         return next(getattr(module, name) for module in modules if hasattr(module, name))
 
 
 __all__ = [
+    "AbandonSession",
     "AcceptLedger",
     "AcceptVotes",
     "AddAgent",
@@ -154,6 +172,7 @@ __all__ = [
     "CastVote",
     "CastVotes",
     "CheckCluster",
+    "CleanSessions",
     "ConfirmClock",
     "CopyFiles",
     "CountDays",
@@ -166,6 +185,7 @@ __all__ = [
     "DeleteWorkspace",
     "Diagnose",
     "DiffFiles",
+    "DiffSession",
     "DrawCodeGraph",
     "DrawCodeMap",
     "DrawPatterns",
@@ -177,6 +197,7 @@ __all__ = [
     "ExportFacts",
     "ExportLedger",
     "ExportVotes",
+    "ExtendSession",
     "FindCallPaths",
     "FindCallees",
     "FindCallers",
@@ -218,17 +239,20 @@ __all__ = [
     "ListLocks",
     "ListPatterns",
     "ListProjects",
+    "ListSessions",
     "ListUnits",
     "ListVoteExports",
     "ListWorkspaces",
     "LockAdmin",
     "MakeCheckpoint",
     "MakeVoteCheckpoint",
+    "MergeSession",
     "MoveFiles",
     "NewFact",
     "NewVote",
     "OutlineCode",
     "PreviewFlush",
+    "PreviewMerge",
     "ProveFact",
     "ProveVote",
     "PullModel",
@@ -253,6 +277,7 @@ __all__ = [
     "RelateEntities",
     "ReleaseLock",
     "RenameProject",
+    "ResolveConflict",
     "ResolveFact",
     "ResolveFlush",
     "RestoreFiles",
@@ -282,9 +307,12 @@ __all__ = [
     "ShowGraph",
     "ShowHierarchy",
     "ShowIndexStatus",
+    "ShowSession",
+    "ShowSessionStatus",
     "ShowVersionsStatus",
     "ShowWorkspace",
     "SnapshotTree",
+    "StartSession",
     "StopCodeWorker",
     "StoreFact",
     "StoreFacts",
@@ -296,6 +324,8 @@ __all__ = [
     "UnsetCommand",
     "UnsetHub",
     "UpdateFile",
+    "UpdateSession",
+    "UseSession",
     "VerifyExternal",
     "VerifyLedger",
     "VerifyVotes",
