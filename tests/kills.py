@@ -1,6 +1,6 @@
 """Killing a forked process with SIGKILL at a chosen step of its work.
 
-A step is the moment before or after a call that changes a file, runs SQL or waits for a child. Counting steps rather
+A step is the moment before or after a call that changes a file or runs SQL, or a child's end. Counting steps rather
 than time makes a round repeatable, and hits the short stretches that matter.
 """
 
@@ -18,7 +18,7 @@ from tests.repositories import Repository
 from cortex.code.jobs import Job, JobCaller, R
 from cortex.code.worker.client import CodeClient
 
-_CALLS = {"rename", "replace", "link", "symlink", "unlink", "mkdir", "rmdir", "fsync", "write", "execute", "waitpid"}
+_CALLS = {"rename", "replace", "link", "symlink", "unlink", "mkdir", "rmdir", "fsync", "write", "execute"}
 _CHILD_SECONDS_MAX = 120
 
 
@@ -51,7 +51,8 @@ def _count_steps(work: Callable[[], object], fatal_step: int | None, after: str)
     def follow(frame: FrameType, event: str, function: Callable[..., object]) -> None:
         nonlocal steps, has_begun
         has_begun = has_begun or frame.f_code.co_name == after
-        if has_begun and event in {"c_call", "c_return"} and function.__name__ in _CALLS:
+        child_ended = event == "return" and frame.f_code.co_name == "communicate"
+        if has_begun and (child_ended or (event in {"c_call", "c_return"} and function.__name__ in _CALLS)):
             if steps == fatal_step:
                 os.kill(os.getpid(), signal.SIGKILL)
             steps += 1

@@ -1845,7 +1845,7 @@ class Methods:
         workspace: str | None = None,
         to: str | None = None,
         branch: str | None = None,
-        lock_tokens: "int | Ellipsis | None" = None,
+        lock_tokens: list[int] | None = None,
     ) -> "FlushReport":
         """Show what flushing a virtual tree or session would write, and what conflicts."""
         return await self.call(_make_request("flush.preview", locals()))
@@ -1857,7 +1857,7 @@ class Methods:
         workspace: str | None = None,
         to: str | None = None,
         branch: str | None = None,
-        lock_tokens: "int | Ellipsis | None" = None,
+        lock_tokens: list[int] | None = None,
         message: str | None = None,
         checks: "str | Ellipsis | None" = None,
         expected_plan: str | None = None,
@@ -1877,7 +1877,7 @@ class Methods:
         workspace: str | None = None,
         to: str | None = None,
         branch: str | None = None,
-        lock_tokens: "int | Ellipsis | None" = None,
+        lock_tokens: list[int] | None = None,
         use: Literal["merge", "tree", "target"] | None = None,
     ) -> "ResolvedFlush":
         """Resolve the conflicts of a flush in the tree. The target changes only with the next flush."""

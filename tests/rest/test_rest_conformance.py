@@ -1,6 +1,7 @@
 """Requests made up from the description: a node never fails, and answers as it says that it does."""
 
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 import schemathesis
@@ -21,6 +22,13 @@ DESCRIBED = [
     found.ok()
     for found in schemathesis.openapi.from_dict(openapi.document(declared_routes(OPERATIONS))).get_all_operations()
 ]
+# The node runs, reads or writes what these fields name, so they are never generated.
+_MACHINE_FIELDS = {
+    "/v1/workspaces": {"root_path": "{}/workspace"},
+    "/v1/flush": {"to": "{}/flushed"},
+    "/v1/flush/resolve": {"to": "{}/flushed"},
+    "/v1/commands": {"command": "true"},
+}
 
 
 @pytest.fixture(scope="module")
@@ -29,13 +37,17 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
         yield made
 
 
-def answer_as_described(node: Node, place: int, examples: int) -> None:
+def answer_as_described(node: Node, place: int, folder: Path, examples: int) -> None:
     @settings(max_examples=examples, deadline=None, database=None, suppress_health_check=list(HealthCheck))
     @given(case=DESCRIBED[place].as_strategy())
     def asked(case: schemathesis.Case) -> None:
         if case.path == "/v1/hub/set":
             # The node calls this address, so it must never be a generated one.
             case.body, case.media_type = {"url": node.url, "key": node.key}, "application/json"
+        elif case.path in _MACHINE_FIELDS and isinstance(case.body, dict):
+            case.body |= {name: value.format(folder) for name, value in _MACHINE_FIELDS[case.path].items()}
+        elif isinstance(case.body, dict) and case.body.get("folder"):
+            case.body["folder"] = str(folder)
         answer = case.call(base_url=node.url, headers={"Authorization": f"Bearer {node.key}"})
         assert 500 != answer.status_code, answer.text
         case.validate_response(answer, checks=CHECKS)
@@ -44,11 +56,11 @@ def answer_as_described(node: Node, place: int, examples: int) -> None:
 
 
 @pytest.mark.parametrize("place", range(len(DESCRIBED)), ids=[found.label for found in DESCRIBED])
-def test_a_node_answers_as_its_description_says(node: Node, place: int) -> None:
-    answer_as_described(node, place, examples=3)
+def test_a_node_answers_as_its_description_says(node: Node, place: int, tmp_path: Path) -> None:
+    answer_as_described(node, place, tmp_path, examples=3)
 
 
 @pytest.mark.soak
 @pytest.mark.parametrize("place", range(len(DESCRIBED)), ids=[found.label for found in DESCRIBED])
-def test_a_node_goes_on_answering_as_its_description_says(node: Node, place: int) -> None:
-    answer_as_described(node, place, examples=1_000)
+def test_a_node_goes_on_answering_as_its_description_says(node: Node, place: int, tmp_path: Path) -> None:
+    answer_as_described(node, place, tmp_path, examples=1_000)

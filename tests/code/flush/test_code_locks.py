@@ -1,15 +1,19 @@
 """Locks on paths and units: what they exclude, how they end, and what they mean for writes."""
 
 import threading
+from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 import pytest
 from tests.code.flush.drafts import PAY, REMOTE_WRITER, edit
 from tests.repositories import Repository
 
 from cortex.code.answers.questions import DescribeEdit
+from cortex.code.jobs import JobCaller
 from cortex.code.locks import clock
+from cortex.code.worker.client import CodeClient
 from cortex.errors import Forbidden, Invalid, LockConflict, NotFound, TimedOut
 from cortex.ops.code.declare import describe_caller, open_client
 from cortex.requests import DropTree, ListLocks, PreviewFlush, ReleaseLock, RunFlush, TakeLock
@@ -125,6 +129,17 @@ def test_a_waiter_leaves_the_workspace_to_others_and_gets_the_lock_or_a_timeout(
         shop.ask(ReleaseLock(all=True), actor="ada")
 
     assert [lock.result().token] == [held.token for held in shop.ask(ListLocks()).locks]
+
+
+def test_of_callers_that_share_only_the_work_file_one_gets_the_lock(shop: Repository) -> None:
+    def compete(number: int) -> object:
+        with closing(CodeClient(shop.home.settings)) as client:
+            return client.run(TakeLock(target="src"), JobCaller(actor=f"agent-{number}", project="shop"))
+
+    with ThreadPoolExecutor(4) as threads:
+        attempts = [threads.submit(compete, number) for number in range(4)]
+
+    assert {LockConflict: 3, type(None): 1} == Counter(type(attempt.exception()) for attempt in attempts)
 
 
 def test_an_agent_that_edits_with_its_own_tools_is_shown_the_lock(shop: Repository) -> None:

@@ -118,5 +118,6 @@ def _name_place(inquiry: Inquiry, step: UnitStep) -> str:
 
 
 def _join_clauses(clauses: Sequence[str]) -> str:
+    clauses = list(dict.fromkeys(clauses))  # overloads give the same clause
     more = len(clauses) - _CLAUSES_MAX
     return "; ".join(clauses[:_CLAUSES_MAX]) + (f"; and {more:,} more such changes." if more > 0 else ".")

@@ -17,7 +17,6 @@ from cortex.code.trees import paths
 from cortex.code.trees.git_layout import real_path
 from cortex.code.trees.model import FileEntry, PathChange, compare_files
 from cortex.code.trees.tree import ReadBlob, Tree
-from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.vfs import writing
 from cortex.code.vfs.writing import FileWrite, WriteBatch
 from cortex.code.worker.context import JobContext
@@ -26,7 +25,7 @@ from cortex.code.workspaces.access import expand_folder
 from cortex.code.workspaces.locating import locate_root
 from cortex.code.workspaces.workspace import Workspace
 from cortex.db.connect import Tx
-from cortex.errors import Forbidden, Invalid, NotFound, OutOfScope, Sensitive, TooLarge
+from cortex.errors import Forbidden, Invalid, NotFound, OutOfScope, TooLarge
 
 
 class FlushOrder(NamedTuple):
@@ -47,7 +46,8 @@ class Destination(ABC):
 
     def __init__(self, workspace: Workspace, source: FlushSource, name: str, tree: Tree) -> None:
         self.workspace, self.source, self.name, self.tree = workspace, source, name, tree
-        self.marks = FlushMarks(source.row.id, name)
+        # Sessions may follow each other in one folder, and so share a stored tree.
+        self.marks = FlushMarks(source.row.id, f"{source.session.id}:{name}" if source.session else name)
 
     def list_inherited(self) -> set[str]:
         """Paths at which the target may lack what the source began with."""
@@ -78,21 +78,21 @@ class Destination(ABC):
         """Write all changes and their marks, or none. Returns the commit of a branch."""
 
     def _make_batch(self, order: FlushOrder) -> WriteBatch:
-        tree = self.source.tree
+        tree = self.source.content
         files = [
             FileWrite(change.path, tree.read(change.path), change.new.mode)
             if change.new
             else FileWrite(change.path, None)
             for change in order.changes
         ]
-        return WriteBatch(files, order.actor, "flush", lock_tokens=order.lock_tokens, source=tree)
+        return WriteBatch(files, order.actor, "flush", lock_tokens=order.lock_tokens, source=self.source.tree)
 
     def _make_reader(self, order: FlushOrder) -> ReadBlob:
         by_blob = {change.new.blob: change.path for change in order.changes if change.new}
-        return lambda blob: self.source.tree.read(by_blob[blob])
+        return lambda blob: self.source.content.read(by_blob[blob])
 
     def _save_marks(self, tx: Tx, order: FlushOrder, result: Tree) -> None:
-        marks = {path: FlushMark(self.source.tree.files.get(path), result.files.get(path)) for path in order.agreed}
+        marks = {path: FlushMark(self.source.content.files.get(path), result.files.get(path)) for path in order.agreed}
         self.marks.save(tx, marks)
 
 
@@ -130,7 +130,7 @@ class WorktreeDestination(_Folder):
         def record(tx: Tx) -> None:
             if unexpected := targets.list_unexpected(self.root, order.changes, self.workspace.trees.algorithm):
                 raise make_sync_conflict(self.root, unexpected)
-            self._save_marks(tx, order, self.source.tree)
+            self._save_marks(tx, order, self.source.content)
 
         writing.write_files(self.workspace, self.tree, self._make_batch(order)._replace(record=record))
 
@@ -155,7 +155,7 @@ class ExportDestination(_Folder):
         return entry in {None, self.source.base.files.get(path)}
 
     def write(self, order: FlushOrder) -> None:
-        record = partial(self._save_marks, order=order, result=self.source.tree)
+        record = partial(self._save_marks, order=order, result=self.source.content)
         journal.write_files(self.workspace, self.root, order.changes, self._make_reader(order), record)
 
 
@@ -197,11 +197,7 @@ class BranchDestination(Destination):
 
     def check(self, order: FlushOrder) -> None:
         branches.refuse_checked_out(self._git, self.branch)
-        batch = self._make_batch(order)
-        check_locks(self.workspace, self.tree, batch)
-        for file in batch.files:
-            if file.path not in self.tree.files and is_secret_file(file.path, file.content or b""):
-                raise Sensitive(f"{file.path} is a secrets file and is not committed", "add it to .gitignore")
+        check_locks(self.workspace, self.tree, self._make_batch(order))
 
     def write(self, order: FlushOrder) -> str:
         parents, read = [self.tree.head.commit] if self.tree.head.commit else [], self._make_reader(order)
@@ -228,12 +224,12 @@ def open_destination(ctx: JobContext, workspace: Workspace, source: FlushSource,
         return BranchDestination(workspace, source, job.branch)
     root = _find_folder(ctx, workspace, job.to) if job.to else _find_origin(workspace, source)
     if root is None:
-        raise NotFound(f"{source.tree.name} did not come from a worktree that exists", "give a folder or a branch")
+        raise NotFound(f"{source.name} has ended, or its origin is gone or on another branch", "name the target")
     if root == source.tree.root:
         raise Invalid(f"{root} is the folder of the session itself", "give another folder or a branch")
     if str(root) not in {worktree.root for worktree in workspace.worktrees()}:
         _check_export(ctx, workspace, root)
-        return ExportDestination(workspace, source, str(root), source.tree)
+        return ExportDestination(workspace, source, str(root), source.content)
     tree = workspace.tree(start=root)
     workspace.refresh(tree, ctx.progress)
     return WorktreeDestination(workspace, source, str(root), tree)

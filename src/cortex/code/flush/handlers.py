@@ -1,6 +1,7 @@
 """Previewing and running flushes, and the jobs about commands."""
 
 import os
+from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -13,11 +14,13 @@ from cortex.code.flush.model import CommandRun, CommandRuns, FlushReport, Worksp
 from cortex.code.flush.plans import FlushPlan, open_plan
 from cortex.code.flush.resolving import resolve_flush
 from cortex.code.flush.scratch import export_files, make_scratch_folder
+from cortex.code.sessions.local_files import bring_local_files, find_local_files
 from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.worker.context import JobContext
 from cortex.code.workspaces.access import JobTarget, find_target, open_workspace, use_workspace
-from cortex.errors import Conflict, Forbidden, NotFound, Sensitive, SyncConflict
+from cortex.code.workspaces.workspace import Workspace
+from cortex.errors import Conflict, Forbidden, NotFound, SyncConflict
 
 
 def preview_flush(ctx: JobContext, job: jobs.PreviewFlush) -> FlushReport:
@@ -35,7 +38,7 @@ def run_flush(ctx: JobContext, job: jobs.RunFlush) -> FlushReport:
         if checks and checks[0].revision != _build_result(plan).revision:
             raise SyncConflict("the tree or the target changed during the checks; nothing was written", "try again")
         ctx.check_cancelled()
-        commit = plan.target.write(order._replace(message=job.message or f"Flush {plan.source.tree.name}"))
+        commit = plan.target.write(order._replace(message=job.message or f"Flush {plan.source.name}"))
         return replace(plan.make_report(order), checks=checks, flushed=True, commit=commit)
 
 
@@ -68,7 +71,7 @@ def run_command(ctx: JobContext, job: jobs.RunCommand) -> CommandRun:
             tree = workspace.tree(place.tree_name, place.root)
             workspace.retry(lambda: workspace.refresh(tree, ctx.progress))
             folder = tree.root or stack.enter_context(make_scratch_folder())
-            left_out = [] if tree.root else export_files(folder, tree.files, tree.read)
+            left_out = [] if tree.root else _fill_scratch(workspace, folder, tree, tree.read)
             run_place = RunPlace(folder, place.tree_name or tree.name, tree.revision, left_out)
         return commands.run_command(ctx, place.record, command, run_place)
 
@@ -90,7 +93,7 @@ def _require_admin(ctx: JobContext) -> None:
 def _preview(plan: FlushPlan, order: FlushOrder) -> FlushReport:
     try:
         plan.target.check(order)
-    except (Conflict, Forbidden, Sensitive) as refusal:
+    except (Conflict, Forbidden) as refusal:
         return replace(plan.make_report(order), blocked=str(refusal))
     return plan.make_report(order)
 
@@ -136,9 +139,17 @@ def _export_result(plan: FlushPlan, folder: Path) -> RunPlace:
     result, changed = _build_result(plan), {change.path for change in plan.changes}
 
     def read(path: str) -> bytes:
-        return (plan.source.tree if path in changed else plan.target.tree).read(path)
+        return (plan.source.content if path in changed else plan.target.tree).read(path)
 
-    return RunPlace(folder, plan.source.tree.name, result.revision, export_files(folder, result.files, read))
+    return RunPlace(folder, plan.source.name, result.revision, _fill_scratch(plan.workspace, folder, result, read))
+
+
+def _fill_scratch(workspace: Workspace, folder: Path, tree: Tree, read: Callable[[str], bytes]) -> list[str]:
+    """Copy a tree, with the main worktree's local settings and environments. Returns the files left out."""
+    left_out, git = export_files(folder, tree.files, read), workspace.trees.git
+    if git and workspace.tree().root:
+        bring_local_files(find_local_files(git), folder)
+    return left_out
 
 
 HANDLERS = (preview_flush, run_flush, resolve_flush, set_command, unset_command, list_commands, run_command, list_runs)

@@ -29,7 +29,7 @@ class FlushJob(TreeJob[R], frozen=True, kw_only=True):
     tree: Annotated[TreeField, Meta(description="The virtual tree or session.")] | None = None
     to: Annotated[TreeField, Meta(description="A worktree or folder; the tree's origin unless given.")] | None = None
     branch: Annotated[TreeField, Meta(description="Commit to this branch instead; it may be new.")] | None = None
-    lock_tokens: Annotated[tuple[int, ...], Meta(max_length=100, description="Tokens of your locks there.")] = ()
+    lock_tokens: Annotated[list[int], Meta(max_length=100, description="Tokens of your locks there.")] = []
 
 
 class PreviewFlush(FlushJob[FlushReport], frozen=True, kw_only=True):

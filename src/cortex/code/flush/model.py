@@ -71,6 +71,7 @@ class FlushReport(Struct, frozen=True, kw_only=True):
     """The plan of a flush to a `folder` or a `branch`, and whether it was carried out.
 
     `plan` is a digest of the changes. `blocked` says what refuses the flush apart from conflicts, such as a lock.
+    `secrets` are changed secrets files, which are left out.
     """
 
     tree: str
@@ -80,6 +81,7 @@ class FlushReport(Struct, frozen=True, kw_only=True):
     files: list[FlushedFile]
     conflicts: list[FlushConflict]
     authors: list[str]
+    secrets: list[str] = []
     blocked: str | None = None
     checks: list[CommandRun] = []
     flushed: bool = False

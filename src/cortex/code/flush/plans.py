@@ -13,7 +13,7 @@ from cortex.code.flush.jobs import FlushJob
 from cortex.code.flush.model import FileAction, FlushConflict, FlushedFile, FlushReport
 from cortex.code.flush.sources import open_source
 from cortex.code.trees import paths
-from cortex.code.trees.model import FileEntry, PathChange
+from cortex.code.trees.model import FileEntry, PathChange, compare_files
 from cortex.code.worker.context import JobContext
 from cortex.code.workspaces.access import JobTarget, use_workspace
 from cortex.errors import Unavailable
@@ -28,11 +28,11 @@ class FlushPlan:
         self.diverged: list[PathChange] = []
         self._agreed: list[str] = []
         self._marks = target.marks.read(self.workspace.work_db)
-        edited = {change.path for change in self.workspace.changes(self.source.tree, self.source.base)}
+        edited = {change.path for change in compare_files(self.source.base.files, self.source.content.files)}
         edited.update(self._marks)
         for path in sorted(edited | target.list_inherited()):
             targets.check_path(path)
-            self._decide(PathChange(path, target.find_entry(path), self.source.tree.files.get(path)), edited)
+            self._decide(PathChange(path, target.find_entry(path), self.source.content.files.get(path)), edited)
         self.conflicts = [*map(self._describe_conflict, self.diverged), *self._find_obstacles()]
 
     @property
@@ -53,25 +53,30 @@ class FlushPlan:
     def make_report(self, order: FlushOrder) -> FlushReport:
         """The plan as answers show it."""
         return FlushReport(
-            tree=self.source.tree.name,
+            tree=self.source.name,
             folder=None if self.target.branch else self.target.name,
             branch=self.target.branch,
             plan=self.digest,
             files=[FlushedFile(change.path, _name_change(change.old, change.new)) for change in self.changes],
             conflicts=self.conflicts,
             authors=list(order.authors),
+            secrets=list(self.source.secrets),
         )
 
     def _decide(self, change: PathChange, edited: set[str]) -> None:
         mark = self._marks.get(change.path)
         if change.old == change.new or mark == (change.new, change.old):
             self._agreed.append(change.path)
+        elif change.path in self.source.discarded and not mark:
+            self.diverged.append(change)
         elif self.target.is_untouched(change.path, change.old) or (mark and mark.in_target == change.old):
             self.changes.append(change)
         elif change.path in edited and change.new != self.find_ancestor(change.path):
             self.diverged.append(change)
 
     def _describe_conflict(self, change: PathChange) -> FlushConflict:
+        if change.path in self.source.discarded:
+            return FlushConflict(change.path, "the session dropped uncommitted work that it began with")
         ancestor = self.find_ancestor(change.path)
         ours, theirs = _name_change(ancestor, change.new), _name_change(ancestor, change.old)
         return FlushConflict(change.path, f"{ours} in the tree and {theirs} in the target")
@@ -88,7 +93,7 @@ def open_plan(ctx: JobContext, place: JobTarget, job: FlushJob[Any]) -> Iterator
     """The plan for a job, with its workspace held."""
 
     def make_plan() -> FlushPlan:
-        source = open_source(workspace, workspace.tree(place.tree_name, place.root))
+        source = open_source(workspace, place)
         return FlushPlan(open_destination(ctx, workspace, source, job))
 
     with use_workspace(ctx, place.record) as workspace:

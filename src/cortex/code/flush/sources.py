@@ -1,33 +1,47 @@
 """The tree that a flush writes, and who wrote it."""
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
+from cortex.code.merging.drafts import read_available
+from cortex.code.sessions import guards, sides
+from cortex.code.sessions.planning import is_copy_of_target
+from cortex.code.sessions.results import CodeSession
+from cortex.code.sessions.rows import find_by_tree, find_session
 from cortex.code.trees.model import FileEntry, name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.versions import rows
 from cortex.code.versions.model import StoredTree
+from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.versions.store import VirtualTree
+from cortex.code.workspaces.access import JobTarget
 from cortex.code.workspaces.workspace import Workspace
 from cortex.db.connect import Tx
-from cortex.errors import Invalid
+from cortex.errors import Invalid, OutOfScope
 
 
 class FlushSource(NamedTuple):
     """A refreshed tree and the base that its changes count from. `origin` names the tree that it was made from."""
 
+    name: str
     tree: Tree
     base: Tree
+    # The tree without the changes that are never flushed.
+    content: Tree
     row: StoredTree
     origin: str | None
     owner: str | None
+    session: CodeSession | None = None
+    secrets: Sequence[str] = ()
+    # Files that lost the uncommitted work of the origin, as by `git stash`. Flushing them would undo it there too.
+    discarded: Collection[str] = ()
 
     def list_authors(self, db: Tx, ancestors: Mapping[str, FileEntry | None]) -> list[str]:
         """The agents that wrote these files since they had these entries: first the one that wrote most of them."""
         pending, written = dict(ancestors), set()
         for version in rows.list_versions(db, self.row.id, ""):
-            if version.path not in pending or version.cause in {"follow", "resolve"}:
+            if version.path not in pending or version.cause in {guards.FOLLOW_CAUSE, "resolve"}:
                 continue
             if version.entry == pending[version.path]:
                 del pending[version.path]
@@ -36,14 +50,50 @@ class FlushSource(NamedTuple):
         return [author for author, _ in Counter(author for author, _ in sorted(written)).most_common()]
 
 
-def open_source(workspace: Workspace, tree: Tree) -> FlushSource:
+def open_source(workspace: Workspace, place: JobTarget) -> FlushSource:
     """A session, virtual tree or snapshot as the source of a flush. Raises Invalid for other trees."""
+    session = find_session(workspace.work_db, place.tree_name or "")
+    if session and session.name == place.tree_name and not rows.find_tree(workspace.work_db, session.name):
+        return _open_session(workspace, session)  # its folder may be gone
+    tree = workspace.tree(place.tree_name, place.root)
+    if session := find_by_tree(workspace.work_db, tree):
+        return _open_session(workspace, session)
     if not isinstance(tree, VirtualTree) or tree.row.kind not in {"virtual", "snapshot"}:
         names = [row.name for row in rows.list_trees(workspace.work_db, "virtual")]
         hint = f"name one: {name_some(names)}" if names else "make one with `cortex workspace fork NAME`"
         raise Invalid(f"{tree.name} is neither a virtual tree nor a session", hint)
     first = _find_first_fork(workspace.work_db, tree.row)
-    return FlushSource(tree, workspace.store.open_base(first), tree.row, first.origin, tree.row.author)
+    return FlushSource(tree.name, tree, workspace.store.open_base(first), tree, tree.row, first.origin, tree.row.author)
+
+
+def _open_session(workspace: Workspace, session: CodeSession) -> FlushSource:
+    """A session that has ended has no origin, but its work can still be flushed to a target that is named."""
+    if not session.ended_at:
+        guards.require_running(session)
+    base, tree, target = trees = sides.open_sides(workspace, session)
+    changes, secrets = [], []
+    for change in sides.list_changes(workspace, base, tree):
+        content = read_available(tree, change.path) if change.new else b""
+        if change.new and is_secret_file(change.path, content or b""):
+            secrets.append(change.path)
+        elif content is not None or not is_copy_of_target(trees, change.path):
+            changes.append(change)
+    if outside := [change.path for change in changes if not guards.may_write(session, change.path)]:
+        raise OutOfScope(f"the session {session.name} may not write {name_some(outside)}", "undo that in its folder")
+    row = workspace.store.find_row(tree)
+    assert row is not None, "a refreshed tree is recorded"
+    return FlushSource(
+        name=session.name,
+        tree=tree,
+        base=base,
+        content=sides.build_side(base, tree, changes),
+        row=row,
+        origin=str(target.root) if target and target.head.branch == session.target_branch else None,
+        owner=session.agent,
+        session=session,
+        secrets=secrets,
+        discarded=set(sides.list_discarded(workspace, base, tree, changes) if session.folder else ()),
+    )
 
 
 def _find_first_fork(db: Tx, row: StoredTree) -> StoredTree:

@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING
 
 from cortex.code.locks import leases
 from cortex.code.locks.leases import LockHolder, LockTarget
+from cortex.code.sessions.guards import FOLLOW_CAUSE
 from cortex.code.trees import paths
 from cortex.code.trees.blobs import hash_blob
 from cortex.code.trees.tree import Tree
@@ -19,7 +20,7 @@ def check_locks(workspace: Workspace, tree: Tree, batch: "WriteBatch") -> None:
 
     A flush or merge carries the tokens of the locks that were taken in its source.
     """
-    if batch.cause == "follow":  # a session only takes in what was written elsewhere
+    if batch.cause == FOLLOW_CAUSE:  # a session only takes in what was written elsewhere
         return
     held = leases.list_leases(workspace.work_db)
     for token in batch.lock_tokens:

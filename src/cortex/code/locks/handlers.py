@@ -4,19 +4,23 @@ import threading
 import time
 from functools import partial
 
-from msgspec.structs import asdict
+from msgspec.structs import asdict, replace
 
+from cortex import times
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.lookup import find_units
 from cortex.code.locks import leases
-from cortex.code.locks.jobs import ListLocks, LockList, ReleasedLocks, ReleaseLock, TakeLock, TakenLock
+from cortex.code.locks.jobs import TTL_SECONDS_MAX, ListLocks, LockList, ReleasedLocks, ReleaseLock, TakeLock, TakenLock
 from cortex.code.locks.leases import Lease, LockHolder, LockTarget
+from cortex.code.sessions.guards import require_running
+from cortex.code.sessions.rows import find_by_tree
 from cortex.code.storage import transaction
 from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.worker.context import JobContext
 from cortex.code.workspaces.access import JobTarget, OpenedTree, find_target, use_workspace
 from cortex.code.workspaces.workspace import Workspace
+from cortex.db.connect import Tx
 from cortex.errors import Forbidden, Invalid, LockConflict, NotFound, TimedOut, Unavailable
 
 # Fewer than a process has threads for jobs, so that the release they wait for can get through.
@@ -82,6 +86,7 @@ def _try_lock(ctx: JobContext, job: TakeLock, place: JobTarget, target: LockTarg
     with use_workspace(ctx, place.record) as workspace:
         tree = workspace.tree(place.tree_name, place.root)
         with transaction(workspace.work_db) as tx:
+            seconds_max = _measure_session(tx, tree)
             if job.token is None:
                 lease, renewed = leases.take_lease(tx, job, target, LockHolder(ctx.caller.actor, tree.id), tree.name)
             else:
@@ -89,7 +94,18 @@ def _try_lock(ctx: JobContext, job: TakeLock, place: JobTarget, target: LockTarg
                 if lease.target != target:
                     raise Invalid(f"the lock {job.token} is on {lease.target}, not on {target}")
                 lease, renewed = leases.renew_lease(tx, lease, job), True
+            if lease.ttl_seconds > seconds_max:
+                lease = leases.renew_lease(tx, lease, replace(job, ttl_seconds=seconds_max))
     return TakenLock(**asdict(lease.show()), renewed=renewed)
+
+
+def _measure_session(db: Tx, tree: Tree) -> int:
+    """The seconds that a lock may last without outliving the tree's session. Raises if that is over."""
+    session = find_by_tree(db, tree)
+    if session is None:
+        return TTL_SECONDS_MAX
+    require_running(session)
+    return max(1, (times.micros(session.expires_at) - times.micros(times.now())) // 1_000_000)
 
 
 def _select_released(held: list[Lease], job: ReleaseLock, target: LockTarget | None, holder: LockHolder) -> list[Lease]:
@@ -125,7 +141,7 @@ def _find_lock_target(ctx: JobContext, workspace: Workspace, place: JobTarget, n
             return workspace.retry(partial(_find_unit, ctx, workspace, tree, place.folder, name))
         except NotFound as miss:
             if ":" in path or "." not in name:  # more likely a misspelt unit than a new file
-                raise NotFound(miss.message, f"{miss.hint} A new path is written with a slash: ./NAME") from None
+                raise NotFound(miss.message, f"{miss.hint} (write a new path as ./NAME)") from None
     return LockTarget(path)
 
 

@@ -26,6 +26,8 @@ def format_flush(report: FlushReport) -> Iterator[str]:
     yield f"{verb} {label(report.tree)} to {target}: {counted(len(report.files), 'file')}, plan {report.plan}"
     if report.blocked:
         yield f"Blocked: {flatten(report.blocked)}"
+    if report.secrets:
+        yield f"Secrets files are left out: {name_some(report.secrets)}"
     if report.commit and report.files:
         yield f"Commit {report.commit} by {', '.join(map(label, report.authors))}"
     yield from _format_conflicts(report.conflicts)
