@@ -22,6 +22,8 @@ DESCRIBED = [
     found.ok()
     for found in schemathesis.openapi.from_dict(openapi.document(declared_routes(OPERATIONS))).get_all_operations()
 ]
+# These go to the worker and to the disk, so each example costs several times as much.
+_CODE_ROUTES = {route for operation in OPERATIONS if operation.order == "home" for route in operation.http}
 # The node runs, reads or writes what these fields name, so they are never generated.
 _MACHINE_FIELDS = {
     "/v1/workspaces": {"root_path": "{}/workspace"},
@@ -63,4 +65,4 @@ def test_a_node_answers_as_its_description_says(node: Node, place: int, tmp_path
 @pytest.mark.soak
 @pytest.mark.parametrize("place", range(len(DESCRIBED)), ids=[found.label for found in DESCRIBED])
 def test_a_node_goes_on_answering_as_its_description_says(node: Node, place: int, tmp_path: Path) -> None:
-    answer_as_described(node, place, tmp_path, examples=1_000)
+    answer_as_described(node, place, tmp_path, examples=100 if DESCRIBED[place].label in _CODE_ROUTES else 1_000)

@@ -205,7 +205,9 @@ def _responses(route: HttpRoute) -> Schema:
     answer: Schema = {"$ref": f"#/components/schemas/{schema_name(route.operation.response)}"}
     content: Schema = {"application/json": {"schema": answer}}
     if route.carries:
-        content |= {kind: {} for kind in ("application/jsonl", "application/octet-stream", "multipart/mixed")}
+        content |= {
+            kind: {} for kind in ("application/jsonl", "text/csv", "application/octet-stream", "multipart/mixed")
+        }
     headers: Schema = {}
     if route.method == "GET" or route.form.revised:
         headers["ETag"] = {"description": "What tells this answer from others.", "schema": {"type": "string"}}
