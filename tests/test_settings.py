@@ -248,6 +248,7 @@ def test_every_setting_can_be_given_in_the_config_file_by_its_key(person: Path, 
         idle_seconds = 12
         memory_mb = 53
         file_kb = 14
+        versions_mb = 15
         deadline_ms = 15
         """,
     )

@@ -115,7 +115,7 @@ if TYPE_CHECKING:  # code memory is imported when one of its methods is called
         FileContent,
         FileDifferences,
         FileHistory,
-        FolderListing,
+        FolderItems,
         ForgottenVersions,
         RestoredFiles,
         VersionsStatus,
@@ -1588,7 +1588,7 @@ class Methods:
         at: str | None = None,
         limit: int | None = None,
         offset: int | None = None,
-    ) -> "FolderListing":
+    ) -> "FolderItems":
         """List the files of a folder, now or at an earlier time."""
         return await self.call(_make_request("vfs.list", locals()))
 

@@ -3,7 +3,7 @@
 import os
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from cortex.db.connect import Tx
@@ -37,6 +37,16 @@ def transaction(db: Tx) -> Iterator[Tx]:
     finally:
         if not db.get_autocommit():
             db.execute("ROLLBACK")
+
+
+@contextmanager
+def unsynced_transaction(db: Tx) -> Iterator[Tx]:
+    """A transaction that does not wait for the disk. It survives a kill, but a power cut may undo it."""
+    with ExitStack() as stack:
+        if not db.in_transaction:
+            stack.callback(db.pragma, "synchronous", db.pragma("synchronous"))
+            db.pragma("synchronous", "NORMAL")
+        yield stack.enter_context(transaction(db))
 
 
 @contextmanager

@@ -34,7 +34,8 @@ def stat_or_none(path: Path) -> os.stat_result | None:
 
 def read_start(path: Path, most: int) -> bytes:
     """The first `most` bytes of a regular file. A pipe or a device is an OSError too: it could keep us waiting."""
-    with os.fdopen(os.open(path, os.O_RDONLY | getattr(os, "O_NONBLOCK", 0)), "rb") as file:
+    # Not `os.fdopen`: it leaves the descriptor open when it refuses a folder.
+    with open(path, "rb", opener=lambda name, flags: os.open(name, flags | getattr(os, "O_NONBLOCK", 0))) as file:
         if not stat.S_ISREG(os.fstat(file.fileno()).st_mode):
             raise OSError(errno.EINVAL, "not a regular file")
         return file.read(most)

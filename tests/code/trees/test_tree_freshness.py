@@ -6,6 +6,7 @@ import shutil
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 from tests.code.trees.observer import Observer, define
 from tests.repositories import Repository
 
@@ -80,6 +81,7 @@ def test_a_network_file_system_is_scanned(
 
 
 def test_a_file_that_changes_during_a_question_is_read_again(repository: Repository, observer: Observer) -> None:
+    observer.settings = replace(observer.settings, versions_mb=0)  # a kept version would be read instead
     repository.write({"a.py": define("old")})
 
     def edit_and_read(view: IndexedTree) -> tuple[list[str], bytes]:

@@ -2,6 +2,7 @@
 
 import random
 from contextlib import closing
+from pathlib import Path
 
 import apsw
 import pytest
@@ -40,6 +41,13 @@ def test_a_restore_keeps_what_nobody_had_seen(repository):
 
     assert "first" == (repository.root / "a").read_text()
     assert "unseen" == repository.ask(jobs.ReadFile(path="a", version=file.replaced_version)).content
+
+
+def test_recording_leaves_no_descriptor_open(repository):
+    repository.write({"a": "first"}).ask(LOOK)
+    repository.home.close()
+
+    assert repository.root / ".git" not in {link.resolve() for link in Path("/dev/fd").iterdir()}
 
 
 def test_work_outlives_its_worktree_and_its_collected_branch(repository, tmp_path):

@@ -50,7 +50,7 @@ def list_pinned(db: Tx) -> set[str]:
     )
     pinned = {blob for (blob,) in found}
     for (base,) in db.execute("SELECT DISTINCT base FROM tree WHERE kind != 'disk'").fetchall():
-        pinned.update(entry.blob for entry in listings.read_listing(db, base).values())
+        pinned.update(entry.blob for entry in listings.read_listing(db, str(base)).values())
     return pinned
 
 

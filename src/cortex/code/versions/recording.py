@@ -13,7 +13,7 @@ from contextlib import suppress
 from msgspec.structs import replace
 
 from cortex import times
-from cortex.code.storage import transaction
+from cortex.code.storage import transaction, unsynced_transaction
 from cortex.code.trees import blobs
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.git_layout import find_git_folders, real_path
@@ -31,15 +31,20 @@ _TRANSACTION_BYTES_MAX = 8 << 20
 _CLAIMED_VERSIONS_MAX = 5_000
 
 
+def register_tree(store: TreeStore, tree: DiskTree) -> StoredTree:
+    """Begin the history of a folder, with the main branch as its base."""
+    base = store.open_trunk(tree.head.commit)
+    with unsynced_transaction(store.db) as tx:
+        listings.store_listing(tx, base)
+        name = store.name_root(tree.root)
+        return store.find_row(tree) or rows.insert_tree(tx, name, "disk", base.revision, tree, None)
+
+
 def record_tree(store: TreeStore, tree: DiskTree) -> StoredTree:
-    """Record whatever differs between a refreshed folder and its versions. A new one starts from the main branch."""
+    """Record whatever differs between a refreshed folder and its versions."""
     row, cause = store.find_row(tree), "seen"
     if row is None:
-        base, cause = store.open_trunk(tree.head.commit), "found"
-        with transaction(store.db) as tx:
-            listings.store_listing(tx, base)
-            name = store.name_root(tree.root)
-            row = store.find_row(tree) or rows.insert_tree(tx, name, "disk", base.revision, tree, None)
+        row, cause = register_tree(store, tree), "found"
     if row.revision != tree.revision:
         changes = compare_files(store.list_files(row), tree.files)
         record_paths(store, tree, row, [change.path for change in changes], cause)
@@ -52,7 +57,7 @@ def record_paths(store: TreeStore, tree: DiskTree, row: StoredTree, paths: Itera
     # What is found at first sight belongs to the tree's first moment.
     at = row.created_at if cause == "found" else ""
     while waiting and is_present(tree):
-        with transaction(store.db) as tx:
+        with unsynced_transaction(store.db) as tx:
             size, batch_at = 0, at or times.now()
             while waiting and size < _TRANSACTION_BYTES_MAX:
                 with suppress(OSError):  # an unreadable file is not a deleted one; `code status` lists it
@@ -87,7 +92,7 @@ def claim_changes(store: TreeStore, row: StoredTree, paths: Sequence[str], autho
     A shell command names no paths. It gets the recent versions without an author, until a hook names them.
     """
     since = times.later(times.now(), seconds=-CLAIM_SECONDS)
-    with transaction(store.db) as tx:
+    with unsynced_transaction(store.db) as tx:
         for path in paths:
             latest = store.read_latest(row, path)
             if latest.cause in {"found", "seen", "shell"} and latest.at >= since:

@@ -7,7 +7,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from cortex import times
-from cortex.code.storage import transaction
+from cortex.code.storage import transaction, unsynced_transaction
 from cortex.code.trees.blobs import hash_blob
 from cortex.code.trees.git import GitHead
 from cortex.code.trees.model import FileEntry, PathChange, compare_files
@@ -132,7 +132,8 @@ class TreeStore:
 
         Only the first fork of a revision reads files. Raises Conflict and ChangedMeanwhile.
         """
-        with transaction(self.db) as tx:
+        # A virtual tree has nothing to lose before its first write, which is synced.
+        with (unsynced_transaction if kind == "virtual" else transaction)(self.db) as tx:
             if rows.find_tree(tx, name):
                 raise Conflict(f"a tree named {name} exists already", "choose another name")
             base = tx.execute("SELECT base FROM tree WHERE origin_revision = ? LIMIT 1", (origin.revision,)).get

@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from cortex.code.trees import paths
 from cortex.code.trees.blobs import stamp_file
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.git_layout import find_git_folders
@@ -162,6 +163,8 @@ class WorktreeWatcher:
             self._poll_open()  # a first scan must not delay the other worktrees
 
         try:
+            if self.count and not worktree.fingerprints:
+                self._record_first_edits(tree, worktree.active_at)
             tree.refresh(apply_and_poll, silent)
             trees.learn_submodules(tree)
             if tree.git_folders or not trees.git_folders:  # else it was removed since it was listed
@@ -172,6 +175,15 @@ class WorktreeWatcher:
             trees.by_key.clear()
             if worktree.tree is None:
                 tree.close()
+
+    def _record_first_edits(self, tree: DiskTree, checked_out_at: float) -> None:
+        """An agent starts in a new worktree at once, so what it wrote is kept before all files are read."""
+        edited = [path for path, status in tree.walker.walk({""}) if status.st_mtime >= checked_out_at]
+        if tree.git and edited:
+            tree.head = tree.git.read_head()
+            row = self._store.find_row(tree) or recording.register_tree(self._store, tree)
+            names = [path for path in edited if paths.printable(path) == path]
+            recording.record_paths(self._store, tree, row, names)
 
     def _refresh(self, worktree: _Worktree, reported: list[str]) -> None:
         tree, deleted_at = worktree.tree, worktree.deleted_at

@@ -57,7 +57,7 @@ class ReadFile(TreeJob[results.FileContent], frozen=True, kw_only=True):
             raise Invalid("end_line is before start_line")
 
 
-class ListFiles(TreeJob[results.FolderListing], frozen=True, kw_only=True):
+class ListFiles(TreeJob[results.FolderItems], frozen=True, kw_only=True):
     """List the files of a folder, now or at an earlier time."""
 
     path: _Path = "."

@@ -60,7 +60,7 @@ def decode_text(content: bytes) -> str | None:
     return None
 
 
-def list_files(ctx: JobContext, job: jobs.ListFiles) -> results.FolderListing:
+def list_files(ctx: JobContext, job: jobs.ListFiles) -> results.FolderItems:
     """Folders first, then files, each by name."""
     with open_versions(ctx, job, job.path) as opened:
         top = opened.locate(job.path, follow=True)
@@ -79,7 +79,7 @@ def list_files(ctx: JobContext, job: jobs.ListFiles) -> results.FolderListing:
             else _describe(opened, found[path])
             for path in [*folders, *names][job.offset : job.offset + job.limit]
         ]
-        return results.FolderListing(tree=opened.info, items=items, total=len(folders) + len(names))
+        return results.FolderItems(tree=opened.info, items=items, total=len(folders) + len(names))
 
 
 def show_history(ctx: JobContext, job: jobs.ShowFileHistory) -> results.FileHistory:

@@ -55,7 +55,7 @@ class FolderItem(Struct, frozen=True):
     files: int | None = None
 
 
-class FolderListing(Struct, frozen=True, kw_only=True):
+class FolderItems(Struct, frozen=True, kw_only=True):
     """A page of the `total` items of a folder."""
 
     tree: TreeInfo

@@ -17,7 +17,7 @@ from cortex.code.index.view import IndexedTree
 from cortex.code.jobs import CodeSettings
 from cortex.code.resolve.cache import PROCESS_CACHE
 from cortex.code.sessions.rows import find_session
-from cortex.code.storage import identify_file, transaction
+from cortex.code.storage import identify_file, unsynced_transaction
 from cortex.code.trees.comparison import compare_trees
 from cortex.code.trees.disk_tree import ChangedMeanwhile, DiskTree
 from cortex.code.trees.git_layout import find_git_folders
@@ -255,7 +255,7 @@ class Workspace(Resident):
 
     def _announce(self, tree: DiskTree, changes: Sequence[SeenChange]) -> None:
         if changes:
-            with work_file.translate_errors(self.work_db.filename), transaction(self.work_db) as tx:
+            with work_file.translate_errors(self.work_db.filename), unsynced_transaction(self.work_db) as tx:
                 work_file.count_revision(tx)
                 if row := self.store.find_row(tree):
                     recording.record_paths(self.store, tree, row, [change.path for change in changes])

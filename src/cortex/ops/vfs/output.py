@@ -54,7 +54,7 @@ def _cut(lines: list[str]) -> list[str]:
     return lines[:_LISTED_MAX] + ([f"and {len(lines) - _LISTED_MAX:,} more"] if len(lines) > _LISTED_MAX else [])
 
 
-def _format_listing(listing: results.FolderListing) -> Iterator[str]:
+def _format_listing(listing: results.FolderItems) -> Iterator[str]:
     width = max((len(item.path) for item in listing.items), default=0) + 1
     for item in listing.items:
         if item.kind == "folder":
