@@ -62,11 +62,11 @@ class CollisionSearch:
     def __init__(self, inquiry: Inquiry, changes: Sequence[UnitChange], users: Sequence[UnitStep]) -> None:
         self._inquiry = inquiry
         # By path and qualified name: the units whose change would concern us, and how it relates to which of ours.
-        self.concerns: dict[str, dict[str, tuple[CollisionRelation, UnitChange]]] = defaultdict(dict)
+        self.concerns: dict[str, dict[str, dict[CollisionRelation, UnitChange]]] = defaultdict(dict)
         by_address = {change.describe().address: change for change in changes}
         for change in changes:
             if change.unit.qualified_name:
-                self.concerns[change.id.path][change.unit.qualified_name] = "same_unit", change
+                self.concerns[change.id.path][change.unit.qualified_name] = {"same_unit": change}
         for change in changes:
             for callee in _list_callees(inquiry, change):
                 self._add_concern(callee, "calls", change)
@@ -77,16 +77,18 @@ class CollisionSearch:
     def compare(self, peer: PeerTree, callees: Iterable[UnitChange] = ()) -> list[UnitCollision]:
         """The collisions with one peer. Its new code is also searched for calls of `callees`, which takes longer."""
         found = [
-            _make_collision(peer, *self.concerns[file.path][change.unit.qualified_name], change)
+            _make_collision(peer, relation, ours, change)
             for file in peer.changes
             if file.path in self.concerns
             for change in self._list_foreign_changes(peer, file)
-            if change.unit.qualified_name in self.concerns[file.path]
+            for relation, ours in self.concerns[file.path].get(change.unit.qualified_name, {}).items()
         ]
         return list(dict.fromkeys([*found, *self._find_new_callers(peer, callees)]))
 
     def _add_concern(self, unit: UnitId, relation: CollisionRelation, change: UnitChange) -> None:
-        self.concerns[unit.path].setdefault(self._inquiry.get_unit(unit).qualified_name, (relation, change))
+        if unit != change.id or change.kind == "removed":
+            name = self._inquiry.get_unit(unit).qualified_name
+            self.concerns[unit.path].setdefault(name, {}).setdefault(relation, change)
 
     def _list_foreign_changes(self, peer: PeerTree, file: PathChange) -> Iterator[UnitChange]:
         """The peer's changes in a file, unless this tree has the same."""

@@ -89,7 +89,7 @@ def _attempt_merge(
     collisions: list[SessionCollision] = []
     notes: list[str] = []
     if not job.preview:  # before the plan, since the search refreshes the trees that a plan reads
-        guards.require_running(session)
+        guards.require_running(rows.read_again(workspace.work_db, session))
         into = opening.open_named_target(ctx, workspace, job.into) if job.into else None
         trees = sides.open_sides(workspace, session, into)
         collisions, notes = workspace.retry(lambda: reports.find_collisions(ctx, workspace, trees, only_target=True))

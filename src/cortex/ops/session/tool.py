@@ -1,5 +1,7 @@
 """`cortex_session`: the everyday operations on sessions as one tool, since each listed tool costs a model tokens."""
 
+from dataclasses import replace
+from pathlib import Path
 from typing import Annotated, Any, ClassVar, Literal
 
 import msgspec
@@ -58,8 +60,11 @@ async def use_session(ctx: Context, request: UseSession) -> results.SessionStep:
     kind, field = _ACTIONS[arguments.pop("action")]
     if kind is jobs.StartSession:
         arguments["name"] = arguments.pop("session", None)
-    elif "tree" in arguments:  # an agent that moved to a worktree gives that folder to every tool
-        arguments.setdefault("session", arguments.pop("tree"))
+    elif tree := arguments.pop("tree", None):  # an agent that moved to a worktree gives that folder to every tool
+        if ctx.caller.folder and Path(tree).is_absolute():
+            ctx = replace(ctx, caller=replace(ctx.caller, folder=Path(tree)))
+        elif kind is not jobs.ListSessions:
+            arguments.setdefault("session", tree)
     try:
         job = msgspec.convert(arguments, kind)
     except msgspec.ValidationError as error:
