@@ -156,13 +156,13 @@ def follow(database: Path, commits: list[str], options: argparse.Namespace) -> N
             seconds.append(time.process_time() - start)
             for fact in answer.facts:
                 origin = origins[fact.id]
-                for claim, holds in judge(states[0][origin], now := state.get(origin), fact.anchors[0]).items():
+                # A variable of the same name is cited along with the definition, which is longer.
+                anchor = max(fact.anchors, key=lambda one: (one.end_line or 0) - (one.line or 0))
+                for claim, holds in judge(states[0][origin], now := state.get(origin), anchor).items():
                     checks[claim, holds] += 1
                     if facts.setdefault(claim, {}).setdefault(origin, True) and not holds:
                         facts[claim][origin] = False
-                        print(
-                            f"{commit[:8]} {claim}: {fact.anchors[0].describe()}; oracle: {now and ':'.join(now.place)}"
-                        )
+                        print(f"{commit[:8]} {claim}: {anchor.describe()}; oracle: {now and ':'.join(now.place)}")
     for claim, held in sorted(facts.items()):
         total = checks[claim, True] + checks[claim, False]
         print(f"{claim}: {sum(held.values())} of {len(held)} facts always, {checks[claim, True]} of {total} checks")

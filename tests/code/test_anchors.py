@@ -88,6 +88,8 @@ def test_a_deleted_unit_is_not_mistaken_for_its_twin(shop: Repository, memory: S
     shop.write({"billing.py": None, "legacy.py": f"import os\n{CHARGE}"})
 
     assert "gone from billing.py:charge" == describe(memory, fact)
+    shop.write({"legacy.py": None, "src/legacy.py": CHARGE})
+    assert "gone from billing.py:charge" == describe(memory, fact)
 
 
 def test_a_deleted_method_does_not_jump_to_a_similar_class(shop: Repository, memory: SyncCortex) -> None:

@@ -4,6 +4,7 @@ import posixpath
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator
+from functools import cached_property
 from itertools import pairwise
 
 from cortex.anchors import AnchorRecord
@@ -103,6 +104,14 @@ class SuccessorSearch:
             + SAME_FOLDERS * measure_similarity(Counter(path.split("/")), Counter(record.path.split("/")))
         )
 
+    @cached_property
+    def _removed_by_name(self) -> dict[str, str]:
+        """The paths that the tree no longer has, by file name: where a new file of that name probably came from."""
+        return {
+            posixpath.basename(path): path
+            for path in sorted(self._former_files.keys() - self._reader.tree.files.keys())
+        }
+
     def _has_same_file_name(self, path: str) -> bool:
         """While the cited file exists, others of its name, such as every `views.py`, are unrelated."""
         if self._record.path in self._reader.tree.files:
@@ -119,6 +128,8 @@ class SuccessorSearch:
         former = []
         if unit.qualified_name != record.name:
             former += reader.list_former_units(record.path, record.blob)
+        if path not in self._former_files and not self._has_same_file_name(path):
+            path = self._removed_by_name.get(posixpath.basename(path), path)
         if path in self._former_files and not (former and path == record.path):
             former += reader.list_former_units(path, self._former_files[path].blob)
         return all(other.qualified_name != unit.qualified_name for other in former)
