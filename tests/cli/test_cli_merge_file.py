@@ -150,6 +150,7 @@ def test_uninstall_leaves_no_trace(
 
     assert (["git"], 2) == (removed.body["clients"], len(removed.body["files"]))
     assert before == read_files()
+    assert not (home / ".cortex").exists()
 
 
 def test_the_driver_is_installed_beside_a_client_and_removed_without_it() -> None:

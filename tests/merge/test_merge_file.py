@@ -5,6 +5,7 @@ import pytest
 from tests.merge.merge_cases import expand
 
 from cortex.errors import Invalid, NotFound
+from cortex.merge import process
 from cortex.merge.file import SYNTAX_BYTES_MAX, TEXT_BYTES_MAX, merge_file
 from cortex.merge.resolution import MarkerStyle, render_markers, resolve_all, resolve_by_choice, resolve_with_text
 from cortex.merge.results import FileMerge, LineSpan
@@ -147,3 +148,27 @@ def test_the_limits_on_time_and_depth_end_in_a_conflict() -> None:
     deep = merge_case('{"a":' * 400 + "«1¦2¦3»" + "}" * 400, "a.json")
 
     assert {"limit"} == {conflict.kind for conflict in late.conflicts} == {conflict.kind for conflict in deep.conflicts}
+
+
+def test_a_merge_that_has_to_be_killed_ends_in_a_conflict(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(process, "_KILL_SECONDS", 0.001)
+    base, ours, theirs, _ = expand("a = «1¦2¦1»\n" + "f(x); " * 100_000 + "\nb = «1¦1¦2»\n")
+
+    merge = process.merge_in_child(base, ours, theirs, "a.py")
+
+    assert ["limit", "limit"] == [conflict.kind for conflict in merge.conflicts]
+
+
+def test_a_side_that_was_merged_in_is_recognised_although_the_edits_now_touch() -> None:
+    case = "package a\n\n«¦// Format is the layout of each time stamp in a log\n¦»const «Format¦Format¦format» = time.RFC3339\n"
+    base, ours, theirs, merged = expand(
+        case.replace("\n\n", '\n\n«import "time"¦import (\n\t"time"\n)¦import "time"»\n\n')
+    )
+
+    assert [merged, merged] == [merge_file(base, side, ours, "a.go").content for side in (theirs, merged)]
+
+
+def test_an_import_stays_if_each_side_removes_another_copy_of_it() -> None:
+    merge = merge_case("«import os\n¦¦import os\n»import a\n«import os\n¦import os\n¦»")
+
+    assert b"import a\nimport os\n" == merge.content

@@ -81,8 +81,9 @@ def uninstall_driver(scope: _Scope | None, home: Path, *, dry_run: bool) -> list
             _remove_settings(config)
         for config in filter(None, configs):
             _locate_record(config, home).unlink(missing_ok=True)
-        with suppress(OSError):  # Other records remain.
+        with suppress(OSError):  # Other records remain, or the home holds more than these.
             (home / _RECORDS_FOLDER).rmdir()
+            home.rmdir()
     return installed
 
 

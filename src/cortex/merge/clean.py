@@ -34,5 +34,5 @@ def _is_complete_side(texts: Three[bytes], merged: bytes) -> bool:
     if merged not in (texts.ours, texts.theirs):
         return False
     other = texts.theirs if merged == texts.ours else texts.ours
-    before, edited, after = (set(split_lines(text)) for text in (texts.base, other, merged))
+    before, edited, after = ({line.rstrip(b",") for line in split_lines(text)} for text in (texts.base, other, merged))
     return before != edited and edited - before <= after and after.isdisjoint(before - edited)

@@ -1,5 +1,8 @@
 """The merge of one file, from the bytes of its three versions to a `FileMerge`."""
 
+import re
+from collections.abc import Callable
+
 from msgspec.structs import replace
 
 from cortex.errors import ParseError
@@ -8,6 +11,7 @@ from cortex.merge.conflicts import add_proposals, describe_conflicts, make_confl
 from cortex.merge.deadline import limit_time
 from cortex.merge.gates.references import find_broken_references
 from cortex.merge.interference import find_interferences
+from cortex.merge.repeated import find_merged_side
 from cortex.merge.results import FileMerge, LineSpan, MergeWarning, ReferenceIndex
 from cortex.merge.text_formats import decode_versions
 from cortex.merge.tree.merger import TreeMerger
@@ -23,6 +27,7 @@ SYNTAX_BYTES_MAX = 1024 * 1024
 TEXT_BYTES_MAX = 16 * 1024 * 1024
 # After the time limit, this much more may go into narrowing the conflict to the changed lines.
 _NARROWING_SECONDS_MAX = 2.0
+_CONFLICT_MARKER = re.compile(rb"^<{3,} ", re.MULTILINE)
 
 
 def merge_file(
@@ -38,7 +43,15 @@ def merge_file(
 
     `path` only tells the language. `base` is empty for a file that both sides added. `seconds_max` is processor time.
     """
-    contents = Three(base, ours, theirs)
+    return _merge_contents(Three(base, ours, theirs), lambda texts: _merge_in_time(texts, path, index, seconds_max))
+
+
+def refuse_file(base: bytes, ours: bytes, theirs: bytes, reason: str) -> FileMerge:
+    """The result for a file whose merge had to be killed: conflicts of the kind `limit`. Parses nothing."""
+    return _merge_contents(Three(base, ours, theirs), lambda texts: _refuse_changed_lines(texts, reason))
+
+
+def _merge_contents(contents: Three[bytes], merge_texts: Callable[[Three[bytes]], FileMerge]) -> FileMerge:
     if (merged := contents.merge_trivially()) is not None:
         return FileMerge(parts=(merged.decode("latin-1"),), method="trivial")
     try:
@@ -47,25 +60,39 @@ def merge_file(
         texts, text_format = decode_versions(contents)
     except Unmergeable as refusal:
         return _refuse_whole_file(contents.map(lambda content: content.decode("latin-1")), refusal)
+    return replace(merge_texts(texts), text_format=text_format)
+
+
+def _merge_in_time(texts: Three[bytes], path: str, index: ReferenceIndex | None, seconds_max: float) -> FileMerge:
     try:
         with limit_time(seconds_max):
-            merge = _merge_texts(texts, path, index)
+            return _merge_texts(texts, path, index)
     except (TimeoutError, ParseError):
-        merge = _refuse_changed_lines(texts, f"the merge took more than {seconds_max:g} s")
+        return _refuse_changed_lines(texts, f"the merge took more than {seconds_max:g} s")
     except RecursionError:
-        merge = _refuse_changed_lines(texts, "the file is nested too deeply to be merged by syntax")
-    return replace(merge, text_format=text_format)
+        return _refuse_changed_lines(texts, "the file is nested too deeply to be merged by syntax")
 
 
 def _merge_texts(texts: Three[bytes], path: str, index: ReferenceIndex | None) -> FileMerge:
     if (merged := texts.merge_trivially()) is not None:  # One side changed only the format.
         return FileMerge(parts=(merged.decode(),), method="trivial")
     language = next(filter(None, texts.map(lambda text: detect_language(path, text))), None)
-    if language and max(texts.map(len)) <= SYNTAX_BYTES_MAX:
+    obstacle = _find_obstacle(texts)
+    if language and not obstacle:
         return _merge_source(texts, language, index)
-    message = f"merged by lines and not checked: the file has more than {SYNTAX_BYTES_MAX:,} bytes"
+    message = f"merged by lines and not checked: {obstacle}"
     warnings = (MergeWarning(kind="unchecked", message=message),) if language else ()
     return FileMerge(parts=describe_conflicts(build_line_variants(texts), texts), method="lines", warnings=warnings)
+
+
+def _find_obstacle(texts: Three[bytes]) -> str | None:
+    """Why the file cannot be merged by syntax."""
+    if max(texts.map(len)) > SYNTAX_BYTES_MAX:
+        return f"the file has more than {SYNTAX_BYTES_MAX:,} bytes"
+    # After criss-cross merges, git's base holds both halves of an old conflict. By syntax, sides that chose
+    # different halves would each have deleted the other's, and both would be lost.
+    base, *sides = texts.map(lambda text: len(_CONFLICT_MARKER.findall(text)))
+    return "the base has conflict markers" if base > max(sides) else None
 
 
 def _merge_source(texts: Three[bytes], language: str, index: ReferenceIndex | None) -> FileMerge:
@@ -74,6 +101,8 @@ def _merge_source(texts: Three[bytes], language: str, index: ReferenceIndex | No
     merger = TreeMerger()
     refusals = list(find_broken_references(roots, index))
     if not refusals:
+        if (side := find_merged_side(roots)) is not None:
+            return FileMerge(parts=(side.decode(),), method="syntax", warnings=warnings)
         try:
             merged, method = merge_cleanly(roots, merger)
             return FileMerge(parts=(merged.decode(),), method=method, warnings=warnings)

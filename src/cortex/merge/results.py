@@ -51,7 +51,7 @@ class MergeConflict(Struct, frozen=True, kw_only=True):
 class MergeWarning(Struct, frozen=True, kw_only=True):
     """Changes that merge but may not fit: `side` changed `unit`, and the other side changed `other_unit`.
 
-    The kind `unchecked` names no units: the file was too large to parse.
+    The kind `unchecked` names no units: the file was merged without being parsed.
     """
 
     kind: Literal["changed_callee", "common_caller", "unchecked"]

@@ -1,10 +1,7 @@
 """`cortex merge-file`: the merge of one file in the form of `git merge-file`, and as git's merge driver."""
 
-import signal
 import stat
-import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import click
@@ -24,8 +21,6 @@ _CONFLICTS_IN_EXIT_CODE_MAX = 127
 _CONFLICTS_SHOWN_MAX = 20
 _MARKER_SIZE_MAX = 1_000
 _FILE_BYTES_MAX = 128 * 1024 * 1024
-# Processor time after which the process ends: the merge's own limit cannot interrupt a grammar's scanner.
-_KILL_SECONDS = 30
 # Git before 2.44 passes these placeholders on instead of branch names.
 _UNFILLED_LABELS = {"%X": "ours", "%S": "base", "%Y": "theirs"}
 
@@ -113,22 +108,9 @@ def _complete_labels(labels: tuple[str, ...], files: tuple[str, str, str]) -> tu
 
 def _run_merge(base: bytes, ours: bytes, theirs: bytes, path: str) -> FileMerge:
     # `cortex --help` imports every command, and must not load the parser.
-    from cortex.merge.file import merge_file
+    from cortex.merge.process import merge_in_child
 
-    with _end_if_stuck():
-        return merge_file(base, ours, theirs, path)
-
-
-@contextmanager
-def _end_if_stuck() -> Iterator[None]:
-    if sys.platform == "win32":
-        yield
-        return
-    signal.setitimer(signal.ITIMER_VIRTUAL, _KILL_SECONDS)
-    try:
-        yield
-    finally:
-        signal.setitimer(signal.ITIMER_VIRTUAL, 0)
+    return merge_in_child(base, ours, theirs, path)
 
 
 def _read_file(name: str) -> bytes:

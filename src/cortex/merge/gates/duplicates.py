@@ -1,11 +1,10 @@
-"""Gates against what a merge has twice although neither side has: a name, an imported name, a run of lines."""
+"""Gates against what a merge has twice although neither side has: a qualified name, or an imported one."""
 
 import re
 from collections import Counter
 from collections.abc import Iterator
 
 from cortex.merge.deadline import check_deadline
-from cortex.merge.diff import split_lines
 from cortex.merge.gates.imports import map_imported_names
 from cortex.merge.tokens import quote_code, strip_layout
 from cortex.merge.tree.elements import split_list
@@ -15,9 +14,16 @@ from cortex.merge.tree.names import read_name, read_overload
 from cortex.merge.tree.nodes import MergeNode
 from cortex.merge.versions import Three, Unmergeable
 
-_RUN_LINES = 4
-_RUN_BYTES_MIN = 100
 _LOCAL_DECLARATIONS = ("lexical_declaration", "local_variable_declaration", "function_declaration", "keyword_argument")
+_UNNAMED_SCOPES = (
+    "inline_table",
+    "table_array_element",
+    "object_type",
+    "document",
+    "struct_pattern",
+    "hash",
+    "array_creation_expression",
+)
 
 # The names around a definition and its own. A number stands for a scope without a name.
 _Path = tuple[bytes | int, ...]
@@ -26,7 +32,6 @@ _Path = tuple[bytes | int, ...]
 def check_duplicates(roots: Three[MergeNode], merged: MergeNode) -> None:
     _check_names(roots, merged)
     _check_imported_names(roots, merged)
-    _check_runs(roots, merged)
 
 
 def _check_names(roots: Three[MergeNode], merged: MergeNode) -> None:
@@ -47,7 +52,7 @@ def _count_repeats(root: MergeNode, others: list[bytes]) -> Counter[tuple[bytes,
         node, path = pending.pop()
         rule = find_list_rule(node)
         if rule is None:
-            pending += [(child, path) for child in node.children if child.raw.child_count]
+            pending += [(child, _enter_unnamed(child, path)) for child in node.children if child.raw.child_count]
         elif rule.mode in {"set", "declarations"}:
             for member, name in _name_members(node, rule):
                 definitions.update([(*path, name)] if name else [])
@@ -74,7 +79,7 @@ def _name_members(node: MergeNode, rule: ListRule) -> Iterator[tuple[MergeNode, 
 
 def _enter_unnamed(member: MergeNode, path: _Path) -> _Path:
     """A group such as Go's `var (...)` defines names of the enclosing scope; a value has keys of its own."""
-    return (*path, member.start) if member.kind in {"inline_table", "table_array_element", "object_type"} else path
+    return (*path, member.start) if member.kind in _UNNAMED_SCOPES else path
 
 
 def _identify_item(item: MergeNode) -> int:
@@ -87,17 +92,3 @@ def _check_imported_names(roots: Three[MergeNode], merged: MergeNode) -> None:
     for name, targets in map_imported_names(merged).items():
         if len(targets) > max(1, *(len(side.get(name, ())) for side in sides)):
             raise Unmergeable("duplicate", f"two imports would bind the name {quote_code(name)}", name)
-
-
-def _check_runs(roots: Three[MergeNode], merged: MergeNode) -> None:
-    base, ours, theirs = roots.map(lambda root: _count_runs(root.source))
-    for run, count in _count_runs(merged.source).items():
-        if base[run] < ours[run] < count and base[run] < theirs[run] < count:
-            reason = f"both sides added the same lines in different places, from {quote_code(run[0])}"
-            raise Unmergeable("duplicate", reason, max(run, key=len))
-
-
-def _count_runs(text: bytes) -> Counter[tuple[bytes, ...]]:
-    lines = [line for line in map(bytes.strip, split_lines(text)) if len(line) > 1]
-    runs = zip(*(lines[offset:] for offset in range(_RUN_LINES)), strict=False)
-    return Counter(run for run in runs if sum(map(len, run)) >= _RUN_BYTES_MIN)

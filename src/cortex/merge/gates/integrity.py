@@ -4,8 +4,14 @@ from collections import Counter
 
 from cortex.merge.deadline import check_deadline
 from cortex.merge.diff import find_edits, split_lines
+from cortex.merge.gates.clashes import check_clashes
 from cortex.merge.gates.duplicates import check_duplicates
+from cortex.merge.gates.imports import map_imported_names
+from cortex.merge.gates.lines import check_moves, check_runs
+from cortex.merge.gates.validity import check_validity
 from cortex.merge.tokens import count_tokens, quote_code
+from cortex.merge.tree.kinds import IMPORTS
+from cortex.merge.tree.names import read_name
 from cortex.merge.tree.nodes import MergeNode, parse_root
 from cortex.merge.versions import Three, Unmergeable
 
@@ -14,7 +20,7 @@ _PUNCTUATION = frozenset(bytes([character]) for character in b",;\"'`()[]{}")
 
 
 def check_syntax(roots: Three[MergeNode], text: bytes) -> None:
-    """Raise Unmergeable if the merged text has syntax errors or duplicates that neither side has."""
+    """Raise Unmergeable if the merged text has syntax errors, duplicates or losses that neither side has."""
     merged = parse_root(text, roots.base.language)
     # The grammar of SQL knows too little of each dialect for its errors to mean anything.
     if merged.language != "sql" and _count_errors(merged) > max(_count_errors(roots.ours), _count_errors(roots.theirs)):
@@ -22,7 +28,12 @@ def check_syntax(roots: Three[MergeNode], text: bytes) -> None:
     if _has_empty_block(merged) and not any(map(_has_empty_block, roots)):
         raise Unmergeable("broken", "together the sides delete every statement of a block")
     _check_comments(roots, merged)
+    _check_lost_names(roots, merged)
     check_duplicates(roots, merged)
+    check_clashes(roots, merged)
+    check_runs(roots, merged)
+    check_moves(roots.map(lambda root: root.source), text)
+    check_validity(roots, merged)
 
 
 def check_indentation(roots: Three[MergeNode], text: bytes) -> None:
@@ -70,6 +81,18 @@ def _check_comments(roots: Three[MergeNode], merged: MergeNode) -> None:
             comment = merged.source[max(node.start_byte, end - len(line)) : end].strip()
             if not any(comment in root.source for root in roots):
                 raise Unmergeable("broken", f"merging would put code into the comment {quote_code(comment)}")
+
+
+def _check_lost_names(roots: Three[MergeNode], merged: MergeNode) -> None:
+    """Of a name that the base defines twice at the top level, each side may have removed another definition."""
+    ours, theirs, result = map(_list_top_level_names, (roots.ours, roots.theirs, merged))
+    for name in sorted((ours & theirs) - result):
+        raise Unmergeable("reference", f"each side removed another definition of {quote_code(name)}", name)
+
+
+def _list_top_level_names(root: MergeNode) -> set[bytes]:
+    declared = (read_name(child) for child in root.children if child.kind not in IMPORTS)
+    return {*filter(None, declared), *map_imported_names(root)}
 
 
 def _has_empty_block(root: MergeNode) -> bool:

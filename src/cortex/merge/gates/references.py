@@ -1,7 +1,7 @@
 """The reference gate: one side removed a definition or import, and the other side added uses of it."""
 
 import re
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from typing import Literal
 
@@ -12,12 +12,15 @@ from cortex.merge.gates.imports import list_imports
 from cortex.merge.results import ReferenceIndex, Side
 from cortex.merge.tokens import compile_word, quote_code
 from cortex.merge.tree.kinds import LANGUAGES_WITHOUT_BINDINGS, parse_kinds
+from cortex.merge.tree.names import read_name
 from cortex.merge.tree.nodes import MergeNode
+from cortex.merge.units import UnitFinder
 from cortex.merge.versions import Three, Unmergeable
 
 _IDENTIFIER = re.compile(rb"[A-Za-z_\x80-\xff][\w\x80-\xff]*")
+_YAML_ANCHOR = re.compile(rb"(?<=[&*])[\w.-]+")
 _IMPORT_KIND = re.compile(r"import|use_declaration|using_directive|include")
-_TEXT_KIND = re.compile(r"comment|string|content")
+_TEXT_KIND = re.compile(r"comment|string|content|scalar")
 _BINDING_FIELDS = ("name", "left", "alias", "pattern", "declarator", "parameter")
 _BINDING_DEPTH_MAX = 4
 
@@ -31,7 +34,7 @@ _USES = _MEMBER_ACCESSES | parse_kinds("""
 """)
 _BINDERS = parse_kinds("""
     parameters formal_parameters parameter_list typed_parameter default_parameter lambda_parameters
-    method_parameters as_pattern_target object_pattern array_pattern namespace_use_clause
+    method_parameters as_pattern_target object_pattern array_pattern namespace_use_clause anchor
 """)
 # These pass the question on to their parent.
 _PATTERNS = parse_kinds("""
@@ -44,9 +47,10 @@ _SIDE_PAIRS: tuple[tuple[Side, Side], ...] = (("ours", "theirs"), ("theirs", "ou
 
 
 def find_broken_references(roots: Three[MergeNode], index: ReferenceIndex | None) -> Iterator[Unmergeable]:
-    if roots.base.language in LANGUAGES_WITHOUT_BINDINGS:
+    if roots.base.language in LANGUAGES_WITHOUT_BINDINGS - {"yaml"}:
         return
-    counts = roots.map(lambda root: Counter(_IDENTIFIER.findall(root.source)))
+    pattern = _YAML_ANCHOR if roots.base.language == "yaml" else _IDENTIFIER
+    counts = roots.map(lambda root: Counter(pattern.findall(root.source)))
     for remover, user in _SIDE_PAIRS:
         fewer, more = counts.get(remover), counts.get(user)
         for name, count in counts.base.items():
@@ -102,12 +106,43 @@ def _is_imported(node: Node) -> bool:
 
 def _is_left_unbound(name: bytes, base: MergeNode, remover: MergeNode, user: MergeNode) -> bool:
     if "binding" in _list_roles(remover, name):
-        return False
+        return _is_local_left_unbound(name, base, remover, user)
     before = Counter(_list_roles(base, name))
     if not before["binding"] or _count_wildcards(remover) > _count_wildcards(base):
         return False
     after = Counter(_list_roles(user, name))
     return after["use"] > before["use"] and after["binding"] <= before["binding"]
+
+
+def _is_local_left_unbound(name: bytes, base: MergeNode, remover: MergeNode, user: MergeNode) -> bool:
+    """Whether one function lost a parameter or variable, while other functions still have one of that name."""
+    before, remaining, after = (_count_roles_by_function(root, name) for root in (base, remover, user))
+    return not remaining[""]["binding"] and any(
+        function
+        and not remaining[function]
+        and 0 < after[function]["binding"] <= roles["binding"]
+        and after[function]["use"] > roles["use"]
+        and _has_function(remover, function)
+        for function, roles in before.items()
+    )
+
+
+def _count_roles_by_function(root: MergeNode, name: bytes) -> defaultdict[str, Counter[str]]:
+    """What stands outside of functions, as their own names do, is counted under ""."""
+    units, roles = UnitFinder(root), defaultdict[str, Counter[str]](Counter)
+    for node in find_identifiers(root, name):
+        # The name of a keyword argument or of a called method is no variable.
+        is_label = node.parent and node.parent.type in _USES and node.parent.child_by_field_name("name") == node
+        if not is_label and not _is_member(node, root.source):
+            function = units.find_function(node.start_byte)
+            scope = units.name_unit(node.start_byte) if function and read_name(function) != name else ""
+            roles[scope]["binding" if is_binding(node) else "use"] += 1
+    return roles
+
+
+def _has_function(root: MergeNode, function: str) -> bool:
+    units, name = UnitFinder(root), re.split(r"[.:]", function)[-1].encode()
+    return any(units.name_unit(node.start_byte) == function for node in find_identifiers(root, name))
 
 
 def _count_wildcards(root: MergeNode) -> int:

@@ -6,12 +6,10 @@ from typing import NamedTuple
 from cortex.merge.diff import merge_sequences
 from cortex.merge.tokens import quote_code, strip_layout
 from cortex.merge.tree.context import MergeContext, refuse_node
-from cortex.merge.tree.elements import split_list
 from cortex.merge.tree.kinds import parse_kinds
 from cortex.merge.tree.layout import merge_gaps, merge_layout
-from cortex.merge.tree.list_rules import find_list_rule
-from cortex.merge.tree.matching import key_elements
 from cortex.merge.tree.nodes import MergeNode
+from cortex.merge.tree.unions import unite_sets
 from cortex.merge.versions import Three, Unmergeable
 
 _OPERATORS = parse_kinds("&& || and or + - * / < > <= >= == != === !==")
@@ -68,25 +66,7 @@ def _merge_slot(context: MergeContext, children: Three[MergeNode | None], *, in_
     if base or added is None:
         raise Unmergeable("deleted_and_changed", "one side deleted a part that the other moved")
     if ours and theirs and strip_layout(ours.text) != strip_layout(theirs.text):
-        return _unite_sets(ours, theirs)
+        if united := unite_sets(ours, theirs):
+            return united
+        raise Unmergeable("both_changed", f"ours added {quote_code(ours.text)}, and theirs {quote_code(theirs.text)}")
     return added.text
-
-
-def _unite_sets(ours: MergeNode, theirs: MergeNode) -> bytes:
-    """The union of a list that the base lacks and both sides added, such as `throws` or `implements`."""
-    if ours.kind == theirs.kind == "super_interfaces":
-        keyword = ours.source[ours.start : ours.children[-1].start]
-        return keyword + _unite_sets(ours.children[-1], theirs.children[-1])
-    refusal = Unmergeable("both_changed", f"ours added {quote_code(ours.text)}, and theirs {quote_code(theirs.text)}")
-    rule = find_list_rule(ours)
-    if ours.kind != theirs.kind or not rule or rule != find_list_rule(theirs) or rule.mode not in {"set", "modifiers"}:
-        raise refusal
-    ours_list = split_list(ours, rule)
-    first, second = key_elements([ours_list, split_list(theirs, rule)], rule)
-    has_annotations = any(element.kind.endswith("annotation") for element in (first | second).values())
-    disagree = any(first[key].read_content() != second[key].read_content() for key in first.keys() & second.keys())
-    if has_annotations or disagree or not first:
-        raise refusal
-    end = ours_list.elements[-1].end
-    additions = b"".join(rule.separator + b" " + element.text for key, element in second.items() if key not in first)
-    return ours.source[ours.start : end] + additions + ours.source[end : ours.end]

@@ -11,6 +11,7 @@ from cortex.merge.tree.list_rules import ListRule
 from cortex.merge.tree.nodes import MergeNode
 
 _REMARK = re.compile(rb"((?:[ \t]*,)?)([ \t]*(?:#|//)[^\r\n]*)(\r?\n.*)", re.DOTALL)
+_FILE_HEADER = re.compile(rb"^#!|coding[:=]|copyright|licen[cs]e|frozen_string_literal", re.IGNORECASE)
 # Nodes in which white space outside quotes is content.
 _SPACED_CONTENT = re.compile(r"heredoc|nowdoc|block_scalar|regex|text_block|multiline_string")
 
@@ -20,7 +21,8 @@ _SELECTORS: dict[str, Callable[[MergeNode], bool]] = {
     "import_from_statement": lambda child: child.field == "name",
     "modifiers": lambda _child: True,
     "preproc_ifdef": lambda child: child.raw.is_named and child.field != "name",
-    "table": lambda child: child.kind == "pair",
+    **dict.fromkeys(("table", "table_array_element"), lambda child: child.kind == "pair"),
+    "struct_pattern": lambda child: child.is_code and child.field != "type",
     "type_declaration": lambda child: child.kind in {"type_spec", "type_alias"},
 }
 
@@ -144,7 +146,7 @@ def _group_children(node: MergeNode, is_element: Callable[[MergeNode], bool]) ->
         if elements and not leading and _trails(elements[-1], child):
             elements[-1].nodes.append(child)
             continue
-        if leading and (not is_selected or node.source.count(b"\n", leading[-1].end, child.start) > 1):
+        if leading and not (is_selected and _leads(leading, child)):
             elements += [ListElement([loose], loose) for loose in leading]
             leading = []
         if is_selected and _is_annotation(child):
@@ -153,6 +155,18 @@ def _group_children(node: MergeNode, is_element: Callable[[MergeNode], bool]) ->
             elements.append(ListElement([*leading, child], child))
             leading = []
     return elements + [ListElement([loose], loose) for loose in leading]
+
+
+def is_file_header(node: MergeNode) -> bool:
+    """Whether it is a first comment that speaks of the file, and so stays on top."""
+    return node.start == 0 and node.is_comment and bool(_FILE_HEADER.search(node.text))
+
+
+def _leads(annotations: list[MergeNode], node: MergeNode) -> bool:
+    """Whether these comments and attributes belong with the node below them."""
+    if is_file_header(annotations[0]) and not node.is_comment:
+        return False
+    return node.source.count(b"\n", annotations[-1].end, node.start) <= 1
 
 
 def _is_annotation(node: MergeNode) -> bool:

@@ -5,22 +5,27 @@ import re
 from cortex.merge.deadline import check_deadline
 from cortex.merge.tokens import compile_word
 from cortex.merge.tree import kinds
-from cortex.merge.tree.elements import ListElement
+from cortex.merge.tree.elements import ListElement, is_file_header
 from cortex.merge.tree.list_rules import ListRule
 from cortex.merge.tree.matching import ElementKey, KeyedElements
-from cortex.merge.tree.names import read_name
+from cortex.merge.tree.names import read_name, read_overload, unwrap_declaration
 from cortex.merge.tree.nodes import MergeNode
+from cortex.merge.tree.records import belongs_last, is_positional_field, is_required_field
 
-_RECORD_CLASS = re.compile(rb"dataclass|NamedTuple|Struct\b|@(attrs?\.|define|frozen)")
+_RUN_IN_ORDER = kinds.SCRIPT_LANGUAGES | {"python"}
+_CATCH_ALL_TYPE = re.compile(rb"\b(any|unknown|object)\b")
+_REQUIRE = re.compile(rb"var \w+ = require\(|require(_relative)? [\"']")
 
 
 def can_insert_both(ours: KeyedElements, theirs: KeyedElements, rule: ListRule) -> bool:
-    inserted = ours | theirs
-    return (
-        all(_is_order_free(key, element, rule) for key, element in inserted.items())
-        and not _mentions_value(ours, theirs)
-        and not _mentions_value(theirs, ours)
-        and _list_enum_values(ours).isdisjoint(_list_enum_values(theirs))
+    if all(any(map(_is_order_significant, side.values())) for side in (ours, theirs)):
+        return False
+    return all(
+        _are_order_free(side, rule)
+        and not _mentions_value(side, other)
+        and not _needs_declaration(side, other)
+        and not _shadows_overload(side, other)
+        for side, other in ((ours, theirs), (theirs, ours))
     )
 
 
@@ -36,16 +41,22 @@ def order_insertions(ours: KeyedElements, theirs: KeyedElements) -> list[Element
 
 
 def _rank(node: MergeNode) -> int:
+    """Lower ranks stand higher in the file."""
+    if is_file_header(node):
+        return -1
     if node.kind == "future_import_statement":
         return 0
-    if node.kind in kinds.IMPORTS and node.language != "rust":
+    is_import = (node.kind in kinds.IMPORTS and node.language != "rust") or _REQUIRE.match(node.text)
+    is_toml_key = node.language == "toml" and node.kind == "pair"  # Below a new table it would belong to that table.
+    if is_import or is_toml_key or is_required_field(node):
         return 1
-    if node.language == "toml" and node.kind == "pair":
-        return 1  # Below a new table the key would belong to that table.
-    field = node.find_child("assignment")
-    if field and not field.find_field("right") and _RECORD_CLASS.search(_read_class_head(node)):
-        return 1  # A field without a default cannot follow one that has a default.
-    return 2
+    return 3 if belongs_last(node) else 2
+
+
+def _are_order_free(inserted: KeyedElements, rule: ListRule) -> bool:
+    """Loose comments go along with the code that they were inserted with."""
+    code = {key: element for key, element in inserted.items() if not element.main.is_comment}
+    return all(_is_order_free(key, element, rule) for key, element in (code or inserted).items())
 
 
 def _is_order_free(key: ElementKey, element: ListElement, rule: ListRule) -> bool:
@@ -55,9 +66,9 @@ def _is_order_free(key: ElementKey, element: ListElement, rule: ListRule) -> boo
         return False
     if rule.mode == "keywords":
         return element.kind == "keyword_argument"
-    if element.main.language == "python" and element.kind == "expression_statement":
+    if (element.main.language, element.kind) in {("python", "expression_statement"), ("ruby", "assignment")}:
         return read_name(element.main) is not None
-    return rule.mode == "modifiers" or element.kind in kinds.DECLARATIONS
+    return rule.mode == "modifiers" or element.kind in kinds.DECLARATIONS or bool(_REQUIRE.match(element.main.text))
 
 
 def _mentions_value(users: KeyedElements, definers: KeyedElements) -> bool:
@@ -65,29 +76,41 @@ def _mentions_value(users: KeyedElements, definers: KeyedElements) -> bool:
     for element in definers.values():
         check_deadline()
         name = read_name(element.main) if element.kind in kinds.VALUE_DECLARATIONS else None
-        if name and not element.main.find_child("function_declarator") and compile_word(name).search(values):
+        if name and not _is_prototype(element.main) and compile_word(name).search(values):
             return True
     return False
 
 
-def _list_enum_values(elements: KeyedElements) -> set[bytes]:
-    """The explicit values of enum members: two members with one value would be aliases."""
-    values = set()
-    for element in elements.values():
-        if element.kind in kinds.ENUM_MEMBERS:
-            values.add(element.main.read_field("value"))
-        elif (member := element.main.find_child("assignment")) and re.search(
-            rb"(Enum|Flag|Choices)\)", _read_class_head(element.main)
-        ):
-            values.add(member.read_field("right"))
-    return {value for value in values if value and not value.endswith(b"auto()")}
+def _is_prototype(node: MergeNode) -> bool:
+    inner = node.find_child("function_declarator") or node.find_field("declarator")
+    return inner is not None and (inner.kind == "function_declarator" or _is_prototype(inner))
 
 
-def _read_class_head(member: MergeNode) -> bytes:
-    """The decorators, name and bases of the Python class of a member."""
-    body = member.parent
-    if body is None or body.parent is None or body.parent.kind != "class_definition":
-        return b""
-    outer = body.parent.parent
-    start = outer.start if outer and outer.kind == "decorated_definition" else body.parent.start
-    return member.source[start : body.start]
+def _needs_declaration(users: KeyedElements, definers: KeyedElements) -> bool:
+    """Whether a value or a base class names a declaration of the other side, which may then come too late."""
+    names = {read_name(element.main) for element in definers.values()}
+    declarations = (unwrap_declaration(element.main) for element in users.values())
+    pending = [
+        node if node.kind in kinds.VALUE_DECLARATIONS else node.find_field("superclasses") for node in declarations
+    ]
+    while pending:
+        node = pending.pop()
+        if node and node.language in _RUN_IN_ORDER and node.kind not in kinds.FUNCTION_VALUES:
+            if node.kind == "identifier" and node.field not in {"name", "attribute"} and node.text in names:
+                return True
+            pending += node.children
+    return False
+
+
+def _is_order_significant(element: ListElement) -> bool:
+    """Whether its order among others of its kind matters: an initializer, a bare import, a positional field."""
+    node = element.main
+    is_bare_import = node.kind == "import_statement" and node.children[1].field == "source"
+    return is_bare_import or node.kind in kinds.INITIALIZERS or is_positional_field(node) or is_file_header(node)
+
+
+def _shadows_overload(first: KeyedElements, second: KeyedElements) -> bool:
+    """TypeScript takes the first signature that fits, so one that accepts anything hides those below it."""
+    names = {read_name(element.main) for element in second.values()}
+    signatures = (element.main for element in first.values() if element.kind == "method_signature")
+    return any(read_name(node) in names and _CATCH_ALL_TYPE.search(read_overload(node)) for node in signatures)

@@ -42,18 +42,25 @@ MERGED_BY_CHILD = DECLARATIONS | parse_kinds("""
     attribute_item annotation assignment expression_statement document stream block_node pair block_mapping_pair
     program object literal_element type_annotation function_body variable_declaration annotation_argument_list
     return_statement parenthesized_expression jsx_element element method_definition
+    public_field_definition field_definition class_heritage
 """)
 
 # These are evaluated where they stand, so one that mentions another has to follow it.
 VALUE_DECLARATIONS = parse_kinds("""
     expression_statement lexical_declaration variable_declaration field_declaration public_field_definition
-    property_declaration const_item static_item var_declaration const_declaration declaration
+    property_declaration const_item static_item var_declaration const_declaration declaration field_definition
+    assignment
 """)
 
 # Their place matters even in a list that is otherwise order-free.
-SPREADS = parse_kinds("jsx_expression rest_pattern base_field_initializer")
+SPREADS = parse_kinds("jsx_expression rest_pattern base_field_initializer remaining_field_pattern")
 
-ENUM_MEMBERS = parse_kinds("enumerator enum_assignment enum_variant enum_member_declaration enum_case")
+# These run where they stand, for their effects.
+INITIALIZERS = parse_kinds("static_initializer class_static_block anonymous_initializer block")
+
+ENUM_BODIES = parse_kinds("""
+    enumerator_list enum_body enum_variant_list enum_member_declaration_list enum_declaration_list enum_class_body
+""")
 
 OVERLOADABLE = parse_kinds("""
     method_declaration constructor_declaration function_definition function_declaration method_signature

@@ -30,7 +30,9 @@ _TOML_TABLES_OF_SETS = (b"project.optional-dependencies", b"dependency-groups")
 
 
 def _choose_for_body(node: MergeNode) -> ListRule:
-    return _DECLARATIONS if node.parent and node.parent.kind in {"class_definition", "class", "module"} else _STATEMENTS
+    owner = node.parent or node
+    has_members = owner.kind in {"class_definition", "class", "module", "internal_module"}
+    return _DECLARATIONS if has_members or owner.read_field("condition").endswith(b"TYPE_CHECKING") else _STATEMENTS
 
 
 def _choose_for_conditional(node: MergeNode) -> ListRule | None:
@@ -74,10 +76,11 @@ _Table = dict[ListRule | Callable[[MergeNode], ListRule | None], str]
 _SCRIPT: _Table = {
     _DECLARATIONS: "program",
     _MEMBERS: "class_body object_type interface_body jsx_opening_element jsx_self_closing_element",
-    _COMMA_SET: "object_pattern named_imports export_clause enum_body",
+    _COMMA_SET: "object_pattern named_imports export_clause enum_body implements_clause extends_type_clause",
     _ALTERNATIVES: "union_type",
     _choose_for_literal: "object",
-    _STATEMENTS: "statement_block switch_body",
+    _choose_for_body: "statement_block",
+    _STATEMENTS: "switch_body",
     _COMMA_LIST: "arguments formal_parameters array",
 }
 _C: _Table = {
@@ -100,8 +103,8 @@ _TABLES: dict[str, _Table] = {
         _COMMA_SET: "import_from_statement set",
         ListRule("keywords", b","): "argument_list",
         _choose_for_literal: "dictionary",
-        _choose_for_python_list: "list",
-        _COMMA_LIST: "parameters tuple",
+        _choose_for_python_list: "list tuple",
+        _COMMA_LIST: "parameters",
     },
     "java": {
         _DECLARATIONS: "program",
@@ -123,7 +126,8 @@ _TABLES: dict[str, _Table] = {
     },
     "rust": {
         _DECLARATIONS: "source_file declaration_list",
-        _COMMA_SET: "use_list field_declaration_list enum_variant_list field_initializer_list where_clause",
+        _COMMA_SET: "use_list field_declaration_list enum_variant_list field_initializer_list where_clause "
+        "struct_pattern",
         ListRule("set", b"+"): "trait_bounds",
         _choose_for_token_tree: "token_tree",
         _STATEMENTS: "block match_block",
@@ -138,6 +142,8 @@ _TABLES: dict[str, _Table] = {
     "php": {
         _DECLARATIONS: "program",
         _MEMBERS: "declaration_list enum_declaration_list",
+        _COMMA_SET: "class_interface_clause",
+        _choose_for_literal: "array_creation_expression",
         _STATEMENTS: "compound_statement",
         _COMMA_LIST: "arguments formal_parameters",
     },
@@ -152,6 +158,7 @@ _TABLES: dict[str, _Table] = {
     "ruby": {
         _DECLARATIONS: "program",
         _choose_for_body: "body_statement",
+        _choose_for_literal: "hash",
         _COMMA_LIST: "method_parameters argument_list array",
     },
     "json": {_COMMA_SET: "object", _COMMA_LIST: "array"},
@@ -161,7 +168,11 @@ _TABLES: dict[str, _Table] = {
         _STATEMENTS: "block_sequence",
         _COMMA_LIST: "flow_sequence",
     },
-    "toml": {_MEMBERS: "document table", _COMMA_SET: "inline_table", _choose_for_toml_array: "array"},
+    "toml": {
+        _MEMBERS: "document table table_array_element",
+        _COMMA_SET: "inline_table",
+        _choose_for_toml_array: "array",
+    },
     "html": {_MEMBERS: "start_tag self_closing_tag", _STATEMENTS: "document element"},
     "css": {_STATEMENTS: "stylesheet block"},
     "shell": {_STATEMENTS: "program compound_statement do_group"},

@@ -9,7 +9,7 @@ from cortex.merge.tokens import count_tokens, measure_overlap, measure_similarit
 from cortex.merge.tree.elements import ElementList, ListElement
 from cortex.merge.tree.kinds import MATCHED_EXACTLY, SCRIPT_LANGUAGES, parse_kinds
 from cortex.merge.tree.list_rules import ListRule
-from cortex.merge.tree.names import read_name, read_overload
+from cortex.merge.tree.names import read_name, read_overload, read_scalar, unwrap_declaration
 from cortex.merge.tree.nodes import MergeNode
 from cortex.merge.versions import Three
 
@@ -95,7 +95,9 @@ def _key_element(element: ListElement) -> ElementKey:
 
 def _categorize(node: MergeNode) -> str:
     """Kinds that share a namespace get one category."""
-    kind = node.kind
+    inner = unwrap_declaration(node).kind
+    is_exported = inner in {"function_declaration", "class_declaration"} and not node.find_child("default")
+    kind = inner if is_exported else node.kind
     if kind in {"function_definition", "class_definition", "decorated_definition"}:
         return "definition"
     if kind.endswith("field_definition") or (kind.endswith("declaration") and node.language in _CLASS_LANGUAGES):
@@ -111,6 +113,9 @@ def _adopt_keys(side: KeyedElements, base_keys: dict[ElementKey, ElementKey], ot
 
 
 def _may_match(old: ListElement, new: ListElement) -> bool:
+    values = {read_scalar(old.main), read_scalar(new.main)} - {None}
+    if len(values) > 1 and read_name(old.main) != read_name(new.main):
+        return False  # Another key with another value: only the punctuation is similar.
     return old.kind == new.kind and old.kind not in MATCHED_EXACTLY and not old.main.is_comment
 
 

@@ -11,6 +11,7 @@ from cortex.merge.tree.elements import ElementList, ListElement, read_structure,
 from cortex.merge.tree.kinds import MERGED_BY_CHILD
 from cortex.merge.tree.layout import merge_layout
 from cortex.merge.tree.list_rules import ListRule, find_list_rule
+from cortex.merge.tree.names import read_scalar, unwrap_declaration
 from cortex.merge.tree.nodes import MergeNode
 from cortex.merge.tree.ordered_lists import merge_ordered
 from cortex.merge.tree.unordered_lists import merge_unordered
@@ -66,12 +67,13 @@ class TreeMerger:
         return self._merge_fixed_shape(nodes, in_statement=in_statement)
 
     def _merge_decorated(self, nodes: Three[MergeNode]) -> bytes:
-        """The only change of kind that merges: a Python definition got its first decorator or lost its last."""
-        is_same_kind = nodes.map(lambda node: (node.find_field("definition") or node).kind).are_equal()
-        merged = merge_lines(nodes.map(lambda node: node.text)) if is_same_kind else None
-        if merged is None:
+        """The only change of kind that merges: a declaration got or lost `export` or its only decorators."""
+        inner = nodes.map(unwrap_declaration)
+        prefix = nodes.map(lambda node: node.source[node.start : unwrap_declaration(node).start]).merge_trivially()
+        ends_alike = all(outer.end == node.end for outer, node in zip(nodes, inner, strict=True))
+        if prefix is None or not ends_alike or not inner.map(lambda node: node.kind).are_equal():
             raise refuse_node(nodes.base)
-        return merged
+        return prefix + self.merge_nodes(inner)
 
     def _merge_list(self, nodes: Three[MergeNode], rule: ListRule, *, in_statement: bool) -> bytes:
         if rule.mode != "ordered":
@@ -87,7 +89,7 @@ class TreeMerger:
 
     def _merge_fixed_shape(self, nodes: Three[MergeNode], *, in_statement: bool) -> bytes:
         """A declaration is tried by child and then by lines, anything else by lines and then by child."""
-        in_statement = in_statement or nodes.base.kind not in MERGED_BY_CHILD
+        in_statement = in_statement or not _has_independent_children(nodes)
         if in_statement and (merged := self._merge_by_lines(nodes)) is not None:
             return merged
         try:
@@ -157,6 +159,18 @@ class SettlingMerger(TreeMerger):
         texts = nodes.map(lambda node: node.text)
         # If the lines merge cleanly, they do not show the conflict: then it is the whole node.
         return settle_lines(texts, winner) if merge_lines(texts) is None else texts.get(winner)
+
+
+def _has_independent_children(nodes: Three[MergeNode]) -> bool:
+    base = nodes.base
+    if base.language == "python" and base.kind == "attribute":  # `a.b`, where other grammars mean an annotation.
+        return False
+    if base.kind == "arrow_function":
+        return base.find_child("statement_block") is not None
+    # Nothing tells a renamed key from another key with the same plain value.
+    if read_scalar(base) and not nodes.map(lambda node: node.children[0].text.strip(b"\"'")).are_equal():
+        return False
+    return base.kind in MERGED_BY_CHILD
 
 
 def _has_matchable_children(nodes: Three[MergeNode]) -> bool:

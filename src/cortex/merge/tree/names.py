@@ -25,27 +25,54 @@ def read_name(node: MergeNode | None) -> bytes | None:
     """None for a node that is recognised by its text."""
     if node is None or node.is_comment:
         return None
+    if node.kind == "string":
+        return _name_requirement(node)
     reader = _READERS.get(node.kind, _name_by_field) if node.children else _name_by_field
-    return reader(node)
+    name = reader(node)
+    return None if name == b"_" and node.language in {"go", "rust"} else name
+
+
+def unwrap_declaration(node: MergeNode) -> MergeNode:
+    """The declaration without its decorators or `export`."""
+    is_wrapper = node.kind in {"decorated_definition", "export_statement"}
+    return (node.find_field("definition", "declaration") if is_wrapper else None) or node
+
+
+def read_scalar(entry: MergeNode) -> bytes | None:
+    """The value of a key or a Python assignment, if it is as plain as a number or a string."""
+    if entry.kind not in kinds.KEYED_ENTRIES and entry.kind != "assignment":
+        return None
+    value = next(child for child in reversed(entry.children) if not child.is_comment)
+    return None if value.kind == "block_node" or re.search(rb"[\n(\[{]", value.text) else value.text
 
 
 def read_overload(node: MergeNode) -> bytes:
     """The parameter types that tell overloads apart, in the languages that have them."""
-    is_overloadable = node.language in kinds.LANGUAGES_WITH_OVERLOADS and node.kind in kinds.OVERLOADABLE
-    return b"(" + _read_parameter_types(node) + b")" if is_overloadable else b""
+    if node.kind == "template_declaration":
+        return read_overload(node.children[-1]) + strip_layout(node.read_field("parameters"))
+    if node.language in kinds.SCRIPT_LANGUAGES and node.kind == "function_declaration":
+        return b""  # Overloaded signatures share one implementation.
+    is_constructor = node.kind == "declaration" and not node.find_field("type")
+    if node.language not in kinds.LANGUAGES_WITH_OVERLOADS or not (node.kind in kinds.OVERLOADABLE or is_constructor):
+        return b""
+    if node.language == "java" and node.kind == "field_declaration":
+        return b""  # A method may have the name of a field.
+    return b"(" + _read_parameter_types(node) + b")"
 
 
 def _read_parameter_types(node: MergeNode) -> bytes:
     if parameters := node.find_field("parameters") or node.find_child("function_value_parameters"):
-        return b",".join(strip_layout(_read_type(child)) for child in parameters.children if child.is_code)
-    declarator = node.find_field("declarator")
+        types = [strip_layout(_read_type(child)) for child in parameters.children if child.is_code]
+        return b",".join(types + [child.text for child in node.children if child.kind == "type_qualifier"])
+    declarator = node.find_field("declarator") or node.find_child("function_declarator")
     return _read_parameter_types(declarator) if declarator else b""
 
 
 def _read_type(parameter: MergeNode) -> bytes:
     if parameter.language == "kotlin":  # Its grammar has no fields here, and default values are siblings.
         return parameter.text.partition(b":")[2]
-    return parameter.read_field("type") or parameter.text
+    pointers = re.sub(rb"[^*&]", b"", parameter.read_field("declarator")) if parameter.language == "cpp" else b""
+    return parameter.read_field("type") + pointers or parameter.text
 
 
 def _name_by_field(node: MergeNode) -> bytes | None:
@@ -79,6 +106,23 @@ def _name_import(node: MergeNode) -> bytes | None:
     if node.kind == "import_spec":
         return strip_layout(node.text)
     return b"import (" if node.find_child("import_spec_list") else None
+
+
+def _name_function(node: MergeNode) -> bytes | None:
+    """A Kotlin extension and a Ruby class method are named with their receiver."""
+    name, dot = node.find_field("name"), node.find_child(".")
+    if name and dot:
+        return node.children[node.children.index(dot) - 1].text + b"." + name.text
+    return _name_by_field(node)
+
+
+def _name_requirement(string: MergeNode) -> bytes | None:
+    """A dependency in pyproject.toml is named by its package and its environment marker."""
+    pair = string.parent and string.parent.parent
+    if string.language != "toml" or not pair or pair.children[0].text in {b"keywords", b"classifiers", b"dynamic"}:
+        return None
+    requirement = re.fullmatch(rb".([\w.-]+(?:\[.*?\])?)[^;]*(;.*)?.", string.text)
+    return b"".join(requirement.groups(b"")).lower() if requirement else None
 
 
 def _name_export(node: MergeNode) -> bytes | None:
@@ -120,6 +164,11 @@ _READERS: dict[str, Callable[[MergeNode], bytes | None]] = {
     **dict.fromkeys(kinds.IMPORTS, _name_import),
     **dict.fromkeys(kinds.KEYED_ENTRIES, _name_entry),
     **dict.fromkeys(("attribute", "jsx_attribute"), lambda node: node.children[0].text),
+    **dict.fromkeys(("function_declaration", "singleton_method"), _name_function),
+    **dict.fromkeys(("reference_declarator", "template_declaration"), lambda node: read_name(node.children[-1])),
+    "array_element_initializer": lambda node: _name_entry(node) if node.find_child("=>") else None,
+    "assignment": lambda node: node.children[0].text if node.children[0].kind == "constant" else None,
+    **dict.fromkeys(("qualified_identifier", "template_function"), lambda node: node.text),
     "decorated_definition": lambda node: read_name(node.find_field("definition")),
     "export_statement": _name_export,
     "expression_statement": _name_assignment,

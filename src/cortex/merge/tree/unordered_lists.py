@@ -1,6 +1,7 @@
 """Merging a list whose order does not matter, such as imports, members or keys."""
 
 from collections.abc import Iterator
+from itertools import pairwise
 
 from cortex.merge.deadline import check_deadline
 from cortex.merge.results import Side
@@ -8,16 +9,18 @@ from cortex.merge.tokens import quote_code, strip_layout
 from cortex.merge.tree.context import MergeContext
 from cortex.merge.tree.elements import ElementList, ListElement
 from cortex.merge.tree.insertions import can_insert_both, order_insertions
-from cortex.merge.tree.kinds import IMPORTS, SCRIPT_LANGUAGES
+from cortex.merge.tree.kinds import ENUM_BODIES, IMPORTS, SCRIPT_LANGUAGES
 from cortex.merge.tree.layout import MergedElement, copy_element, join_elements, merge_gaps, merge_layout
 from cortex.merge.tree.list_rules import ListRule
 from cortex.merge.tree.matching import ElementKey, KeyedElements, group_by_predecessor, match_elements
 from cortex.merge.tree.names import read_name
+from cortex.merge.tree.unions import unite_sets
 from cortex.merge.versions import Three, Unmergeable, VersionName
 
 
 def merge_unordered(context: MergeContext, lists: Three[ElementList], rule: ListRule) -> bytes:
     keyed = match_elements(lists, rule)
+    _check_sections(keyed)
     merged = {
         key: element
         for key in keyed.base | keyed.ours | keyed.theirs
@@ -27,7 +30,9 @@ def merge_unordered(context: MergeContext, lists: Three[ElementList], rule: List
     layout_side = _find_layout_side(keyed)
     if layout_side and rule.separator:
         merged |= {key: merged[key]._replace(gap=None) for key in merged.keys() - keyed.get(layout_side).keys()}
-    order = _order_keys(context, keyed, set(merged), rule)
+    order = list(_order_keys(context, keyed, set(merged), rule))
+    if lists.base.node.parent is None:
+        _close_import_gaps(order, keyed, merged)
     return join_elements([merged[key] for key in order], lists, rule.separator, layout_side)
 
 
@@ -48,11 +53,50 @@ def _combine(
             _check_deletion(base, survivor, lists, "theirs" if ours else "ours")
             return None
         if ours and theirs and ours.read_content() != theirs.read_content():
-            raise Unmergeable("both_added", f"both sides added {_quote_element(ours)}, differently")
+            return MergedElement(_unite_imports(ours, theirs), gap)
         return MergedElement(survivor.text, gap, survivor.remark)
     except Unmergeable as refusal:
         winner = versions.get(context.settle(refusal, versions.map(lambda element: [element] if element else [])))
         return copy_element(winner) if winner else None
+
+
+def _unite_imports(ours: ListElement, theirs: ListElement) -> bytes:
+    """Of two different new elements with one key, only imports from the same source can be joined."""
+    are_plain_imports = ours.kind in IMPORTS and len(ours.nodes) == len(theirs.nodes) == 1
+    if are_plain_imports and (united := unite_sets(ours.main, theirs.main)):
+        return united
+    raise Unmergeable("both_added", f"both sides added {_quote_element(ours)}, differently")
+
+
+def _close_import_gaps(
+    order: list[ElementKey], keyed: Three[KeyedElements], merged: dict[ElementKey, MergedElement]
+) -> None:
+    """An import that began its file follows another import without the blank lines that are usual between code."""
+    imports = {key for key, each in (keyed.ours | keyed.theirs).items() if each.kind in IMPORTS}
+    for previous, key in pairwise(order):
+        if merged[key].gap is None and {previous, key} <= imports:
+            merged[key] = merged[key]._replace(gap=b"\n")
+
+
+def _check_sections(keyed: Three[KeyedElements]) -> None:
+    """A new member follows its predecessor, and must not follow it from `public` to `private`."""
+    base, ours, theirs = keyed.map(_map_sections)
+    for mover, inserter in ((ours, theirs), (theirs, ours)):
+        for previous, key in pairwise(inserter):
+            is_moved = previous in mover and base.get(previous) == inserter[previous] != mover[previous]
+            if is_moved and key not in base and key not in mover:
+                raise Unmergeable(
+                    "order", "one side changed the visibility of the place where the other added a member"
+                )
+
+
+def _map_sections(elements: KeyedElements) -> dict[ElementKey, bytes]:
+    sections, section = {}, b""
+    for key, element in elements.items():
+        if element.main.language in {"cpp", "ruby"} and element.main.text in {b"public", b"protected", b"private"}:
+            section = element.main.text
+        sections[key] = section
+    return sections
 
 
 def _quote_element(element: ListElement) -> str:
@@ -134,7 +178,8 @@ def _order_keys(
 def _choose_order(keyed: Three[KeyedElements], rule: ListRule) -> KeyedElements:
     common = keyed.base.keys() & keyed.ours.keys() & keyed.theirs.keys()
     orders = keyed.map(lambda version: [key for key in version if key in common])
-    if orders.merge_trivially() is None and rule.mode not in {"set", "modifiers"}:
+    is_enum = any(each.main.parent and each.main.parent.kind in ENUM_BODIES for each in keyed.base.values())
+    if orders.merge_trivially() is None and (is_enum or rule.mode not in {"set", "modifiers"}):
         raise Unmergeable("order", "both sides reordered the same list")
     return keyed.theirs if orders.ours == orders.base != orders.theirs else keyed.ours
 
@@ -147,6 +192,10 @@ def _find_layout_side(keyed: Three[KeyedElements]) -> Side | None:
 
 
 def _is_laid_out_anew(base: KeyedElements, side: KeyedElements) -> bool:
+    if len(base) == 1:  # No gaps to compare, but the element may have got a line of its own.
+        return any(
+            base[key].main.line_prefix.strip() and side[key].main.line_prefix.isspace() for key in base if key in side
+        )
     gaps = [(base[key].gap, side[key].gap) for key in base if key in side]
     changed = [old != new for old, new in gaps if old is not None and new is not None and old.split() == new.split()]
     return 2 * sum(changed) > len(changed)

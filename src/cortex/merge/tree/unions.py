@@ -1,0 +1,48 @@
+"""Uniting two lists that the base lacks and both sides added, such as `throws` or the names of a new import."""
+
+from cortex.merge.tokens import strip_layout
+from cortex.merge.tree.elements import split_list
+from cortex.merge.tree.layout import copy_element, join_elements
+from cortex.merge.tree.list_rules import ListRule, find_list_rule
+from cortex.merge.tree.matching import key_elements
+from cortex.merge.tree.nodes import MergeNode
+from cortex.merge.versions import Three
+
+# These have nothing to merge but the one list inside them.
+_WRAPPERS = ("super_interfaces", "import_statement", "import_clause", "use_declaration", "scoped_use_list")
+
+
+def unite_sets(ours: MergeNode, theirs: MergeNode) -> bytes | None:
+    """Ours, extended by the elements that only theirs has. None if they are not sets, or disagree on an element."""
+    if ours.kind != theirs.kind:
+        return None
+    if ours.kind in _WRAPPERS:
+        return _unite_inner_sets(ours, theirs)
+    rule = find_list_rule(ours)
+    if rule and rule == find_list_rule(theirs) and rule.mode in {"set", "modifiers"}:
+        return _unite_elements(ours, theirs, rule)
+    return None
+
+
+def _unite_inner_sets(ours: MergeNode, theirs: MergeNode) -> bytes | None:
+    pairs = zip(ours.children, theirs.children, strict=False)
+    differing = [(first, second) for first, second in pairs if strip_layout(first.text) != strip_layout(second.text)]
+    if len(ours.children) != len(theirs.children) or len(differing) != 1:
+        return None
+    inner, other = differing[0]
+    united = unite_sets(inner, other)
+    return united and ours.source[ours.start : inner.start] + united + ours.source[inner.end : ours.end]
+
+
+def _unite_elements(ours: MergeNode, theirs: MergeNode, rule: ListRule) -> bytes | None:
+    ours_list = split_list(ours, rule)
+    first, second = key_elements([ours_list, split_list(theirs, rule)], rule)
+    united = (first | second | first).values()
+    is_annotated = any(each.kind.endswith("annotation") or each.remark or each.nodes[0].is_comment for each in united)
+    disagree = any(first[key].read_content() != second[key].read_content() for key in first.keys() & second.keys())
+    if is_annotated or disagree or not first:
+        return None
+    gap = None if rule.separator else b" "
+    additions = [copy_element(element)._replace(gap=gap) for key, element in second.items() if key not in first]
+    elements = [*map(copy_element, first.values()), *additions]
+    return join_elements(elements, Three(ours_list, ours_list, ours_list), rule.separator)
