@@ -45,6 +45,7 @@ class Anchor(Struct, frozen=True, kw_only=True):
     moved_from: str | None = None
     diff: str | None = None
     reason: str | None = None
+    workspace: str | None = None
     tree: str | None = None
 
     @property

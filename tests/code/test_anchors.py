@@ -100,6 +100,19 @@ def test_a_deleted_method_does_not_jump_to_a_similar_class(shop: Repository, mem
     assert "gone from cart.py:Cart.total" == describe(memory, fact)
 
 
+@pytest.mark.parametrize("git", [True, False])
+def test_code_that_was_never_committed_has_its_difference(
+    shop: Repository, memory: SyncCortex, monkeypatch: pytest.MonkeyPatch, git: bool
+) -> None:
+    draft = Repository(shop.root.with_name("draft"), shop.home, git=git).write({"a.py": CHARGE})
+    monkeypatch.chdir(draft.root)
+    fact = memory.store("Payments are retried", at=["a.py:charge"]).id
+
+    draft.write({"a.py": CHANGED.replace("def charge", "def bill")})
+
+    assert "retries=5" in str(memory.show(fact).anchors[0].diff)
+
+
 def test_files_and_other_languages_are_followed(shop: Repository, memory: SyncCortex) -> None:
     go = "package a\n\nfunc (c *Cart) Sum(n int) int {\n\treturn c.net*n + c.shipping(1)\n}\n"
     shop.write({"a.go": go, "notes.txt": "one\ntwo\n"}).commit()
@@ -272,6 +285,8 @@ def test_a_node_checks_the_tree_of_a_command_beside_it_and_else_the_main_one(sho
         other.write({"billing.py": CHANGED})
 
         assert "stale at" in other.run_cli("search", "payments").stdout
-        assert "fresh" == remote.search("payments")[0].fact.anchors[0].state
+        assert {"fresh"} == {remote.search("payments")[0].fact.anchors[0].state for _ in range(3)}
+        shop.write({"billing.py": CHANGED})
+        assert "stale" == remote.search("payments")[0].fact.anchors[0].state
         assert "add_tax" == remote.store("Tax doubles", at=["cart.py:add_tax"]).anchors[0].name
         assert [remote.record_episode("Retry").id] == [episode.id for episode in remote.list_episodes()]

@@ -49,7 +49,9 @@ class AnchorChecker:
                 return CheckedAnchor(record, leave_unchecked(record, error.message))
         anchor, placed = memo[record]
         renewed = self._reader.cite(placed, inferred=record.inferred) if placed else None
-        return CheckedAnchor(record, replace(anchor, tree=tree.name), renewed)
+        return CheckedAnchor(
+            record, replace(anchor, workspace=self._reader.workspace.record.name, tree=tree.name), renewed
+        )
 
     def _follow(self, record: AnchorRecord) -> tuple[Anchor, PlacedUnit | None]:
         reader = self._reader
