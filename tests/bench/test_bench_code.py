@@ -7,10 +7,12 @@ from pathlib import Path
 import pytest
 
 from cortex.bench import suites
+from cortex.bench.code import answers, fixture
 from cortex.bench.code.call_cases import build_tree
 from cortex.bench.code.project import generate_project
 from cortex.bench.figures import Benchmark
 from cortex.bench.steps import Options
+from cortex.bench.task import Task
 from cortex.code.resolve.resolver import Resolver
 from cortex.errors import Invalid
 from repositories import Repository
@@ -44,7 +46,17 @@ def test_a_generated_project_repeats_parses_and_imports_its_own_files() -> None:
     assert {".py", ".ts"} == {Path(path).suffix for path in imported}
 
 
+def test_answers_are_measured_through_a_worker(tmp_path: Path) -> None:
+    task = Task(probe="code answers", folder=str(tmp_path), quick=True, size=6)
+    fixture.prepare(task)
+
+    samples = {figure.name: figure.samples for figure in answers.probe(task)}
+
+    assert 4 == samples["6 files, callers, warm: p50"] == samples["6 files, edit to answer: p50"]
+
+
 @on_linux
+@pytest.mark.soak
 def test_a_repository_is_measured_on_a_clone_and_stays_as_it_is(repository: Repository) -> None:
     repository.write({"pay.py": "def charge():\n    return 1\n", "tax.go": "package tax\n\nfunc Add() {}\n"}).commit()
     before = {path: path.read_bytes() for path in repository.root.rglob("*") if path.is_file()}

@@ -268,7 +268,7 @@ def _code(options: Options) -> list[Step]:
     for size in sizes:
         probes = {"making the project": "code project", "answers": "code answers"}
         if size == sizes[0]:
-            probes |= {"memory of all processes": "code footprint"}
+            probes |= {"memory of all processes": "code footprint", "versions and sessions": "code teamwork"}
         label = Path(repository).name or f"{size:,} files"
         found += [
             Step(name=f"{label}, {name}", probe=probe, size=size, mode=repository, seconds=BENCH_CODE_SECONDS)

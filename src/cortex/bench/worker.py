@@ -70,6 +70,7 @@ _PROBES = MappingProxyType(
         "code answers": ("cortex.bench.code.answers", "probe"),
         "code growth": ("cortex.bench.code.answers", "compare_sizes"),
         "code footprint": ("cortex.bench.code.footprint", "probe"),
+        "code teamwork": ("cortex.bench.code.teamwork", "probe"),
         "code accuracy": ("cortex.bench.code.accuracy", "probe"),
         "trust": ("cortex.bench.votes.simulation_suite", "probe"),
         "plot trust": ("cortex.bench.votes.plots", "probe"),

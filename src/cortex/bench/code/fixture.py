@@ -69,10 +69,10 @@ class ScratchClone(NamedTuple):
         run_git(self.root, "worktree", "add", "-q", "-b", f"benchmark-{name}", str(folder))
         return folder
 
-    def measure_disk_mb(self) -> float:
+    def measure_disk_mb(self, pattern: str = "*") -> float:
         """Stop the worker, which folds SQLite's logs into their files, and add up the files of code memory."""
         self.memory.code_stop()
-        return sum(path.stat().st_size for path in (self.home / "code").rglob("*") if path.is_file()) / 1e6
+        return sum(path.stat().st_size for path in (self.home / "code").rglob(pattern) if path.is_file()) / 1e6
 
 
 def prepare(task: Task) -> list[Figure]:
