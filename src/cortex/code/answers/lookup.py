@@ -88,9 +88,12 @@ def _find_anywhere(inquiry: Inquiry, name: str) -> list[UnitId]:
 
 def _find_in_files(inquiry: Inquiry, name: str) -> list[UnitId] | None:
     """The units for `path:name` or `path:line`; None if the name does not begin with a path."""
-    separator = _AFTER_PATH.search(name, 2 if re.match(r"\w:[\\/]", name) else 1)
-    if separator is None or name in inquiry.view.files:
+    view, whole = inquiry.view, name.removeprefix("./")
+    separators = list(_AFTER_PATH.finditer(name, 2 if re.match(r"\w:[\\/]", name) else 1))
+    if not separators or whole in view.files or view.has_folder(whole):
         return None
+    # A path may hold a separator itself, as in `C#/Cart.cs:total`.
+    separator = next((one for one in separators if name[: one.start()] in view.files), separators[0])
     path, rest = name[: separator.start()], name[separator.end() :]
     is_qualifier = separator[0] != ":" and not re.search(r"[./]", path)
     paths = [] if is_qualifier else _find_files(inquiry, path)
