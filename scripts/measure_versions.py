@@ -23,7 +23,7 @@ FORKS = 2_000
 
 
 def run_git(*words: str | Path) -> None:
-    subprocess.run(["git", *words], check=True, capture_output=True)  # noqa: S603, S607
+    subprocess.run(["git", *words], check=True, capture_output=True)
 
 
 def print_times(label: str, seconds: list[float]) -> None:
@@ -33,7 +33,7 @@ def print_times(label: str, seconds: list[float]) -> None:
 
 def edit_worktree(workspace: Workspace, root: Path) -> list[float]:
     """Each edit replaces 5 lines with 15 from another file. Returns how long keeping each took."""
-    rng, tree = random.Random(root.name), workspace.tree(start=root)  # noqa: S311
+    rng, tree = random.Random(root.name), workspace.tree(start=root)
     assert isinstance(tree, DiskTree)
     workspace.refresh(tree)
     row = recording.record_tree(workspace.store, tree)

@@ -20,7 +20,7 @@ WORK_FILE_NAME = "work.db"
 APPLICATION_ID = 0x43747857  # "CtxW"
 
 _CACHE_KIB = 512
-_LOG_PAGES = 100
+_LOG_PAGES = 400
 _DIFFERENCE_SHARE_MAX = 0.3
 _COLUMNS = [name for name in WorkspaceRecord.__struct_fields__ if name != "id"]
 _RESTORE_HINT = "restore a backup with `cortex restore FROM`"
