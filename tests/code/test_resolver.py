@@ -195,3 +195,25 @@ def test_a_syntax_error_leaves_the_units_around_it() -> None:
 
     assert {"before", "after"} <= {unit.name for unit in parsed.units}
     assert parsed.error_lines
+
+
+def test_two_syntax_errors_in_a_function_leave_the_statement_after_it() -> None:
+    project = Project("def work(): pass\ndef broken():\n  x = = 1\n  y = (1,\nwork()\n")
+
+    assert ["m certain call"] == project.callers("m.work")
+
+
+@pytest.mark.parametrize("bases", ["Mixin", "Mixin, View"])
+def test_a_mixin_with_many_subclasses_is_reached_through_their_other_bases(bases: str) -> None:
+    source = "class View:\n def run(self): self.draw()\n def draw(self): pass\nclass Mixin:\n def draw(self): pass\n"
+    source += "".join(f"class Page{number}({bases}): pass\n" for number in range(40))
+
+    project = Project(source + "class Last(Mixin, View): pass")
+
+    assert ["m.View.run possible dispatch"] == project.callers("m.Mixin.draw")
+
+
+def test_a_root_that_is_a_package_may_be_imported_by_any_name() -> None:
+    project = Project("def work(): pass", {"__init__.py": "", "user.py": "from shop.m import work\nwork()"})
+
+    assert ["user possible call"] == project.callers("m.work")

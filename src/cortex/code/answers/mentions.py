@@ -38,8 +38,8 @@ def find_code_mentions(inquiry: Inquiry, unit: UnitId) -> Iterator[str]:
     # A function may replace itself with one that it defines, so the uses of the outer one explain nothing.
     namesakes = [one for one in inquiry.find_named(definition.name) if one != UnitId(unit.path, definition.parent or 0)]
     for path in inquiry.until_deadline(sorted(filter(inquiry.has_edges, _list_files_with_terms(inquiry, spellings)))):
-        units = inquiry.view.units(path)
         for number, line in _find_lines(inquiry, path, spellings):
+            units = inquiry.view.units(path)
             is_own = path == unit.path and definition.line <= number <= definition.end_line
             is_definition = any(one.name == definition.name and one.name_line == number for one in units)
             is_prose = _COMMENT.match(line) or any(line.strip(" \t\"'") in one.docstring for one in units)
@@ -72,9 +72,13 @@ def _list_files_with_terms(inquiry: Inquiry, names: list[str]) -> set[str]:
 
 def _find_lines(inquiry: Inquiry, path: str, names: list[str]) -> Iterator[tuple[int, str]]:
     text = decode_source(inquiry.view.read_file(path) or b"")
-    if any(name in text for name in names):
-        word = re.compile(rf"(?<!\w)({'|'.join(map(re.escape, names))})(?!\w)")
-        yield from ((number, line) for number, line in enumerate(text.split("\n"), 1) if word.search(line))
+    # The pattern starts with the name, which the search can skip to, and only then looks behind it.
+    word = re.compile("|".join(rf"{name}(?<!\w{name})(?!\w).*" for name in map(re.escape, names)))
+    number, start = 1, 0
+    for match in word.finditer(text):
+        number += text.count("\n", start, match.start())
+        start = text.rfind("\n", 0, match.start()) + 1
+        yield number, text[start : match.end()]
 
 
 def _uses_any(inquiry: Inquiry, units: list[UnitId], path: str, line: int) -> bool:

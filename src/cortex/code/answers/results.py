@@ -240,6 +240,11 @@ class CodeGraph(CodeAnswer, frozen=True, kw_only=True):
     text: str | None = None
     calls: dict[str, list[str]] | None = None
 
+    @property
+    def exit_code(self) -> int:
+        """Bare calls have no field that says they are partial, so the command ends as one whose time ran out."""
+        return 3 if self.partial and self.calls is not None else 0
+
 
 class CodeMap(CodeAnswer, frozen=True, kw_only=True):
     """An overview within a token budget, which names its tree itself. `text` is empty if the tree has no code."""

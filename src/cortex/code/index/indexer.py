@@ -20,7 +20,7 @@ from cortex.errors import NotFound, TooLarge
 from cortex.progress import Progress
 from cortex.syntax.detection import detect_language, needs_head
 
-_COMMIT_SECONDS = 0.5
+_COMMIT_SECONDS = 0.25
 _QUEUED_FILES_MAX = 64
 _QUEUED_BYTES_MAX = 2 << 20
 # From this many files on, a second parser process is worth its start.
@@ -102,7 +102,8 @@ class BlobIndexer:
         self, missing: Mapping[BlobKey, str], read: Callable[[str], bytes], deadline: float | None
     ) -> Generator[tuple[BlobKey, DerivedBlob], None, None]:
         queue: deque[_QueuedFile] = deque()
-        threads = ThreadPoolExecutor(PARSERS_MAX if len(missing) >= _PARALLEL_FILES_MIN else 1, "cortex-parse")
+        # The extra thread keeps the parsers busy while another waits for its turn with a larger file.
+        threads = ThreadPoolExecutor(PARSERS_MAX + 1 if len(missing) >= _PARALLEL_FILES_MIN else 1, "cortex-parse")
         try:
             for key, path, content in _read_all(missing, read):
                 future = self._unfinished.pop(key, None) or threads.submit(self._derive, path, content)

@@ -11,6 +11,9 @@ from cortex.code.index.derive import derive_blob
 from cortex.code.index.frames import READY, read_frame, write_frame
 from cortex.code.index.process_limits import limit_memory, limit_time
 from cortex.errors import ParseError
+from cortex.system import process_memory
+
+_TRIM_AFTER_BYTES = 48 << 10
 
 
 def serve(seconds_max: float, bytes_max: int) -> None:
@@ -26,6 +29,8 @@ def serve(seconds_max: float, bytes_max: int) -> None:
         limit_time(seconds_max)
         derived = _derive_or_quarantine(content, language)
         limit_time(0)
+        if len(content) > _TRIM_AFTER_BYTES:  # before the answer, upon which the parent measures this process
+            process_memory.trim()
         write_frame(answers, msgspec.msgpack.encode(derived))
         gc.collect(0)
 

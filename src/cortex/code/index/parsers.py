@@ -7,7 +7,7 @@ import sys
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from pathlib import Path
 
 import msgspec
@@ -23,8 +23,9 @@ FILE_SECONDS_MAX = 8.0
 PARSER_BYTES_MAX = 256 << 20
 IDLE_SECONDS_MAX = 300
 
-# A syntax tree takes up to a hundred times the bytes of its source, and a process does not give them back. So large
-# files are parsed alone, and a process that has grown is replaced.
+# A syntax tree takes up to a hundred times the bytes of its source. So large files are parsed alone and medium ones only
+# beside small ones, and a process that could not give the memory back is replaced.
+_MEDIUM_FILE_BYTES = 100 << 10
 _LARGE_FILE_BYTES = 256 << 10
 _BUSY_PARSER_MB_MAX = 44
 _IDLE_PARSER_MB_MAX = 34
@@ -79,13 +80,14 @@ class ParserPool:
         self._lock = threading.Lock()
         self._slots = threading.Semaphore(PARSERS_MAX)
         self._slot_queue = threading.Lock()
+        self._medium_slot = threading.Lock()
 
     def derive(self, content: bytes, language: str) -> DerivedBlob:
         """Parse one file within the limits. A crash counts against the file only if a new process crashes too."""
         is_large = len(content) > _LARGE_FILE_BYTES
         request = msgspec.msgpack.encode((content, language))
         detail = "the parser crashed or ran out of memory"
-        with self._reserve(alone=is_large):
+        with self._medium_slot if len(content) > _MEDIUM_FILE_BYTES else nullcontext(), self._reserve(alone=is_large):
             for get_parser in (self._take, self._start):
                 parser = get_parser()
                 if answer := parser.exchange(request):

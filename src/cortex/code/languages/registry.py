@@ -102,9 +102,10 @@ def lower_file(data: bytes, language: str) -> ParsedFile:
     if recovered is None:
         return parsed
     mended = replace(support.lowering(source).run(recovered.tree.root_node), error_lines=recovered.error_lines)
-    # Leaving out a statement must uncover a unit and must not cost most of them: the statement may be a whole class.
+    # Leaving out a statement must uncover a unit or a top-level statement, and not cost most units: it may be a class.
     before, after = ({unit.qualified_name for unit in file.units} for file in (parsed, mended))
-    return mended if after - before and 2 * len(after) >= len(before) else parsed
+    uncovers = after - before or recovered.tree.root_node.child_count > tree.root_node.child_count
+    return mended if uncovers and 2 * len(after) >= len(before) else parsed
 
 
 def rules_for(path: str, head: bytes = b"") -> type[LanguageRules] | None:
