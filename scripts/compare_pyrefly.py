@@ -6,7 +6,8 @@
 Compared are pairs of a function and a function or class of the project that it calls, in the files that pyrefly has
 checked. pyrefly reports only calls that are written out, under the name that is written. So a lambda counts as the
 function around it, a constructor as its class, and of Cortex's certain edges those count whose line spells the callee.
-The second figure of precision leaves out that last condition.
+The second figure of precision leaves out that last condition. The second line scores every edge between functions
+that `cortex code graph --calls` prints, apart from constructors, which pyrefly reports under their class.
 """
 
 import argparse
@@ -66,6 +67,18 @@ def find_calls(tree: MemoryTree, callers: dict[UnitId, str], callees: dict[UnitI
                     yield (callers[edge.source], callees[edge.target]), is_spelled
 
 
+def list_graph_calls(tree: MemoryTree, callers: dict[UnitId, str], callees: dict[UnitId, str]) -> set[Call]:
+    """The edges of the call graph, by pyrefly's names."""
+    resolver = Resolver(tree)
+    sources, targets = ({resolver.qualified_name(unit): names[unit] for unit in names} for names in (callers, callees))
+    return {
+        (sources[caller], targets[callee])
+        for caller, called in resolver.call_graph().calls.items()
+        for callee in called
+        if caller in sources and callee in targets
+    }
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("project", type=Path)
@@ -94,6 +107,13 @@ def main() -> None:
         f"{len(expected)} calls: precision {len(spelled & expected) / len(spelled):.3f} "
         f"({len(every & expected) / len(every):.3f}), recall {len(spelled & expected) / len(expected):.3f}"
     )
+    plain = {name for name in functions if not name.endswith((".__init__", ".__new__"))}
+    graph, wanted = (
+        {call for call in calls if call[1] in plain} for calls in (list_graph_calls(tree, callers, callees), expected)
+    )
+    for caller, callee in sorted(graph - wanted) if options.verbose else ():
+        print(f"only the graph: {caller} -> {callee}")
+    print(f"graph: precision {len(graph & wanted) / len(graph):.3f}, recall {len(graph & wanted) / len(wanted):.3f}")
 
 
 if __name__ == "__main__":

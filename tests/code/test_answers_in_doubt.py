@@ -1,6 +1,7 @@
 """Code that is in use, by ways that are hard to follow, is never said to be unused."""
 
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
@@ -106,3 +107,24 @@ def test_the_methods_around_a_syntax_error_stay(language: str, owner: str, keywo
     parsed = lower_file(f"{owner} A {{\n{methods}}}\n".encode(), language)
 
     assert {"A.before", "A.edited", "A.after"} <= {unit.qualified_name for unit in parsed.units}
+
+
+def test_an_impact_that_ends_early_says_so_and_a_higher_limit_completes_it(tmp_path: Path) -> None:
+    users = "".join(f"def user{number}(): core()\n" for number in range(410))
+    files = {"wide.py": f"def core(): pass\n{users}", "far_test.py": "import wide\ndef test_far(): wide.user409()"}
+    (tmp_path / "home").mkdir()
+    (tmp_path / "wide").mkdir()
+    with CodeHome(tmp_path / "home", code_deadline_ms=60_000) as home:
+        wide = Repository(tmp_path / "wide", home).write(files)
+
+        short, whole = (wide.ask(ask.AssessImpact(name="core", limit=limit)) for limit in (100, 500))
+        tests = wide.ask(ask.FindTests(name="core"))
+
+    assert "the users of 10 affected units were not followed" in " ".join(short.notes)
+    assert ["test_far"] == [test.name for test in whole.tests or ()] == [test.name for test in tests.tests or ()]
+
+
+def test_a_call_graph_that_is_cut_fails_its_command(shop: Repository) -> None:
+    whole, cut = (shop.ask(ask.DrawCodeGraph(calls=True, deadline_ms=deadline)) for deadline in (None, 0))
+
+    assert [0, 3] == [whole.exit_code, cut.exit_code]

@@ -88,7 +88,9 @@ class IndexedTree:
         if not self.tree.unindexed:
             return
         self.memo.clear()
-        self._resolver = None
+        if self._resolver is not None:
+            recent_units, self._resolver = self._resolver.recent_units, None
+            self.resolver.recent_units = recent_units
         if missing := self._link_indexed():
             if len(missing) >= _LARGE_RUN_FILES:  # make room for the parser processes
                 PROCESS_CACHE.clear()

@@ -1,6 +1,6 @@
 """Finds the places that name a unit: calls, reads, assignments, imports, annotations and lists of bases."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from msgspec.structs import replace
 
@@ -30,15 +30,28 @@ def find_reference_edges(
     solver: Solver, unit: UnitId, definition: Definition | None, guesses: bool = True
 ) -> Iterator[CodeEdge]:
     """The references to a function or class, or, without a `definition`, to a variable."""
+    if definition:
+        return _link_uses(solver, unit, definition, find_definition_uses(solver, definition, guesses=guesses))
+    return _link_uses(solver, unit, None, _find_variable_uses(solver, unit))
+
+
+def find_variable_calls(solver: Solver, unit: UnitId) -> Iterator[CodeEdge]:
+    """The references that call a variable. As for all references, no parameter is followed."""
+    with solver.without_parameters():
+        calls = (site for site in _find_variable_uses(solver, unit) if _is_called(solver, *site))
+        yield from (edge for edge in _link_uses(solver, unit, None, calls) if edge.kind == "call")
+
+
+def _find_variable_uses(solver: Solver, unit: UnitId) -> Iterator[Site]:
+    return find_uses(solver, unit.path, solver.form(unit.path).unit(unit.ordinal).name)
+
+
+def _link_uses(solver: Solver, unit: UnitId, definition: Definition | None, uses: Iterable[Site]) -> Iterator[CodeEdge]:
     declared = solver.form(unit.path).unit(unit.ordinal)
     # A function's own variable hides a definition outside it, so the variable need not be evaluated.
     is_shared = definition and not is_local(solver, definition) and not solver.rules(unit.path).static_types
     certainties: dict[v.Values, Certainty | None] = {}
-    for path, index in (
-        find_definition_uses(solver, definition, guesses=guesses)
-        if definition
-        else find_uses(solver, unit.path, declared.name)
-    ):
+    for path, index in uses:
         use = solver.form(path).expression(index)
         assert isinstance(use, NamedExpression)
         if is_shared and isinstance(use, ex.NameExpr) and is_computed_variable(solver.form(path), use):
@@ -130,15 +143,22 @@ def _follow_import(solver: Solver, path: str, binding: int) -> v.Values:
     return look_up(solver, path, binding, value) if isinstance(value, ex.ImportExpr) else v.NOTHING
 
 
+def _is_called(solver: Solver, path: str, index: int) -> bool:
+    form = solver.form(path)
+    return any(
+        isinstance(call, ex.CallExpr) and call.callee == index and call.kind in ("call", "decorate")
+        for call in map(form.expression, form.consumers(index))
+    )
+
+
 def _classify(solver: Solver, path: str, index: int, use: NamedExpression) -> EdgeKind:
     if isinstance(use, ex.ImportExpr):
         return "import"
     if isinstance(use, ex.StoreExpr):
         return "write"
-    form = solver.form(path)
-    calls = [one for one in map(form.expression, form.consumers(index)) if isinstance(one, ex.CallExpr)]
-    if any(call.callee == index and call.kind in ("call", "decorate") for call in calls):
+    if _is_called(solver, path, index):
         return "call"
+    form = solver.form(path)
     bases = [(base, form.expression(base)) for base in form.scope(use.scope).bases]
     return (
         "inherit"

@@ -3,7 +3,8 @@
 import functools
 import sys
 import threading
-from collections import Counter
+import time
+from collections import Counter, deque
 from collections.abc import Callable, Hashable, Iterable, Iterator
 
 from cortex.code.form import expressions as ex
@@ -21,13 +22,14 @@ from cortex.code.resolve.evaluate.solver import RulesLookup, Solver
 from cortex.code.resolve.evaluate.static.namesakes import find_declared_function
 from cortex.code.resolve.evaluate.values import FunctionValue
 from cortex.code.resolve.imports import find_import_edges, find_importer_edges
-from cortex.code.resolve.references import find_reference_edges
+from cortex.code.resolve.references import find_reference_edges, find_variable_calls
 from cortex.code.resolve.tree_view import TreeView
 from cortex.code.units import MODULE_UNIT, UnitId
 
 GRAPH_LEVEL = 3
 DEEP_GRAPH_FILES_MAX = 300
 FOLLOWING_GRAPH_FILES_MAX = 1_000
+_RECENT_UNITS_MAX = 50
 _NO_UNIT = UnitId("", 0)
 # The call graph names the functions that call expressions enter.
 _GRAPH_KINDS = frozenset({"call", "callback", "dispatch", "overload"})
@@ -46,9 +48,13 @@ class Resolver:
     ) -> None:
         self._solver = Solver(tree, rules_for, EVALUATORS, cache)
         self._lock = threading.Lock()
+        # The units whose callers were asked for last. They guide background work, and no answer.
+        self.recent_units: deque[UnitId] = deque(maxlen=_RECENT_UNITS_MAX)
 
     def callers(self, unit: UnitId, level: int = 1, *, guesses: bool = True, deadline: float | None = None) -> EdgeList:
         """The calls of a function or property, or the instantiations of a class."""
+        if level and guesses and unit not in self.recent_units:
+            self.recent_units.append(unit)
         return self._answer(_find_callers, (unit, guesses), deadline, level)
 
     def callees(self, unit: UnitId, level: int = 1, *, deadline: float | None = None) -> EdgeList:
@@ -110,6 +116,8 @@ class Resolver:
         name_unit = functools.cache(self.qualified_name)
         for path in paths:
             check_cancelled()
+            if partial := deadline is not None and time.monotonic() >= deadline:
+                break
             found = self._answer(_find_graph_calls, (path, possible), deadline, choose_graph_level(len(paths)))
             counts.update(edge.certainty for edge in found.edges)
             for edge in found.edges:
@@ -193,7 +201,7 @@ def _find_callers(solver: Solver, unit: UnitId, guesses: bool) -> Iterable[CodeE
     if definition := _find_definition(solver, unit):
         return find_caller_edges(solver, definition, guesses)
     # A variable may hold a function, and then the calls that name it are its callers.
-    return (edge for edge in _find_references(solver, unit, guesses) if edge.kind == "call")
+    return find_variable_calls(solver, unit) if MODULE_UNIT < unit.ordinal < solver.form(unit.path).unit_count else ()
 
 
 def _find_references(solver: Solver, unit: UnitId, guesses: bool) -> Iterable[CodeEdge]:

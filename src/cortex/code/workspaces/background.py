@@ -2,18 +2,20 @@
 
 import os
 import time
+from collections import deque
 from collections.abc import Iterator
 from contextlib import suppress
 
 from cortex.code.index import garbage, tree_rows
 from cortex.code.index.index_file import IndexFile
 from cortex.code.index.view import IndexedTree
+from cortex.code.units import UnitId
 from cortex.code.workspaces.open_trees import OpenTrees
 from cortex.errors import Unavailable
 from cortex.progress import silent
 
 _INDEX_STEP_SECONDS = 0.5
-_WARM_STEP_SECONDS = 0.03
+_WARM_STEP_SECONDS = 0.05
 # Every edit empties the resolver's memo, so this is the processor time that an edit may cost in the background.
 _WARM_SECONDS_MAX = 2.0
 
@@ -29,17 +31,27 @@ def finish_indexing(view: IndexedTree) -> Iterator[None]:
 
 
 def warm_resolver(view: IndexedTree) -> Iterator[None]:
-    """Resolve calls ahead of the next question, starting with the files that were changed last."""
+    """Find again the callers that were asked for before an edit, then the calls in the files that changed last."""
     if warm_resolver not in view.memo:
-        view.memo[warm_resolver] = iter(dict.fromkeys([*reversed(view.tree.previous), *view.sources])), 0.0
-    paths, seconds = view.memo[warm_resolver]
-    while seconds < _WARM_SECONDS_MAX and (path := next(paths, None)):
+        subjects = [*reversed(view.resolver.recent_units), *reversed(view.tree.previous), *view.sources]
+        view.memo[warm_resolver] = deque(dict.fromkeys(subjects)), 0.0
+    pending, seconds = view.memo[warm_resolver]
+    while seconds < _WARM_SECONDS_MAX and pending:
         started = time.thread_time()
-        if path in view.sources:
-            view.resolver.calls_in(path, deadline=time.monotonic() + _WARM_STEP_SECONDS)
+        if _resolve_briefly(view, pending[0]):
+            pending.popleft()
         seconds += time.thread_time() - started
-        view.memo[warm_resolver] = paths, seconds
+        view.memo[warm_resolver] = pending, seconds
         yield
+
+
+def _resolve_briefly(view: IndexedTree, subject: UnitId | str) -> bool:
+    """Work on a unit or a file for one step. Returns whether to go on to the next."""
+    resolver, deadline = view.resolver, time.monotonic() + _WARM_STEP_SECONDS
+    if isinstance(subject, UnitId):
+        return not resolver.callers(subject, deadline=deadline).partial
+    resolver.calls_in(subject, deadline=deadline)
+    return True
 
 
 def collect_garbage(index: IndexFile, trees: OpenTrees, now: int) -> Iterator[None]:
