@@ -15,9 +15,13 @@ from cortex.code.answers.lookup import find_code_files, find_code_units
 from cortex.code.answers.questions import DrawCodeGraph, FindCallPaths
 from cortex.code.answers.results import CallPath, CodeGraph, CodeLink, CodeNode, PathReport
 from cortex.code.answers.steps import UnitStep, describe_step, expand_containers, list_calls_from, step_forward
+from cortex.code.resolve.cache import PROCESS_CACHE
 from cortex.code.resolve.edges import CERTAINTIES, CodeEdge
 from cortex.code.resolve.resolver import choose_graph_level
 from cortex.code.units import MODULE_UNIT, UnitId
+from cortex.system import process_memory
+
+_LARGE_GRAPH_CALLERS = 10_000
 
 
 class _Chain(NamedTuple):
@@ -166,6 +170,9 @@ def _draw_all_calls(inquiry: Inquiry, question: DrawCodeGraph) -> CodeGraph:
         question.possible, deadline=inquiry.deadline, check_cancelled=inquiry.check_cancelled
     )
     inquiry.partial |= graph.partial
+    if len(graph.calls) > _LARGE_GRAPH_CALLERS and not graph.partial:  # make room for encoding the answer
+        PROCESS_CACHE.clear()
+        process_memory.trim()
     inquiry.edges.update(graph.counts)
     if inquiry.edges["possible"] and not question.possible:
         inquiry.notes.append("Left out unless asked for: possible edges.")

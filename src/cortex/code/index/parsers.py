@@ -23,8 +23,8 @@ FILE_SECONDS_MAX = 8.0
 PARSER_BYTES_MAX = 256 << 20
 IDLE_SECONDS_MAX = 300
 
-# A syntax tree takes up to a hundred times the bytes of its source. So large files are parsed alone and medium ones only
-# beside small ones, and a process that could not give the memory back is replaced.
+# A syntax tree takes up to a hundred times the bytes of its source. So large files are parsed alone and medium ones
+# only beside small ones, and a process that could not give the memory back is replaced.
 _MEDIUM_FILE_BYTES = 100 << 10
 _LARGE_FILE_BYTES = 256 << 10
 _BUSY_PARSER_MB_MAX = 44
