@@ -15,14 +15,14 @@ from cortex.code.sessions.jobs import StartSession
 from cortex.code.sessions.local_files import bring_local_files, find_local_files
 from cortex.code.sessions.results import CodeSession, SessionDetails
 from cortex.code.sessions.scripts import run_folder_script
-from cortex.code.storage import transaction
+from cortex.code.storage import transaction, unsynced_transaction
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.git import Git
 from cortex.code.trees.git_layout import read_text, real_path
 from cortex.code.trees.tree import Tree
 from cortex.code.versions import rows as tree_rows
 from cortex.code.worker.context import JobContext
-from cortex.code.workspaces.access import expand_folder, find_target
+from cortex.code.workspaces.access import expand_folder, find_target, use_workspace
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, Forbidden, Invalid, Unavailable
 
@@ -36,7 +36,8 @@ def start_session(ctx: JobContext, job: StartSession) -> SessionDetails:
     guards.compile_globs(*job.write, *job.read)
     place = find_target(ctx, job)
     notes: list[str] = []
-    with opening.lock_sessions(ctx, place.record) as workspace:
+    # A virtual session is one transaction, so it need not wait for a merge in another process.
+    with (use_workspace if job.virtual else opening.lock_sessions)(ctx, place.record) as workspace:
         origin = workspace.tree(place.tree_name, place.root)
         if job.adopt:
             session = _adopt_worktree(ctx, workspace, job, origin)
@@ -113,7 +114,7 @@ def _start_virtual(ctx: JobContext, workspace: Workspace, job: StartSession, ori
     if job.name and (job.name in {"HEAD", origin.name} or _has_branch(workspace, job.name)):
         raise Conflict(f"{job.name} names a branch or worktree, which the session would hide", "choose another name")
     target = _choose_target(ctx, workspace, job, origin)
-    with transaction(workspace.work_db) as tx:
+    with unsynced_transaction(workspace.work_db) as tx:  # it holds no work yet, and its first write syncs it
         session = _draft_session(ctx, workspace, job, _choose_name(workspace, job.name), target)
         return rows.insert_session(tx, session, workspace.store.fork_tree(origin, session.name, session.agent).id)
 

@@ -2,10 +2,12 @@
 
 import os
 import re
+from functools import lru_cache
 from pathlib import Path
 from typing import NamedTuple
 
 from cortex.code.trees import paths
+from cortex.code.trees.blobs import stamp_file
 from cortex.system.files import read_start
 
 MAIN_TREE_ID = "main"
@@ -40,6 +42,17 @@ def real_path(path: Path) -> Path:
 
 def find_git_folders(root: Path) -> GitFolders | None:
     """The git folders of the worktree or bare repository at exactly `root`."""
+    return _recall_main_folders(root, stamp_file(root / ".git")) or _read_git_folders(root)
+
+
+@lru_cache(maxsize=64)
+def _recall_main_folders(root: Path, stamp: object) -> GitFolders | None:
+    """Every job asks several times. For an ordinary checkout the answer holds until its `.git` folder changes."""
+    folders = _read_git_folders(root) if stamp is not None and (root / ".git").is_dir() else None
+    return folders if folders == (root / ".git", root / ".git") else None
+
+
+def _read_git_folders(root: Path) -> GitFolders | None:
     pointer = read_text(root / ".git")
     for private in (root / pointer.removeprefix("gitdir: ") if pointer else root / ".git", root):
         if read_text(private / "HEAD"):
@@ -73,6 +86,8 @@ def hash_algorithm(common: Path) -> str:
 def repository_root(root: Path, folders: GitFolders) -> Path:
     """The folder that stands for the whole repository of the worktree at `root`: its main worktree if it has one."""
     common = folders.common
+    if common == root / ".git" == folders.private:
+        return root
     for candidate in (common.parent, root, common / _read_option(common, "worktree")):
         if candidate != common and find_git_folders(candidate) == (common, common):
             return real_path(candidate)

@@ -99,7 +99,8 @@ def use_workspace(ctx: JobContext, record: WorkspaceRecord) -> Iterator[Workspac
 
 def find_target(ctx: JobContext, job: WorkspaceJob[Any]) -> JobTarget:
     """The workspace that a job names; else that of the caller's folder, adopted if need be; else the newest."""
-    records = registry.list_workspaces(ctx.settings.folder).workspaces
+    own = ctx.settings.folder
+    records = registry.recall_records(own) if ctx.in_worker else registry.list_workspaces(own).workspaces
     tree_name = job.tree if isinstance(job, TreeJob) else None
     if ctx.caller.folder is None:
         return JobTarget(choose_record(ctx, records, job.workspace), tree_name)

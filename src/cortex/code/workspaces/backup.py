@@ -8,8 +8,8 @@ from pathlib import Path
 import apsw
 
 from cortex import times
-from cortex.code.storage import hold_lock
 from cortex.code.workspaces import work_file
+from cortex.code.workspaces.registry import change_registry
 from cortex.code.workspaces.verification import check_work_file
 from cortex.code.workspaces.work_file import WORK_FILE_NAME
 from cortex.db import backup
@@ -71,7 +71,7 @@ def install_work_file(code_folder: Path, unpacked: Path) -> Path | None:
     stamp = "".join(filter(str.isdigit, times.now()))
     kept = path.with_name(f"{path.name}.before-restore-{stamp}.bak")
     private_files.make_folder(code_folder)
-    with hold_lock(code_folder / "registry.lock"), closing(_open(unpacked)) as source:
+    with change_registry(code_folder), closing(_open(unpacked)) as source:
         private_files.make_folder(path.parent)
         existed = path.exists()
         if not (existed and _overwrite(path, source, kept)):

@@ -143,7 +143,7 @@ def _lift_quarantine(workspace: Workspace) -> None:
 
 def _describe_workspace(workspace: Workspace) -> WorkspaceDetails:
     return WorkspaceDetails(
-        **asdict(workspace.record),
+        **asdict(work_file.read_record(workspace.work_db, workspace.record.id)),
         worktrees=workspace.retry(workspace.worktrees),
         index_bytes=measure_database(workspace.index.path),
         work_bytes=measure_database(workspace.folder / work_file.WORK_FILE_NAME),

@@ -56,11 +56,11 @@ def locate_folder(folder: Path, records: Sequence[WorkspaceRecord]) -> TreeLocat
     or has a manifest; else the folder itself. A repository of dotfiles in the home folder does not claim all below it.
     """
     created = {record.root for record in records if not record.adopted}
+    adopted = {record.root for record in records}
     upwards = (folder, *folder.parents)
     for root in upwards:
-        if str(root) in created or (find_git_folders(root) and not is_too_wide(root)):
+        if str(root) in created or (find_git_folders(root) and (str(root) in adopted or not is_too_wide(root))):
             return locate_root(root)
-    adopted = {record.root for record in records}
     for root in takewhile(lambda above: not is_too_wide(above), upwards):
         if str(root) in adopted or _list_manifest_types(root):
             return locate_root(root)

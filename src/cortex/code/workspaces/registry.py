@@ -1,6 +1,7 @@
 """The workspaces of one Cortex home. Each is a folder in `code/`, and its work file says what it stands for."""
 
 import hashlib
+import os
 import re
 import shutil
 from collections.abc import Iterator
@@ -40,6 +41,23 @@ def list_workspaces(folder: Path) -> WorkspaceList:
     return WorkspaceList(sorted(records, key=lambda record: record.created_at), unreadable)
 
 
+def recall_records(folder: Path) -> list[WorkspaceRecord]:
+    """Like `list_workspaces`, but it reads no work file until the registry changes, so `revision` may be behind."""
+    listed = _list_as_of(folder, stamp_file(folder))
+    return (list_workspaces(folder) if listed.unreadable else listed).workspaces
+
+
+@contextmanager
+def change_registry(folder: Path) -> Iterator[None]:
+    """Hold the registry's lock. Touching the folder tells `recall_records` in every process to read again."""
+    with hold_lock(folder / "registry.lock"):
+        os.utime(folder)  # in case this process is killed
+        try:
+            yield
+        finally:
+            os.utime(folder)
+
+
 def adopt_workspace(folder: Path, location: TreeLocation, project: str) -> WorkspaceRecord:
     """The workspace of a location, registered under its folder's name if it is new."""
     with _lock_registry(folder) as records:
@@ -74,12 +92,17 @@ def delete_workspace(folder: Path, record: WorkspaceRecord) -> None:
 
 @contextmanager
 def _lock_registry(folder: Path) -> Iterator[list[WorkspaceRecord]]:
-    with hold_lock(folder / "registry.lock"):
+    with change_registry(folder):
         shutil.rmtree(folder / _SCRATCH_NAME, ignore_errors=True)
         try:
             yield list_workspaces(folder).workspaces
         except OSError as error:
             raise Unavailable(f"{folder} cannot be changed ({error.strerror})", "try again") from None
+
+
+@lru_cache(maxsize=1)
+def _list_as_of(folder: Path, _stamp: object) -> WorkspaceList:
+    return list_workspaces(folder)
 
 
 @lru_cache(maxsize=1_024)
