@@ -20,6 +20,7 @@ IN_REACH: dict[Scope, str] = {
         code.status workspace.list workspace.show workspace.verify
         vfs.read vfs.list vfs.history vfs.diff vfs.status
         code.facts episode.list pattern.list
+        session.list session.show session.status session.diff session.preview
     """,
     "write": """
         fact.store fact.store_batch transfer.import transfer.end_documents fact.revise cluster.settle fact.retract
@@ -28,6 +29,8 @@ IN_REACH: dict[Scope, str] = {
         vfs.drop workspace.fork
         flush.run flush.resolve command.run lock.take lock.release
         episode.record pattern.draw
+        session.use session.start session.extend session.update session.merge session.resolve session.abandon
+        session.clean
     """,
     "admin": """
         project.rename project.delete fact.forget_tagged fact.forget_many fact.retract_many workspace.create

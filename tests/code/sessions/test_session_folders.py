@@ -1,0 +1,152 @@
+"""What a session's folder gets, what git may do in it, and when it is removed."""
+
+from pathlib import Path
+
+import pytest
+from tests.code.sessions.shop import CART, NOTES, list_conflicts, merge, read, start, start_virtual
+from tests.kills import describe_folder
+from tests.repositories import Repository
+
+from cortex import errors
+from cortex.code.flush.jobs import SetCommand
+from cortex.code.sessions import jobs
+from cortex.code.trees.blobs import CONTENT_BYTES_MAX
+
+
+def test_a_dirty_checkout_is_brought_along_and_merged_into_without_touching_git(shop: Repository) -> None:
+    shop.write({"notes.txt": f"mine\n{NOTES}", "draft.txt": "draft", "billing.py": None, ".env": "KEY=1", "a.pem": "k"})
+    index, task = (shop.root / ".git/index").read_bytes(), start(shop)
+    assert describe_folder(shop.root) == describe_folder(task.root)
+    assert [] == task.ask(jobs.ShowSessionStatus()).files
+    task.write({"notes.txt": f"mine\n{NOTES}theirs\n"})
+
+    report = merge(shop)
+
+    assert (["notes.txt"], "merged", []) == ([file.path for file in report.files], report.session.state, report.notes)
+    assert (f"mine\n{NOTES}theirs\n", index) == (read(shop, "notes.txt"), (shop.root / ".git/index").read_bytes())
+    assert (False, "* main") == (task.root.exists(), shop.git("branch"))
+    assert "+theirs" in str(shop.ask(jobs.DiffSession(session="task")).files[0].patch)
+    assert describe_folder(shop.root) == describe_folder(start(shop).root)
+
+
+def test_secrets_are_neither_merged_nor_stored_nor_deleted(shop: Repository) -> None:
+    task = start(shop.write({".env": "KEY=1"})).write({".env": "KEY=2", "prod.env": "KEY=3", "a.txt": "a"})
+    assert "KEY" not in str(task.ask(jobs.DiffSession()))
+
+    report = merge(shop)
+
+    assert (["a.txt"], "KEY=1", "KEY=2") == ([one.path for one in report.files], read(shop, ".env"), read(task, ".env"))
+    assert "never merged: prod.env" in report.notes[0]
+    with pytest.raises(errors.NotFound):
+        read(shop, "prod.env", "sessions/1/last")
+
+
+def test_an_environment_is_linked_unless_it_loads_the_original_code(shop: Repository) -> None:
+    packages = ".venv/lib/python3.11/site-packages"
+    shop.write({".venv/pyvenv.cfg": "", f"{packages}/other.pth": "import os\n", "node_modules/left/index.js": "1"})
+    safe = start(shop)
+    shop.write({f"{packages}/shop.pth": f"{shop.root}\n", "ui/index.js": "2"})
+    (shop.root / "node_modules/ui").symlink_to("../ui")
+
+    unsafe = start(shop, "other")
+
+    assert (True, "1", "") == (
+        (safe.root / packages).is_dir(),
+        read(safe, "node_modules/left/index.js"),
+        safe.git("status", "-s"),
+    )
+    assert [False, False] == [(unsafe.root / name).exists() for name in (".venv", "node_modules")]
+    shop.ask(jobs.AbandonSession(session="task"))
+    assert (False, "1") == (safe.root.exists(), read(shop, "node_modules/left/index.js"))
+
+
+def test_the_project_sets_a_folder_up_and_tears_it_down(shop: Repository) -> None:
+    shop.ask(SetCommand(name="setup", command="echo $SESSION_NAME $SESSION_ID > ports.db"))
+    shop.ask(SetCommand(name="teardown", command="rm ports.db"))
+    task = start(shop, folder="inner")
+    assert "task 1\n" == read(task, "ports.db")
+
+    shop.ask(jobs.AbandonSession(session="task"))
+
+    assert not task.root.exists()
+
+
+def test_a_folder_stays_while_it_has_the_only_copy_of_anything(shop: Repository) -> None:
+    task = start(shop).write({"a.txt": "committed"}).commit()
+    task.git("checkout", "-q", "--detach")
+    task.commit().write({"a.txt": "staged"}).git("add", "a.txt")
+    task.write({"a.txt": "last", "data.db": "rows", "big.bin": bytes(CONTENT_BYTES_MAX + 1)})
+    assert [("big.bin", "unreadable")] == list_conflicts(merge(shop))
+
+    assert "you are working in it" in task.ask(jobs.AbandonSession(session="task")).notes[0]
+    assert "on no branch" in shop.ask(jobs.CleanSessions()).notes[0]
+    task.git("branch", "-f", "cortex-task")
+    assert "index has the only copy" in shop.ask(jobs.CleanSessions()).notes[0]
+    task.write({"late.txt": "late"}).git("add", "a.txt")
+    assert "big.bin, data.db, late.txt" in shop.ask(jobs.CleanSessions()).notes[0]
+    task.write({"big.bin": None, "data.db": None, "late.txt": None})
+    assert [str(task.root)] == shop.ask(jobs.CleanSessions()).removed
+    assert ("committed", "last") == (shop.git("show", "cortex-task:a.txt"), read(shop, "a.txt", "sessions/1/last"))
+
+
+@pytest.mark.parametrize("command", [("rebase", "-q"), ("merge", "-q", "--no-edit")])
+def test_commits_that_a_session_took_from_its_target_are_not_its_changes(
+    shop: Repository, command: tuple[str, ...]
+) -> None:
+    task = start(shop).write({"cart.py": CART}).commit()
+    shop.write({"notes.txt": "second\n", "gone.txt": "gone"}).commit()
+    task.git(*command, "main")
+    shop.write({"notes.txt": "third\n", "gone.txt": None})
+
+    report = merge(shop)
+
+    assert (True, ["cart.py"]) == (report.merged, [file.path for file in report.files])
+
+
+def test_a_stash_in_the_session_does_not_undo_the_users_uncommitted_work(shop: Repository) -> None:
+    task = start(shop.write({"notes.txt": f"mine\n{NOTES}", "draft.txt": "draft"}))
+    task.git("stash", "-q", "-u")
+    task.write({"notes.txt": f"{NOTES}theirs\n"})
+
+    assert [("draft.txt", "discarded"), ("notes.txt", "discarded")] == list_conflicts(merge(shop))
+    assert merge(shop, strategy="ours").merged
+    assert (f"mine\n{NOTES}theirs\n", "draft") == (read(shop, "notes.txt"), read(shop, "draft.txt"))
+
+
+def test_converted_line_ends_are_no_changes(shop: Repository) -> None:
+    task = start(shop.write({".gitattributes": "*.txt text eol=crlf\n"}).commit()).write({"cart.py": CART})
+
+    assert (["cart.py"], False) == ([file.path for file in merge(shop).files], task.root.exists())
+
+
+def test_a_hosts_worktree_is_adopted_with_its_earlier_work_and_never_removed(shop: Repository) -> None:
+    host = shop.add_worktree("fix", shop.root / ".claude/worktrees/fix").write({"a.txt": "a"}).commit()
+    host.write({"b.txt": "b"}).ask(jobs.StartSession(adopt=True, name="task"))
+    assert "b" == read(shop, "b.txt", "task")
+
+    assert (["a.txt", "b.txt"], "b") == ([file.path for file in merge(shop).files], read(host, "b.txt"))
+
+
+def test_a_session_outlives_the_move_and_the_removal_of_its_folder(shop: Repository, tmp_path: Path) -> None:
+    shop.git("worktree", "move", str(start(shop).write({"a.txt": "a"}).root), str(tmp_path / "moved"))
+    shop.ask(jobs.DiffSession())
+    shop.git("worktree", "remove", "--force", str(tmp_path / "moved"))
+
+    assert (True, "a") == (merge(shop).merged, read(shop, "a.txt"))
+
+
+def test_a_target_on_another_branch_has_to_be_named(shop: Repository) -> None:
+    start_virtual(shop, "task", {"a.txt": "a"})
+    shop.git("checkout", "-q", "-b", "release")
+
+    with pytest.raises(errors.Conflict, match="no longer on main"):
+        merge(shop)
+    assert merge(shop, into="release").merged
+
+
+def test_a_merge_never_replaces_an_ignored_file(shop: Repository) -> None:
+    start_virtual(shop.write({"data.db": "rows"}), "task", {"data.db": "other", "a.txt": "a"})
+
+    with pytest.raises(errors.Conflict, match=r"data\.db"):
+        merge(shop)
+    assert ("rows", False) == (read(shop, "data.db"), (shop.root / "a.txt").exists())
