@@ -1,8 +1,9 @@
 """What anchors add to a briefing: the state of each, and the facts about the code that the caller works on."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
 from itertools import takewhile
+
+from msgspec import Struct
 
 from cortex.memory.anchors import stored
 from cortex.memory.model import Fact
@@ -10,13 +11,12 @@ from cortex.memory.model import Fact
 NEARBY_FACTS_MAX = 8
 
 
-@dataclass
-class BriefingAnchors:
+class BriefingAnchors(Struct):
     """Arranges the facts of a briefing, and collects in `anchored` those whose anchors need a check."""
 
-    states: stored.AnchorStates = field(default_factory=dict)
+    states: stored.AnchorStates = {}
     nearby: Sequence[Fact] = ()
-    anchored: list[Fact] = field(default_factory=list)
+    anchored: list[Fact] = []
 
     def arrange(self, facts: list[Fact], apart: frozenset[str]) -> list[Fact]:
         """The facts with their anchors' states. Those `nearby` follow the leading preferences."""
