@@ -19,6 +19,7 @@ import httpx2
 from PIL import Image
 from playwright.sync_api import Page, sync_playwright
 
+from code_demonstration import UNIT, furnish_workspace, stop_worker
 from cortex import settings
 from cortex.app import open_app
 from cortex.ops.node.api_keys import CreateKey
@@ -100,6 +101,17 @@ def take(page: Page, url: str, facts: dict[str, str]) -> None:
     page.emulate_media(color_scheme="light")
 
 
+def take_code_pages(page: Page, url: str) -> None:
+    """The pictures of code memory."""
+    for name, address in {
+        "unit": f"unit?name={UNIT}",
+        "sessions": "sessions",
+        "merge": "merge?session=zero-counts",
+    }.items():
+        page.goto(f"{url}/code/cortex/{address}", timeout=120_000)
+        save(page, f"dashboard-{name}")
+
+
 def main() -> None:
     home = Path(tempfile.mkdtemp())
     IMAGES.mkdir(exist_ok=True)
@@ -118,6 +130,11 @@ def main() -> None:
         take(page, url, facts)
         ended.set()
         agents.join()
+        try:
+            furnish_workspace(home)
+            take_code_pages(page, url)
+        finally:
+            stop_worker(home)
         with apsw.Connection(str(home / ".cortex" / "cortex.db")) as file:
             file.execute("UPDATE revision SET content = replace(content, '500 euros', '5000 euros')")
         page.goto(f"{url}/ledger")

@@ -14,7 +14,7 @@ from cortex.ops.node.database_file import InitNode
 from cortex.ops.votes.ballots import CastVote
 from opened import Memory
 
-PAGES = ("/", "/search", "/graph", "/agents", "/ledger", "/cluster", "/conflicts", "/keys")
+PAGES = ("/", "/search", "/graph", "/code", "/agents", "/ledger", "/cluster", "/conflicts", "/keys")
 
 
 @pytest.mark.parametrize("page", PAGES)

@@ -5,6 +5,8 @@ import re
 from collections.abc import Iterable
 from functools import cache
 from importlib.resources import files
+from itertools import dropwhile
+from pathlib import PurePath
 from typing import Any
 from urllib.parse import quote, urlencode
 
@@ -25,6 +27,8 @@ _CODE = re.compile(r"`([^`]+)`")
 _ID = re.compile(r"([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})")
 _MONTHS = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"]
 _AGES = ((86_400 * 365, "y"), (86_400 * 30, "mo"), (86_400, "d"), (3_600, "h"), (60, "min"))
+_DIFF_CLASSES = {"+": "inserted", "-": "removed", "@": "hunk"}
+_DIFF_LINES_MAX = 1_000
 
 KINDS = {".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"}
 
@@ -86,6 +90,20 @@ def with_ids(text: str) -> list[tuple[bool, str]]:
     return [(bool(_ID.fullmatch(piece)), piece) for piece in _ID.split(text) if piece]
 
 
+def classify_diff_lines(patch: str) -> list[tuple[str, str]]:
+    """The lines of one file's unified diff, each with its CSS class, without those that only name the file."""
+    lines = patch.replace("\r\n", "\n").removesuffix("\n").split("\n")
+    lines = list(dropwhile(lambda line: line.startswith(("diff ", "index ", "--- ", "+++ ")), lines))
+    shown = [(_DIFF_CLASSES.get(line[:1], ""), line) for line in lines[:_DIFF_LINES_MAX]]
+    hidden = len(lines) - len(shown)
+    return [*shown, ("hunk", f"{counted(hidden, 'more line')} not shown")] if hidden else shown
+
+
+def shorten_tree_name(tree: str) -> str:
+    """A worktree by the name of its folder; any other tree by its whole name."""
+    return PurePath(tree).name if PurePath(tree).is_absolute() else tree
+
+
 def link(*segments: str, **query: object) -> str:
     """A path of the dashboard, made of segments and a query; what is None or empty is left out."""
     path = "/" + "/".join(quote(segment, safe="") for segment in segments)
@@ -123,6 +141,8 @@ def environment() -> Environment:
         "short": ids.short,
         "told": message_html,
         "counted": counted,
+        "diff_lines": classify_diff_lines,
+        "tree_name": shorten_tree_name,
     }
     made.filters["json"] = lambda given: msgspec.json.encode(given).decode()
     made.globals |= {"link": link, "asset": asset_link, "with_ids": with_ids}

@@ -30,6 +30,8 @@ _MENU = (
     ("/", "Overview", read.list_facts),
     ("/search", "Search", search.find),
     ("/graph", "Graph", graph.show),
+    # Its own operations need the same permission, and naming one would import code memory.
+    ("/code", "Code", read.list_facts),
     ("/agents", "Agents", agents.list_agents),
     ("/ledger", "Ledger", ledger.verify),
     ("/cluster", "Cluster", status.show_status),
@@ -70,7 +72,8 @@ class PageRequest:
     @property
     def menu(self) -> list[tuple[str, str]]:
         """The pages that the key lets see something, with their names."""
-        return [(path, name) for path, name, operation in _MENU if self.may(operation)]
+        hidden = "/code" if self.context.settings.code_enabled == "off" else None
+        return [(path, name) for path, name, operation in _MENU if self.may(operation) and path != hidden]
 
     def asked(self, name: str) -> str | None:
         """A field of the query with something in it."""

@@ -1,7 +1,9 @@
 """Every path of the dashboard, who may ask for it, and what all answers have in common."""
 
+import asyncio
 import logging
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any
 
 from starlette.datastructures import MutableHeaders
@@ -29,6 +31,7 @@ from cortex.dashboard.request import PageRequest, form_of, theme_of
 from cortex.dashboard.sessions import Sessions
 from cortex.dashboard.slow_query_cache import SlowQueryCache
 from cortex.errors import CortexError, Internal, NotFound
+from cortex.ops.catalog import load_operations
 from cortex.serving.authentication import Authenticator
 from cortex.serving.problems import status_of
 from cortex.serving.request_info import request_info
@@ -74,6 +77,10 @@ class DashboardRoutes:
             ("GET", "/ledger", ledger.show),
             ("POST", "/ledger/verify", ledger.verify),
             ("GET", "/graph", graph_page.show),
+            ("GET", "/code", partial(_answer_about_code, "GET")),
+            ("GET", "/code/{workspace}", partial(_answer_about_code, "GET")),
+            ("GET", "/code/{workspace}/{page}", partial(_answer_about_code, "GET")),
+            ("POST", "/code/{workspace}/{page}", partial(_answer_about_code, "POST")),
             ("GET", "/cluster", cluster_pages.show_cluster),
             ("GET", "/conflicts", cluster_pages.show_conflicts),
             ("POST", "/conflicts", cluster_pages.settle_conflict),
@@ -140,6 +147,13 @@ class DashboardRoutes:
             return await page(page_request)
 
         return answer
+
+
+async def _answer_about_code(method: str, request: PageRequest) -> Response:
+    await asyncio.to_thread(load_operations)  # most of the importing, which would hold up the event loop
+    from cortex.dashboard.code import pages  # a node that shows no page of code memory imports none of it
+
+    return await pages.answer_request(method, request)
 
 
 async def _asset(request: HttpRequest) -> Response:

@@ -122,11 +122,11 @@ function dress(form) {
 
 for (const form of document.querySelectorAll("form[data-instant]")) answerAtOnce(form);
 for (const form of document.querySelectorAll("form.theme")) dress(form);
-for (const form of document.querySelectorAll("form[data-confirm]")) {
-  form.addEventListener("submit", (event) => {
-    if (!confirm(form.dataset.confirm)) event.preventDefault();
-  });
-}
+// On the document, so that it also covers forms that a live part gains later.
+document.addEventListener("submit", (event) => {
+  const question = event.target.dataset.confirm;
+  if (question && !confirm(question)) event.preventDefault();
+});
 for (const field of document.querySelectorAll("[data-submit]")) {
   field.addEventListener("change", () => field.form.requestSubmit());
 }

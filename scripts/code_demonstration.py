@@ -1,0 +1,52 @@
+"""A clone of this repository with three agents at work in it, for the pictures of the code pages."""
+
+import subprocess
+from contextlib import chdir
+from pathlib import Path
+
+import cortex
+
+PLURALS = "src/cortex/plurals.py"
+UNIT = "src/cortex/ops/invoke.py:validate"
+
+# By session: its agent, its purpose, and the texts that it replaces in files.
+SESSIONS = {
+    "zero-counts": (
+        "codex",
+        "Use the singular for zero, as French does.",
+        [(PLURALS, "count == 1", "count in (0, 1)")],
+    ),
+    "irregular-plurals": (
+        "claude-code",
+        "Make irregular plurals a keyword argument.",
+        [(PLURALS, "one: str, many", "one: str, *, many")],
+    ),
+    "ages-in-words": (
+        "cursor",
+        "Spell out the ages on the dashboard.",
+        [("src/cortex/dashboard/rendering.py", '"just now"', 'counted(int(seconds), "second", "seconds")')],
+    ),
+}
+
+
+def furnish_workspace(home: Path) -> None:
+    """Make the workspace `cortex`, with sessions that collide, a conflict, a lock and a stale fact."""
+    root = home / "cortex"
+    subprocess.run(["git", "clone", "-q", str(Path(__file__).parent.parent), str(root)], check=True)
+    subprocess.run(["git", "checkout", "-qB", "main"], cwd=root, check=True)
+    options = {"home": home / ".cortex", "embedder_kind": "none"}
+    for name, (agent, purpose, edits) in SESSIONS.items():
+        with chdir(root), cortex.open(agent=agent, **options) as memory:
+            memory.session_start(name, purpose=purpose, virtual=True)
+            for path, old, new in edits:
+                memory.vfs_edit(path, old_text=old, new_text=new, tree=name)
+    with chdir(root), cortex.open(agent="lena", **options) as memory:
+        memory.code_index()
+        memory.store("Only a count of exactly 1 takes the singular.", at=[f"{PLURALS}:counted"])
+        memory.vfs_edit(PLURALS, old_text="count == 1", new_text="abs(count) == 1")
+        memory.lock_take("src/cortex/db/migrations", reason="adding a migration")
+
+
+def stop_worker(home: Path) -> None:
+    with cortex.open(home=home / ".cortex", embedder_kind="none") as memory:
+        memory.code_stop()

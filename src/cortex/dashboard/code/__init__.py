@@ -1,0 +1,1 @@
+"""The pages of code memory, which are imported when the first of them is opened."""
