@@ -106,7 +106,7 @@ def test_a_branch_that_is_in_use_or_moved_is_left_alone(shop: Repository, monkey
     edit(shop, {"notes.txt": "two\n"})
     with pytest.raises(Conflict, match="checked out"):
         shop.ask(RunFlush(tree="draft", branch="main"))
-    for name in ("-x", "a..b", "HEAD", "a b", "a//b"):
+    for name in ("-x", "a..b", "HEAD", "a b", "a//b", "main/below"):
         with pytest.raises(Invalid):
             shop.ask(RunFlush(tree="draft", branch=name))
     monkeypatch.setattr(branches, "refuse_checked_out", lambda *_: shop.git("branch", "-f", "topic"))

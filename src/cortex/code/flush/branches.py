@@ -36,11 +36,13 @@ def read_branch(git: Git, branch: str) -> str | None:
     is_plain = branch.isprintable() and not branch.startswith(("-", "refs/")) and branch not in {"HEAD", "@"}
     if not is_plain or git.run("check-ref-format", "--normalize", reference).strip() != reference:
         raise Invalid(f"{branch!r} is not a valid name for a branch")
-    for line in git.run("for-each-ref", "--format=%(refname) %(objectname) %(symref)", reference).splitlines():
+    top = f"refs/heads/{branch.partition('/')[0]}"
+    for line in git.run("for-each-ref", "--format=%(refname) %(objectname) %(symref)", top).split("\n")[:-1]:
         name, commit, alias = line.split(" ")
-        if name != reference or alias:
+        if name == reference and not alias:
+            return commit
+        if f"{name}/".startswith(f"{reference}/") or reference.startswith(f"{name}/"):
             raise Invalid(f"the name {branch} is taken by {alias or name}", "choose another branch")
-        return commit
     return None
 
 

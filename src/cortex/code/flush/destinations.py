@@ -254,6 +254,8 @@ def _check_export(ctx: JobContext, workspace: Workspace, root: Path) -> None:
     if not ctx.caller.may_register:
         raise Forbidden("only an admin may flush to a folder that is no worktree", "name a worktree or a branch")
     targets.check_path(root.relative_to(root.anchor).as_posix())
+    if root.exists() and not root.is_dir():
+        raise Invalid(f"{root} is a file", "give a folder")
     reserved = (real_path(ctx.settings.folder), *(workspace.trees.git_folders or ()))
     others = registry.list_workspaces(ctx.settings.folder).workspaces
     if any(map(root.is_relative_to, reserved)) or any(map(locate_root(root).belongs_to, others)):
