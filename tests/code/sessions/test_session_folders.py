@@ -22,7 +22,8 @@ def test_a_dirty_checkout_is_brought_along_and_merged_into_without_touching_git(
 
     report = merge(shop)
 
-    assert (["notes.txt"], "merged", []) == ([file.path for file in report.files], report.session.state, report.notes)
+    assert (["notes.txt"], "merged") == ([file.path for file in report.files], report.session.state)
+    assert [f"Removed {task.root}."] == report.notes
     assert (f"mine\n{NOTES}theirs\n", index) == (read(shop, "notes.txt"), (shop.root / ".git/index").read_bytes())
     assert (False, "* main") == (task.root.exists(), shop.git("branch"))
     assert "+theirs" in str(shop.ask(jobs.DiffSession(session="task")).files[0].patch)

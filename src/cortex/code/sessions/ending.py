@@ -70,7 +70,8 @@ def release_folder(ctx: JobContext, record: WorkspaceRecord, session: CodeSessio
     """Run `teardown` in a folder that Cortex made, and remove it if it can. Call it without holding the workspace."""
     if not _has_own_folder(session):
         return []
-    return run_folder_script(ctx, record, session, "teardown") + _remove_folder(ctx, record, session)
+    notes = run_folder_script(ctx, record, session, "teardown") + _remove_folder(ctx, record, session)
+    return notes if _has_own_folder(session) else [*notes, f"Removed {session.folder}."]
 
 
 def _abandon(workspace: Workspace, session: CodeSession) -> CodeSession:
