@@ -61,11 +61,11 @@ def test_every_tool_that_is_listed_can_be_called_and_gives_what_its_schema_says(
 
 @pytest.mark.parametrize("presets", ["memory", "trust", "all"])
 def test_a_preset_has_its_tools_and_those_of_the_smaller_ones(tmp_path: Path, presets: str) -> None:
-    reach = ("memory", "trust", "all").index(presets)
+    reach = ("memory", "trust", "code", "all").index(presets)
     expected = {
         operation.tool_name
         for operation in OPERATIONS
-        if operation.mcp and ("memory", "trust", "all").index(operation.mcp.preset) <= reach
+        if operation.mcp and ("memory", "trust", "code", "all").index(operation.mcp.preset) <= reach
     }
 
     with connected(tmp_path, CORTEX_MCP_TOOLS=presets) as client:

@@ -1,6 +1,7 @@
 """The description of REST: a sound document that says what there is, and a page that asks nobody else."""
 
 import asyncio
+import json
 import re
 from typing import Any
 
@@ -87,6 +88,6 @@ def test_the_page_has_every_route_and_loads_nothing() -> None:
 
 
 def test_there_is_nothing_beside_them() -> None:
-    assert DOCUMENT == fetched("/openapi.json").json()
+    assert json.loads(json.dumps(DOCUMENT)) == fetched("/openapi.json").json()  # defaults may be tuples
     assert 404 == fetched("/docs/more").status_code
     assert 404 == fetched("/docs", "POST").status_code
