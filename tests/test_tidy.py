@@ -180,7 +180,7 @@ def test_the_python_examples_of_the_documents_run(tmp_path: Path) -> None:
 
 
 def test_no_document_has_an_unfilled_place() -> None:
-    assert "@@" not in DOCS
+    assert "@@" not in re.sub(r"@@ -[\d,]+ \+[\d,]+ @@", "", DOCS), "other than the hunk header of a diff"
 
 
 def test_no_test_uses_the_home_of_whoever_runs_it() -> None:

@@ -1176,8 +1176,8 @@ class Methods:
     ) -> "CallReport":
         """List the callers of a function, class or file, and its uses as a value.
 
-        Other modes list its callees or references, or the impact of changing it, with the tests to run. Impact and tests
-        without a name are those of the uncommitted changes.
+        Other modes list its callees or references, or the impact of changing it, with the tests to run. Impact and
+        tests without a name are those of the uncommitted changes.
         """
         return await self.call(_make_request("code.callers", locals()))
 

@@ -71,8 +71,8 @@ class ListUnits(CodeQuestion[results.UnitListing], frozen=True, kw_only=True):
 class FindCallers(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
     """List the callers of a function, class or file, and its uses as a value.
 
-    Other modes list its callees or references, or the impact of changing it, with the tests to run. Impact and tests
-    without a name are those of the uncommitted changes.
+    Other modes list its callees or references, or the impact of changing it, with the tests to run. Impact and
+    tests without a name are those of the uncommitted changes.
     """
 
     name: UnitName | None = None
