@@ -22,7 +22,7 @@ def test_a_session_flushes_its_own_work_within_its_globs(shop: Repository) -> No
         folder.write({"stray.py": None}).ask(RunFlush())
     folder.ask(ResolveFlush(use="target"))
     report = folder.ask(RunFlush())
-    shop.ask(RunFlush(tree="task", branch="topic"))
+    assert ["old.txt"] == shop.ask(RunFlush(tree="task", branch="topic")).uncommitted
 
     assert (["notes.txt"], [".env"]) == ([file.path for file in report.files], report.secrets)
     assert ("ada", "") == (shop.git("log", "-1", "--format=%an", "topic"), shop.git("diff", "topic"))
@@ -41,3 +41,21 @@ def test_an_abandoned_session_loses_its_locks_and_not_its_work(shop: Repository,
     for job in (TakeLock(target="src", tree="task"), RunFlush(tree="task")):
         with pytest.raises((Conflict, NotFound)):
             shop.ask(job)
+
+
+def test_a_moved_secrets_file_arrives(shop: Repository) -> None:
+    shop.write({".env": "KEY=1\n"}).commit()
+    folder = Repository(Path(shop.ask(StartSession()).session.folder), shop.home)
+
+    folder.write({".env": None, "src/.env": "KEY=1\n"}).ask(RunFlush())
+
+    assert [shop.root / "src/.env"] == list(shop.root.rglob(".env"))
+
+
+def test_an_unfinished_merge_of_git_is_not_flushed(shop: Repository) -> None:
+    folder = Repository(Path(shop.ask(StartSession()).session.folder), shop.home)
+    shop.write({"notes.txt": "two\n"}).commit()
+    folder.git("merge", "--no-ff", "--no-commit", shop.git("rev-parse", "HEAD"))
+
+    with pytest.raises(Conflict, match="unfinished"):
+        folder.ask(RunFlush(branch="topic"))

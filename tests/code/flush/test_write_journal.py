@@ -15,6 +15,7 @@ from cortex.code.flush import recovery, targets
 from cortex.code.flush.journal import write_files
 from cortex.code.trees.blobs import hash_blob
 from cortex.code.trees.model import EXECUTABLE, LINK, REGULAR, FileEntry, PathChange
+from cortex.code.workspaces.work_file import keep_content
 from cortex.errors import Invalid, OutOfScope, SyncConflict, Unavailable
 
 BEFORE = ("edited", "script", "gone/deep/file", "to_folder", "to_file/inner", "to_link")
@@ -116,6 +117,38 @@ def test_undoing_spares_what_a_user_changed_after_the_crash(place: Observer) -> 
     files = {path: content for path, (_, content) in describe_folder(place.root).items() if content}
     mine = dict.fromkeys(["edited", "new/deep/file", "gone/deep/file"], b"mine")
     assert mine | dict.fromkeys(["to_folder", "to_file/inner", "to_link"], b"old") == files
+
+
+def crash_and_delete_staging(place: Observer, step: int = 0, after: str = "mark_committed") -> None:
+    run_until_step(lambda: write(place), step, after=after)
+    (staging,) = place.root.glob(".cortex-staging-*")
+    shutil.rmtree(staging)
+
+
+@pytest.mark.parametrize(("step", "after"), [(9, "_apply_step"), (0, "mark_committed")])
+def test_a_deleted_staging_folder_is_made_up_for_by_kept_content(place: Observer, step: int, after: str) -> None:
+    before = describe_folder(place.root)
+    with place:
+        for content in (b"old", b"new"):
+            keep_content(place.workspace.work_db, hash_blob(content, "sha1"), content)
+    crash_and_delete_staging(place, step, after)
+    assert before != describe_folder(place.root)
+
+    run_until_step(lambda: recover(place), 7, after="rebuild_staging")
+
+    assert (0, before) == (recover(place), describe_folder(place.root))
+
+
+def test_an_old_version_that_is_kept_nowhere_is_named(place: Observer) -> None:
+    (place.root / "edited").write_text("never seen")
+    crash_and_delete_staging(place)
+
+    with pytest.raises(Unavailable, match="only old version of edited"):
+        recover(place)
+    (place.root / "edited").write_text("restored")
+    recover(place)
+
+    assert ["restored", "old"] == [(place.root / path).read_text() for path in ("edited", "to_folder")]
 
 
 def test_an_old_journal_that_comes_back_changes_nothing(place: Observer) -> None:

@@ -42,6 +42,7 @@ def write_files(
             write.stage(read_blob, permissions or {})
             with transaction(workspace.work_db) as tx:
                 record(tx)
+                recovery.mark_applying(workspace.folder)
                 write.apply()
                 recovery.mark_committed(tx, write)
         except OSError as error:
@@ -64,10 +65,12 @@ def check_destinations(workspace: Workspace, root: Path, changes: Sequence[PathC
 
 def _plan_write(root: Path, changes: Sequence[PathChange], algorithm: str) -> StagedWrite:
     added = (change.path for change in changes if change.old is None)
+    replaced = {change.path: targets.read_status(root / change.path) for change in changes if change.old}
     return StagedWrite(
         id=secrets.token_hex(8),
         root=str(root),
         algorithm=algorithm,
         changes=sorted(changes, key=lambda change: change.new is not None),
         new_folders=sorted({folder for path in added for folder in targets.list_missing_folders(root, path)}),
+        old_permissions={path: status.st_mode for path, status in replaced.items() if status},
     )

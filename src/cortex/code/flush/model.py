@@ -71,7 +71,8 @@ class FlushReport(Struct, frozen=True, kw_only=True):
     """The plan of a flush to a `folder` or a `branch`, and whether it was carried out.
 
     `plan` is a digest of the changes. `blocked` says what refuses the flush apart from conflicts, such as a lock.
-    `secrets` are changed secrets files, which are left out.
+    `secrets` are changed secrets files, which are left out. `uncommitted` are the files of a commit that hold work
+    which was uncommitted when the tree was made.
     """
 
     tree: str
@@ -82,6 +83,7 @@ class FlushReport(Struct, frozen=True, kw_only=True):
     conflicts: list[FlushConflict]
     authors: list[str]
     secrets: list[str] = []
+    uncommitted: list[str] = []
     blocked: str | None = None
     checks: list[CommandRun] = []
     flushed: bool = False

@@ -30,7 +30,8 @@ class FlushPlan:
         self._marks = target.marks.read(self.workspace.work_db)
         edited = {change.path for change in compare_files(self.source.base.files, self.source.content.files)}
         edited.update(self._marks)
-        for path in sorted(edited | target.list_inherited()):
+        self._inherited = target.list_inherited()
+        for path in sorted(edited | self._inherited):
             targets.check_path(path)
             self._decide(PathChange(path, target.find_entry(path), self.source.content.files.get(path)), edited)
         self.conflicts = [*map(self._describe_conflict, self.diverged), *self._find_obstacles()]
@@ -52,6 +53,7 @@ class FlushPlan:
 
     def make_report(self, order: FlushOrder) -> FlushReport:
         """The plan as answers show it."""
+        uncommitted = self._inherited - self._marks.keys() if self.target.branch else set()
         return FlushReport(
             tree=self.source.name,
             folder=None if self.target.branch else self.target.name,
@@ -61,6 +63,7 @@ class FlushPlan:
             conflicts=self.conflicts,
             authors=list(order.authors),
             secrets=list(self.source.secrets),
+            uncommitted=[change.path for change in self.changes if change.path in uncommitted],
         )
 
     def _decide(self, change: PathChange, edited: set[str]) -> None:

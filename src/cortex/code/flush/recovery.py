@@ -6,18 +6,22 @@ The journal lies beside the work file, so no backup contains it. It is written a
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 import msgspec
 
 from cortex.code.flush.staging import StagedWrite
 from cortex.code.storage import hold_lock
+from cortex.code.workspaces.work_file import read_content
 from cortex.db.connect import Tx
 from cortex.errors import Unavailable
 from cortex.progress import Progress, silent
 from cortex.system.files import sync_folder
 
 JOURNAL_NAME = "write.journal"
+# Exists from the first rename until the write is settled. It tells a deleted staging folder from a finished one.
+_APPLYING_NAME = "write.applying"
 
 
 @contextmanager
@@ -37,11 +41,17 @@ def recover_write(folder: Path, db: Tx) -> None:
 
 def save_journal(folder: Path, write: StagedWrite) -> None:
     """Record a write before it touches the target. Raises OSError."""
+    (folder / _APPLYING_NAME).unlink(missing_ok=True)  # left if the user deleted a journal
     with (folder / JOURNAL_NAME).open("xb") as file:
         file.write(msgspec.json.encode(write))
         file.flush()
         os.fsync(file.fileno())
     sync_folder(folder)
+
+
+def mark_applying(folder: Path) -> None:
+    """Record that the target is about to change. Raises OSError."""
+    (folder / _APPLYING_NAME).touch()
 
 
 def mark_committed(tx: Tx, write: StagedWrite) -> None:
@@ -51,7 +61,7 @@ def mark_committed(tx: Tx, write: StagedWrite) -> None:
 
 def settle_journal(folder: Path, db: Tx) -> None:
     """Finish the journal's write if it was committed, and undo it otherwise. The caller holds the scan lock."""
-    journal = folder / JOURNAL_NAME
+    journal, applying = folder / JOURNAL_NAME, folder / _APPLYING_NAME
     if not journal.exists():
         return
     try:
@@ -59,7 +69,10 @@ def settle_journal(folder: Path, db: Tx) -> None:
             if db.execute("SELECT id FROM committed_write").get == write.id:
                 write.prune_folders()
             else:
+                if applying.exists() and not write.is_undoable:
+                    write.rebuild_staging(partial(read_content, db))
                 write.undo()
+            applying.unlink(missing_ok=True)
             write.clean_up()
         journal.unlink()
     except OSError as error:
@@ -76,4 +89,6 @@ def _load_write(journal: Path, db: Tx) -> StagedWrite | None:
     except msgspec.DecodeError:  # cut short, so the write never began
         return None
     moved = msgspec.structs.replace(write, root=db.execute("SELECT root FROM workspace").get)
-    return next((candidate for candidate in (write, moved) if candidate.staging.exists()), None)
+    if staged := next((candidate for candidate in (write, moved) if candidate.staging.exists()), None):
+        return staged
+    return write if journal.with_name(_APPLYING_NAME).exists() and Path(write.root).is_dir() else None

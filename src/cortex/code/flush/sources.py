@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from cortex.code.merging.drafts import read_available
 from cortex.code.sessions import guards, sides
+from cortex.code.sessions.folders import has_unfinished_merge
 from cortex.code.sessions.planning import is_copy_of_target
 from cortex.code.sessions.results import CodeSession
 from cortex.code.sessions.rows import find_by_tree, find_session
@@ -18,7 +19,7 @@ from cortex.code.versions.store import VirtualTree
 from cortex.code.workspaces.access import JobTarget
 from cortex.code.workspaces.workspace import Workspace
 from cortex.db.connect import Tx
-from cortex.errors import Invalid, OutOfScope
+from cortex.errors import Conflict, Invalid, OutOfScope
 
 
 class FlushSource(NamedTuple):
@@ -71,10 +72,14 @@ def _open_session(workspace: Workspace, session: CodeSession) -> FlushSource:
     if not session.ended_at:
         guards.require_running(session)
     base, tree, target = trees = sides.open_sides(workspace, session)
-    changes, secrets = [], []
-    for change in sides.list_changes(workspace, base, tree):
+    if has_unfinished_merge(tree):
+        raise Conflict(f"a merge or rebase of git is unfinished in {tree.root}", "finish or abort it first")
+    changes, secrets, found = [], [], sides.list_changes(workspace, base, tree)
+    # Leaving out the new name of a moved secrets file would flush only its deletion.
+    moved = {change.old.blob for change in found if change.old and not change.new}
+    for change in found:
         content = read_available(tree, change.path) if change.new else b""
-        if change.new and is_secret_file(change.path, content or b""):
+        if change.new and change.new.blob not in moved and is_secret_file(change.path, content or b""):
             secrets.append(change.path)
         elif content is not None or not is_copy_of_target(trees, change.path):
             changes.append(change)

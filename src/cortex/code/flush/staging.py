@@ -42,24 +42,44 @@ class StagedWrite(Struct, frozen=True, kw_only=True):
     algorithm: str
     changes: list[PathChange]
     new_folders: list[str]
+    old_permissions: dict[str, int] = {}
 
     @property
     def staging(self) -> Path:
         """The folder for old and new versions. It is inside the target, since a rename cannot cross file systems."""
         return Path(self.root, paths.STAGING_PREFIX + self.id)
 
+    @property
+    def is_undoable(self) -> bool:
+        """Whether the staging folder has what `undo` needs."""
+        return (self.staging / _UNDO_MARKER).exists()
+
     def stage(self, read_blob: ReadBlob, permissions: Mapping[str, int]) -> None:
         """Write the new versions to the staging folder. This is the step that needs disk space."""
-        self.staging.mkdir(0o700)
-        (self.staging / ".gitignore").write_bytes(b"*\n")
+        self._make_staging()
         for change, target, _, new in self._list_steps():
             if change.new:
                 replaced = read_status(target) if change.old and change.old.mode != LINK else None
                 content = read_new_content(change, read_blob)
                 _write_durably(new, content, change.new.mode, replaced, permissions.get(change.path))
-        (self.staging / _UNDO_MARKER).touch()
-        sync_folder(self.staging)
-        sync_folder(self.staging.parent)
+        self._mark_undoable()
+
+    def rebuild_staging(self, read_kept: ReadBlob) -> None:
+        """Stage the old versions of what was written, after the staging folder was lost, as to `git clean -x`."""
+        self.clean_up()
+        self._make_staging()
+        lost = []
+        for step in self._list_steps():
+            path, old = step.change.path, step.change.old
+            if old is None or targets.read_file(Path(self.root), path, self.algorithm)[0] != step.change.new:
+                continue
+            if (content := read_kept(old.blob)) is None:
+                lost.append(path)
+            else:
+                _write_durably(step.old, content, old.mode, None, self.old_permissions.get(path))
+        if lost:
+            raise FileNotFoundError(f"{self.staging} was deleted, with the only old version of {name_some(lost)}")
+        self._mark_undoable()
 
     def apply(self) -> None:
         """Move the new versions in and the old ones out. Raises SyncConflict if another program interferes."""
@@ -80,7 +100,7 @@ class StagedWrite(Struct, frozen=True, kw_only=True):
 
     def undo(self) -> None:
         """Bring the old versions back, except where a file was changed again since."""
-        if not (self.staging / _UNDO_MARKER).exists():
+        if not self.is_undoable:
             return
         steps = list(self._list_steps())
         for step in steps:
@@ -103,6 +123,15 @@ class StagedWrite(Struct, frozen=True, kw_only=True):
         if is_folder(self.staging):
             (self.staging / _UNDO_MARKER).unlink(missing_ok=True)
             shutil.rmtree(self.staging)
+
+    def _make_staging(self) -> None:
+        self.staging.mkdir(0o700)
+        (self.staging / ".gitignore").write_bytes(b"*\n")
+
+    def _mark_undoable(self) -> None:
+        (self.staging / _UNDO_MARKER).touch()
+        sync_folder(self.staging)
+        sync_folder(self.staging.parent)
 
     def _list_steps(self) -> Iterator[_Step]:
         staging = self.staging

@@ -28,6 +28,8 @@ def format_flush(report: FlushReport) -> Iterator[str]:
         yield f"Blocked: {flatten(report.blocked)}"
     if report.secrets:
         yield f"Secrets files are left out: {name_some(report.secrets)}"
+    if report.uncommitted:
+        yield f"Includes uncommitted work that the tree began with: {name_some(report.uncommitted)}"
     if report.commit and report.files:
         yield f"Commit {report.commit} by {', '.join(map(label, report.authors))}"
     yield from _format_conflicts(report.conflicts)
