@@ -3,11 +3,20 @@
 from pathlib import Path
 
 import pytest
-from tests.code.flush.drafts import edit
+from tests.code.flush.drafts import PAY, edit
 from tests.repositories import Repository
 
-from cortex.errors import Conflict, NotFound, OutOfScope, SyncConflict
-from cortex.requests import AbandonSession, ListLocks, ResolveFlush, RunFlush, StartSession, TakeLock
+from cortex.errors import Conflict, NotFound, OutOfScope, SyncConflict, VersionConflict
+from cortex.requests import (
+    AbandonSession,
+    ListLocks,
+    MergeSession,
+    ResolveFlush,
+    RunFlush,
+    StartSession,
+    TakeLock,
+    UpdateSession,
+)
 
 
 def test_a_session_flushes_its_own_work_within_its_globs(shop: Repository) -> None:
@@ -59,3 +68,41 @@ def test_an_unfinished_merge_of_git_is_not_flushed(shop: Repository) -> None:
 
     with pytest.raises(Conflict, match="unfinished"):
         folder.ask(RunFlush(branch="topic"))
+
+
+def flush_new_session(shop: Repository, files: dict[str, str], **options: object) -> None:
+    shop.ask(StartSession(name="task", **options))
+    edit(shop, files, tree="task")
+    shop.ask(RunFlush(tree="task"))
+
+
+@pytest.mark.parametrize("virtual", [True, False])
+def test_a_merge_counts_from_what_was_flushed(shop: Repository, virtual: bool) -> None:
+    both = PAY.replace("1", "10").replace("2", "20")
+    flush_new_session(shop, {"src/pay.py": both, "notes.txt": "two\n", "old.txt": "new\n"}, virtual=virtual)
+    later = {"src/pay.py": PAY.replace("2", "20"), "notes.txt": "three\n", "old.txt": "new\n"}
+    edit(shop, later, tree="task")
+    shop.git("checkout", "old.txt")
+
+    assert shop.ask(MergeSession(session="task")).merged
+    assert later == {path: (shop.root / path).read_text() for path in later}
+
+
+@pytest.mark.parametrize("by_merge", [True, False])
+def test_a_flush_spares_a_target_that_went_back_to_a_flushed_version(shop: Repository, by_merge: bool) -> None:
+    flush_new_session(shop, {"notes.txt": "two\n"}, virtual=True)
+    edit(shop, {"notes.txt": "three\n"}, tree="task" if by_merge else None)
+    shop.ask(MergeSession(session="task", keep_open=True) if by_merge else UpdateSession(session="task"))
+
+    assert [] == shop.write({"notes.txt": "two\n"}).ask(RunFlush(tree="task")).files
+
+
+def test_a_flush_checks_the_reads_of_a_serializable_session(shop: Repository) -> None:
+    flush_new_session(shop, {"notes.txt": "two\n"}, isolation="serializable")
+    edit(shop, {"notes.txt": "three\n"}, tree="task")
+
+    with pytest.raises(VersionConflict, match=r"changed old\.txt, which"):
+        shop.write({"old.txt": "new\n"}).ask(RunFlush(tree="task"))
+    shop.ask(UpdateSession(session="task"))
+
+    assert shop.ask(RunFlush(tree="task")).flushed

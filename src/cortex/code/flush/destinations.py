@@ -46,8 +46,8 @@ class Destination(ABC):
 
     def __init__(self, workspace: Workspace, source: FlushSource, name: str, tree: Tree) -> None:
         self.workspace, self.source, self.name, self.tree = workspace, source, name, tree
-        # Sessions may follow each other in one folder, and so share a stored tree.
-        self.marks = FlushMarks(source.row.id, f"{source.session.id}:{name}" if source.session else name)
+        row, session = source.row, source.session
+        self.marks = FlushMarks.for_session(row.id, session.id, name) if session else FlushMarks(row.id, name)
 
     def list_inherited(self) -> set[str]:
         """Paths at which the target may lack what the source began with."""
@@ -122,6 +122,7 @@ class WorktreeDestination(_Folder):
 
     def check(self, order: FlushOrder) -> None:
         super().check(order)
+        self.source.check_reads(self.workspace, self.tree)
         batch = self._make_batch(order)
         for guard in writing.WRITE_GUARDS:
             guard(self.workspace, self.tree, batch)

@@ -22,6 +22,11 @@ class FlushMarks(NamedTuple):
     tree: int
     target: str
 
+    @classmethod
+    def for_session(cls, tree: int, session: int, target: str) -> "FlushMarks":
+        """Sessions may follow each other in one folder, and so share a stored tree."""
+        return cls(tree, f"{session}:{target}")
+
     def read(self, db: Tx) -> dict[str, FlushMark]:
         """All of them, by path."""
         found = db.execute("SELECT path, mark FROM flush_mark WHERE tree = ? AND target = ?", self)
@@ -31,6 +36,10 @@ class FlushMarks(NamedTuple):
         """Add or replace some."""
         values = [(*self, path, msgspec.json.encode(mark)) for path, mark in marks.items()]
         tx.executemany("INSERT OR REPLACE INTO flush_mark VALUES (?, ?, ?, ?)", values)
+
+    def clear(self, tx: Tx) -> None:
+        """Remove all of them."""
+        tx.execute("DELETE FROM flush_mark WHERE tree = ? AND target = ?", self)
 
 
 def select_unflushed(db: Tx, tree: int, changes: Sequence[PathChange]) -> list[PathChange]:

@@ -5,9 +5,9 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from cortex.code.merging.drafts import read_available
-from cortex.code.sessions import guards, sides
+from cortex.code.sessions import flushed, guards, sides
 from cortex.code.sessions.folders import has_unfinished_merge
-from cortex.code.sessions.planning import is_copy_of_target
+from cortex.code.sessions.planning import is_copy_of_target, list_stale_reads
 from cortex.code.sessions.results import CodeSession
 from cortex.code.sessions.rows import find_by_tree, find_session
 from cortex.code.trees.model import FileEntry, name_some
@@ -19,7 +19,8 @@ from cortex.code.versions.store import VirtualTree
 from cortex.code.workspaces.access import JobTarget
 from cortex.code.workspaces.workspace import Workspace
 from cortex.db.connect import Tx
-from cortex.errors import Conflict, Invalid, OutOfScope
+from cortex.errors import Conflict, Invalid, OutOfScope, VersionConflict
+from cortex.merge.versions import Three
 
 
 class FlushSource(NamedTuple):
@@ -49,6 +50,16 @@ class FlushSource(NamedTuple):
             elif author := version.author or self.owner:
                 written.add((author, version.path))
         return [author for author, _ in Counter(author for author, _ in sorted(written)).most_common()]
+
+    def check_reads(self, workspace: Workspace, target: Tree) -> None:
+        """Raise VersionConflict if this is a serializable session, and its origin changed a file that it read."""
+        if self.session is None or self.session.isolation != "serializable" or str(target.root) != self.origin:
+            return
+        base = flushed.advance_base(workspace, self.session, sides.SessionSides(self.base, self.tree, target))
+        ours = sides.build_side(base, target, sides.list_changes(workspace, base, target))
+        if stale := list_stale_reads(workspace, self.session, Three(base, ours, self.content)):
+            message = f"the target changed {name_some(stale)}, which {self.name} read"
+            raise VersionConflict(message, "update the session and read that again")
 
 
 def open_source(workspace: Workspace, place: JobTarget) -> FlushSource:

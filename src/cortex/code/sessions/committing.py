@@ -12,7 +12,7 @@ from cortex.code.flush import commands, scratch
 from cortex.code.locks.fencing import check_locks
 from cortex.code.merging.decisions import MergeDecisions
 from cortex.code.merging.model import ConflictResolution
-from cortex.code.sessions import ending, following, guards, opening, planning, reports, rows, scripts, sides
+from cortex.code.sessions import ending, flushed, following, guards, opening, planning, reports, rows, scripts, sides
 from cortex.code.sessions.jobs import MergeJob, MergeSession
 from cortex.code.sessions.local_files import bring_local_files, find_local_files
 from cortex.code.sessions.planning import MergePlan
@@ -149,6 +149,7 @@ def _record_merge(ctx: JobContext, workspace: Workspace, plan: MergePlan, job: M
         ending.end_session(workspace, session, plan.trees, "merged")
         return
     rows.clear_merge_state(tx, session)
+    flushed.clear_marks(workspace, session, plan.trees)
     rows.update_session(tx, session, state="active")
     if sides.name_target(workspace, plan.target) == session.target:  # otherwise its own target still lacks the work
         sides.save_snapshot(workspace, session, "base", plan.offered)

@@ -10,7 +10,7 @@ from cortex.code.merging.drafts import read_shareable
 from cortex.code.merging.file_merger import FileMerger
 from cortex.code.merging.references import check_merged_tree
 from cortex.code.merging.trees import MergedTree, TrackedFile, merge_trees
-from cortex.code.sessions import guards, planning, rows, sides
+from cortex.code.sessions import flushed, guards, planning, rows, sides
 from cortex.code.sessions.results import CodeSession
 from cortex.code.trees.model import compare_files, name_some
 from cortex.code.trees.tree import Tree
@@ -51,8 +51,9 @@ def update_following_folders(ctx: JobContext, workspace: Workspace, target: str)
 
 def update_from_target(ctx: JobContext, workspace: Workspace, session: CodeSession) -> list[str]:
     """Write what merges cleanly into the session, and move its base along for exactly those files."""
-    base, tree, found = sides.open_sides(workspace, session)
-    target, changes = planning.require_target(session, found), sides.list_changes(workspace, base, tree)
+    opened = sides.open_sides(workspace, session)
+    base, tree = flushed.advance_base(workspace, session, opened), opened.tree
+    target, changes = planning.require_target(session, opened.target), sides.list_changes(workspace, base, tree)
     ours = sides.build_side(base, target, sides.list_changes(workspace, base, target))
     trees, gates = Three(base, ours, sides.build_side(base, tree, changes)), MergeDecisions()
     with closing(FileMerger(workspace, ctx.check_cancelled)) as files:
@@ -70,6 +71,7 @@ def update_from_target(ctx: JobContext, workspace: Workspace, session: CodeSessi
 
     def record(tx: Tx) -> None:
         sides.save_snapshot(workspace, session, "base", ours)
+        flushed.clear_marks(workspace, session, opened)
         read = rows.list_reads(tx, session).keys() & {change.path for change in incoming}
         rows.save_reads(tx, session, read, outdated=True)
 

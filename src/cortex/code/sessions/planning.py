@@ -11,7 +11,7 @@ from cortex.code.merging.file_merger import FileMerger
 from cortex.code.merging.references import check_merged_tree
 from cortex.code.merging.renames import find_renames
 from cortex.code.merging.trees import merge_trees, overwrite_tree
-from cortex.code.sessions import guards, rows, sides
+from cortex.code.sessions import flushed, guards, rows, sides
 from cortex.code.sessions.folders import has_unfinished_merge, have_same_content
 from cortex.code.sessions.results import CodeSession
 from cortex.code.trees.model import PathChange, compare_files, name_some
@@ -43,7 +43,8 @@ def plan_merge(
     ctx: JobContext, workspace: Workspace, session: CodeSession, into: Tree | None, decisions: MergeDecisions
 ) -> MergePlan:
     """The merge of a session into its target, or into another tree."""
-    opened = base, tree, _ = sides.open_sides(workspace, session, into)
+    opened = sides.open_sides(workspace, session, into)
+    base, tree = flushed.advance_base(workspace, session, opened), opened.tree
     target = into or require_target(session, opened.target)
     if target is tree:
         raise Invalid("a session cannot be merged into itself", "name another tree")
@@ -130,7 +131,7 @@ def is_copy_of_target(trees: sides.SessionSides, path: str) -> bool:
     return own is not None and other is not None and have_same_content(own / path, other / path)
 
 
-def _check_reads(workspace: Workspace, session: CodeSession, trees: Three[Tree], decisions: MergeDecisions) -> None:
+def list_stale_reads(workspace: Workspace, session: CodeSession, trees: Three[Tree]) -> list[str]:
     """Reads in a folder cannot be seen, so there all that the session may read counts as read."""
     reads = rows.list_reads(workspace.work_db, session)
     stale = {path for path, is_outdated in reads.items() if is_outdated}
@@ -140,7 +141,11 @@ def _check_reads(workspace: Workspace, session: CodeSession, trees: Three[Tree],
         was_read = change.path in reads or own != change.old or may_have_read
         if was_read and own != change.new and (change.old or read_shareable(trees.ours, change.path) is not None):
             stale.add(change.path)
-    for path in sorted(stale):
+    return sorted(stale)
+
+
+def _check_reads(workspace: Workspace, session: CodeSession, trees: Three[Tree], decisions: MergeDecisions) -> None:
+    for path in list_stale_reads(workspace, session, trees):
         reason = "the target changed a file that the session read; update the session and read it again"
         texts = show_files(trees, [path] * 3)
         decisions.decide(path, "stale_read", reason, trees.ours.files.get(path), choices=("accept",), **texts)
