@@ -210,6 +210,7 @@ def parameter(operation: Operation, field: msgspec.structs.FieldInfo, used: dict
 def plain(hint: object, used: dict[str, set[str]]) -> str:
     """A type as text."""
     origin, arguments = typing.get_origin(hint), typing.get_args(hint)
+    origin, arguments = (list, arguments[:1]) if origin is tuple else (origin, arguments)  # callers give lists
     if origin is typing.Annotated:
         return plain(arguments[0], used)
     if origin is typing.Literal:

@@ -33,7 +33,8 @@ class ScriptedAgent:
         self.called: set[str] = set()
 
     def act(self, action: str, **arguments: object) -> Any:
-        return self.client.call("cortex_session", {"action": action, "session": self.name, **arguments})
+        field = "name" if action in {"start", "preview"} else "session"  # models guess either
+        return self.client.call("cortex_session", {"action": action, field: self.name, **arguments})
 
     def edit(self, chance: random.Random, mark: str) -> None:
         rule, rules = f"rule{chance.randrange(RULES)}", self.folder / "rules.py"

@@ -42,6 +42,7 @@ class UseSession(TreeJob[results.SessionStep], frozen=True, kw_only=True, omit_d
 
     action: Annotated[SessionAction, Meta(description="What to do.")]
     session: Annotated[str, Meta(max_length=4096, description="Its name.")] | None = None
+    name: Annotated[str, Meta(max_length=4096, description="Same as session.")] | None = None
     purpose: jobs.PurposeField = ""
     adopt: jobs.AdoptField = False
     virtual: jobs.VirtualField = False
@@ -58,6 +59,8 @@ async def use_session(ctx: Context, request: UseSession) -> results.SessionStep:
     """Run the job that the action stands for."""
     arguments = msgspec.to_builtins(request)
     kind, field = _ACTIONS[arguments.pop("action")]
+    if (name := arguments.pop("name", None)) and arguments.setdefault("session", name) != name:
+        raise Invalid("name and session differ", "give one of them")
     if kind is jobs.StartSession:
         arguments["name"] = arguments.pop("session", None)
     elif tree := arguments.pop("tree", None):  # an agent that moved to a worktree gives that folder to every tool
