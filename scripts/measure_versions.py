@@ -1,4 +1,7 @@
-"""Measure what keeping versions costs, in a clone of a Python repository: `measure_versions.py REPOSITORY`."""
+"""Measure what keeping versions costs and misses, in a clone of a Python repository.
+
+Usage: measure_versions.py REPOSITORY [STEPS]
+"""
 
 import random
 import statistics
@@ -6,20 +9,37 @@ import subprocess
 import sys
 import tempfile
 import time
-from contextlib import closing
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import chdir, closing, suppress
 from pathlib import Path
+from typing import NamedTuple
 
+import cortex
+from cortex.api import SyncCortex
 from cortex.code.jobs import CodeSettings
 from cortex.code.storage import measure_database
+from cortex.code.trees.blobs import hash_blob
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.versions import recording
+from cortex.code.versions.watcher import DELAY_SECONDS
+from cortex.code.worker.launch import stop_workers
 from cortex.code.workspaces import locating, registry
 from cortex.code.workspaces.workspace import Workspace
+from cortex.errors import NotFound
 
 AGENTS = 3
 EDITS_PER_AGENT = 1_000
 FILES_PER_AGENT = 150
 FORKS = 2_000
+# An hour of an agent that takes a step every ten seconds. Here the steps follow each other at the watcher's delay.
+STEPS = 360
+
+
+class WrittenVersion(NamedTuple):
+    root: Path
+    path: str
+    content: bytes
+    is_first_in_worktree: bool
 
 
 def run_git(*words: str | Path) -> None:
@@ -71,6 +91,61 @@ def measure(repository: str, scratch: Path) -> None:
         print_times("a fork", forks)
 
 
+def work_carelessly(main: Path, agent: int, steps: int) -> list[WrittenVersion]:
+    """Write a file, leave it for the watcher's delay, and destroy it. Cortex is neither asked nor waited for."""
+    rng, written = random.Random(agent), []
+    tracked = rng.choices(sorted(path.relative_to(main).as_posix() for path in main.rglob("*.py")), k=2)
+    root = main.with_name(f"careless-{agent}")
+    for step in range(steps):
+        if is_new := not root.exists():
+            root = rng.choice([root, main.with_name(f"careless-{agent}-{step}")])
+            run_git("-C", main, "worktree", "add", "--detach", root)
+        version = WrittenVersion(root, rng.choice([*tracked, "draft.py", "drafts/a.py"]), rng.randbytes(2_000), is_new)
+        file = root / version.path
+        file.parent.mkdir(exist_ok=True)
+        file.write_bytes(version.content)
+        written.append(version)
+        time.sleep(DELAY_SECONDS)
+        act = rng.choices(["overwrite", "delete", "git", "remove"], [8, 4, 7, 1])[0]
+        if act == "overwrite":
+            file.write_bytes(b"overwritten")
+        elif act == "delete":
+            file.unlink()
+        elif act == "git":
+            run_git("-C", root, *(("checkout", ".") if version.path in tracked else ("clean", "-fd")))
+        else:
+            run_git("-C", main, "worktree", "remove", "--force", root)
+    return written
+
+
+def can_restore(memory: SyncCortex, version: WrittenVersion, folder: Path) -> bool:
+    root, blob = str(version.root), hash_blob(version.content, "sha1")
+    with suppress(NotFound):
+        for kept in memory.vfs_history(version.path, tree=root, limit=10_000).versions:
+            if kept.blob == blob:
+                memory.vfs_restore(version.path, source=root, version=kept.version, folder=str(folder))
+                return (folder / version.path).read_bytes() == version.content
+    return False
+
+
+def measure_losses(scratch: Path, steps: int) -> None:
+    """Two careless agents under a real worker's watcher."""
+    main, home = scratch / "main", scratch / "home"
+    try:
+        with chdir(main), cortex.open(home / "cortex.db", home=home, code_worker="on", embedder_kind="none") as memory:
+            memory.vfs_status()
+            with ThreadPoolExecutor(2) as agents:
+                one, other = agents.map(lambda agent: work_carelessly(main, agent, steps), range(2))
+            written = one + other
+            lost = [each for place, each in enumerate(written) if not can_restore(memory, each, scratch / str(place))]
+    finally:
+        stop_workers(home / "code")
+    first, first_lost = (sum(each.is_first_in_worktree for each in versions) for versions in (written, lost))
+    print(f"versions that stood for {DELAY_SECONDS} s: {len(written) - len(lost)} of {len(written)} restored")
+    print(f"of those, written right after `git worktree add`: {first - first_lost} of {first}")
+
+
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as folder:
         measure(sys.argv[1], Path(folder).resolve())
+        measure_losses(Path(folder).resolve(), int(sys.argv[2]) if sys.argv[2:] else STEPS)

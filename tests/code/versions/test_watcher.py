@@ -1,7 +1,10 @@
 """The watcher keeps versions in all worktrees while no question is asked."""
 
 import base64
+import os
 import random
+import re
+import signal
 import time
 from contextlib import closing
 
@@ -10,11 +13,16 @@ from tests.repositories import CodeHome, Repository
 
 from cortex.code.storage import hold_lock
 from cortex.code.trees.blobs import hash_blob
+from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.versions import watcher
+from cortex.code.versions.store import TreeStore
 from cortex.code.versions.watch_threads import WatchThreads
 from cortex.code.vfs import jobs
+from cortex.code.worker import keeper
+from cortex.code.worker.files import WorkerFiles
 from cortex.code.workspaces import work_file
 from cortex.code.workspaces.jobs import ListWorkspaces
+from cortex.code.workspaces.open_trees import OpenTrees
 
 
 @pytest.fixture
@@ -92,3 +100,46 @@ def test_worktrees_beyond_the_open_ones_are_scanned_in_turn(repository, monkeypa
         assert threads.is_needed(idle_seconds=0)
     finally:
         threads.stop()
+
+
+def test_a_killed_worker_is_restarted_without_a_question_and_a_stopped_one_is_not(watched):
+    files = WorkerFiles(watched.home.settings.code_folder)
+
+    os.kill(int(re.findall(r"process (\d+): started", files.log.read_text())[-1]), signal.SIGKILL)
+
+    assert wait_until_kept(watched.write({"a": b"after the kill"}), b"after the kill")
+    watched.home.close()
+    assert not keeper.was_killed(files)
+
+
+@pytest.fixture
+def polled(repository):
+    """A watcher that the test polls itself."""
+    repository.write({"a": "committed"}).commit().ask(jobs.ListFiles())
+    folder = find_folder(repository)
+    with closing(work_file.open_work_file(folder / "work.db")) as db:
+        store = TreeStore(db, OpenTrees(repository.root, folder, lambda _blob: None, watch=False), 10)
+        with closing(watcher.WorktreeWatcher(store, folder)) as polling:
+            polling.poll()
+            yield polling
+
+
+def test_edits_during_the_first_scan_of_a_new_worktree_are_kept(repository, polled, monkeypatch):
+    task, refresh, drafts = repository.add_worktree("task"), DiskTree.refresh, ["third", "second", "first"]
+
+    def scan_slowly(tree, record, progress):
+        tree.walker.feed.watch("", tree.root.stat().st_dev)
+        if tree.walker.feed.failure:
+            pytest.skip("needs a change feed")
+        while drafts and tree.root == task.root:
+            task.write({"draft": drafts.pop()})
+            record([])
+        refresh(tree, record, progress)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(DiskTree, "refresh", scan_slowly)
+        deadline = time.monotonic() + 120
+        while drafts and time.monotonic() < deadline:
+            polled.poll()
+
+    assert ["first", "second"] == [task.ask(jobs.ReadFile(path="draft", version=number)).content for number in (1, 2)]

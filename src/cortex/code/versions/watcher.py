@@ -3,16 +3,17 @@
 import time
 from array import array
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from cortex.code.trees import paths
-from cortex.code.trees.blobs import stamp_file
+from cortex.code.trees.blobs import stamp_file, stamp_status
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.git_layout import find_git_folders
 from cortex.code.trees.model import SeenChange
 from cortex.code.trees.walker import FolderWalker
 from cortex.code.versions import recording
+from cortex.code.versions.early_edits import EarlyEdits
 from cortex.code.versions.store import TreeStore
 from cortex.db.connect import integer
 from cortex.errors import CortexError
@@ -41,7 +42,10 @@ class _Worktree:
 
     root: Path
     active_at: float
+    # Tells it from a later worktree at the same root.
+    identity: object
     tree: DiskTree | None = None
+    early_edits: EarlyEdits | None = None
     fingerprints: "array[int]" = field(default_factory=lambda: array("q"))
     visited_at: float = float("-inf")
     rest_seconds: float = 0.0
@@ -102,17 +106,33 @@ class WorktreeWatcher:
             return
         started = time.thread_time()
         listed = {Path(worktree.root): worktree for worktree in trees.list_worktrees(())}
-        unfinished = set(filter(_is_being_added, listed.keys() - self._worktrees.keys()))
-        for root in self._worktrees.keys() - listed.keys():
-            self._close(self._worktrees.pop(root))
+        unfinished = set(filter(_is_being_added, listed))
+        for root, worktree in list(self._worktrees.items()):
+            if root not in listed or worktree.identity != _identify_worktree(root):
+                self._close(self._worktrees.pop(root))
         for root in listed.keys() - unfinished:
-            worktree = self._worktrees.setdefault(root, _Worktree(root, 0))
-            worktree.active_at = max(worktree.active_at, trees.read_git_activity(listed[root]))
+            active_at = trees.read_git_activity(listed[root])
+            worktree = self._worktrees.get(root) or self._add_worktree(root, active_at)
+            worktree.active_at = max(worktree.active_at, active_at)
         rest = 0 if unfinished or stamp != self._list_stamp else _LIST_SECONDS
         self._list_stamp = stamp
         self._next_list = time.monotonic() + max(rest, (time.thread_time() - started) * _REST_FACTOR)
 
+    def _add_worktree(self, root: Path, active_at: float) -> _Worktree:
+        worktree = self._worktrees[root] = _Worktree(root, active_at, _identify_worktree(root))
+        if self.count and sum(bool(each.early_edits) for each in self._worktrees.values()) < OPEN_WORKTREES_MAX:
+            worktree.early_edits = EarlyEdits(self._store, self._make_tree(root), active_at)
+        return worktree
+
+    def _make_tree(self, root: Path) -> DiskTree:
+        trees = self._store.trees
+        return DiskTree(FolderWalker(root, self._own_folder, watch=True), trees.algorithm, trees.read_blob)
+
     def _poll_open(self) -> None:
+        for worktree in self._worktrees.values():
+            if worktree.early_edits:
+                with suppress(CortexError, OSError):  # its first scan reports a failure that lasts
+                    worktree.early_edits.record()
         reported = self._list_reported()
         opened = [(worktree, worktree.tree) for worktree in self._worktrees.values() if worktree.tree]
         for worktree, tree in opened:
@@ -152,43 +172,36 @@ class WorktreeWatcher:
 
     def _open(self, worktree: _Worktree) -> None:
         store, trees = self._store, self._store.trees
-        self._close(worktree)
-        tree = DiskTree(FolderWalker(worktree.root, self._own_folder, watch=True), trees.algorithm, trees.read_blob)
+        if worktree.tree:
+            self._close(worktree)
+        tree = self._make_tree(worktree.root)
         if worktree.fingerprints and (row := store.find_row(tree)):
             tree.replace_files(store.list_files(row))
             tree.fingerprints = worktree.fingerprints
 
         def apply_and_poll(changes: Sequence[SeenChange]) -> None:
             tree.apply(changes)
-            self._poll_open()  # a first scan must not delay the other worktrees
+            self._list_worktrees()  # a first scan must not delay other worktrees, nor new ones
+            self._poll_open()
 
         try:
-            if self.count and not worktree.fingerprints:
-                self._record_first_edits(tree, worktree.active_at)
             tree.refresh(apply_and_poll, silent)
             trees.learn_submodules(tree)
-            if tree.git_folders or not trees.git_folders:  # else it was removed since it was listed
+            is_listed = self._worktrees.get(worktree.root) is worktree
+            if is_listed and (tree.git_folders or not trees.git_folders):  # else it was removed since it was listed
                 recording.record_tree(store, tree)
                 worktree.tree = tree
         finally:
+            _end_early_edits(worktree)
             tree.unindexed.clear()
             trees.by_key.clear()
             if worktree.tree is None:
                 tree.close()
 
-    def _record_first_edits(self, tree: DiskTree, checked_out_at: float) -> None:
-        """An agent starts in a new worktree at once, so what it wrote is kept before all files are read."""
-        edited = [path for path, status in tree.walker.walk({""}) if status.st_mtime >= checked_out_at]
-        if tree.git and edited:
-            tree.head = tree.git.read_head()
-            row = self._store.find_row(tree) or recording.register_tree(self._store, tree)
-            names = [path for path in edited if paths.printable(path) == path]
-            recording.record_paths(self._store, tree, row, names)
-
     def _refresh(self, worktree: _Worktree, reported: list[str]) -> None:
         tree, deleted_at = worktree.tree, worktree.deleted_at
         row = self._store.find_row(tree) if tree else None
-        if tree is None or row is None or not recording.is_present(tree):
+        if tree is None or row is None or not recording.is_present(tree) or _is_being_added(tree.root):
             self._close(worktree)
             return
 
@@ -206,9 +219,23 @@ class WorktreeWatcher:
         recording.record_paths(self._store, tree, row, reported)
 
     def _close(self, worktree: _Worktree) -> None:
+        _end_early_edits(worktree)
         if worktree.tree:
             worktree.tree.close()
             worktree.fingerprints, worktree.tree, worktree.deleted_at = worktree.tree.fingerprints, None, {}
+
+
+def _end_early_edits(worktree: _Worktree) -> None:
+    if worktree.early_edits:
+        worktree.early_edits.close()
+        worktree.early_edits = None
+
+
+def _identify_worktree(root: Path) -> object:
+    """Git writes the `.git` file of a linked worktree once. The main worktree's is a folder, which keeps changing."""
+    with suppress(OSError):
+        return None if (root / ".git").is_dir() else stamp_status((root / ".git").stat())
+    return None
 
 
 def _is_being_added(root: Path) -> bool:

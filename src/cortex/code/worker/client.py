@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, TypeVar, cast
 from msgspec import Raw, Struct
 
 from cortex.code.jobs import CodeSettings, Job, JobCaller, find_result_type
-from cortex.code.worker import launch, messages
+from cortex.code.worker import keeper, launch, messages
 from cortex.code.worker.files import WorkerFiles
 from cortex.code.worker.messages import JobFailure, JobSuccess, ProgressUpdate, RunOrder
 from cortex.errors import Unavailable
@@ -41,10 +41,10 @@ class CodeClient:
         self._resources = ExitStack()
 
     def keep_worker_alive(self) -> None:
-        """Until `close`, the worker does not end for idleness. Starts none."""
+        """Until `close`, the worker does not end for idleness, and is restarted if it is killed."""
         if self._launcher is not None:
             with suppress(OSError, Unavailable):  # where the folder cannot be written there is no worker to keep
-                self._resources.enter_context(self._files.hold_lease())
+                self._resources.enter_context(keeper.keep_worker(self._files))
 
     def run(
         self,

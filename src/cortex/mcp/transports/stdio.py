@@ -51,9 +51,10 @@ def _keep_code_worker(settings: Settings) -> ExitStack:
     lease = ExitStack()
     if "code" in settings.mcp_tools and settings.code_enabled == settings.code_worker == "on":
         from cortex.code.worker.files import WorkerFiles  # other servers import nothing of code memory
+        from cortex.code.worker.keeper import keep_worker
 
         with suppress(OSError, Unavailable):  # where the folder cannot be written there is no worker to keep
-            lease.enter_context(WorkerFiles(settings.code_folder).hold_lease())
+            lease.enter_context(keep_worker(WorkerFiles(settings.code_folder)))
     return lease
 
 

@@ -1,0 +1,47 @@
+"""Keeping the worker running for a long-lived client: without it, nothing watches the files."""
+
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+
+from cortex.code.worker.files import WorkerFiles
+from cortex.code.worker.launch import WorkerLauncher
+from cortex.errors import CortexError
+from cortex.system import file_lock
+
+CHECK_SECONDS = 1.0
+# The pause after a restart doubles up to this, in case the worker keeps crashing.
+_PAUSE_SECONDS_MAX = 60.0
+
+
+@contextmanager
+def keep_worker(files: WorkerFiles) -> Iterator[None]:
+    """Hold a lease, and restart a worker that was killed. One that was stopped, or never ran, is not started."""
+    closing = threading.Event()
+    thread = threading.Thread(target=_restart_killed, args=(files, closing), name="cortex-code-keeper", daemon=True)
+    with files.hold_lease():
+        thread.start()
+        try:
+            yield
+        finally:
+            closing.set()
+            thread.join()
+
+
+def was_killed(files: WorkerFiles) -> bool:
+    """A worker that ends in order deletes its address before it releases its lock. Raises OSError."""
+    if not files.address.exists():
+        return False
+    with files.listening_lock.open("r+b") as lock, file_lock.try_lock(lock.fileno()) as is_free:
+        return is_free and files.address.exists()
+
+
+def _restart_killed(files: WorkerFiles, closing: threading.Event) -> None:
+    pause = CHECK_SECONDS
+    while not closing.wait(pause):
+        with suppress(OSError, CortexError):  # the worker's log says why it does not start
+            if was_killed(files):
+                pause = min(pause * 2, _PAUSE_SECONDS_MAX)
+                WorkerLauncher(files).connect(lambda: None).close()
+            else:
+                pause = max(pause / 2, CHECK_SECONDS)
