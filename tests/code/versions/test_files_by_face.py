@@ -8,6 +8,8 @@ import pytest
 from tests.mcp.client import connected
 
 import cortex
+from cortex.errors import Forbidden
+from nodes import running
 
 
 @pytest.mark.parametrize("separator", [".", "_"])
@@ -65,3 +67,30 @@ def test_python_writes_and_restores(repository, tmp_path, monkeypatch):
         memory.vfs_restore("a")
 
         assert "first" == memory.vfs_read("a").content
+
+
+def test_a_key_gets_no_secrets_file_and_deleting_its_project_names_the_kept_versions(repository, tmp_path):
+    repository.write({"secrets.yaml": "token: hunter"}).commit()
+    repository.write({"secrets.yaml": None, "credentials.json": '{"token": "hunter"}', "a": "plain"})
+
+    with (
+        running(tmp_path, CORTEX_CODE_WORKER="off") as node,
+        cortex.open(node.url, key=node.key, project="shop") as admin,
+    ):
+        admin.workspace_create("store", str(repository.root))
+        key = admin.create_key(name="agent", scopes=["write"]).secret
+        with cortex.open(node.url, key=key, project="shop") as agent:
+            for ask in (
+                lambda: agent.vfs_read("credentials.json"),
+                lambda: agent.vfs_read("secrets.yaml", tree="HEAD"),
+                lambda: agent.vfs_copy("credentials.json", "copy"),
+            ):
+                with pytest.raises(Forbidden):
+                    ask()
+            assert "plain" == agent.vfs_read("a").content
+            assert "hunter" not in repr(agent.vfs_diff())
+        assert 0 == admin.code_index().units
+        assert "hunter" in admin.vfs_read("credentials.json").content
+        admin.store("Prices are in cents")
+        for yes in (False, True):
+            assert "cortex workspace delete store --force" in admin.delete_project("shop", yes=yes).note

@@ -127,6 +127,16 @@ def test_forgetting_leaves_nothing_in_the_raw_files_and_spares_other_versions(re
         repository.ask(jobs.ReadFile(path="a.py", version=1))
 
 
+def test_forgetting_names_the_copies_that_restoring_a_backup_left(repository):
+    repository.write({"a": "leak"}).ask(LOOK)
+    work = next(repository.home.settings.code_folder.glob("*/work.db"))
+    copies = [f"{work}.before-restore-1.bak{ending}" for ending in ("", "-wal")]
+    for copy in copies:
+        Path(copy).touch()
+
+    assert copies == repository.write({"a": None}).ask(jobs.ForgetVersions(path="a")).remaining
+
+
 @pytest.mark.parametrize("rounds", [12, pytest.param(300, marks=pytest.mark.soak)])
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_a_kill_loses_nothing_kept_and_leaves_no_half_written_file(tmp_path, rounds):

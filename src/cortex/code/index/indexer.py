@@ -16,6 +16,7 @@ from cortex.code.storage import LockBusy, hold_lock, transaction
 from cortex.code.trees.blobs import CONTENT_BYTES_MAX
 from cortex.code.trees.disk_tree import ChangedMeanwhile
 from cortex.code.trees.model import LINK, FileEntry
+from cortex.code.versions.secret_files import is_secret_file
 from cortex.errors import NotFound, TooLarge
 from cortex.progress import Progress
 from cortex.syntax.detection import detect_language, needs_head
@@ -35,11 +36,11 @@ class _QueuedFile(NamedTuple):
 
 
 def make_key(path: str, entry: FileEntry | None) -> BlobKey | None:
-    """The key under which a file is indexed; None if it cannot be source code."""
+    """The key under which a file is indexed; None if it cannot be source code, or is named like a secrets file."""
     if entry is None or entry.mode == LINK:
         return None
     language = "" if needs_head(path) else detect_language(path)
-    return None if language is None else BlobKey(entry.blob, language)
+    return None if language is None or is_secret_file(path) else BlobKey(entry.blob, language)
 
 
 class BlobIndexer:

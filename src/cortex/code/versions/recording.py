@@ -45,14 +45,13 @@ def record_tree(store: TreeStore, tree: DiskTree) -> StoredTree:
     row, cause = store.find_row(tree), "seen"
     if row is None:
         row, cause = register_tree(store, tree), "found"
-    if row.revision != tree.revision:
-        changes = compare_files(store.list_files(row), tree.files)
-        record_paths(store, tree, row, [change.path for change in changes], cause)
+    changes = compare_files(store.list_files(row), tree.files) if row.revision != tree.revision else []
+    record_paths(store, tree, row, [change.path for change in changes], cause)
     return row
 
 
 def record_paths(store: TreeStore, tree: DiskTree, row: StoredTree, paths: Iterable[str], cause: str = "seen") -> None:
-    """Add a version for each path that is no longer what its latest version says."""
+    """Add a version for each path that is no longer what its latest version says, and note the tree's commit."""
     waiting = deque(paths)
     # What is found at first sight belongs to the tree's first moment.
     at = row.created_at if cause == "found" else ""
@@ -64,9 +63,10 @@ def record_paths(store: TreeStore, tree: DiskTree, row: StoredTree, paths: Itera
                     found, content = read_disk_file(tree, waiting.popleft())
                     _record_file(store, tree, row, replace(found, cause=cause, at=batch_at), content)
                     size += len(content or b"")
-            if tree.head.commit and tree.head != (row.branch, row.commit):
-                tx.execute("UPDATE tree SET branch = ?, git_commit = ? WHERE id = ?", (*tree.head, row.id))
         store.budget.enforce()
+    if tree.head.commit and tree.head != (row.branch, row.commit):
+        with unsynced_transaction(store.db) as tx:
+            tx.execute("UPDATE tree SET branch = ?, git_commit = ? WHERE id = ?", (*tree.head, row.id))
 
 
 def keep_current(store: TreeStore, tree: DiskTree, row: StoredTree, paths: Sequence[str]) -> list[FileVersion]:

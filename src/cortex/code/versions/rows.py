@@ -56,6 +56,12 @@ def find_version(db: Tx, tree: int, path: str, number: int | None = None) -> Fil
     return FileVersion(*row) if row else None
 
 
+def list_file_versions(db: Tx, tree: int, path: str) -> list[FileVersion]:
+    """The versions of one file, the newest first. Unlike `list_versions`, it reads no rows of other paths."""
+    found = db.execute(f"SELECT {_COLUMNS} FROM version WHERE tree = ? AND path = ? ORDER BY number DESC", (tree, path))
+    return [FileVersion(*row) for row in found]
+
+
 def list_latest(db: Tx, tree: int, path: str = "", at: str | None = None) -> list[FileVersion]:
     """The latest version, now or at a time, of each changed path at or below `path`."""
     found = db.execute(
@@ -67,7 +73,7 @@ def list_latest(db: Tx, tree: int, path: str = "", at: str | None = None) -> lis
 
 
 def list_versions(
-    db: Tx, tree: int, path: str, limit: int = -1, *, at: str | None = None, author: str | None = None
+    db: Tx, tree: int, path: str, limit: int, *, at: str | None = None, author: str | None = None
 ) -> list[FileVersion]:
     """The versions at or below a path, the newest first."""
     found = db.execute(

@@ -1,4 +1,4 @@
-"""Which files hold secrets, and so are never copied into the work file."""
+"""Which files hold secrets, and so are never copied into the work file or the index."""
 
 import fnmatch
 import re

@@ -7,7 +7,8 @@ from functools import partial
 from typing import NamedTuple
 
 from cortex.code.trees.model import FileEntry, quote_path
-from cortex.code.versions.model import FileVersion
+from cortex.code.versions.model import OMISSION_TEXTS, FileVersion
+from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.versions.store import VirtualTree
 from cortex.code.vfs import jobs, results
 from cortex.code.vfs.opening import VersionedTree, open_versions
@@ -63,6 +64,8 @@ def format_patch(old: PatchSide, new: PatchSide) -> str:
         text += f"old mode {old_file.mode:o}\nnew mode {new_file.mode:o}\n"
     if old.path != new.path:
         text += f"rename from {quote_path(old.path)}\nrename to {quote_path(new.path)}\n"
+    if old_file.blob != new_file.blob and (is_secret_file(old.path) or is_secret_file(new.path)):
+        return f"{text}{OMISSION_TEXTS['secret']}\n"
     try:
         before, after = old.read_text(), new.read_text()
     except (NotFound, TooLarge) as error:
@@ -152,5 +155,5 @@ def _compare_versions(
 
 def _read_text(opened: VersionedTree, version: FileVersion) -> str | None:
     if version.omitted == "secret":
-        raise NotFound("secrets files are left out")
+        raise NotFound(OMISSION_TEXTS["secret"])
     return decode_text(opened.load(version)[1]) if version.blob else ""

@@ -25,7 +25,7 @@ def forget_versions(ctx: JobContext, job: jobs.ForgetVersions) -> results.Forgot
         chosen = sorted({path for blob in blobs for path in names.get(blob, ())})
         if not (job.recursive or job.containing or job.dry_run or opened.locate(job.path or "/") in chosen):
             raise Invalid(f"{job.path} is a folder, and erasing cannot be undone", "add `recursive`")
-        remaining = [str(path) for path in workspace.folder.glob("*.bak")]
+        remaining = sorted(map(str, workspace.folder.glob("*.bak*")))  # what `cortex restore` replaced, with its log
         for root in sorted(roots):
             if row := rows.find_tree(db, opened.store.name_root(root)):
                 remaining += [str(root / path) for path in chosen if opened.store.read_latest(row, path).blob in blobs]

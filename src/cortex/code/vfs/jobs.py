@@ -168,7 +168,7 @@ class RestoreFiles(WritingJob[results.RestoredFiles], frozen=True, kw_only=True)
     """Bring back deleted or overwritten files, also uncommitted ones.
 
     Without arguments it lists recent versions and removed worktrees. A path alone undoes a file's last change, or a
-    folder's last deletions. What it overwrites is kept.
+    folder's last wipe. What it overwrites is kept.
     """
 
     path: _Path | None = None

@@ -2,7 +2,7 @@
 
 import os
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from functools import cached_property
 from pathlib import Path
 from typing import Any, TypeAlias
@@ -19,11 +19,12 @@ from cortex.code.trees.tree import Tree
 from cortex.code.versions import recording, rows
 from cortex.code.versions.model import OMISSION_TEXTS, FileVersion
 from cortex.code.versions.moments import parse_moment
+from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.versions.store import MAIN_TREE_NAME
 from cortex.code.worker.context import JobContext
-from cortex.code.workspaces import access
+from cortex.code.workspaces import access, registry, work_file
 from cortex.code.workspaces.workspace import Workspace
-from cortex.errors import Forgotten, Invalid, NotFound, TooLarge
+from cortex.errors import Forbidden, Forgotten, Invalid, NotFound, TooLarge
 
 # Is given the paths whose content is about to be read, and refuses by raising.
 ReadGuard: TypeAlias = Callable[[Workspace, Tree, Sequence[str]], None]
@@ -88,9 +89,9 @@ class VersionedTree:
 
     def list_history(self, path: str) -> list[FileVersion]:
         """All versions of one file, the newest first."""
-        changes = rows.list_versions(self.store.db, self.row.id, path) if self.row and path else []
+        changes = rows.list_file_versions(self.store.db, self.row.id, path) if self.row else []
         first = self.store.read_base_version(self.row, path) if self.row else self.find_latest(path)
-        return [version for version in (*changes, first) if version.path == path and version.version]
+        return [version for version in (*changes, first) if version.version]
 
     def select(self, path: str, version: int | None = None, at: str | None = None) -> dict[str, FileVersion]:
         """The files at or below a path: now, at a time, or the one with a version's number."""
@@ -126,9 +127,19 @@ class VersionedTree:
         for guard in READ_GUARDS:
             guard(self.workspace, self.tree, names)
 
+    def check_secret(self, path: str, content: bytes = b"") -> None:
+        """Refuse a secrets file to a caller over the network, unless it may read any folder of this machine."""
+        if self.ctx.caller.folder is None and not self.ctx.caller.may_register and is_secret_file(path, content):
+            raise Forbidden(f"{path} is a secrets file", "over the network, only an admin of all projects reads those")
+
     def load(self, version: FileVersion) -> tuple[FileVersion, bytes]:
         """A version, with its permissions if the disk knows them, and its bytes. Raises NotFound and TooLarge."""
         self.check_reads([version.path])
+        version, content = self._read_version(version)
+        self.check_secret(version.path, content)
+        return version, content
+
+    def _read_version(self, version: FileVersion) -> tuple[FileVersion, bytes]:
         if isinstance(self.tree, DiskTree) and self.tree.files.get(version.path) == version.entry:
             with suppress(OSError):  # the kept content serves
                 found, content = recording.read_disk_file(self.tree, version.path)
@@ -172,7 +183,12 @@ def rebase_path(path: str, old_top: str, new_top: str) -> str:
 @contextmanager
 def open_versions(ctx: JobContext, job: TreeJob[Any], path: str | None = None) -> Iterator[VersionedTree]:
     """The job's tree. If it names none, an absolute `path` inside a worktree, even a removed one, chooses that."""
-    target = access.find_target(ctx, job)
+    try:
+        target = access.find_target(ctx, job)
+    except (Invalid, NotFound):
+        if job.workspace or not (recorded := _find_recorded_target(ctx, [job.tree or path, ctx.caller.folder])):
+            raise
+        target = recorded._replace(tree_name=job.tree) if job.tree else recorded
     with access.use_workspace(ctx, target.record) as workspace:
         name = target.tree_name
         if job.tree is None and path and Path(path).is_absolute():
@@ -181,6 +197,18 @@ def open_versions(ctx: JobContext, job: TreeJob[Any], path: str | None = None) -
             name = max(filter(Path(os.path.normpath(path)).is_relative_to, roots), key=len, default=name)
         tree = workspace.retry(lambda: _find_tree(ctx, workspace, name, target.root))
         yield VersionedTree(ctx, workspace, tree, target.folder)
+
+
+def _find_recorded_target(ctx: JobContext, places: list[str | None]) -> access.JobTarget | None:
+    """For a caller in no workspace, as after its worktree was removed: the recorded tree that held one of `places`."""
+    targets = {}
+    for record in registry.list_workspaces(ctx.settings.folder).workspaces:
+        if ctx.caller.reaches(record.project):
+            with closing(work_file.open_work_file(ctx.settings.folder / record.id / work_file.WORK_FILE_NAME)) as db:
+                roots = [Path(record.root, row.name) for row in rows.list_trees(db, "disk")]
+            targets.update({root: access.JobTarget(record, str(root)) for root in roots})
+    given = [Path(os.path.normpath(place)) for place in places if place]
+    return next((targets[root] for place in given for root in (place, *place.parents) if root in targets), None)
 
 
 def _find_tree(ctx: JobContext, workspace: Workspace, name: str | None, start: Path | None) -> Tree:

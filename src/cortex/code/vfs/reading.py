@@ -127,6 +127,7 @@ def _open_content(opened: VersionedTree, version: FileVersion) -> BinaryIO:
     if version.omitted != "too_large" or not opened.tree.root or opened.tree.files.get(version.path) != version.entry:
         return io.BytesIO(opened.load(version)[1])
     opened.check_reads([version.path])
+    opened.check_secret(version.path)
     try:
         return blobs.open_regular(f"{opened.tree.root}/{version.path}")
     except OSError as error:

@@ -4,11 +4,8 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from cortex import times
-from cortex.code.versions import rows
 from cortex.code.versions.model import OMISSION_TEXTS, FileVersion
-from cortex.code.versions.moments import parse_moment
-from cortex.code.vfs import editing, jobs, reading, results, writing
+from cortex.code.vfs import editing, jobs, lost_work, reading, results, writing
 from cortex.code.vfs.opening import VersionedTree, open_versions, rebase_path
 from cortex.code.vfs.writing import FileWrite
 from cortex.code.worker.context import JobContext
@@ -16,18 +13,16 @@ from cortex.code.workspaces import access
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, TooLarge
 
 LISTED_VERSIONS_MAX = 20
-# Deletions this close to a folder's last one count as one act, such as `git clean`.
-SAME_ACT_SECONDS = 10
 
 
 def restore_files(ctx: JobContext, job: jobs.RestoreFiles) -> results.RestoredFiles:
     """All files change in one step. In a folder, those that cannot be restored are named and left alone."""
     with open_versions(ctx, job, job.path) as opened:
-        source, target = opened.open_other(job.source), _choose_target(opened, job)
+        is_listing = not (job.path or job.at or job.source or job.version or job.to or job.folder)
+        source, target = opened.open_other(job.source), opened if is_listing else _choose_target(opened, job)
         path = (opened if Path(job.path or "").is_absolute() else source).locate(job.path or "/")
         to = _locate_destination(target, job.to) if job.to else path
         editing.check_expected(target, to, job.expected_version)
-        is_listing = not (job.path or job.at or job.source or job.version or job.to or job.folder)
         dry_run = job.dry_run or is_listing
         wanted = {} if is_listing else _choose_versions(source, target, path, job)
         wanted = {rebase_path(name, path, to): version for name, version in sorted(wanted.items())}
@@ -89,43 +84,30 @@ def _choose_versions(
     if job.at is None and source is target and not source.is_removed:
         return _choose_undo(source, path, job)
     files = source.select(path, at=job.at)
+    if source.is_removed and job.at is None:
+        files |= lost_work.select_wiped(source, path)
     if not files and path:
         return source.require(path, at=job.at) if job.at else _choose_undo(source, path, job)
     if job.to or job.folder or path in files:
         return files
     if source is not target and source.row and source.row.kind == "disk":
-        # Of another worktree, only its own work: its other files may be older than the target's.
-        changed = rows.list_latest(source.store.db, source.row.id, path, job.at and parse_moment(job.at))
-        base = source.store.read_listing(source.row.base)
-        return {each.path: each for each in changed if each.blob and each.entry != base.get(each.path)}
+        return lost_work.select_own_work(source, target, files)
     added = () if job.keep_new else target.select(path).keys() - files.keys()
     return files | {name: FileVersion(name, 0) for name in added}
 
 
 def _choose_undo(source: VersionedTree, path: str, job: jobs.RestoreFiles) -> dict[str, FileVersion]:
-    """The content before a file's last change, or before a folder's last deletions."""
-    latest = rows.list_latest(source.store.db, source.row.id, path) if source.row else []
+    """The content before a file's last change, or before a folder's last losses."""
     present = source.select(path)
-    deletions = [each for each in latest if not each.blob]
     if path in present:
-        names = [path]
-    elif deletions:
-        since = times.later(max(each.at for each in deletions), seconds=-SAME_ACT_SECONDS)
-        names = [each.path for each in deletions if each.at >= since]
-    else:
-        names = []
-    chosen = {name: version for name in names if (version := _find_previous(source.list_history(name)))}
+        previous = lost_work.find_previous(source.list_history(path))
+        return {path: previous} if previous else {}
+    chosen = lost_work.select_last_losses(source, path)
     if path and not (chosen or present or job.dry_run):
         elsewhere = reading.collect_history(source, path, jobs.ShowFileHistory(limit=1)).versions
         hint = f"give {elsewhere[0].tree} as `source`" if elsewhere else "ignored files are left out"
         raise NotFound(f"no version of {path} was seen in {source.tree.name}", hint)
     return chosen
-
-
-def _find_previous(history: list[FileVersion]) -> FileVersion | None:
-    """The last other content. An empty one comes last: a program that rewrites a file empties it first."""
-    others = [each for each in history if each.blob and each.entry != history[0].entry]
-    return min(others, key=lambda each: each.size == 0 and each.cause == "seen", default=None)
 
 
 def _plan_writes(

@@ -1,5 +1,6 @@
 """Operations that erase many facts: by ids, tags, source or project. They preview unless confirmed."""
 
+import asyncio
 from typing import Annotated, Literal
 
 from msgspec import Meta, Struct, structs
@@ -11,6 +12,7 @@ from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts.erase import erase_facts
 from cortex.ops.facts.selection import SELECTOR_OPTIONS, Digest, FactSelector, Yes, bulk_removal, select_facts
+from cortex.ops.node.code_files import describe_kept_code
 from cortex.ops.operation import Cli, Request
 
 
@@ -98,13 +100,16 @@ async def delete_project(ctx: Context, request: DeleteProject) -> ForgottenFacts
         ctx, FactSelector(whole_project=True, project=name, yes=request.yes, if_digest=request.if_digest)
     )
     if not result.facts:
-        raise NotFound(f"there is no project {name!r}", "`cortex projects` lists them")
+        raise NotFound(f"there is no project {name!r}", result.note or "`cortex projects` lists them")
     return result
 
 
 async def _forget(ctx: Context, request: FactSelector) -> ForgottenFacts:
     ids, digest, newest = await select_facts(ctx, request)
-    preview = ForgottenFacts(state="preview", facts=len(ids), digest=digest, newest=newest)
+    kept_code = ""
+    if request.whole_project:
+        kept_code = await asyncio.to_thread(describe_kept_code, ctx.settings, fields.project_name(ctx, request.project))
+    preview = ForgottenFacts(state="preview", facts=len(ids), digest=digest, newest=newest, note=kept_code)
     if not request.yes:
         return preview
     if not ids:
@@ -114,7 +119,7 @@ async def _forget(ctx: Context, request: FactSelector) -> ForgottenFacts:
         state=cleanup.state,
         facts=len(ids),
         digest=digest,
-        note=cleanup.note,
+        note=f"{cleanup.note} {kept_code}".strip(),
         confirmed=cleanup.confirmed,
         unconfirmed=cleanup.unconfirmed,
     )

@@ -1,8 +1,9 @@
-"""The files of code memory in `status`, `doctor` and `backup`.
+"""The files of code memory in `status`, `doctor`, `backup` and `project delete`.
 
 Code memory is imported inside the functions: a process loads none of it unless there is a workspace.
 """
 
+import shlex
 from contextlib import closing
 from pathlib import Path
 
@@ -52,6 +53,19 @@ def measure_workspaces(settings: Settings) -> list[WorkspaceFigures]:
         )
         for record in registry.list_workspaces(settings.code_folder).workspaces
     ]
+
+
+def describe_kept_code(settings: Settings, project: str) -> str:
+    """What erasing a project's facts leaves in code memory, and how to erase that; empty if nothing."""
+    if not count_workspaces(settings):
+        return ""
+    from cortex.code.workspaces import registry  # only where there is a workspace
+
+    return " ".join(
+        f"Versions of its files stay until `cortex workspace delete {shlex.quote(record.name)} --force`."
+        for record in registry.list_workspaces(settings.code_folder).workspaces
+        if record.project == project
+    )
 
 
 def check_workspaces(settings: Settings, progress: Progress) -> str:
