@@ -1644,7 +1644,7 @@ class Methods:
         """Bring back deleted or overwritten files, also uncommitted ones.
 
         Without arguments it lists recent versions and removed worktrees. A path alone undoes a file's last change, or a
-        folder's last deletions. What it overwrites is kept.
+        folder's last wipe. What it overwrites is kept.
         """
         return await self.call(_make_request("vfs.restore", locals()))
 
