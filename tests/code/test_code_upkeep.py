@@ -86,6 +86,18 @@ def test_a_damaged_work_file_is_reported_and_a_restore_mends_it(repository, work
     assert holds(work_path, b"first")
 
 
+def test_a_work_file_that_cannot_be_installed_is_reported_and_the_memory_is_restored(repository, work_path, tmp_path):
+    call(repository, Backup(target=str(tmp_path / "copy.db")))
+    shutil.rmtree(work_path.parent)
+    work_path.parent.touch()
+
+    restored = maintenance.restore(repository.home.settings, tmp_path / "copy.db", silent)
+
+    assert (1, 0) == (restored.exit_code, restored.workspaces)
+    assert work_path.parent.name in restored.workspace_errors[0]
+    assert 0 == repository.run_cli("ledger", "verify").returncode
+
+
 @pytest.mark.parametrize("damage", ["workspace = '../out'", "data = zeroblob(8192)", "data = x''"])
 def test_a_backup_with_a_bad_work_file_changes_nothing(repository, work_path, tmp_path, damage):
     call(repository, Backup(target=str(tmp_path / "copy.db")))

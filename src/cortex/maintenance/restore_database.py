@@ -58,6 +58,12 @@ class Restored(Struct, frozen=True, kw_only=True):
     files_before: Annotated[list[str], Meta(description="Copies of the different files that they replaced.")] = []
     settings_changed: Annotated[list[str], Meta(description="Paths in the settings that were adapted.")] = []
     workspaces: Annotated[int, Meta(description="Workspaces of code memory whose work files were restored.")] = 0
+    workspace_errors: Annotated[list[str], Meta(description="Why other work files could not be put in place.")] = []
+
+    @property
+    def exit_code(self) -> int:
+        """1 when the memory was restored but a workspace was not."""
+        return 1 if self.workspace_errors else 0
 
 
 def restore(settings: Settings, source: Path, progress: Progress) -> Restored:
@@ -79,7 +85,7 @@ def restore(settings: Settings, source: Path, progress: Progress) -> Restored:
             copy, votes_note = _copied(stack, settings, source, progress)
             installers = _unpack_work_files(settings, copy, progress)
             kept, sound = _put(settings, copy)
-            work_files_before = [install() for install in installers]
+            work_files_before, failures = _install_work_files(installers)
         hnsw.delete(settings.db)  # of what was there before; nothing uses it any more
         with closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as restored:
             restored.execute("BEGIN")
@@ -108,6 +114,7 @@ def restore(settings: Settings, source: Path, progress: Progress) -> Restored:
         note=f"{unsaved}: `cortex ledger verify` may take the restored file for a rollback" if unsaved else None,
         votes_note=votes_note,
         workspaces=len(work_files_before),
+        workspace_errors=failures,
         files_before=[str(path) for path in work_files_before if path is not None],
     )
 
@@ -124,6 +131,17 @@ def _unpack_work_files(settings: Settings, copy: Path, progress: Progress) -> li
         except OSError as error:
             raise Unavailable(f"{copy.parent} cannot be written ({error.strerror})", "nothing was changed") from None
     return [partial(install_work_file, settings.code_folder, path) for path in unpacked]
+
+
+def _install_work_files(installers: list[Callable[[], Path | None]]) -> tuple[list[Path | None], list[str]]:
+    """The kept copies, and the errors. The database is already replaced, so a failure must not stop the restore."""
+    kept, failures = [], []
+    for install in installers:
+        try:
+            kept.append(install())
+        except (CortexError, OSError, apsw.Error) as error:
+            failures.append(str(error))
+    return kept, failures
 
 
 def _copied(stack: ExitStack, settings: Settings, source: Path, progress: Progress) -> tuple[Path, str | None]:

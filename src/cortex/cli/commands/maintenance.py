@@ -72,7 +72,7 @@ def restore(ctx: click.Context, source: Path, passphrase_file: BinaryIO | None) 
     if given.json:
         return print_result(restored, as_json=True)
     terminal.say(_lines(restored))
-    return 0
+    return restored.exit_code
 
 
 def _lines(restored: Restored) -> Iterator[str]:
@@ -80,7 +80,8 @@ def _lines(restored: Restored) -> Iterator[str]:
     from cortex.cli.output import plain  # help does not need it
 
     apart = ["forgotten", "forgotten_ids", "undone", "undone_more", "untold", "files_before", "settings_changed"]
-    yield from plain.part(restored, apart + [name for name in ("files", "workspaces") if not getattr(restored, name)])
+    apart += [name for name in ("files", "workspaces", "workspace_errors") if not getattr(restored, name)]
+    yield from plain.part(restored, apart)
     yield from (f"a replaced file is kept as {one_line(path)}" for path in restored.files_before)
     yield from (f"setting {one_line(change)}" for change in restored.settings_changed)
     yield from _forgotten(restored)

@@ -73,7 +73,7 @@ def list_latest(db: Tx, tree: int, path: str = "", at: str | None = None) -> lis
 
 
 def list_versions(
-    db: Tx, tree: int, path: str, limit: int, *, at: str | None = None, author: str | None = None
+    db: Tx, tree: int, path: str, limit: int = -1, *, at: str | None = None, author: str | None = None
 ) -> list[FileVersion]:
     """The versions at or below a path, the newest first."""
     found = db.execute(
