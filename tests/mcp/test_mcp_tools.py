@@ -18,6 +18,24 @@ from cortex.ops.catalog import OPERATIONS
 from sampling import examples
 
 MEMORY = ["cortex_recall", "cortex_search", "cortex_store", "cortex_revise", "cortex_show", "cortex_retract"]
+# What these tools need beside their required fields.
+NEEDED_ARGUMENTS = {
+    "cortex_revise": {"content": "Invoices are sent on the 4th"},
+    "cortex_code_callers": {"name": "x"},
+    "cortex_code_impact": {"name": "x"},
+    "cortex_code_tests": {"name": "x"},
+    "cortex_flush_preview": {"tree": "work"},
+    "cortex_flush_resolve": {"tree": "work"},
+    "cortex_flush_run": {"tree": "work"},
+    "cortex_lock_release": {"all": True},
+    "cortex_session": {"action": "list"},
+    "cortex_session_merge": {"keep_open": True},
+    "cortex_session_status": {"session": "work"},
+    "cortex_session_update": {"session": "work"},
+    "cortex_vfs_forget": {"containing": "Another fact"},
+}
+# The test has no conflict to resolve, and no worker that could watch.
+REFUSALS = {"cortex_flush_resolve": "not_found:", "cortex_vfs_watch": "unavailable:"}
 
 
 def listed(client: Any) -> dict[str, Any]:
@@ -37,23 +55,29 @@ def sample(schema: dict[str, Any], fact: dict[str, Any]) -> tuple[dict[str, Any]
     }
     blank = {"string": "x", "integer": 1, "number": 1, "boolean": True, "array": [], "object": {}}
     kinds = {name: schema["properties"][name]["type"] for name in schema["required"]}
-    return {name: known.get(name, blank[kind]) for name, kind in kinds.items()}, kinds.keys() <= known.keys()
+    any_value = {name: schema["properties"][name].get("enum", [blank[kind]])[0] for name, kind in kinds.items()}
+    return {name: known.get(name, value) for name, value in any_value.items()}, kinds.keys() <= known.keys()
 
 
 def test_every_tool_that_is_listed_can_be_called_and_gives_what_its_schema_says(tmp_path: Path) -> None:
-    with connected(tmp_path, CORTEX_MCP_TOOLS="all", CORTEX_PROJECT="acme/billing") as client:
+    with connected(tmp_path, CORTEX_MCP_TOOLS="all", CORTEX_PROJECT="acme/billing", CORTEX_CODE_WORKER="off") as client:
+        client.call("cortex_workspace_create", {"name": "shop", "root_path": str(tmp_path / "shop")})
+        client.call("cortex_vfs_create_file", {"path": "a.py", "content": "def x(): pass\n"})
+        client.call("cortex_session_start", {"name": "work", "virtual": True})
         tools = listed(client)
         last = ["cortex_retract", "cortex_forget"]
         for name in sorted(tools, key=lambda name: (name in last, name)):
             fact = client.call("cortex_store", {"content": f"Invoices for {name}", "meta": {"a": None}, "key": name})
             arguments, sensible = sample(tools[name]["inputSchema"], fact)
-            if name == "cortex_revise":
-                arguments["content"] = "Invoices are sent on the 4th"
+            arguments |= NEEDED_ARGUMENTS.get(name, {})
             jsonschema.Draft202012Validator(tools[name]["inputSchema"]).validate(arguments)
 
             result = client.result(name, arguments)
 
-            assert not (sensible and result["isError"]), result
+            if name in REFUSALS:
+                assert result["content"][0]["text"].startswith(REFUSALS[name])
+            else:
+                assert not (sensible and result["isError"]), result
             if not result["isError"]:
                 jsonschema.Draft202012Validator(tools[name]["outputSchema"]).validate(result["structuredContent"])
             assert result["content"][0]["text"]

@@ -59,9 +59,10 @@ def run_shell(
     """Run a command with its two outputs joined. Raises OSError if it cannot be started."""
     deadline = time.monotonic() + seconds
     is_windows = os.name == "nt"
+    # The command is a shell line by design: only the local user or an admin can set it.
     with subprocess.Popen(  # noqa: S603
         command if is_windows else ["/bin/sh", "-c", _SUPERVISOR, "sh", command],
-        shell=is_windows,
+        shell=is_windows,  # nosec B602
         cwd=folder,
         env=environ,
         stdin=subprocess.DEVNULL if is_windows else subprocess.PIPE,

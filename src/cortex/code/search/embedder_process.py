@@ -1,7 +1,7 @@
 """The process that embeds a tree after a command has ended. It ends when it is done, or with the worker."""
 
 import os
-import pickle
+import pickle  # nosec B403
 import sys
 from functools import cache
 
@@ -37,6 +37,6 @@ def embed_tree(settings: Settings, caller: JobCaller, job: ExchangeVectors) -> N
 
 if __name__ == "__main__":
     try:
-        embed_tree(*pickle.load(sys.stdin.buffer))  # noqa: S301 - from the parent, through a pipe
+        embed_tree(*pickle.load(sys.stdin.buffer))  # noqa: S301 - from the parent, through a pipe  # nosec B301
     except CortexError as error:
         sys.exit(f"embedding stopped: {error}")

@@ -1,6 +1,6 @@
 """Embedding a tree's units, in the process that has the embedder: the worker hands out texts and stores vectors."""
 
-import pickle
+import pickle  # nosec B403
 import subprocess
 import sys
 from collections.abc import Callable, Sequence

@@ -63,7 +63,8 @@ def _bind(folder: Path) -> Listener:
         return Listener(str(folder / f"{os.urandom(4).hex()}.socket"), backlog=BACKLOG)
     with suppress(OSError):
         return _bind_temporary(None)
-    return _bind_temporary("/tmp")  # noqa: S108  # nosec B108 - TMPDIR is too long as well; the folder is private
+    # TMPDIR is too long as well. The folder that is made here is private.
+    return _bind_temporary("/tmp")  # noqa: S108  # nosec B108
 
 
 def _bind_temporary(parent: str | None) -> Listener:
