@@ -105,7 +105,7 @@ def work_carelessly(main: Path, agent: int, steps: int) -> list[WrittenVersion]:
         file.parent.mkdir(exist_ok=True)
         file.write_bytes(version.content)
         written.append(version)
-        time.sleep(DELAY_SECONDS)
+        time.sleep(DELAY_SECONDS)  # each version stands for exactly the promised delay
         act = rng.choices(["overwrite", "delete", "git", "remove"], [8, 4, 7, 1])[0]
         if act == "overwrite":
             file.write_bytes(b"overwritten")

@@ -79,7 +79,7 @@ def new_folder(target: Path) -> Iterator[Path]:
 
     Otherwise nothing is left. Raises as `new_file_at` does.
     """
-    import shutil  # who only reads does not wait for them to be imported
+    import shutil  # slow to import, and hooks that only read need neither
     import tempfile
 
     refuse_existing(target)

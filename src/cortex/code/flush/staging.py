@@ -235,7 +235,7 @@ def _link_or_move(source: Path, target: Path) -> None:
     """Give a file a second name, or move it where there are no hard links. Never overwrites."""
     try:
         os.link(source, target, follow_symlinks=False)
-    except (OSError, NotImplementedError):
+    except (OSError, NotImplementedError):  # some file systems have no hard links
         if read_status(target):
             raise FileExistsError(target) from None
         source.rename(target)

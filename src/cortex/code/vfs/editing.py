@@ -22,12 +22,12 @@ BATCH_BYTES_MAX = 256 << 20
 
 
 def create_file(ctx: JobContext, job: jobs.CreateFile) -> results.WrittenFile:
-    """Write a file, expecting that there is none."""
+    """Write a file that must not exist yet."""
     return write_file(ctx, jobs.WriteFile(**asdict(job), expected_version=0))
 
 
 def update_file(ctx: JobContext, job: jobs.UpdateFile) -> results.WrittenFile:
-    """Write a file, expecting that there is one."""
+    """Write a file that must already exist."""
     return write_file(ctx, job, must_exist=True)
 
 

@@ -27,7 +27,7 @@ from cortex.errors import Conflict, Forbidden, Sensitive, TooLarge, Unavailable,
 
 
 class FileWrite(NamedTuple):
-    """A file's new content; None deletes it. Without a mode it keeps its own. Version 0 expects that there is none."""
+    """A file's new content; None deletes it. Without a mode it keeps its own. Version 0 requires a new file."""
 
     path: str
     content: bytes | None

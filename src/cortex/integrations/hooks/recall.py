@@ -35,7 +35,7 @@ def answer_start(event: Event, flags: dict[str, str]) -> list[str]:
         return []
     home = settings.home()
     if save_queue.queued_paths(home):
-        from cortex.integrations.hooks.background import save
+        from cortex.integrations.hooks.background import save  # needed only when a session waits to be saved
 
         save(home)  # an earlier session's, whose own process did not come to it
     with sessions.session_state(home, event.session) as remembered:
