@@ -97,3 +97,6 @@ environment: .venv/ready
 	$(BIN)/python -m pip install --quiet --upgrade "pip>=25.1"
 	$(BIN)/python -m pip install --quiet --editable . --group test --group check
 	touch .venv/ready
+
+# What the tests of deployment need, a file for each subject.
+include $(wildcard make/*.mk)
