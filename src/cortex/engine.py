@@ -17,6 +17,7 @@ from cortex import limits, settings
 from cortex.app import open_app
 from cortex.errors import Invalid, NotFound
 from cortex.importers.cortex4 import facts as cortex4_facts
+from cortex.memory.anchors.stored import strip_records
 from cortex.memory.fact_numbers import number_of
 from cortex.memory.model import Fact
 from cortex.ops.facts.read import ListFacts, ShowFact
@@ -249,7 +250,7 @@ def _build_fact(
 
 
 def _build_record(fact: Fact) -> EngineRecord:
-    meta = dict(fact.meta or {})
+    meta = dict(strip_records(fact.meta) or {})
     earlier = meta.pop("cortex4") if isinstance(meta.get("cortex4"), dict) else {}
     decided = fact.verdict in {"verified", "disputed"}
     return EngineRecord(

@@ -14,8 +14,9 @@ from cortex import token_count
 from cortex.api import SyncCortex
 from cortex.code.anchors import reader
 from cortex.integrations.hooks import anchored_facts, command
+from cortex.ledger.encoding import fact_digest
 from cortex.memory.project_access import ProjectAccess
-from cortex.ops.client.vote_signing import _check_digest
+from cortex.ops.fields import as_stored
 from cortex.ops.permissions import Permissions
 from cortex.requests import ShowCode
 from nodes import running
@@ -129,7 +130,7 @@ def test_every_answer_is_for_the_askers_tree_as_it_is_now(
     def read_states() -> list[str]:
         found = [memory.show(fact), memory.search("payments")[0].fact, *memory.list_facts()]
         recalled = [*memory.recall().facts, *memory.recall("payments").facts, *memory.code_show("charge").facts]
-        assert all(one.meta == {"ticket": 7} for one in found)
+        assert all(set(one.meta or ()) == {"ticket", "cortex.anchors"} for one in found)
         return [one.anchors[0].state for one in (*found, *recalled)]
 
     assert ["fresh"] * 6 == read_states()
@@ -153,7 +154,7 @@ def test_names_in_a_text_are_cited_only_without_doubt(shop: Repository, memory: 
     assert ["legacy.py:charge"] == cite("`charge` in legacy.py is unused")
     assert [] == cite("The total of a Cart, charge(), other.add_tax and https://a.example/add_tax")
     assert [] == cite("add_tax is left alone", at=[]) == cite("Changed add_tax", type="episode")
-    assert {None} == {one.meta for one in memory.list_facts()}
+    assert {None} == {one.meta for one in memory.list_facts() if not one.anchors}
 
 
 def test_a_store_builds_no_index(memory: SyncCortex, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -180,7 +181,7 @@ def test_only_a_statement_about_the_text_confirms(shop: Repository, memory: Sync
     assert (True, "stale", 1) == (again.duplicate, again.anchors[0].state, len(again.notes))
     assert "stale" == memory.revise(fact, tags=["money"], clear=["meta"]).anchors[0].state
     revised = memory.revise(fact, content="Payments are retried five times")
-    assert ("fresh", None) == (revised.anchors[0].state, revised.meta)
+    assert ("fresh", ["cortex.anchors"]) == (revised.anchors[0].state, list(revised.meta or ()))
     assert revised.revision == memory.revise(fact, confirm=True).revision
     assert [] == memory.revise(fact, clear=["anchors"]).anchors
 
@@ -221,7 +222,6 @@ def test_code_shows_only_its_own_facts_within_reach(shop: Repository, memory: Sy
 def test_an_anchor_travels_to_a_clone_of_another_name(
     shop: Repository, memory: SyncCortex, fact: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
-    _check_digest(memory.show(fact))
     memory.export_facts(str(tmp_path / name))
     shop.write({"billing.py": CHANGED}).commit().git("clone", "-q", ".", "../copy")
 
@@ -231,6 +231,12 @@ def test_an_anchor_travels_to_a_clone_of_another_name(
         assert "unchecked" == other.list_facts()[0].anchors[0].state
         monkeypatch.chdir(tmp_path / "copy")
         assert "retries=5" in str(other.list_facts()[0].anchors[0].diff)
+
+
+def test_a_voter_recomputes_the_digest_from_the_shown_fields(memory: SyncCortex, fact: str) -> None:
+    shown = memory.show(fact)
+
+    assert shown.entry.digest == fact_digest(bytes.fromhex(shown.entry.salt), as_stored(shown).values()).hex()
 
 
 def test_forgetting_leaves_nothing(shop: Repository, memory: SyncCortex, fact: str) -> None:
@@ -272,7 +278,8 @@ def test_a_model_anchors_and_confirms_with_the_default_tools(shop: Repository, t
         shop.write({"billing.py": CHANGED})
 
         assert "stale at billing.py:charge" in client.text("cortex_search", {"query": "payments"})
-        assert "retries=5" in client.text("cortex_show", {"id": fact})
+        shown = client.text("cortex_show", {"id": fact})
+        assert ("retries=5" in shown, "body_hash" in shown) == (True, False)
         assert "fresh at" in client.text("cortex_revise", {"id": fact, "confirm": True})
 
 

@@ -9,6 +9,7 @@ from cortex.cli.output.plain import details
 from cortex.cli.terminal import Screen, Spans, block, cells, one_line, printable
 from cortex.ids import short
 from cortex.memory.anchors.lines import format_anchors, summarize_anchors
+from cortex.memory.anchors.stored import strip_records
 from cortex.memory.model import (
     NAMED_FIELDS,
     ChangedFact,
@@ -208,7 +209,7 @@ def _details(fact: FactView) -> list[tuple[str, str]]:
         ("confidence", fact.confidence),
         *((name, str(value)) for name in NAMED_FIELDS if (value := getattr(fact, name)) is not None),
         *((("tags", ", ".join(fact.tags)),) if fact.tags else ()),
-        *((name, str(value)) for name, value in (("meta", fact.meta),) if value is not None),
+        *((name, str(value)) for name, value in (("meta", strip_records(fact.meta)),) if value is not None),
         ("valid from", validity),
         ("recorded", f"{fact.recorded_at} by {fact.actor}"),
         *((("retracted", fact.retired_at),) if fact.retired_at is not None else ()),

@@ -10,6 +10,7 @@ from msgspec import Struct
 from cortex.ids import short
 from cortex.mcp.output import hits, votes
 from cortex.memory.anchors.lines import format_anchors, summarize_anchors
+from cortex.memory.anchors.stored import strip_records
 from cortex.memory.model import (
     NAMED_FIELDS,
     ChangedFact,
@@ -141,8 +142,8 @@ def _fact(fact: Fact, now: datetime) -> list[str]:
         value = getattr(fact, name)
         if value is not None:
             lines.append(f"  {name}: {_scalar(value)}")
-    if fact.meta is not None:
-        lines.append(f"  meta: {_scalar(fact.meta)}")
+    if (meta := strip_records(fact.meta)) is not None:
+        lines.append(f"  meta: {_scalar(meta)}")
     if isinstance(fact, FactView):
         lines += similar_lines(fact.similar_to, fact.contradicts)
     lines += [*_slot_of(fact), *_personal(fact)]

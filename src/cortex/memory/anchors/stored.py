@@ -1,4 +1,4 @@
-"""Anchors are stored under one key of a fact's `meta`. Answers show their state in `anchors` instead of that key."""
+"""Anchors are stored under one key of a fact's `meta`. Answers add their state in `anchors`."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Annotated, Any, TypeAlias, TypeVar
@@ -39,6 +39,11 @@ def write_records(meta: dict[str, Any] | None, records: Sequence[AnchorRecord]) 
     """A `meta` with exactly these records."""
     if records:
         return {**(meta or {}), META_KEY: msgspec.to_builtins(list(records))}
+    return strip_records(meta)
+
+
+def strip_records(meta: dict[str, Any] | None) -> dict[str, Any] | None:
+    """A `meta` as its author gave it."""
     if meta and read_records(meta):
         return {name: item for name, item in meta.items() if name != META_KEY} or None
     return meta
@@ -50,17 +55,17 @@ def collect_records(facts: Iterable[Fact]) -> list[AnchorRecord]:
 
 
 def attach_states(fact: F, states: AnchorStates) -> F:
-    """A fact as answers show it: with its `anchors`, and with the `meta` that its author gave."""
+    """A fact with its `anchors`. Its `meta` stays whole, since voters recompute the digest from it."""
     if not (records := read_records(fact.meta)):
         return fact
     anchors = [states.get(record) or leave_unchecked(record, "not compared for this answer") for record in records]
-    return structs.replace(fact, meta=write_records(fact.meta, []), anchors=anchors)
+    return structs.replace(fact, anchors=anchors)
 
 
 def select_citing(facts: Iterable[Fact], states: AnchorStates) -> list[Fact]:
     """The facts that have a record in `states`, each with only those anchors. Outdated ones come first."""
     selected = [
-        structs.replace(fact, meta=write_records(fact.meta, []), anchors=anchors)
+        structs.replace(fact, anchors=anchors)
         for fact in facts
         if (anchors := [states[record] for record in read_records(fact.meta) if record in states])
     ]

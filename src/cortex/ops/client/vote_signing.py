@@ -12,7 +12,6 @@ from msgspec import structs
 from cortex import ids, times
 from cortex.errors import Corrupt, CortexError
 from cortex.ledger.encoding import fact_digest
-from cortex.memory.anchors import stored
 from cortex.ops import fields
 from cortex.ops.agents.agents import ListAgents
 from cortex.ops.facts.read import FactView, ShowFact
@@ -149,9 +148,7 @@ def _before(home: Path, origin: str, name: str, vote: NewVote) -> AgentReceipt |
 
 def _check_digest(shown: FactView) -> None:
     """Raise Corrupt where the node shows another text than the one that a signature would be for."""
-    only_adds_anchors = shown.entry.meta and stored.write_records(shown.entry.meta, []) == shown.meta
-    recorded = structs.replace(shown, meta=shown.entry.meta) if only_adds_anchors else shown
-    if fact_digest(bytes.fromhex(shown.entry.salt), fields.as_stored(recorded).values()).hex() != shown.entry.digest:
+    if fact_digest(bytes.fromhex(shown.entry.salt), fields.as_stored(shown).values()).hex() != shown.entry.digest:
         raise Corrupt(
             f"the node shows a text of fact {shown.id} that is not the one in its ledger",
             "do not vote on it, and have `cortex ledger verify` run there",

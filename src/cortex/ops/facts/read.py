@@ -38,7 +38,7 @@ class Entry(Struct, frozen=True, kw_only=True):
     idx: int
     digest: str
     salt: str
-    meta: Annotated[dict[str, Any] | None, Meta(description="Of an anchored fact: `meta` as digested.")] = None
+    meta: Annotated[dict[str, Any] | None, Meta(description="Of an anchored fact: a copy of its `meta`.")] = None
 
 
 class FactView(Fact, frozen=True, kw_only=True):
