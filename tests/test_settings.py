@@ -232,6 +232,18 @@ def test_every_setting_can_be_given_in_the_config_file_by_its_key(person: Path, 
         [log]
         format = "json"
         level = "error"
+        [backup]
+        target = "s3://bucket/a"
+        keep = 3
+        every_seconds = 60
+        [s3]
+        endpoint = "http://host"
+        region = "eu"
+        access_key = "id"
+        secret_key = "word"
+        instance_role = "on"
+        ca = "ca"
+        timeout_ms = 500
         [cluster]
         listen = "127.0.0.1"
         [etcd]
@@ -260,7 +272,8 @@ def test_every_setting_can_be_given_in_the_config_file_by_its_key(person: Path, 
     embedder = ("http", "multilingual", home / "models", "http://127.0.0.1:80/v1", "a model", "sk-1", 888)
     witnesses = (f"file:{home / 'seen'}", "git:/repo", "https://w.example w.example+01234567+AAAA")
     watch = ("http://127.0.0.1:81/tsr", person / "roots.pem", 0, 7, "https://127.0.0.1/hook?key=a")
-    votes = (home / "admin.key", None, None, witnesses, *watch)
+    storage = ("s3://bucket/a/", 3, 60, "http://host", "eu", "id", "word", "on", home / "ca", 500)
+    votes = (home / "admin.key", None, None, *storage, witnesses, *watch)
     origins = ("https://a.example", "http://b.example:8080")
     proxies = ("10.0.0.0/8", "::1")
     serve = ("0.0.0.0", 1, ("node.example", "node"), origins, proxies, home / "cert.pem", Path("/key.pem"), 2, 300, 10)
@@ -290,6 +303,9 @@ def test_every_setting_can_be_given_by_its_variable(person: Path, repo: Path) ->
         "search_fusion": "rrf",
         "store_personal": "refuse",
         "witnesses": "file:a, git:~/b",
+        "s3_endpoint": "http://host",
+        "s3_instance_role": "on",
+        "s3_timeout_ms": "500",
         "timestamp_url": "https://host/tsr",
         "alert_webhook": "https://host/hook",
         "url": "https://host",

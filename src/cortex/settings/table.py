@@ -63,6 +63,16 @@ class Settings(Struct, frozen=True, kw_only=True):
     admin_key: Path | None
     admin_passphrase: value_types.Secret | None
     backup_passphrase: value_types.Secret | None
+    backup_target: str | None = None
+    backup_keep: int = 0
+    backup_every_seconds: int = 0
+    s3_endpoint: str | None = None
+    s3_region: str | None = None
+    s3_access_key: value_types.Secret | None = None
+    s3_secret_key: value_types.Secret | None = None
+    s3_instance_role: Literal["on", "off"] = "off"
+    s3_ca: Path | None = None
+    s3_timeout_ms: int = 15_000
     witnesses: tuple[str, ...]
     timestamp_url: str | None
     timestamp_roots: Path | None
@@ -191,7 +201,17 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("search.fusion", "config", value_types.FUSION, "scores", "how the lists of a hybrid search become one"),
     Setting("admin.key", "config", value_types.PATH, None, "file of the votes log's admin key; else below home"),
     Setting("admin.passphrase", "environment", value_types.PASSPHRASE, None, "what unlocks the admin key", secret=True),
-    Setting("backup.passphrase", "environment", value_types.PASSPHRASE, None, "encrypts backup --all", secret=True),
+    Setting("backup.passphrase", "environment", value_types.PASSPHRASE, None, "encrypts backups, exports", secret=True),
+    Setting("backup.target", "config", value_types.STORAGE, None, "where backups go unless a target is given"),
+    Setting("backup.keep", "config", value_types.BACKUPS_KEPT, 0, "how many numbered backups stay; 0 for all"),
+    Setting("backup.every_seconds", "config", value_types.EVERY, 0, "how often a node backs up; 0 for never"),
+    Setting("s3.endpoint", "config", value_types.ENDPOINT, None, "the S3 server; else AWS_ENDPOINT_URL"),
+    Setting("s3.region", "config", value_types.REGION, None, "the bucket's region; else AWS_REGION, or asked for"),
+    Setting("s3.access_key", "config", value_types.KEY, None, "the key's id; else AWS_ACCESS_KEY_ID", secret=True),
+    Setting("s3.secret_key", "config", value_types.KEY, None, "its secret; else AWS_SECRET_ACCESS_KEY", secret=True),
+    Setting("s3.instance_role", "config", value_types.SWITCH, "off", "on uses the AWS role of the instance or pod"),
+    Setting("s3.ca", "config", value_types.PATH, None, "the server's certificate authority, as PEM"),
+    Setting("s3.timeout_ms", "config", value_types.ENDPOINT_WAIT, 15_000, "longest silence of the server"),
     Setting("witnesses", "config", value_types.WITNESSES, (), "who cosigns or keeps the ledgers' checkpoints"),
     Setting("timestamp.url", "config", value_types.ENDPOINT, None, "the RFC 3161 authority for checkpoints"),
     Setting("timestamp.roots", "config", value_types.PATH, None, "its root certificates, as PEM"),

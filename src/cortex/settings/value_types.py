@@ -231,6 +231,17 @@ def _read_passphrase(given: RawSetting) -> Value:
     return Secret(value) if usable else None
 
 
+def _read_storage(given: RawSetting) -> Value:
+    """A prefix in a bucket or a folder, with a slash at its end."""
+    value = given.value
+    if isinstance(value, str) and value.startswith("s3://"):
+        if "@" in value:
+            raise Invalid("the URL holds credentials", "set s3.access_key and s3.secret_key instead")
+        return f"{value.removesuffix('/')}/"
+    path = None if _URL.match(str(value)) else _read_path(given)
+    return None if path is None else f"{path}/"
+
+
 def _read_presets(given: RawSetting) -> Value:
     value = given.value
     names = [name.strip() for name in value.split(",")] if isinstance(value, str) else value
@@ -265,6 +276,9 @@ MODEL = _matching(
 )
 KEY = SettingType(f"1 to {ENDPOINT_KEY_CHARS_MAX} ASCII characters without spaces", _read_secret)
 PASSPHRASE = SettingType(f"1 to {limits.PASSPHRASE_CHARS_MAX} printable characters", _read_passphrase)
+STORAGE = SettingType("a folder, or s3://BUCKET/PREFIX", _read_storage)
+BACKUPS_KEPT = _whole(0, 100_000)
+REGION = _matching(r"[A-Za-z0-9_-]{1,63}", "a region such as eu-central-1")
 FUSION = _matching("|".join(FUSIONS), f"one of {', '.join(FUSIONS)}")
 WITNESSES = SettingType(
     f"a list of up to {WITNESSES_MAX}, separated by commas, of file:PATH, git:PATH or URL VKEY", _read_witnesses
