@@ -1,0 +1,94 @@
+"""The command by which clients, hooks and git start Cortex, also after `uvx` or `pipx run` has emptied its cache.
+
+A Cortex that runs from such a cache copies its environment into the home folder. Writing `uvx ...` instead would make
+every hook wait for a resolver, and would break once the wheel is deleted or the network is down.
+"""
+
+import hashlib
+import os
+import re
+import shutil
+import subprocess
+import sys
+import sysconfig
+import tempfile
+import venv
+from importlib import metadata
+from pathlib import Path
+
+from cortex.errors import Unavailable
+from cortex.system import file_lock
+
+COPY_FOLDER = "program"
+_DIGEST_FILE = "packages.sha256"
+_COPY_SECONDS_MAX = 300
+# Poetry's environments are in a cache folder too, but they are not removed.
+_TOOL_CACHE = re.compile(r"/(archive|builds|environments)-v\d+/|/(\.cache|Caches|Cache)/pipx/|/pipx/(\.cache|Cache)/")
+# `-P` keeps the working directory, which is somebody's project, off the module path.
+_ARGUMENTS = ("-P", "-m", "cortex")
+
+
+def find_command(home: Path) -> tuple[str, ...]:
+    """The command, with an absolute path: graphical programs lack the shell's PATH. `copy_if_cached` makes it work."""
+    return str(_python_in(home / COPY_FOLDER)) if _runs_from_cache() else sys.executable, *_ARGUMENTS
+
+
+def copy_if_cached(home: Path) -> Path | None:
+    """Bring the copy up to date and return its folder; None if this Cortex is installed permanently."""
+    if not _runs_from_cache():
+        return None
+    target = home / COPY_FOLDER
+    try:
+        # Not under `sys.prefix`: `uv run --with` lays an empty environment over the one with the packages.
+        packages = Path(str(metadata.distribution("cortex-memory").locate_file("")))
+        home.mkdir(mode=0o700, parents=True, exist_ok=True)
+        with target.with_suffix(".lock").open("a") as lock:
+            with file_lock.locked(lock.fileno(), target, seconds=_COPY_SECONDS_MAX):
+                _update_copy(packages, target)
+    except (OSError, subprocess.SubprocessError, metadata.PackageNotFoundError) as error:
+        raise Unavailable(
+            f"this Cortex runs from a cache, and cannot be copied to {target}: {error}",
+            "install it permanently, with `uv tool install` or `pipx install`",
+        ) from error
+    return target
+
+
+def _runs_from_cache() -> bool:
+    prefix = Path(sys.prefix)
+    # pipx tags its cache wherever the user has moved it.
+    return bool(_TOOL_CACHE.search(f"{prefix.as_posix()}/")) or os.access(prefix.parent / "CACHEDIR.TAG", os.F_OK)
+
+
+def _update_copy(packages: Path, target: Path) -> None:
+    """Replace an outdated copy once the new one starts. The path stays, so all connected clients are upgraded."""
+    digest = _digest_packages(packages)
+    if target.exists():
+        if not (target / _DIGEST_FILE).exists():
+            raise FileExistsError("something else has that name")
+        if (target / _DIGEST_FILE).read_bytes() == digest:
+            return
+    prefix = f".{COPY_FOLDER}-unfinished-"
+    for interrupted in target.parent.glob(f"{prefix}*"):
+        shutil.rmtree(interrupted, ignore_errors=True)
+    with tempfile.TemporaryDirectory(prefix=prefix, dir=target.parent, ignore_cleanup_errors=True) as scratch:
+        new = Path(scratch, "new")
+        venv.create(new, symlinks=os.name != "nt")
+        shutil.copytree(packages, sysconfig.get_path("purelib", "venv", {"base": str(new)}), dirs_exist_ok=True)
+        command = [str(_python_in(new)), *_ARGUMENTS, "--help"]
+        subprocess.run(command, check=True, capture_output=True, timeout=_COPY_SECONDS_MAX)  # noqa: S603
+        (new / _DIGEST_FILE).write_bytes(digest)
+        if target.exists():
+            target.rename(Path(scratch, "old"))
+        new.rename(target)
+
+
+def _digest_packages(packages: Path) -> bytes:
+    """Identifies the interpreter and every installed file, whose hashes are in the RECORD files."""
+    digest = hashlib.sha256(os.fsencode(sys.base_prefix + sys.version))
+    for record in sorted(packages.glob("*.dist-info/RECORD")):
+        digest.update(record.read_bytes())
+    return digest.hexdigest().encode()
+
+
+def _python_in(environment: Path) -> Path:
+    return environment / ("Scripts/python.exe" if os.name == "nt" else "bin/python")
