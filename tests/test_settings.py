@@ -246,6 +246,9 @@ def test_every_setting_can_be_given_in_the_config_file_by_its_key(person: Path, 
         timeout_ms = 500
         [cluster]
         listen = "127.0.0.1"
+        peers = ["a.example", "b=[::1]:9"]
+        node = "a"
+        secret_file = "secret"
         [etcd]
         bin = "etcd"
         endpoints = ["http://host:2379"]
@@ -280,11 +283,12 @@ def test_every_setting_can_be_given_in_the_config_file_by_its_key(person: Path, 
     rest = ("on", 0, 8, "redis://:word@127.0.0.1:6379/0", 9, "json", "error")
     node = ("https://node.example", "ctx_1", home / "ca.pem", *serve, *rest)
     figures = (1, 2, 0, 4, 5, 66, 0, "refuse", ("trust", "memory"), "dotted", 777, "on")
-    cluster = (None, "127.0.0.1", home / "etcd", ("http://host:2379",), home / "ca", home / "cert", home / "key", 11)
+    member = (None, "127.0.0.1", ("a.example", "b=[::1]:9"), "a", None, home / "secret")
+    cluster = (*member, home / "etcd", ("http://host:2379",), home / "ca", home / "cert", home / "key", 11)
     code = ("off", "off", 12, 53, 14, 15, 15)
     expected = (*paths_and_names, *figures, *embedder, 999, "rrf", *votes, *node, *cluster, *code)
     assert expected == msgspec.structs.astuple(loaded.settings)
-    assert {"home", "admin_passphrase", "backup_passphrase", "cluster_token"} == {
+    assert {"home", "admin_passphrase", "backup_passphrase", "cluster_token", "cluster_secret"} == {
         name for name, origin in loaded.origins.items() if origin == "default"
     }
 

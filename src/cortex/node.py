@@ -56,6 +56,10 @@ def run(
     port = settings.mcp_port if mcp_alone else settings.serve_port
     listening = server.listen(settings.serve_host, port)
     with listening, node_log.log_to(settings), asyncio.Runner(loop_factory=_loop_factory()) as runner:
+        if settings.cluster_peers and not mcp_alone:
+            from cortex.serving.forming_node import become_member  # a single node never imports it
+
+            runner.run(become_member(settings, listening))
         again = runner.run(_run(settings, ready, note, listening, mcp_alone=mcp_alone, http2=http2))
         while again is not None:
             gc.unfreeze()

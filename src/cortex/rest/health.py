@@ -8,7 +8,7 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from cortex.app import App
-from cortex.errors import NotFound
+from cortex.errors import NotFound, Unavailable
 from cortex.memory.project_access import ProjectAccess
 from cortex.ops.context import Caller
 from cortex.ops.node.health import ReadHealth
@@ -41,9 +41,19 @@ class HealthPart:
             return problems.response(scope, NotFound("there is only GET /health, /health/ready and /health/live"))
         if path == "/health/live":
             return Response(b'{"status":"ok"}', media_type="application/json")
+        if path == "/health/ready" and self._is_behind_cluster():
+            behind = Unavailable("this node has not caught up with its cluster", "`cortex cluster status` says why")
+            return problems.response(scope, behind)
         if time.monotonic() >= self._until:
             found = await self._app.call(ReadHealth(), context=self._context)
             status = 200 if found.ok else 503
             self._kept = Response(msgspec.json.encode(found), status, media_type="application/json")
             self._until = time.monotonic() + HEALTH_SECONDS
         return self._kept
+
+    def _is_behind_cluster(self) -> bool:
+        """Whether this is a node of cluster.peers that is still catching up, or has left."""
+        settings, member = self._context.settings, self._context.cluster
+        if not settings.cluster_peers:
+            return False
+        return not (settings.roster_path.exists() if member is None else member.is_ready())

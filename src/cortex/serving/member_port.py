@@ -3,15 +3,17 @@
 import asyncio
 import os
 import shutil
+import socket
+import ssl
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager, contextmanager
 from functools import partial
-from typing import Any, BinaryIO
+from typing import BinaryIO
 
 import uvicorn
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response, StreamingResponse
-from starlette.types import Receive, Scope, Send
+from starlette.types import ASGIApp, Receive, Scope, Send
 
 from cortex import limits
 from cortex.app import App
@@ -61,12 +63,24 @@ async def run_member(app: App, url: str) -> AsyncIterator[asyncio.Event]:
             raise Unavailable(error.message, hint) from None
         await member.start()
         app.context = member.context
-        port = _MemberServer(member)
+        async with serve_in_background(_MemberSite(member), listening, folder.make_ssl_context(server=True)):
+            try:
+                yield member.left
+            finally:
+                await member.stop()
+
+
+@asynccontextmanager
+async def serve_in_background(
+    site: ASGIApp, listening: socket.socket, tls: ssl.SSLContext | None
+) -> AsyncIterator[None]:
+    """Answer on a socket until the block ends, and then close it."""
+    port = _MemberServer(site, tls)
+    with listening:
         serving = asyncio.create_task(port.serve([listening]))
         try:
-            yield member.left
+            yield
         finally:
-            await member.stop()
             port.should_exit = True
             await serving
 
@@ -88,12 +102,11 @@ class _MemberConnection(Connection):
 
 
 class _MemberServer(server.BoundedServer):
-    def __init__(self, member: ClusterMember) -> None:
-        tls = member.peers.folder.make_ssl_context(server=True)
-        site: Any = _MemberSite(member)
+    def __init__(self, site: ASGIApp, tls: ssl.SSLContext | None) -> None:
         config = uvicorn.Config(
             site,
-            http=_MemberConnection,
+            interface="asgi3",
+            http=Connection if tls is None else _MemberConnection,
             ws="none",
             lifespan="off",
             log_config=None,
@@ -103,7 +116,7 @@ class _MemberServer(server.BoundedServer):
             limit_concurrency=CONNECTIONS_MAX,
             timeout_keep_alive=server.HTTP_IDLE_SECONDS,
             timeout_graceful_shutdown=STOP_SECONDS,
-            ssl_context_factory=lambda _config, _usual: tls,
+            ssl_context_factory=None if tls is None else lambda _config, _usual: tls,
         )
         super().__init__(config)
 
@@ -140,18 +153,19 @@ class _MemberSite:
         if self._member.stopped:
             raise Unavailable(f"{peers.own.node} is stopping")
         if topic in JOIN_TOPICS:
-            return await self._routes.answer_joiner(topic, await _read_body(request, JOIN_BYTES_MAX))
+            return await self._routes.answer_joiner(topic, await read_body(request, JOIN_BYTES_MAX))
         # Checked for each request, so that a removal also ends connections that are open.
         caller = peers.authenticate(request.scope["state"][_MEMBER_ID])
         if peers.own.removed and caller != peers.own:
             raise Unavailable(f"{peers.own.node} was removed from the cluster")
-        body = await _read_body(request, limits.HTTP_BODY_BYTES_MAX)
+        body = await read_body(request, limits.HTTP_BODY_BYTES_MAX)
         if topic == "/v1/sync":
             return await answer_encoded(self._member.context, body, member=True)
         return await self._routes.answer_member(caller, topic, body)
 
 
-async def _read_body(request: Request, bytes_max: int) -> bytes:
+async def read_body(request: Request, bytes_max: int) -> bytes:
+    """The body of a request. Raises TooLarge."""
     body = bytearray()
     async for part in request.stream():
         body += part

@@ -101,6 +101,10 @@ class Settings(Struct, frozen=True, kw_only=True):
     log_level: Literal["debug", "info", "warning", "error"]
     cluster_token: value_types.Secret | None = None
     cluster_listen: str | None = None
+    cluster_peers: tuple[str, ...] = ()
+    cluster_node: str | None = None
+    cluster_secret: value_types.Secret | None = None
+    cluster_secret_file: Path | None = None
     etcd_bin: Path | None = None
     etcd_endpoints: tuple[str, ...] = ()
     etcd_ca: Path | None = None
@@ -254,6 +258,10 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("log.level", "config", value_types.LOG_LEVEL, "info", "the least important lines that are in it"),
     Setting("cluster.token", "environment", value_types.KEY, None, "the token for `cortex cluster join`", secret=True),
     Setting("cluster.listen", "config", value_types.HOST, None, "the address that a member binds; else its own"),
+    Setting("cluster.peers", "config", value_types.PEERS, (), "the nodes that form a cluster by themselves"),
+    Setting("cluster.node", "config", value_types.NODE, None, "which of them this node is"),
+    Setting("cluster.secret", "environment", value_types.KEY, None, "the secret that they share", secret=True),
+    Setting("cluster.secret_file", "config", value_types.PATH, None, "a file with that secret; made if missing"),
     Setting("etcd.bin", "config", value_types.PATH, None, "the etcd program; else found on PATH"),
     Setting(
         "etcd.endpoints", "config", value_types.ETCD_ENDPOINTS, (), "an external etcd, instead of a supervised one"

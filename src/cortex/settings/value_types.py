@@ -49,6 +49,8 @@ _WITNESS_FILE = re.compile(r"(file|git):(.+)", re.DOTALL)
 _WITNESS_URL = re.compile(r"(https?://[!-~]+) ([!-~]+\+[0-9a-f]{8}\+[A-Za-z0-9+/]+={0,2})")
 _REDIS = re.compile(r"(?:rediss?|unix)://[!-~]+")
 _HOST = r"(?:[A-Za-z0-9](?:[A-Za-z0-9.-]{0,252})|[0-9A-Fa-f:]{2,45})"
+_NODE = r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}"
+_PEER = rf"(?:{_NODE}=\[[0-9A-Fa-f:]{{2,45}}\]|(?:{_NODE}=)?[A-Za-z0-9][A-Za-z0-9.-]{{0,252}})(?::[1-9][0-9]{{0,4}})?"
 _SHOWN_CHARS = 60
 
 
@@ -294,6 +296,8 @@ ORIGINS = _names_of(re.compile(r"https?://[A-Za-z0-9.:\[\]-]{1,260}").fullmatch,
 ETCD_ENDPOINTS = _names_of(
     re.compile(r"https?://[A-Za-z0-9.:\[\]_-]{1,260}").fullmatch, "URLs such as https://etcd1:2379"
 )
+NODE = _matching(_NODE, "1 to 63 of the characters A-Z a-z 0-9 . _ -")
+PEERS = _names_of(lambda peer: re.fullmatch(_PEER, peer), "HOST, NAME=HOST or NAME=HOST:PORT")
 NETWORKS = _names_of(_is_network, "addresses and networks such as 10.0.0.0/8")
 CONNECTIONS = _whole(1, CONNECTIONS_MAX)
 DEADLINE = _whole(DEADLINE_MS_MIN, DEADLINE_MS_MAX)

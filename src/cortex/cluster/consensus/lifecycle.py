@@ -36,6 +36,11 @@ async def prepare(ctx: Context) -> list[str]:
     return notes
 
 
+def succeed_founder(tx: Tx) -> None:
+    """Let this file start the history in etcd, in case the founder that it replaces was lost before doing so."""
+    tx.execute("UPDATE consensus_state SET founder = 1 WHERE epoch IS NULL")
+
+
 async def detach(ctx: Context) -> None:
     """Forget the position of a file that has left its cluster. The shared keys stay: its votes log needs them."""
 

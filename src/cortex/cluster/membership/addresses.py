@@ -17,12 +17,12 @@ _SPARE_PORTS = range(10_000, 20_000)
 _PORT_ATTEMPTS = 50
 
 
-def parse_peer(peer: str) -> tuple[str, int]:
+def parse_peer(peer: str, default_port: int = limits.SERVE_PORT) -> tuple[str, int]:
     """Host and port of `host`, `host:port` or a URL."""
     try:
         parts = urlsplit(peer if "://" in peer else f"//{peer}")
         if parts.hostname:
-            return parts.hostname, parts.port or {"http": 80, "https": 443}.get(parts.scheme, limits.SERVE_PORT)
+            return parts.hostname, parts.port or {"http": 80, "https": 443}.get(parts.scheme, default_port)
     except ValueError:
         pass
     raise Invalid(f"{peer[:80]!r} is not an address", "give HOST:PORT, such as node1:8484")

@@ -33,7 +33,13 @@ _SERVE_NOTE = "`cortex serve` runs this member; a node that already serves this 
 
 
 async def init_cluster(ctx: Context, request: InitCluster) -> JoinToken:
-    """Make this file the first member of a new cluster."""
+    """Found a cluster, and make the token for its other founding members."""
+    notes = await found_cluster(ctx, request)
+    return _issue_token(ctx, MemberFolder(ctx.settings), max(1, request.size - 1), request.ttl, [_SERVE_NOTE, *notes])
+
+
+async def found_cluster(ctx: Context, request: InitCluster) -> list[str]:
+    """Make this file the first member of a new cluster. Returns notes for the user."""
     settings, cluster = ctx.settings, secrets.token_hex(8)
     async with _lock_single_file(ctx, founding=True) as folder:
         notes = await _check_etcd(settings, settings.etcd_endpoints)
@@ -49,7 +55,7 @@ async def init_cluster(ctx: Context, request: InitCluster) -> JoinToken:
         folder.write_certificates(certificates.make_authority(cluster, parent), own)
         await ctx.database.write(lambda tx: tables.record_membership(tx, roster, own))
         folder.write_roster(roster)
-    return _issue_token(ctx, folder, max(1, request.size - 1), request.ttl, [_SERVE_NOTE, *notes])
+    return notes
 
 
 def create_token(ctx: Context, request: CreateJoinToken) -> JoinToken:
@@ -60,18 +66,22 @@ def create_token(ctx: Context, request: CreateJoinToken) -> JoinToken:
     return _issue_token(ctx, folder, 1, request.ttl, [])
 
 
-def check_may_admit(roster: Roster, own: RosterEntry) -> None:
-    """Raise Conflict unless this member may let others in."""
+def check_may_admit(roster: Roster, own: RosterEntry, replaced: str | None = None) -> None:
+    """Raise Conflict unless this member may let a node in, as a new member or in place of the one named."""
     if own.removed:
         raise Conflict(f"{own.node} was removed from the cluster", "run `cortex cluster token` on a member")
-    if roster.forming and own.id != roster.first:
-        first = roster.get_entry(roster.first).node
+    first = roster.first_node
+    if roster.forming and first not in {own.node, replaced}:
         raise Conflict(f"the founding members join through {first}", f"run `cortex cluster token` on {first}")
 
 
 async def join_cluster(ctx: Context, request: JoinCluster, token_text: str) -> MembershipChange:
+    """Join with a token that a member printed."""
+    return await join_issuer(ctx, request, tokens.parse_token(token_text))
+
+
+async def join_issuer(ctx: Context, request: JoinCluster, token: tokens.ParsedToken) -> MembershipChange:
     """Make this file a member. The token is used only after everything that could refuse the file has passed."""
-    token = tokens.parse_token(token_text)
     async with _lock_single_file(ctx, founding=False) as folder:
         local_address = await asyncio.to_thread(_reach_issuer, request.peers, token)
         asking, offered = await _propose_entry(ctx.settings, request, token, request.advertise or local_address)
@@ -86,6 +96,8 @@ async def join_cluster(ctx: Context, request: JoinCluster, token_text: str) -> M
         own = roster.get_entry(asking.entry.id)  # after an interrupted join, with the ports of the first attempt
         await shared_keys.import_keys(ctx, answer.shared_keys)
         folder.write_certificates(answer.authority, own)
+        if own.node == roster.first_node:
+            await ctx.database.write(lifecycle.succeed_founder)
         await ctx.database.write(lambda tx: tables.record_membership(tx, roster, own))
         folder.write_roster(roster)
     waiting = [f"{status.describe_waiting(roster)}, while facts already sync"] if roster.forming else []

@@ -79,9 +79,9 @@ async def _ask_for_removal(
 ) -> None:
     helpers = sorted((member for member in roster.members if member != leaver), key=lambda member: member != own)
     if roster.forming:
-        if leaver.id == roster.first:
+        if leaver.node == roster.first_node:
             raise Conflict(f"{leaver.node} is still forming the cluster", "let the others leave first, or use --force")
-        helpers = [roster.get_entry(roster.first)]
+        helpers = [member for member in helpers if member.node == roster.first_node]
     try:
         if leaver == own:
             await _hand_over(ctx, client, roster, helpers)

@@ -17,7 +17,7 @@ from cortex.cluster.consensus.journal import ClusterJournal
 from cortex.cluster.etcd import external, members, program
 from cortex.cluster.etcd.client import EtcdClient, EtcdError
 from cortex.cluster.etcd.process import EtcdProcess, open_socket_path
-from cortex.cluster.membership import addresses, certificates, joining, status, tables
+from cortex.cluster.membership import addresses, certificates, joining, readiness, status, tables
 from cortex.cluster.membership.messages import Heartbeat
 from cortex.cluster.membership.peers import PeerDirectory
 from cortex.cluster.membership.roster import RosterEntry, format_address
@@ -60,6 +60,7 @@ class ClusterMember:
         self._tasks: dict[str, asyncio.Task[None]] = {}
         self._etcd_status: members.EtcdStatus | None = None
         self._ordering_started = False
+        self._caught_up = False
         self._recorded: object = None
         self.stopped = False
         self.left = asyncio.Event()
@@ -78,6 +79,8 @@ class ClusterMember:
         ctx.sync.attach(self._sync)
         self._spawn("heartbeats", lambda: self._repeat(self._send_heartbeats))
         self._spawn("watch", lambda: self._repeat(self._watch_etcd))
+        if ctx.settings.cluster_peers:
+            self._spawn("readiness", self._catch_up)
 
     async def stop(self) -> None:
         """Stop everything that `start` started. Safe to call twice."""
@@ -92,6 +95,10 @@ class ClusterMember:
         self.etcd.close()
         status.clear_metrics()
         await self._cleanup.aclose()
+
+    def is_ready(self) -> bool:
+        """Whether it has caught up since its start. Losing the majority later does not count: facts still work."""
+        return self._caught_up and not self.peers.own.removed
 
     def get_status(self) -> ClusterStatus:
         """The status after the last heartbeats."""
@@ -144,6 +151,10 @@ class ClusterMember:
         if not self.peers.is_reachable(member):
             self._sync.wake(member.node)
         self.peers.record_heartbeat(member, heartbeat)
+
+    async def _catch_up(self) -> None:
+        await readiness.wait_until_caught_up(self._journal, self.get_status)
+        self._caught_up = True
 
     async def _exchange_heartbeats(self, member: RosterEntry, heartbeat: Heartbeat) -> None:
         answer = await self.peers.send_heartbeat(member, heartbeat)

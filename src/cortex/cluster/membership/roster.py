@@ -53,6 +53,11 @@ class Roster(Struct, frozen=True, kw_only=True):
         """Whether etcd still waits for founding members."""
         return not self.founders and not self.etcd_endpoints
 
+    @property
+    def first_node(self) -> str:
+        """The name of the first member. A node that replaces it under that name goes on forming the cluster."""
+        return self.get_entry(self.first).node
+
     def get_entry(self, member_id: str) -> RosterEntry:
         """The entry with an id that is known to be listed."""
         return next(entry for entry in self.entries if entry.id == member_id)

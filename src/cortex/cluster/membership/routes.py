@@ -2,6 +2,7 @@
 
 import asyncio
 import hashlib
+import hmac
 import tempfile
 from pathlib import Path
 from typing import BinaryIO
@@ -10,14 +11,14 @@ import msgspec
 
 from cortex.cluster.consensus import shared_keys, snapshot
 from cortex.cluster.etcd import members
-from cortex.cluster.membership import addresses, joining, leaving, tables, tokens
+from cortex.cluster.membership import addresses, discovery, joining, leaving, tables, tokens
 from cortex.cluster.membership.member import ClusterMember
 from cortex.cluster.membership.messages import Heartbeat, JoinAnswer, JoinRequest, decode_message
 from cortex.cluster.membership.roster import MEMBERS_MAX, Roster, RosterEntry
 from cortex.errors import Conflict, Invalid, NotFound, Unavailable
 
-# The steps of a join, which a token authenticates instead of a certificate.
-JOIN_TOPICS = ("join-check", "join-snapshot", "join")
+# The steps of a join, which a token or cluster.secret authenticates instead of a certificate.
+JOIN_TOPICS = (discovery.TOPIC, "join-check", "join-snapshot", "join")
 
 
 class MemberRoutes:
@@ -27,6 +28,7 @@ class MemberRoutes:
         self._member = member
         self._ctx = member.context
         self._peers = member.peers
+        self._listed = discovery.read_peer_list(self._ctx.settings) if self._ctx.settings.cluster_peers else None
         self._changing = asyncio.Lock()
         self._topics = {
             "heartbeat": self._exchange_heartbeats,
@@ -47,23 +49,51 @@ class MemberRoutes:
         return msgspec.json.encode(await self._topics[topic](caller, body))
 
     async def answer_joiner(self, topic: str, body: bytes) -> bytes | BinaryIO:
-        """Answer a node that has a token."""
+        """Answer a node that has a token or cluster.secret."""
+        if topic == discovery.TOPIC:
+            return await self._report_membership(body)
         request, peers = decode_message(body, JoinRequest), self._peers
         joiner = hashlib.sha256(f"{request.entry.id} {request.attempt}".encode()).hexdigest()
-        tokens.check_token(peers.folder.tokens, request.secret, joiner, self._ctx.now())
-        joining.check_may_admit(peers.roster, peers.own)
-        _check_entry(peers.roster, request.entry)
+        has_secret = self._listed and hmac.compare_digest(request.secret, self._listed.derive_join_secret(peers.own.id))
+        if has_secret:
+            roster = self._make_room(request.entry)
+        else:
+            tokens.check_token(peers.folder.tokens, request.secret, joiner, self._ctx.now())
+            joining.check_may_admit(peers.roster, peers.own)
+            roster = peers.roster
+        _check_entry(roster, request.entry)
         if topic == "join-check":
             return msgspec.json.encode(peers.roster)
         if topic == "join-snapshot":
             return await self._open_snapshot()
         # Nothing is awaited between the checks and here, so two joins cannot take one name or one use.
-        tokens.redeem_token(peers.folder.tokens, request.secret, joiner, self._ctx.now())
-        peers.save_roster(peers.roster.add_member(request.entry))
+        if not has_secret:
+            tokens.redeem_token(peers.folder.tokens, request.secret, joiner, self._ctx.now())
+        peers.save_roster(roster.add_member(request.entry))
         await self._member.spread_heartbeat()
         keys = await shared_keys.export_keys(self._ctx)
         answer = JoinAnswer(roster=peers.roster, authority=peers.folder.read_authority(), shared_keys=keys)
         return msgspec.json.encode(answer)
+
+    async def _report_membership(self, question: bytes) -> bytes:
+        if self._listed is None:
+            raise Conflict("it is a member of a cluster, but has no cluster.peers")
+        votes = await self._ctx.database.read(tables.count_vote_entries)
+        return self._listed.answer_question(question, self._peers.own.id, votes, self._peers.roster)
+
+    def _make_room(self, entry: RosterEntry) -> Roster:
+        """The roster without the member that had this name and address before its disk was lost.
+
+        etcd's old member goes when the new one asks to be added at the same URL.
+        """
+        peers = self._peers
+        joining.check_may_admit(peers.roster, peers.own, replaced=entry.node)
+        old = peers.roster.find_member(entry.node)
+        if old is None or old.id == entry.id or (old.address, old.etcd_url) != (entry.address, entry.etcd_url):
+            return peers.roster
+        if peers.is_reachable(old):
+            raise Unavailable(f"the earlier {old.node} still answers")
+        return peers.roster.remove_member(old)
 
     async def _open_snapshot(self) -> BinaryIO:
         await self._ctx.database.write(tables.end_local_ordering)

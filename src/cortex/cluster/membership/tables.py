@@ -52,13 +52,18 @@ def record_nodes(tx: Tx, nodes: Sequence[ClusterNode]) -> None:
     tx.execute("UPDATE member SET url = (SELECT url FROM cluster_nodes WHERE node = member.node)")
 
 
+def count_vote_entries(tx: Tx) -> int:
+    """The size of the votes log."""
+    log = votes_log.state(tx)
+    return 0 if log is None else log.size
+
+
 def read_progress(tx: Tx, roster: Roster) -> Heartbeat:
     """The part of a heartbeat that the file gives."""
-    log = votes_log.state(tx)
     return Heartbeat(
         roster=roster,
         version=__version__,
-        votes=0 if log is None else log.size,
+        votes=count_vote_entries(tx),
         applied=integer(tx, "SELECT applied FROM member"),
         logs={origin[-_ORIGIN_CHARS:]: size for origin, size in tx.execute("SELECT origin, size FROM vector_clocks")},
     )

@@ -8,6 +8,10 @@ from cortex.ops.cluster.model import ClusterStatus
 class RunningMember(Protocol):
     """The member that this process serves."""
 
+    def is_ready(self) -> bool:
+        """Whether a node of cluster.peers has caught up with the others since its start."""
+        ...
+
     def get_status(self) -> ClusterStatus:
         """The status after the last heartbeats. Waits for nothing."""
         ...

@@ -1,5 +1,7 @@
 """The operations that show a cluster's members and state."""
 
+from msgspec import structs
+
 from cortex import times
 from cortex.db.connect import Tx, integer
 from cortex.ledger.exchange import heads
@@ -48,6 +50,8 @@ async def read_status(ctx: Context) -> ClusterStatus:
     if ctx.cluster is not None:
         return await ctx.cluster.refresh_status()
     stored = await ctx.database.read(read_stored_status)
+    if stored.cluster is None and ctx.settings.cluster_peers:
+        return structs.replace(stored, summary="not a member yet; the log of `cortex serve` says what it waits for")
     return stored if stored.cluster is None else await ctx.load_membership().fetch_status(ctx, stored)
 
 

@@ -1,0 +1,147 @@
+"""The nodes of the setting cluster.peers, and how they ask each other for their membership with the shared secret."""
+
+import hmac
+import secrets
+import ssl
+from contextlib import suppress
+from dataclasses import dataclass, field
+from http import HTTPStatus
+
+import httpx2
+import msgspec
+from msgspec import Struct
+
+from cortex.cluster.membership import addresses
+from cortex.cluster.membership.client import CONNECT_SECONDS
+from cortex.cluster.membership.messages import PATH_PREFIX, decode_error, decode_message
+from cortex.cluster.membership.roster import Roster, format_address
+from cortex.errors import Conflict, Invalid, TooLarge, Unauthenticated, Unavailable
+from cortex.settings import Settings
+from cortex.system import files, private_files
+
+TOPIC = "discover"
+# Anyone who sees a signed message can try guesses offline.
+SECRET_CHARS_MIN = 32
+SECRET_BYTES_MAX = 4 << 10
+REPORT_BYTES_MAX = 1 << 20
+
+_SIGNATURE_BYTES = 32
+
+
+class ListedNode(Struct, frozen=True):
+    """One entry of cluster.peers. `port` is its member port; its etcd takes the next one."""
+
+    node: str
+    host: str
+    port: int
+
+
+class NodeReport(Struct, frozen=True, kw_only=True):
+    """What a node says of itself. `roster` is None unless it is a member; `votes` is the size of its votes log."""
+
+    id: str
+    node: str
+    listed: tuple[ListedNode, ...]
+    votes: int
+    roster: Roster | None = None
+
+
+@dataclass(frozen=True)
+class PeerList:
+    """The nodes that are to form a cluster, this one among them, and their secret."""
+
+    nodes: tuple[ListedNode, ...]
+    own: ListedNode
+    secret: bytes = field(repr=False)
+
+    def derive_join_secret(self, issuer_id: str) -> bytes:
+        """What a listed node shows to this member instead of a token's secret."""
+        return self._sign(b"join", issuer_id.encode())
+
+    def answer_question(self, question: bytes, member_id: str, votes: int, roster: Roster | None) -> bytes:
+        """The node's report, signed for this one question. Raises Unauthenticated."""
+        self._verify(b"question", question)
+        report = NodeReport(id=member_id, node=self.own.node, listed=self.nodes, votes=votes, roster=roster)
+        body = msgspec.json.encode(report)
+        return self._sign(b"report" + question, body) + body
+
+    async def fetch_report(self, peer: ListedNode) -> NodeReport:
+        """Ask a node. The question is random, so that an earlier answer cannot be replayed."""
+        nonce = secrets.token_bytes(16)
+        question = self._sign(b"question", nonce) + nonce
+        report = decode_message(self._verify(b"report" + question, await _post_question(peer, question)), NodeReport)
+        if report.node != peer.node:
+            raise Unavailable(f"its address leads to {report.node}")
+        return report
+
+    def _sign(self, purpose: bytes, body: bytes) -> bytes:
+        return hmac.digest(hmac.digest(self.secret, purpose, "sha256"), body, "sha256")
+
+    def _verify(self, purpose: bytes, message: bytes) -> bytes:
+        signature, body = message[:_SIGNATURE_BYTES], message[_SIGNATURE_BYTES:]
+        if not hmac.compare_digest(signature, self._sign(purpose, body)):
+            raise Unauthenticated("the two nodes have different values of cluster.secret")
+        return body
+
+
+def read_peer_list(settings: Settings) -> PeerList:
+    """The list that the settings give. Raises Invalid."""
+    nodes = tuple(map(_parse_entry, settings.cluster_peers))
+    by_name = {entry.node: entry for entry in nodes}
+    if len(nodes) not in {1, 3, 5}:
+        raise Invalid(f"cluster.peers lists {len(nodes)} nodes", "list 1, 3 or 5, this one among them")
+    if len(by_name) < len(nodes):
+        raise Invalid("two nodes of cluster.peers have the same name", "write each as NAME=HOST or NAME=HOST:PORT")
+    if len({(entry.host, port) for entry in nodes for port in (entry.port, entry.port + 1)}) < 2 * len(nodes):
+        raise Invalid("two nodes of cluster.peers share a port", "each takes its own port and the next one")
+    own = by_name.get((settings.cluster_node or "").lower())
+    if own is None:
+        hint = f"set CORTEX_CLUSTER_NODE to one of {', '.join(by_name)}"
+        raise Invalid("cluster.node names none of cluster.peers", hint)
+    return PeerList(nodes, own, _read_secret(settings))
+
+
+def _parse_entry(text: str) -> ListedNode:
+    name, _, address = text.rpartition("=")
+    host, port = addresses.parse_peer(address, addresses.MEMBER_PORT)
+    if port == 65_535 or addresses.is_wildcard(host):
+        raise Invalid(f"other nodes cannot use {address}", "give cluster.peers the node's host and a port below 65535")
+    return ListedNode(name or host.partition(".")[0], host, port)
+
+
+def _read_secret(settings: Settings) -> bytes:
+    secret, path = (settings.cluster_secret or "").encode(), settings.cluster_secret_file
+    if not secret and path is not None:
+        if files.stat_or_none(path) is None:
+            with suppress(Conflict):  # another node that shares the folder was first
+                private_files.make(path, secrets.token_hex(32) + "\n")
+        try:
+            secret = files.read_start(path, SECRET_BYTES_MAX).strip()
+        except OSError as error:
+            raise Unavailable(f"{path} cannot be read ({error.strerror})", "check who owns it") from None
+    if len(secret) < SECRET_CHARS_MIN:
+        raise Invalid(
+            f"cluster.peers needs a secret of at least {SECRET_CHARS_MIN} characters, the same on all nodes",
+            "set CORTEX_CLUSTER_SECRET to the output of `openssl rand -hex 32`, or set cluster.secret_file",
+        )
+    return secret
+
+
+async def _post_question(peer: ListedNode, question: bytes) -> bytes:
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE  # there is no common authority yet; answers are signed
+    address, answer = format_address(peer.host, peer.port), bytearray()
+    try:
+        async with (
+            httpx2.AsyncClient(verify=tls, trust_env=False, timeout=CONNECT_SECONDS) as client,
+            client.stream("POST", f"https://{address}{PATH_PREFIX}{TOPIC}", content=question) as response,
+        ):
+            async for part in response.aiter_raw():
+                answer += part
+                if len(answer) > REPORT_BYTES_MAX:
+                    raise TooLarge(f"{address} answers with more than {REPORT_BYTES_MAX} bytes")
+    except (httpx2.HTTPError, OSError, UnicodeError) as error:
+        raise Unavailable(f"{address} does not answer ({str(error) or type(error).__name__})") from None
+    if response.status_code != HTTPStatus.OK:
+        raise decode_error(bytes(answer))
+    return bytes(answer)

@@ -1,0 +1,85 @@
+"""How a node of cluster.peers becomes a member unattended: it joins the cluster that there is, or founds the first."""
+
+import asyncio
+from dataclasses import dataclass, field
+
+from cortex.cluster.membership import joining, tables
+from cortex.cluster.membership.discovery import ListedNode, NodeReport, PeerList
+from cortex.cluster.membership.tokens import ParsedToken
+from cortex.errors import Conflict, CortexError, Unavailable
+from cortex.ops.cluster.membership import InitCluster, JoinCluster
+from cortex.ops.context import Context
+
+
+@dataclass
+class PeerSurvey:
+    """The reports of the listed nodes, and why the others gave none."""
+
+    reports: dict[ListedNode, NodeReport] = field(default_factory=dict)
+    failures: list[str] = field(default_factory=list)
+
+
+async def survey_peers(peers: PeerList) -> PeerSurvey:
+    """Ask all listed nodes at once, this one included."""
+    survey = PeerSurvey()
+
+    async def ask(peer: ListedNode) -> None:
+        try:
+            survey.reports[peer] = await peers.fetch_report(peer)
+        except CortexError as error:
+            survey.failures.append(f"{peer.node}: {error.message}")
+
+    await asyncio.gather(*map(ask, peers.nodes))
+    return survey
+
+
+def choose_issuer(peers: PeerList, own_id: str, survey: PeerSurvey) -> ParsedToken | None:
+    """A token for the member to join through, or None to found the cluster. Raises a CortexError to wait."""
+    reports = survey.reports
+    unanswered = Unavailable("; ".join(sorted(survey.failures)))
+    if peers.own not in reports:
+        raise unanswered
+    if reports[peers.own].id != own_id:
+        raise Conflict(f"another node answers as {peers.own.node}", "give each node its own cluster.node")
+    rosters = {peer: report.roster for peer, report in reports.items() if report.roster is not None}
+    members = {peer: roster for peer, roster in rosters.items() if not roster.get_entry(reports[peer].id).removed}
+    if len({roster.cluster for roster in members.values()}) > 1:
+        raise Conflict("the listed nodes are members of different clusters", "correct cluster.peers")
+    issuers = [peer for peer, roster in members.items() if not roster.forming or roster.first_node == peer.node]
+    if not issuers:
+        # A node that does not answer may hold a cluster.
+        if survey.failures:
+            raise unanswered
+        if not rosters:
+            _check_may_found(peers, reports)
+            return None
+        issuers = [peer for peer, roster in members.items() if roster.first_node == peers.own.node]
+    if not issuers:
+        raise Unavailable("no member can admit this node yet")
+    issuer = max(issuers, key=lambda peer: reports[peer].votes)
+    return ParsedToken(reports[issuer].id, peers.derive_join_secret(reports[issuer].id), issuer.host, issuer.port)
+
+
+async def enter_cluster(ctx: Context, peers: PeerList, token: ParsedToken | None) -> None:
+    """Do what `choose_issuer` decided. It can be repeated after an interruption at any point."""
+    node, host, port = peers.own.node, peers.own.host, peers.own.port
+    if token is not None:
+        request = JoinCluster(node_id=node, advertise=host, member_port=port, etcd_port=port + 1)
+        await joining.join_issuer(ctx, request, token)
+        return
+    # An interrupted founding, or a restored backup, names a cluster that no node holds.
+    await ctx.database.write(tables.clear_membership)
+    founding = InitCluster(node_id=node, advertise=host, member_port=port, etcd_port=port + 1, size=len(peers.nodes))
+    await joining.found_cluster(ctx, founding)
+
+
+def _check_may_found(peers: PeerList, reports: dict[ListedNode, NodeReport]) -> None:
+    first = peers.nodes[0]
+    for peer in peers.nodes:
+        if reports[peer].listed != peers.nodes:
+            raise Conflict(f"{peer.node} has another cluster.peers", "give all nodes the same list in the same order")
+        # The first entry of a votes log is its genesis, which a joining node gives up.
+        if reports[peer].votes > max(1, reports[first].votes):
+            raise Conflict(f"{peer.node} has more votes than {first.node}", f"list {peer.node} first in cluster.peers")
+    if peers.own != first:
+        raise Unavailable(f"{first.node} has not founded the cluster yet")
