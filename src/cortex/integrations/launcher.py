@@ -42,9 +42,11 @@ def copy_if_cached(home: Path) -> Path | None:
         # Not under `sys.prefix`: `uv run --with` lays an empty environment over the one with the packages.
         packages = Path(str(metadata.distribution("cortex-memory").locate_file("")))
         home.mkdir(mode=0o700, parents=True, exist_ok=True)
-        with target.with_suffix(".lock").open("a") as lock:
-            with file_lock.locked(lock.fileno(), target, seconds=_COPY_SECONDS_MAX):
-                _update_copy(packages, target)
+        with (
+            target.with_suffix(".lock").open("a") as lock,
+            file_lock.locked(lock.fileno(), target, seconds=_COPY_SECONDS_MAX),
+        ):
+            _update_copy(packages, target)
     except (OSError, subprocess.SubprocessError, metadata.PackageNotFoundError) as error:
         raise Unavailable(
             f"this Cortex runs from a cache, and cannot be copied to {target}: {error}",
