@@ -51,8 +51,10 @@ class ResponseHeaders:
 def response_headers(operation: Operation, member: tuple[str, str] | None) -> ResponseHeaders:
     """The form of an operation's answers."""
     answered, asked = operation.response.__struct_fields__, operation.request.__struct_fields__
+    # In code memory a revision is that of a tree, which no If-Match can name.
+    about_facts = operation.order != "home"
     return ResponseHeaders(
-        revised="revision" in answered and "id" in answered,
+        revised=about_facts and "revision" in answered and "id" in answered,
         pages="next" in answered and "cursor" in asked,
         member=member if member is not None and member[1] in answered else None,
     )
