@@ -199,6 +199,9 @@ class FormBuilder(ExpressionBuilder):
         """Assign a name of an outer scope. That may happen at any time, so it adds to the name's other values."""
         self._blocks.append(FormBlock(0, loop=False, start=0))
         self._bind(ex.AssignExpr(name, scope, value), len(self._blocks) - 1, "scope")
+        if self.scope.kind == "function":
+            binding = self.scopes[scope].bindings[name][-1]
+            binding.writer, binding.always_runs = self.scope_index, not self.block_index and self.unit.complexity == 1
 
     def assign(self, name: str, value: int) -> None:
         """Assign to the nearest scope that has declared the name so far, or else to the open one."""

@@ -44,6 +44,9 @@ class NameBinding(Struct, array_like=True, omit_defaults=True, gc=False):
     expression: int
     block: int = 0
     visibility: Visibility = "scope"
+    # The inner function that makes the assignment, if one does, and whether every call of it gets that far.
+    writer: int = 0
+    always_runs: bool = False
 
 
 class FormBlock(Struct, array_like=True, gc=False):

@@ -82,6 +82,8 @@ class LanguageRules:
     has_prototypes: ClassVar[bool] = False
     # What a module gets by `import_all` can be imported from it in turn.
     exports_wildcards: ClassVar[bool] = True
+    # The variable that lists what `import_all` takes. From a module without it, names that start with _ are left out.
+    export_list: ClassVar[str] = ""
     # `mapping.name` reads the item "name".
     items_are_attributes: ClassVar[bool] = False
     # The name of a module's default export. Its uses are only looked for in the files that import the module.

@@ -46,6 +46,7 @@ class PythonRules(LanguageRules):
     binds_functions = True
     type_tests = frozenset({"isinstance", "issubclass", "super", "cast"})
     hoisting = False
+    export_list = "__all__"
     has_extensions = False
     protocols = {
         "call": ("__call__",),

@@ -35,6 +35,8 @@ def reaching_bindings(
             if encloses:
                 last_certain = binding.expression
                 break
+    # A function that is defined above the last assignment may still run after it.
+    earlier += [binding.expression for binding in bindings if binding.writer and binding.expression < last_certain]
     if not later:
         return earlier
     loop_end = max([one.end for one in blocks.values() if one.loop and one.start > last_certain], default=0)
@@ -82,8 +84,8 @@ def find_latest_store(form: Form, owner: int, step: str) -> int | None:
 
 
 def reads_top_level(form: Form, use: ex.NameExpr) -> bool:
-    """Whether a function reads a name that no scope but the file's can supply, if classes supply none."""
-    if form.scope(use.scope).kind != "function":
+    """Whether a function reads a name that only the file supplies, and at most once, if classes supply none."""
+    if form.scope(use.scope).kind != "function" or len(form.scope(0).bindings.get(use.name, ())) > 1:
         return False
     scope = form.scope(use.scope)
     while scope.parent is not None:

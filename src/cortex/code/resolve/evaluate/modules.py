@@ -11,6 +11,7 @@ from cortex.code.resolve.evaluate.bindings import assigned_expression, defined_f
 from cortex.code.resolve.evaluate.solver import Site, Solver, structure_query, value_query
 from cortex.code.resolve.evaluate.values import (
     NOTHING,
+    AbstractValue,
     BindingValue,
     ModuleValue,
     NamespaceValue,
@@ -33,12 +34,37 @@ def find_module_member(solver: Solver, module: ModuleValue | ScopeValue, name: s
         if found := _find_own_member(solver, current, name):
             return found
         for exported in _find_wildcard_exports(solver, current):
-            if exported not in seen:
+            if exported not in seen and not is_hidden_from_wildcard(solver, exported, name):
                 seen.add(exported)
                 pending.append(exported)
     if isinstance(module, ModuleValue) and (submodule := module.rules.find_submodule(module.module, name)) is not None:
         return only(ModuleValue(module.rules, submodule))
     return find_unimported(solver, module.rules, module.module, name) if isinstance(module, ModuleValue) else NOTHING
+
+
+def is_hidden_from_wildcard(solver: Solver, module: AbstractValue, name: str) -> bool:
+    """Whether importing everything from a module certainly leaves out a name."""
+    if not isinstance(module, ModuleValue) or not module.rules.export_list:
+        return False
+    if module.rules.export_list not in solver.form(module.module).scope(0).bindings:
+        return name.startswith("_")
+    listed = _read_export_list(solver, module)
+    return name not in listed and None not in listed
+
+
+@structure_query
+def _read_export_list(solver: Solver, module: ModuleValue) -> tuple[str | int | None, ...]:
+    """The names in a module's export list. None stands for those that are computed."""
+    form, variable = solver.form(module.module), module.rules.export_list
+    first, *others = form.scope(0).bindings[variable]
+    value = assigned_expression(form, first.expression)
+    if isinstance(value, ex.DeclaredExpr):
+        value = form.expression(value.value)
+    if others or form.uses(variable) or not isinstance(value, ex.SequenceExpr):
+        return (None,)
+    return tuple(
+        item.value if isinstance(item, ex.ConstantExpr) else None for item in map(form.expression, value.items)
+    )
 
 
 def find_unimported(solver: Solver, rules: LanguageRules, path: str, name: str) -> Values:

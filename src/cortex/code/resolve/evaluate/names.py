@@ -8,7 +8,14 @@ from cortex.code.resolve.evaluate.bindings import assigned_expression, reaching_
 from cortex.code.resolve.evaluate.functions import evaluate_bindings, read_bindings
 from cortex.code.resolve.evaluate.generics import find_receivers
 from cortex.code.resolve.evaluate.members import find_defined_member, find_members
-from cortex.code.resolve.evaluate.modules import find_module, find_module_member, find_namespace_member, find_unimported
+from cortex.code.resolve.evaluate.modules import (
+    find_module,
+    find_module_member,
+    find_namespace_member,
+    find_unimported,
+    is_hidden_from_wildcard,
+)
+from cortex.code.resolve.evaluate.shared_variables import apply_call_order
 from cortex.code.resolve.evaluate.solver import Solver, value_query
 from cortex.code.resolve.evaluate.static.extensions import find_by_arguments, find_extension_functions
 from cortex.code.resolve.evaluate.static.namesakes import may_be_called, select_by_use
@@ -84,9 +91,9 @@ def _look_up_name(solver: Solver, path: str, index: int, use: ex.NameExpr) -> Va
         if scope.kind in ("class", "extension"):
             found = _find_in_type(solver, v.ScopeValue(path, scope_index), index, use)
         else:
-            found = (
-                _find_bound(solver, path, scope, use.name, position, block) if use.name in scope.bindings else NOTHING
-            )
+            reaching = _find_bound(solver, path, scope, use.name, position, block) if use.name in scope.bindings else []
+            reaching = reaching and apply_call_order(form, scope_index, index, use, reaching)
+            found = frozenset([v.BindingValue(path, binding) for binding in reaching])
         if found and use.is_type and scope.kind not in ("module", "namespace"):
             found = frozenset(one for one in found if _may_be_type(solver, one))
         if not found and (scope.wildcards or scope.namespace is not None):
@@ -112,10 +119,10 @@ def _may_be_type(solver: Solver, found: v.AbstractValue) -> bool:
     return isinstance(value, ex.TypeExpr | ex.TypeParameterExpr | ex.ImportExpr | ex.NameExpr | ex.AttributeExpr)
 
 
-def _find_bound(solver: Solver, path: str, scope: FormScope, name: str, position: int, block: int) -> Values:
+def _find_bound(solver: Solver, path: str, scope: FormScope, name: str, position: int, block: int) -> list[int]:
     form, rules, bindings = solver.form(path), solver.rules(path), scope.bindings[name]
     if len(bindings) == 1 and scope.namespace is None and not bindings[0].block and bindings[0].expression <= position:
-        return only(v.BindingValue(path, bindings[0].expression))
+        return [bindings[0].expression]
     if scope.namespace is not None:
         # The others are found as members of the namespace, with what other files add to it.
         bindings = [binding for binding in bindings if binding.visibility != "scope"]
@@ -130,7 +137,7 @@ def _find_bound(solver: Solver, path: str, scope: FormScope, name: str, position
             for one in later
             if scope.kind != "function" or isinstance(assigned_expression(form, one), ex.DefinitionExpr)
         ]
-    return frozenset([v.BindingValue(path, binding) for binding in reaching])
+    return reaching
 
 
 def _find_in_type(solver: Solver, part: v.ScopeValue, index: int, use: ex.NameExpr) -> Values:
@@ -169,6 +176,7 @@ def _find_shared(solver: Solver, path: str, scope: FormScope, name: str, positio
         namespace = (namespace.rpartition(".")[0] or None) if solver.rules(path).nested_namespaces else None
     for wildcard in reversed(scope.wildcards):
         owners = solver.evaluate(path, wildcard) if wildcard < position else NOTHING
+        owners = frozenset(one for one in owners if not is_hidden_from_wildcard(solver, one, name))
         if found := _find_visible_members(solver, owners, name, path):
             return found
     return NOTHING
