@@ -400,8 +400,10 @@ def test_an_agent_is_registered_for_the_host() -> None:
     assert [installed.body["agent"]] == [agent["name"] for agent in agents.body["agents"]]
 
 
-def test_a_cortex_that_will_be_gone_is_not_installed(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_cached_cortex_that_cannot_be_copied_is_not_installed(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "prefix", str(home / ".cache" / "uv" / "archive-v0" / "x"))
+    monkeypatch.setenv("CORTEX_HOME", str(home / "own"))
+    (home / "own" / "program").mkdir(parents=True)
 
     answer = run(["install", "--client", "claude-code", "--json"])
 

@@ -1,7 +1,6 @@
 """`cortex install` and `cortex uninstall`: Cortex in the configuration of the programs in which agents work."""
 
 import asyncio
-import re
 import sys
 from pathlib import Path
 from typing import NamedTuple
@@ -24,7 +23,7 @@ from cortex.cli.commands.install_results import (
 from cortex.cli.load_settings import load
 from cortex.cli.run import call_operation
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, Unavailable
-from cortex.integrations import clients, config_paths, file_backup, git_driver, installation, reversible_edit
+from cortex.integrations import clients, config_paths, file_backup, git_driver, installation, launcher, reversible_edit
 from cortex.integrations.clients import ClientProgram, Files
 from cortex.integrations.find_clients import find_clients
 from cortex.integrations.mcp_entry import LaunchCommand
@@ -32,9 +31,6 @@ from cortex.integrations.reversible_edit import FileChange, FileEdit
 from cortex.ops.agents.agents import AddAgent
 from cortex.ops.facts.projects import ListProjects
 from cortex.settings import Loaded, Settings, project_detection
-
-# Where `uvx` and `pipx run` keep programs for a while. Environments of Poetry lie in a cache too, but stay.
-_PASSING = re.compile(r"/(archive|builds|environments)-v\d+/|/(\.cache|Caches|Cache)/pipx/|/pipx/(\.cache|Cache)/")
 
 _CLIENTS = click.Choice(list(clients.BY_NAME))
 _SCOPES = click.Choice(["user", "project"])
@@ -102,6 +98,8 @@ def install(
         raise Invalid("code memory is turned off", "set code.enabled to on, or leave out --code")
     git_config = git_driver.plan_driver(scope) if git_merge else None
     if git_merge and not (client or any(parts)):
+        if not dry_run:
+            _keep_program(loaded.settings.home)
         return print_installed(_install_driver(git_config, loaded, dry_run=dry_run), given)
     hosts = [clients.BY_NAME[name] for name in dict.fromkeys(client)] or _find_hosts(scope)
     # One client that is named is refused a part that it lacks; of several, each gets the parts that it has.
@@ -111,6 +109,7 @@ def install(
     if not (client or yes or _confirm(hosts, parts, given)):
         terminal.note(["nothing was written"])
         return 0
+    _keep_program(loaded.settings.home)
     results = _apply(plans, scope, loaded.settings.home)
     print_installed([*_install_driver(git_config, loaded, dry_run=False), *results], given)
     if not (client or given.json) and any(plan.host.hooks and not plan.hooks for plan in plans):
@@ -121,11 +120,12 @@ def install(
 def _install_driver(config: Path | None, loaded: Loaded, *, dry_run: bool) -> list[InstallResult]:
     if config is None:
         return []
+    command = launcher.find_command(loaded.settings.home)
     if dry_run:
-        text = "\n".join(f"{key} = {value}" for key, value in git_driver.list_driver_settings(_program()).items())
+        text = "\n".join(f"{key} = {value}" for key, value in git_driver.list_driver_settings(command).items())
         file = ChangedFile(path=str(config), done="to be written", text=text)
     else:
-        is_changed = git_driver.install_driver(config, _program(), loaded.settings.home)
+        is_changed = git_driver.install_driver(config, command, loaded.settings.home)
         file = ChangedFile(path=str(config), done="added to" if is_changed else "as it should be")
     todo = [] if dry_run else ["merge and rebase as usual; `cortex uninstall --git-merge` brings git's own merge back"]
     return [InstallResult(client=GIT, agent="", files=[file], todo=todo)]
@@ -173,7 +173,7 @@ def _plan(host: ClientProgram, scope: config_paths.Scope, loaded: Loaded, parts:
     chosen = before.given | _named(loaded)
     own = settings.load(flags=chosen)
     agent = (own.agent if own.url is not None else None) or clients.agent_name(host.name)
-    launch = LaunchCommand(_program(), agent, chosen, before.strange, keep, code, own.mcp_tools)
+    launch = LaunchCommand(launcher.find_command(home), agent, chosen, before.strange, keep, code, own.mcp_tools)
     edits = installation.install_edits(host, scope, ground, launch, hooks=hooks, skill=parts.skill)
     return _Plan(host, agent, own, edits, hooks)
 
@@ -263,17 +263,9 @@ def _undoing(
     return list(found.values()), damaged
 
 
-def _program() -> tuple[str, ...]:
-    """The words that start this Cortex: by the whole path, since graphical programs lack the shell's.
-
-    `-P` keeps the working directory, which is somebody's project, out of where modules are looked for.
-    """
-    if _PASSING.search(f"{Path(sys.prefix).as_posix()}/"):
-        raise Unavailable(
-            f"this Cortex lies in {sys.prefix}, which is emptied at times",
-            "install it to stay, as with `uv tool install cortex-memory` or `pipx install cortex-memory`",
-        )
-    return sys.executable, "-P", "-m", "cortex"
+def _keep_program(home: Path) -> None:
+    if (copy := launcher.copy_if_cached(home)) is not None:
+        terminal.note([f"note: this Cortex runs from a cache, so a copy of it in {copy} will be used"])
 
 
 def _named(loaded: Loaded) -> dict[str, str]:
