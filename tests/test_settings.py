@@ -193,6 +193,11 @@ def test_every_setting_can_be_given_in_the_config_file_by_its_key(person: Path, 
         result_tokens = 777
         structured = "on"
         port = 10
+        listen = "on"
+        [hub]
+        url = "https://hub.example"
+        key = "ctx_2"
+        ca = "hub.pem"
         [embedder]
         kind = "http"
         local_model = "multilingual"
@@ -280,11 +285,12 @@ def test_every_setting_can_be_given_in_the_config_file_by_its_key(person: Path, 
     origins = ("https://a.example", "http://b.example:8080")
     proxies = ("10.0.0.0/8", "::1")
     serve = ("0.0.0.0", 1, ("node.example", "node"), origins, proxies, home / "cert.pem", Path("/key.pem"), 2, 300, 10)
-    rest = ("on", 0, 8, "redis://:word@127.0.0.1:6379/0", 9, "json", "error")
+    rest = ("on", "on", 0, 8, "redis://:word@127.0.0.1:6379/0", 9, "json", "error")
     node = ("https://node.example", "ctx_1", home / "ca.pem", *serve, *rest)
     figures = (1, 2, 0, 4, 5, 66, 0, "refuse", ("trust", "memory"), "dotted", 777, "on")
     member = (None, "127.0.0.1", ("a.example", "b=[::1]:9"), "a", None, home / "secret")
-    cluster = (*member, home / "etcd", ("http://host:2379",), home / "ca", home / "cert", home / "key", 11)
+    hub = ("https://hub.example", "ctx_2", home / "hub.pem")
+    cluster = (*member, home / "etcd", ("http://host:2379",), home / "ca", home / "cert", home / "key", *hub, 11)
     code = ("off", "off", 12, 53, 14, 15, 15)
     expected = (*paths_and_names, *figures, *embedder, 999, "rrf", *votes, *node, *cluster, *code)
     assert expected == msgspec.structs.astuple(loaded.settings)
@@ -316,6 +322,8 @@ def test_every_setting_can_be_given_by_its_variable(person: Path, repo: Path) ->
         "serve_origins": "https://host",
         "serve_proxies": "10.0.0.0/8, ::1",
         "edge_mode": "on",
+        "mcp_listen": "on",
+        "hub_url": "https://hub.example",
         "code_enabled": "off",
         "code_worker": "off",
         "code_memory_mb": "70",

@@ -8,6 +8,7 @@ import socket
 import sys
 from collections.abc import Callable
 from contextlib import AsyncExitStack, ExitStack
+from functools import partial
 from typing import Any, cast
 
 from starlette.types import ASGIApp
@@ -16,8 +17,10 @@ from uvicorn.middleware.proxy_headers import ProxyHeadersMiddleware
 from cortex.app import App, open_app
 from cortex.dashboard.app import Dashboard
 from cortex.db.connect import value
+from cortex.errors import Invalid
 from cortex.mcp.transports.lazy_asgi import Mcp
 from cortex.ops.node import api_keys
+from cortex.ops.sync.hub import apply_hub_settings
 from cortex.rest.app import Rest
 from cortex.rest.docs_pages import DocsApp
 from cortex.rest.health import HealthPart
@@ -29,7 +32,7 @@ from cortex.serving.node_file import NodeAddress
 from cortex.serving.observe import node_log, traces
 from cortex.serving.observe.access_log import AccessLog
 from cortex.serving.observe.middleware import RequestObserver
-from cortex.serving.router import PathRouter
+from cortex.serving.router import PathRouter, PortRouter
 from cortex.settings import Settings
 from cortex.system import machine
 
@@ -52,6 +55,8 @@ def run(
     `mcp_alone` leaves out REST, and listens on the port of MCP.
     """
     tls.ssl_context(settings)  # what is wrong there is told before anything listens
+    if http2 and settings.mcp_listen == "on" and not mcp_alone:
+        raise Invalid("HTTP/2 is served on one port only", "leave out --http2, or --mcp-port and mcp.listen")
     machine.save_memory()
     port = settings.mcp_port if mcp_alone else settings.serve_port
     listening = server.listen(settings.serve_host, port)
@@ -82,6 +87,7 @@ async def _run(
     url = server.url_of(listening, tls=settings.serve_tls_cert is not None)
     async with AsyncExitStack() as stack:
         stack.push_async_callback(asyncio.to_thread, app.close)
+        await apply_hub_settings(app.context)
         watch = _MembershipWatch(settings, listening)
         if not mcp_alone and await _is_member(app):
             from cortex.serving.member_port import run_member  # a single node never imports it
@@ -114,17 +120,30 @@ async def _run(
                 watch.stop()
                 await mcp.close()
 
-            site = build_site(app, authenticator, access, traced, mcp, alone=mcp_alone)
+            build = partial(build_site, app, authenticator, access, traced, mcp)
+            site, more = (build(alone=True), []) if mcp_alone else _add_mcp_port(settings, build, told, note)
             serve = importlib.import_module("cortex.serving.http2").serve if http2 else server.serve
             warmed = asyncio.create_task(cache_warmup.warm_cache(app))
             hub_watch = asyncio.create_task(app.context.sync.watch_hub_file())
-            await serve(site, settings, listening, answering, ending)
+            await serve(site, settings, listening, answering, ending, *more)
             warmed.cancel()
             hub_watch.cancel()
         await cache_warmup.save_top_questions(app)
         access.finish()
         await authenticator.close()
     return watch.kept_socket
+
+
+def _add_mcp_port(
+    settings: Settings, build: Callable[..., ASGIApp], stack: ExitStack, note: Callable[[str], None]
+) -> tuple[ASGIApp, list[socket.socket]]:
+    """The whole site, and with `mcp.listen` a second socket on which it answers neither REST nor the dashboard."""
+    if settings.mcp_listen == "off":
+        return build(), []
+    listening = stack.enter_context(server.listen(settings.serve_host, settings.mcp_port))
+    if settings.log_format == "text":
+        note(f"MCP is also at {server.url_of(listening, tls=settings.serve_tls_cert is not None)}/mcp")
+    return PortRouter(listening.getsockname()[1], build(alone=True), build()), [listening]
 
 
 async def _is_member(app: App) -> bool:

@@ -33,6 +33,19 @@ class PathRouter:
         await part(scope, receive, send)
 
 
+class PortRouter:
+    """Leads requests that came in on `port` to `site`, and all others to `default`."""
+
+    def __init__(self, port: int, site: ASGIApp, default: ASGIApp) -> None:
+        self._port = port
+        self._site = site
+        self._default = default
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        site = self._site if scope["server"][1] == self._port else self._default
+        await site(scope, receive, send)
+
+
 async def _lifespan(receive: Receive, send: Send) -> None:
     """What lives as long as the server is opened and closed by whoever runs it."""
     while (await receive())["type"] != "lifespan.shutdown":

@@ -55,10 +55,12 @@ async def serve(
     listening: socket.socket,
     ready: Callable[[], None],
     ending: Callable[[], Awaitable[None]],
+    *more: socket.socket,
 ) -> None:
     """Answer on `listening` until SIGTERM or SIGINT; requests under way are finished. A second signal ends at once.
 
     `ending` is called first then: it ends what would never finish by itself, such as streams.
+    `more` sockets share the limit on connections.
     """
     secure = tls.ssl_context(settings)
     _allow_files(settings.serve_connections + OTHER_FILES)
@@ -80,7 +82,7 @@ async def serve(
         timeout_graceful_shutdown=limits.HTTP_STOP_SECONDS,
         ssl_context_factory=None if secure is None else lambda _config, _usual: secure,
     )
-    await _Server(config, ready, ending).serve(sockets=[listening])
+    await _Server(config, ready, ending).serve(sockets=[listening, *more])
 
 
 class BoundedServer(uvicorn.Server):

@@ -92,6 +92,7 @@ class Settings(Struct, frozen=True, kw_only=True):
     serve_connections: int
     serve_deadline_ms: int
     mcp_port: int
+    mcp_listen: Literal["on", "off"] = "off"
     edge_mode: Literal["on", "off"]
     query_cache_size: int
     cache_ttl: int
@@ -110,6 +111,9 @@ class Settings(Struct, frozen=True, kw_only=True):
     etcd_ca: Path | None = None
     etcd_cert: Path | None = None
     etcd_key: Path | None = None
+    hub_url: str | None = None
+    hub_key: value_types.Secret | None = None
+    hub_ca: Path | None = None
     sync_seconds: int = 30
     code_enabled: Literal["on", "off"] = "on"
     code_worker: Literal["on", "off"] = "on"
@@ -247,6 +251,7 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("serve.connections", "config", value_types.CONNECTIONS, 1_000, "connections open at once"),
     Setting("serve.deadline_ms", "config", value_types.DEADLINE, 30_000, "longest time for one request"),
     Setting("mcp.port", "config", value_types.PORT, 9999, "the port of `cortex mcp start` over a network"),
+    Setting("mcp.listen", "config", value_types.SWITCH, "off", "on has `cortex serve` answer MCP on that port too"),
     Setting("edge.mode", "config", value_types.SWITCH, "off", "on holds caches and models within a small device"),
     Setting(
         "query_cache_size", "config", value_types.CACHE_SIZE, limits.ANSWERS_MAX, "answers kept for repeated questions"
@@ -269,6 +274,9 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("etcd.ca", "config", value_types.PATH, None, "its certificate authority, as PEM; else the system's"),
     Setting("etcd.cert", "config", value_types.PATH, None, "the client certificate for it, as PEM"),
     Setting("etcd.key", "config", value_types.PATH, None, "that certificate's private key, as PEM"),
+    Setting("hub.url", "config", value_types.ENDPOINT, None, "the hub that a node sets when it starts"),
+    Setting("hub.key", "config", value_types.KEY, None, "the API key for that hub", secret=True),
+    Setting("hub.ca", "config", value_types.PATH, None, "the CA of its certificate, as PEM; else the system's"),
     Setting("sync.seconds", "config", value_types.SECONDS, 30, "how often the hub or a member is asked for news"),
     Setting("code.enabled", "config", value_types.SWITCH, "on", "off refuses all operations and hooks of code memory"),
     Setting("code.worker", "config", value_types.SWITCH, "on", "off runs code jobs in the calling process"),

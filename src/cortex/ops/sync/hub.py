@@ -3,6 +3,7 @@
 import asyncio
 import re
 import ssl
+from contextlib import suppress
 from http import HTTPStatus
 from typing import Annotated
 
@@ -82,6 +83,23 @@ async def set_hub(ctx: Context, request: SetHub) -> HubStatus:
     notes = await ctx.database.read(lambda tx: _advise(tx, ctx, address, info))
     error = None if info is not None else str(answer)
     return structs.replace(await _read_status(ctx), reachable=info is not None, last_error=error, notes=notes)
+
+
+async def apply_hub_settings(ctx: Context) -> None:
+    """Set the hub that `hub.url` names. One that is set already is not asked, so that it cannot hold up a start."""
+    settings = ctx.settings
+    if settings.hub_url is None:
+        return
+    if settings.hub_key is None:
+        raise Invalid("hub.url is set, but hub.key is not", "set CORTEX_HUB_KEY to an API key of the hub")
+    url, key = settings.hub_url.rstrip("/"), str(settings.hub_key)
+    ca = None if settings.hub_ca is None else str(settings.hub_ca)
+    with suppress(Unavailable):  # a damaged hub file is written anew
+        if hub_file.read_address(settings) == HubAddress(url=url, key=key, ca=ca and _read_ca(ca)):
+            return
+    request = SetHub(url=url, key=key, ca=ca)
+    request.check()
+    await set_hub.run(ctx, request)
 
 
 def _choose_key(ctx: Context, request: SetHub) -> str:

@@ -1,0 +1,63 @@
+"""What the edge image asks of `cortex serve`: a port for MCP alone, and a hub named in the settings."""
+
+import asyncio
+import subprocess
+import sys
+from contextlib import ExitStack
+from pathlib import Path
+
+import httpx2
+import pytest
+
+import cortex
+from cortex.bench import fixture
+from cortex.bench.cluster.local_node import reserve_port
+from cortex.errors import CortexError
+from cortex.ops.node.api_keys import CreateKey, RevokeKey
+from cortex.ops.sync import hub_file
+from cortex.ops.sync.hub import apply_hub_settings
+from nodes import Node, running
+
+
+def start_device(folder: Path, **settings: str) -> hub_file.HubAddress | None:
+    with fixture.open_throwaway(folder / "device.db", **settings) as app:
+        asyncio.run(apply_hub_settings(app.context))
+        return hub_file.read_address(app.context.settings)
+
+
+def test_the_second_port_needs_a_key_and_has_no_rest(tmp_path: Path) -> None:
+    with ExitStack() as stack:
+        port = reserve_port(stack)
+        node = stack.enter_context(running(tmp_path, "--mcp-port", str(port)))
+        client = stack.enter_context(httpx2.Client(base_url=f"http://127.0.0.1:{port}", timeout=60))
+        key = {"authorization": f"Bearer {node.key}"}
+
+        assert 200 == client.get(f"{node.url}/v1/facts", headers=key).status_code
+        assert client.get("/v1/facts", headers=key).is_client_error
+        assert 401 == client.post("/mcp", json={}).status_code
+
+
+def test_http2_refuses_a_second_port() -> None:
+    command = [sys.executable, "-m", "cortex", "serve", "--port", "0", "--mcp-port", "0", "--http2"]
+
+    done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+
+    assert 2 == done.returncode
+    assert "one port only" in done.stderr
+
+
+def test_a_hub_in_the_settings_is_checked_only_when_it_changes(tmp_path: Path) -> None:
+    with running(tmp_path) as hub, cortex.open(hub.url, key=hub.key) as admin:
+        key = admin.call(CreateKey(name="device", scopes=["write"])).secret
+        start_device(tmp_path, hub_url=hub.url, hub_key=key)
+        admin.call(RevokeKey(id="device"))
+
+        assert hub_file.HubAddress(url=hub.url, key=key) == start_device(tmp_path, hub_url=f"{hub.url}/", hub_key=key)
+        assert hub_file.HubAddress(url=hub.url, key=hub.key) == start_device(tmp_path, hub_url=hub.url, hub_key=hub.key)
+        with pytest.raises(CortexError, match="refuses"):
+            start_device(tmp_path, hub_url=hub.url, hub_key=key)
+
+
+def test_a_hub_without_a_key_is_refused(tmp_path: Path, shared_node: Node) -> None:
+    with pytest.raises(cortex.Invalid, match=r"hub\.key is not"):
+        start_device(tmp_path, hub_url=shared_node.url)
