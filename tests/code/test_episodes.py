@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.mcp.client import connected
 
 import cortex
 from cortex.api import SyncCortex
@@ -12,7 +13,7 @@ from cortex.integrations.hooks import session_episode
 from cortex.integrations.hooks.session_summary import summarize
 from cortex.integrations.hooks.transcripts import SessionLog
 from cortex.requests import ListUnits
-from repositories import Repository
+from repositories import CodeHome, Repository
 
 OPTIONS: dict[str, Any] = {"project": "shop", "code_worker": "off", "embedder_kind": "none"}
 SOURCE = "def one():\n    return 1\n\n\ndef two():\n    return 2\n"
@@ -112,3 +113,46 @@ def test_forgetting_an_episode_reaches_its_patterns_also_after_an_import(memory:
             assert "1 pattern" in each.forget(each.list_episodes("zebra")[0].id).note
 
     assert not any(b"zebra" in path.read_bytes() for path in tmp_path.glob("*.db"))
+
+
+@pytest.mark.parametrize(
+    ("command", "output", "outcome"),
+    [
+        ("cd app && .venv/bin/pytest -q | tail", "1 failed, 3 passed in 0.1s", "failure"),
+        ("['bash', '-lc', 'cargo test']", "test result: ok. 3 passed; 0 failed", "success"),
+        ("CI=1 go test ./...", "ok  a\nFAIL\tb", "failure"),
+        ("python -m pytest; git commit -m Migrate", "2 failed\n[main 1a2b3c4] Migrate", "partial"),
+        ("npm test", "The user refused this command", "unknown"),
+        ("grep pytest build.log", "1 failed", "unknown"),
+    ],
+)
+def test_a_saved_session_has_the_outcome_of_its_last_tests_and_the_lessons_of_its_answer(
+    tmp_path: Path, command: str, output: str, outcome: str
+) -> None:
+    log = SessionLog(tests_passed=False)
+    log.asked("Migrate <private>zebra</private>")
+    log.called("1", "Edit", {"file_path": "db.py"})
+    log.called("2", "Bash", {"command": command})
+    log.returned("2", output)
+    log.answered("Added a migration. The cause was a lock. Next time ask zebra.\n- **Lesson:** stop the queue first.")
+    summary = summarize("Codex", log, tmp_path)
+    assert summary
+
+    episode = session_episode.describe_episode(CodeHome(tmp_path).settings, "codex", tmp_path, log, summary)
+
+    assert episode
+    assert (outcome, ["The cause was a lock.", "Lesson: stop the queue first."]) == (episode.outcome, episode.lessons)
+    assert "zebra" not in repr(episode)
+
+
+def test_a_model_records_episodes_and_reads_their_pattern(repository: Repository, tmp_path: Path) -> None:
+    repository.write({"a.py": SOURCE}).commit().write({"a.py": SOURCE.replace("2", "3")})
+    variables = {"CLAUDE_PROJECT_DIR": str(repository.root), "CORTEX_MCP_TOOLS": "all", "CORTEX_CODE_WORKER": "off"}
+
+    with connected(tmp_path / "home", **variables) as client:
+        for outcome in ("failure", "success"):
+            client.call("cortex_record_episode", {"task": "Count to three", "outcome": outcome, "lessons": ["Go slow"]})
+
+        assert "units: a.py:two" in client.text("cortex_list_episodes", {"outcome": "failure"})
+        assert "succeeded in 1 of 2" in client.text("cortex_list_patterns", {"at": "two"})
+        assert "Go slow" in client.text("cortex_draw_patterns", {})

@@ -15,7 +15,7 @@ from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, T
 from cortex.integrations import clients
 from cortex.integrations.hooks import error_log, hub_sync, save_queue, session_summary, sessions, transcripts
 from cortex.integrations.hooks.save_queue import QueuedSession
-from cortex.integrations.hooks.session_episode import describe_episode
+from cortex.integrations.hooks.session_episode import describe_episode, uses_code_memory
 from cortex.integrations.hooks.session_summary import SessionSummary
 from cortex.integrations.hooks.transcripts import SessionLog
 from cortex.memory import kept_sessions
@@ -62,7 +62,7 @@ async def _save(home: Path, session: QueuedSession) -> None:
             # It would be refused again.
             error_log.write_line(home, f"what happened in a session is not kept: {error.message}")
             return
-        if episode is not None and episode.outcome != "unknown":
+        if episode is not None and episode.outcome != "unknown" and uses_code_memory(chosen):
             await _draw_patterns(memory, home)
     with sessions.session_state(home, session.session) as remembered:
         remembered.place, remembered.episode = place, fact_id

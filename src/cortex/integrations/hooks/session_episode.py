@@ -1,13 +1,11 @@
-"""The parts of an episode for a session that a hook saves: its task, outcome and units."""
+"""The parts of an episode for a session that a hook saves: its task, outcome, lessons and units."""
 
 import time
 from pathlib import Path
 
-from msgspec import structs
-
 from cortex.integrations.hooks.session_summary import SessionSummary
 from cortex.integrations.hooks.transcripts import SessionLog
-from cortex.memory.episodes.model import EPISODE_UNITS_MAX, EpisodeData, parse_session
+from cortex.memory.episodes.model import EPISODE_UNITS_MAX, EpisodeData, EpisodeOutcome, parse_session
 from cortex.sensitive import credentials, personal
 from cortex.settings import Settings
 
@@ -18,21 +16,40 @@ _ADDRESS_BYTES_MAX = 300
 def describe_episode(
     settings: Settings, host: str, folder: Path, log: SessionLog, summary: SessionSummary
 ) -> EpisodeData | None:
-    """None without changes or without code memory: the summary's text then says all there is to say."""
-    if not summary.files or settings.code_enabled == "off" or not settings.code_folder.is_dir():
+    """None where the summary's text says all there is to say."""
+    has_code = uses_code_memory(settings)
+    if not (summary.lessons or (summary.files and (has_code or log.tests_passed is not None))):
         return None
     units: list[str] = []
     # The name of a unit may quote what is private.
-    if not log.private:
+    if has_code and summary.files and not log.private:
         from cortex.integrations.hooks.code_questions import HookQuestions  # only where code memory is in use
 
         questions = HookQuestions(settings, host, folder, time.monotonic() + TOUCHED_SECONDS, may_register=False)
         since = f"{next(iter(log.commits))}^" if log.commits else None
         units = questions.list_touched([folder / path for path in summary.files], since)
-    return structs.replace(
-        parse_session(summary.content),
+    parsed = parse_session(summary.content)
+    has_commits = parsed.outcome == "success"
+    return EpisodeData(
+        # Never a prompt: patterns quote the task, and prompts must stay out of searches.
+        task=parsed.task if has_commits else summary.answer or parsed.task,
+        outcome=_judge_outcome(log, has_commits=has_commits),
+        lessons=summary.lessons,
         units=list(filter(_is_storable, (units or summary.files)[:EPISODE_UNITS_MAX])),
     )
+
+
+def uses_code_memory(settings: Settings) -> bool:
+    """Whether code memory is turned on and has been used."""
+    return settings.code_enabled != "off" and settings.code_folder.is_dir()
+
+
+def _judge_outcome(log: SessionLog, *, has_commits: bool) -> EpisodeOutcome:
+    if not (log.files or has_commits):
+        return "unknown"
+    if log.tests_passed is False:
+        return "partial" if has_commits else "failure"
+    return "success" if has_commits or log.tests_passed else "unknown"
 
 
 def _is_storable(address: str) -> bool:

@@ -15,6 +15,7 @@ from cortex.integrations.hooks.transcripts import SessionLog
 from cortex.memory.kept_sessions import COMMITS, FILES
 from cortex.sensitive import credentials, personal
 from cortex.sensitive.match import redact
+from cortex.transcripts.outcomes import find_lessons
 from cortex.transcripts.private_text import PrivateWords
 
 # What is kept of a session. A briefing has a quarter of its budget for the last one.
@@ -26,6 +27,7 @@ EPISODE_PATH_CHARS = 80
 EPISODE_COMMITS = 5
 EPISODE_COMMIT_CHARS = 70
 EPISODE_ANSWER_CHARS = 300
+EPISODE_LESSONS = 3
 # A session that wrote nothing found something where a question of so many bytes has an answer of so many.
 FINDING_ASKED_BYTES = 12
 FINDING_BYTES = 40
@@ -35,11 +37,13 @@ REPEATED_SECRET_CHARS_MIN = 6
 
 
 class SessionSummary(Struct, frozen=True):
-    """The text of the fact, the beginnings of what was asked, and the files that may be kept."""
+    """The text of the fact, the beginnings of what was asked, and what may be kept of files and the last answer."""
 
     content: str
     asked: list[str]
     files: list[str] = []
+    answer: str = ""
+    lessons: list[str] = []
 
 
 def summarize(title: str, happened: SessionLog, folder: Path) -> SessionSummary | None:
@@ -65,7 +69,8 @@ def summarize(title: str, happened: SessionLog, folder: Path) -> SessionSummary 
         content = _clean("\n".join([*parts, *outcome]))
         if token_count.count(content) <= EPISODE_TOKENS:
             break
-    return SessionSummary(content, _asked(happened.prompts), files)
+    lessons = [_short(lesson, EPISODE_ANSWER_CHARS) for lesson in find_lessons(_clean(answer))[:EPISODE_LESSONS]]
+    return SessionSummary(content, _asked(happened.prompts), files, _short(answer, EPISODE_PROMPT_CHARS), lessons)
 
 
 def _redact_repeated_secrets(log: SessionLog) -> SessionLog:

@@ -4,7 +4,7 @@ Each line is a JSON object. What is not understood is passed over: then less is 
 """
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -15,6 +15,7 @@ import msgspec
 from cortex.integrations.hooks.edits import PATCHED_FILE, PATH_ARGUMENTS, WRITING_TOOL
 from cortex.integrations.hooks.events import text_of
 from cortex.transcripts.messages import INTERRUPTED, find_message, list_objects
+from cortex.transcripts.outcomes import read_test_result, runs_tests
 from cortex.transcripts.private_text import split_private, strip_client_text
 
 # What is read of a transcript, which may have 100 MB: its beginning and its end, and the beginning of a text in it.
@@ -60,10 +61,14 @@ class SessionLog:
     answer: str = ""
     known: bool = False
     looked: bool = False
+    # The result of the last run of tests, unless a file was written since.
+    tests_passed: bool | None = None
     # The commands that commit, by the calls of tools. Where a host gives these no ids, the last one stands for all.
     committing: dict[str, str] = field(default_factory=dict)
     # By call: the file that it was the first to write, if it succeeds.
     _writing: dict[str, str] = field(default_factory=dict)
+    # By call: whether it runs tests.
+    _testing: dict[str, bool] = field(default_factory=dict)
     # Whether tools were used since the last prompt, and whether the answer is to such a prompt.
     _working: bool = False
     _worked: bool = False
@@ -94,12 +99,18 @@ class SessionLog:
                 self._writing[call] = path
             else:  # this call may succeed where the first one fails
                 self._writing = {other: name for other, name in self._writing.items() if name != path}
-            self.files[path] = None
+            self.add_files([path])
         for text in given.values():
             if isinstance(text, str):
-                self.files |= dict.fromkeys(PATCHED_FILE.findall(text))
+                self.add_files(PATCHED_FILE.findall(text))
         command = text_of(given, "command")
         self.committing[call] = command if "git" in command and _COMMITTING.search(command) else ""
+        self._testing[call] = runs_tests(command[:HOOK_TEXT_CHARS])
+
+    def add_files(self, paths: Iterable[str]) -> None:
+        """Take in written files, about which earlier tests say nothing."""
+        for path in paths:
+            self.files[path] = self.tests_passed = None
 
     def finish_call(self, call: str, *, failed: bool) -> None:
         """A write that was refused wrote nothing. Of a quiet commit git prints nothing: its command has the message."""
@@ -114,6 +125,8 @@ class SessionLog:
         if isinstance(content, str):
             if command := self.committing.get(call):
                 self.commits |= _committed(command, content)
+            if self._testing.get(call) and (passed := read_test_result(content)) is not None:
+                self.tests_passed = passed
         elif isinstance(content, Mapping | list):
             for part in content.values() if isinstance(content, Mapping) else content:
                 self.returned(call, part)
@@ -205,7 +218,7 @@ def _codex(payload: _Line, happened: SessionLog) -> None:
     item = payload.get("item")
     if payload.get("type") == "item_completed" and isinstance(item, Mapping):
         if item.get("type") == "FileChange" and isinstance(item.get("changes"), Mapping):
-            happened.files |= dict.fromkeys(map(str, item["changes"]))
+            happened.add_files(map(str, item["changes"]))
         elif item.get("type") == "CommandExecution":
             happened.called("", "", {"command": str(item.get("command"))})
             happened.returned("", item.get("aggregated_output"))

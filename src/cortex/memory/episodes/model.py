@@ -106,7 +106,7 @@ def read_episode(fact: Fact) -> Episode:
 
 
 def parse_session(content: str) -> EpisodeData:
-    """The episode in the text that a hook saved. A commit is the only sign of success that needs no model to read."""
+    """The episode in the text that a hook saved. There, a commit is the only sign of success."""
     title, *lines = content.split("\n")
     parts = {name: re.sub(r" and \d+ more$", "", text) for name, _, text in (line.partition(": ") for line in lines)}
     subjects = re.sub(r"(^|, )[0-9a-f]{7,40} ", r"\1", parts.get(kept_sessions.COMMITS, ""))
