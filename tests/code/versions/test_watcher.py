@@ -14,6 +14,7 @@ from tests.repositories import CodeHome, Repository
 from cortex.code.storage import hold_lock
 from cortex.code.trees.blobs import hash_blob
 from cortex.code.trees.disk_tree import DiskTree
+from cortex.code.trees.inotify import _LOCAL_FILE_SYSTEMS, find_file_system
 from cortex.code.versions import watcher
 from cortex.code.versions.store import TreeStore
 from cortex.code.versions.watch_threads import WatchThreads
@@ -143,3 +144,23 @@ def test_edits_during_the_first_scan_of_a_new_worktree_are_kept(repository, poll
             polled.poll()
 
     assert ["first", "second"] == [task.ask(jobs.ReadFile(path="draft", version=number)).content for number in (1, 2)]
+
+
+def test_a_write_in_an_idle_worktree_is_kept_without_waiting_for_its_turn(repository, polled, monkeypatch):
+    if find_file_system(repository.root) not in _LOCAL_FILE_SYSTEMS:
+        pytest.skip("needs a change feed")
+    for name, value in {"OPEN_WORKTREES_MAX": 2, "_TURN_SECONDS": 0, "_REST_FACTOR": 1e-9}.items():
+        monkeypatch.setattr(watcher, name, value)
+    repository.write({"src/deep/b": "committed"}).commit()
+    trees = [repository, *map(repository.add_worktree, ("one", "two", "three"))]
+    for _ in trees:
+        polled.poll()
+    monkeypatch.setattr(watcher, "_TURN_SECONDS", 3_600)
+    polled.poll()
+
+    for draft in ("first", "second"):
+        for tree in trees:
+            tree.write({"src/deep/draft": draft})
+            polled.poll()
+
+    assert {"first"} == {tree.ask(jobs.ReadFile(path="src/deep/draft", version=1)).content for tree in trees}

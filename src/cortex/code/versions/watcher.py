@@ -14,6 +14,7 @@ from cortex.code.trees.model import SeenChange
 from cortex.code.trees.walker import FolderWalker
 from cortex.code.versions import recording
 from cortex.code.versions.early_edits import EarlyEdits
+from cortex.code.versions.idle_feed import IdleFeed
 from cortex.code.versions.store import TreeStore
 from cortex.db.connect import integer
 from cortex.errors import CortexError
@@ -22,7 +23,7 @@ from cortex.progress import silent
 POLL_SECONDS = 0.1
 # What is promised for a worktree with a change feed: a poll, the wait for deletions, and the work itself.
 DELAY_SECONDS = 0.5
-# The most recently active worktrees stay open. The others are scanned in turn.
+# The most recently active worktrees stay open. The others are opened when written to, and scanned in turn.
 OPEN_WORKTREES_MAX = 16
 OPEN_FILES_MAX = 100_000
 
@@ -64,6 +65,7 @@ class WorktreeWatcher:
         self._store = store
         self._own_folder = own_folder
         self._worktrees: dict[Path, _Worktree] = {}
+        self._idle_feed = IdleFeed(own_folder)
         self._list_stamp: object = None
         self._next_list = self._next_turn = 0.0
         self._turn_seconds = _TURN_SECONDS
@@ -73,6 +75,7 @@ class WorktreeWatcher:
         """Record what changed since the last call."""
         self._list_worktrees()
         self._poll_open()
+        self._wake_changed()
         ranked = sorted(self._worktrees.values(), key=lambda worktree: -worktree.active_at)
         files = max((len(worktree.tree.files) for worktree in ranked if worktree.tree), default=1)
         room = max(2, min(OPEN_WORKTREES_MAX, OPEN_FILES_MAX // max(files, 1)))
@@ -89,15 +92,37 @@ class WorktreeWatcher:
             self._turn_seconds = max(_TURN_SECONDS, turn.rest_seconds)
             self._next_turn = time.monotonic() + self._turn_seconds
         for worktree in others:
-            self._close(worktree)
+            self._make_idle(worktree)
         rests = [each.rest_seconds * len(active) for each in active if each.tree and each.tree.walker.feed.failure]
-        self.delay_seconds = DELAY_SECONDS + max([len(others) * self._turn_seconds, *rests])
+        self.delay_seconds = DELAY_SECONDS + max([self._estimate_idle_delay(others), *rests])
         self.failures, self.count = [worktree.failure for worktree in ranked if worktree.failure], len(ranked)
 
     def close(self) -> None:
         """Release the change feeds."""
         for worktree in self._worktrees.values():
             self._close(worktree)
+        self._idle_feed.close()
+
+    def _estimate_idle_delay(self, idle: Sequence[_Worktree]) -> float:
+        """One scan if the idle feed covers them all, else a whole round of turns."""
+        if all(self._idle_feed.covers(worktree.root) for worktree in idle):
+            return max((worktree.rest_seconds / _REST_FACTOR for worktree in idle), default=0)
+        return len(idle) * self._turn_seconds
+
+    def _wake_changed(self) -> None:
+        for root in self._idle_feed.drain():
+            self._idle_feed.unwatch(root)
+            worktree = self._worktrees[root]
+            worktree.active_at, worktree.rest_seconds = time.time(), 0.0
+
+    def _make_idle(self, worktree: _Worktree) -> None:
+        """Its own feed is read once more after the idle feed has taken over, so that no write falls in between."""
+        if tree := worktree.tree:
+            if not tree.walker.feed.failure:
+                self._idle_feed.watch(worktree.root, tree.files)
+            if tree.walker.feed.has_events() or worktree.deleted_at:
+                self._visit(worktree, lambda each: self._refresh(each, list(each.deleted_at)))
+        self._close(worktree)
 
     def _list_worktrees(self) -> None:
         trees = self._store.trees
@@ -110,6 +135,7 @@ class WorktreeWatcher:
         for root, worktree in list(self._worktrees.items()):
             if root not in listed or worktree.identity != _identify_worktree(root):
                 self._close(self._worktrees.pop(root))
+                self._idle_feed.unwatch(root)
         for root in listed.keys() - unfinished:
             active_at = trees.read_git_activity(listed[root])
             worktree = self._worktrees.get(root) or self._add_worktree(root, active_at)
