@@ -3,12 +3,16 @@
 import re
 import subprocess
 import sys
+from functools import partial
 
 import pytest
+from tests.code.test_code_access_by_face import call_over_http
 from tests.mcp.client import connected
 
 import cortex
+from cortex.code.vfs.jobs import CreateFile
 from cortex.errors import Forbidden
+from cortex.requests import CreateWorkspace
 from nodes import running
 
 
@@ -94,3 +98,52 @@ def test_a_key_gets_no_secrets_file_and_deleting_its_project_names_the_kept_vers
         admin.store("Prices are in cents")
         for yes in (False, True):
             assert "cortex workspace delete store --force" in admin.delete_project("shop", yes=yes).note
+
+
+def test_the_unlisted_tools_keep_to_a_keys_scope_and_projects_also_after_a_rename(repository, tmp_path):
+    outside = tmp_path / "outside"
+    outside.mkdir()
+    (repository.root / "link").symlink_to(outside)
+    grants = [("read", "shop"), ("write", "shop"), ("admin", "store")]
+
+    with (
+        running(tmp_path, CORTEX_CODE_WORKER="off") as node,
+        cortex.open(node.url, key=node.key, project="shop") as admin,
+    ):
+        admin.workspace_create("shop", str(repository.commit().root))
+        keys = [admin.create_key(name=scope, scopes=[scope], projects=[project]).secret for scope, project in grants]
+        reader, writer, other = (
+            partial(call_over_http, node.url, key, "cortex.vfs.create_file", content="x") for key in keys
+        )
+        for key in keys:
+            assert "forbidden" in call_over_http(
+                node.url, key, "cortex.workspace.create", name="x", root_path=str(outside)
+            )
+        assert "forbidden" in reader(path="no")
+        assert "not_found" in other(path="no", workspace="shop")
+        assert "not_found" in writer(path="no", tree=str(outside))
+        assert "not_found" in writer(path="no", workspace=str(outside))
+        for path in ("../outside/no", "link/no", ".git/hooks/no", "before"):
+            writer(path=path)
+        admin.store("Prices are in cents")
+        admin.rename_project("shop", "store")
+        assert "not_found" in writer(path="no")
+        other(path="after")
+
+    assert [] == list(tmp_path.rglob("no"))
+    assert "?? after\n?? before" == repository.git("status", "--porcelain")
+
+
+def test_creating_a_file_does_not_reach_the_users_settings(repository, tmp_path, monkeypatch):
+    home = tmp_path / "user"
+    for name in ("HOME", "USERPROFILE"):
+        monkeypatch.setenv(name, str(home))
+    task = repository.commit().add_worktree("task", home / ".codex/worktrees/task")
+
+    for name, root, path in (("home", home, ".zshenv"), ("ssh", home / ".ssh", "config")):
+        repository.ask(CreateWorkspace(name=name, root_path=str(root)))
+        with pytest.raises(Forbidden, match="hidden files"):
+            repository.ask(CreateFile(workspace=name, path=path, content="x"))
+
+    task.ask(CreateFile(path=".gitignore", content="x"))
+    assert "x" == (task.root / ".gitignore").read_text()

@@ -2,20 +2,22 @@
 
 import base64
 import io
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 from msgspec.structs import asdict
 
 from cortex.code.trees import paths
+from cortex.code.trees.git_layout import real_path
 from cortex.code.trees.model import EXECUTABLE, REGULAR
 from cortex.code.versions.model import FileVersion
 from cortex.code.vfs import jobs, results
 from cortex.code.vfs.opening import VersionedTree, is_at_or_below, open_versions, rebase_path
 from cortex.code.vfs.writing import FileWrite, WriteBatch, write_files
 from cortex.code.worker.context import JobContext
-from cortex.errors import Conflict, Invalid, NotFound, TooLarge, VersionConflict
+from cortex.errors import Conflict, Forbidden, Invalid, NotFound, TooLarge, VersionConflict
 from cortex.plurals import counted
+from cortex.settings.project_detection import user_home
 from cortex.syntax.detection import detect_language
 
 BATCH_BYTES_MAX = 256 << 20
@@ -23,15 +25,17 @@ BATCH_BYTES_MAX = 256 << 20
 
 def create_file(ctx: JobContext, job: jobs.CreateFile) -> results.WrittenFile:
     """Write a file that must not exist yet."""
-    return write_file(ctx, jobs.WriteFile(**asdict(job), expected_version=0))
+    return write_file(ctx, jobs.WriteFile(**asdict(job), expected_version=0), _refuse_user_settings)
 
 
 def update_file(ctx: JobContext, job: jobs.UpdateFile) -> results.WrittenFile:
     """Write a file that must already exist."""
-    return write_file(ctx, job, must_exist=True)
+    return write_file(ctx, job, VersionedTree.require_file)
 
 
-def write_file(ctx: JobContext, job: jobs.WriteFile, *, must_exist: bool = False) -> results.WrittenFile:
+def write_file(
+    ctx: JobContext, job: jobs.WriteFile, check_path: Callable[[VersionedTree, str], object] | None = None
+) -> results.WrittenFile:
     """The content is written exactly: no line end is added or converted."""
     content = job.content.encode()
     if job.encoding == "base64":
@@ -42,8 +46,8 @@ def write_file(ctx: JobContext, job: jobs.WriteFile, *, must_exist: bool = False
     mode = {None: None, True: EXECUTABLE, False: REGULAR}[job.executable]
     with open_versions(ctx, job, job.path) as opened:
         path = opened.locate(job.path, follow=True)
-        if must_exist:
-            opened.require_file(path)
+        if check_path:
+            check_path(opened, path)
         return _write_one(opened, job, FileWrite(path, content, mode, job.expected_version), "write")
 
 
@@ -161,3 +165,15 @@ def _plan_copies(
         FileWrite(places[each.path], content, each.mode, None if job.overwrite else 0, each.permissions)
         for each, content in map(source.load, originals.values())
     )
+
+
+def _refuse_user_settings(opened: VersionedTree, path: str) -> None:
+    """Every MCP tool set can create files, and a new `~/.zshenv` or `~/.ssh/authorized_keys` would run code."""
+    root, home = opened.tree.root, user_home()
+    if root is None or home is None or not (root / path).is_relative_to(home := real_path(home)):
+        return
+    # Hosts and sessions keep their worktrees in hidden folders of the home folder.
+    is_worktree = opened.tree.kind == "worktree" and home in root.parent.parents
+    is_session = root.is_relative_to(real_path(opened.ctx.settings.folder))
+    if str((root / path).relative_to(home)).startswith(".") and not (is_worktree or is_session):
+        raise Forbidden(f"{path} is among the hidden files of the home folder", "use `cortex vfs write` for those")

@@ -1,5 +1,6 @@
 """Operations on projects: list and rename."""
 
+import asyncio
 from typing import Annotated
 
 from msgspec import Meta, Struct
@@ -11,6 +12,7 @@ from cortex.memory.projects import IN_USE, find_number, has_facts
 from cortex.ops import refuse_secrets
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import ProjectRenamed
+from cortex.ops.node import code_files
 from cortex.ops.operation import Cli, Request, Tool, operation
 from cortex.settings import project_detection
 
@@ -101,4 +103,5 @@ async def rename(ctx: Context, request: RenameProject) -> ProjectSummary:
     facts = await ctx.journal.commit(
         ProjectRenamed(actor=ctx.caller.actor, at=ctx.now(), old=old, new=new, join=request.join or is_deleted)
     )
+    await asyncio.to_thread(code_files.move_workspaces, ctx.settings, old, new)
     return ProjectSummary(name=new, facts=facts, changed_at=ctx.now())

@@ -1,4 +1,4 @@
-"""The files of code memory in `status`, `doctor`, `backup` and `project delete`.
+"""The files of code memory in `status`, `doctor`, `backup`, `project rename` and `project delete`.
 
 Code memory is imported inside the functions: a process loads none of it unless there is a workspace.
 """
@@ -66,6 +66,14 @@ def describe_kept_code(settings: Settings, project: str) -> str:
         for record in registry.list_workspaces(settings.code_folder).workspaces
         if record.project == project
     )
+
+
+def move_workspaces(settings: Settings, old: str, new: str) -> None:
+    """Let the workspaces of a project follow its new name."""
+    if count_workspaces(settings):
+        from cortex.code.workspaces.projects import rename_project  # only where there is a workspace
+
+        rename_project(settings.code_folder, old, new)
 
 
 def check_workspaces(settings: Settings, progress: Progress) -> str:
