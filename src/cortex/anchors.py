@@ -84,8 +84,14 @@ def leave_unchecked(record: AnchorRecord, reason: str) -> Anchor:
 
 
 def lies_within(address: str, place: str) -> bool:
-    """Whether an address is `place` or a part of it. A place is a folder, a file, an address or a unit's name."""
-    place = place.removeprefix("./").strip("/")
-    name = address.partition(":")[2]
-    prefixes = (f"{place}.",) if ":" in place else (f"{place}/", f"{place}:")
-    return place in (address, "", ".") or address.startswith(prefixes) or f".{place}." in f".{name}."
+    """Whether an address is `place` or a part of it. A place is a folder, a file, an address or a unit's name.
+
+    Its leading folders and classes may be left out, unless it begins with a slash.
+    """
+    path, _, name = address.partition(":")
+    wanted_path, _, wanted_name = place.removeprefix("./").strip("/").partition(":")
+    matches = str.startswith if place.startswith("/") else str.__contains__
+    in_path = wanted_path in ("", ".") or matches(f"/{path}/", f"/{wanted_path}/")
+    if wanted_name:
+        return in_path and matches(f".{name}.", f".{wanted_name}.")
+    return in_path or f".{place}." in f".{name}."

@@ -4,6 +4,7 @@ import json
 import shlex
 from collections.abc import Iterator
 from pathlib import Path
+from textwrap import indent
 from typing import Any
 
 import pytest
@@ -16,6 +17,7 @@ from cortex.code.anchors import reader
 from cortex.integrations.hooks import anchored_facts, command
 from cortex.ledger.encoding import fact_digest
 from cortex.memory.project_access import ProjectAccess
+from cortex.memory.prompts import selection
 from cortex.ops.fields import as_stored
 from cortex.ops.permissions import Permissions
 from cortex.requests import ShowCode
@@ -75,6 +77,7 @@ def test_an_anchor_follows_its_unit(shop: Repository, memory: SyncCortex, fact: 
             "gone from billing.py:charge",
         ),
         ("", "def refund(order):\n    return order.lines[0].cancel()\n", "gone from billing.py:charge"),
+        ("def make_charge():\n" + indent(CHARGE, "    "), "", f"moved to billing.py:make_charge.charge{was}"),
         ("def (((", "", "unchecked at billing.py:charge"),
         (CHARGE, CHARGE, "fresh at billing.py:charge"),
     ]:
@@ -99,6 +102,45 @@ def test_a_deleted_method_does_not_jump_to_a_similar_class(shop: Repository, mem
     shop.write({"cart.py": "class Cart: ...", "b.py": "class Tip:\n    def total(self):\n        return round(2)\n"})
 
     assert "gone from cart.py:Cart.total" == describe(memory, fact)
+
+
+def test_a_long_method_is_followed_out_of_its_class_and_into_a_wrapper(shop: Repository, memory: SyncCortex) -> None:
+    steps = [f"        step{number}(order, rate{number})\n" for number in range(90)]
+    shop.write({"a.py": "".join(["class Shop:\n    def ship(self):\n", *steps])}).commit()
+    fact = memory.store("Shipping is slow", at=["a.py:Shop.ship"]).id
+
+    for lines in (["def send():\n", *steps[:60]], ["def send():\n    def inner():\n", *steps]):
+        shop.write({"a.py": "class Shop: ...", "b.py": "".join(lines)})
+        assert "stale at b.py:send, was a.py:Shop.ship" == describe(memory, fact)
+
+
+def test_a_place_may_leave_out_leading_folders_and_classes(shop: Repository, memory: SyncCortex) -> None:
+    shop.write({"src/shop/basket.py": CART})
+    memory.store("Totals include tax", at=["basket.py:total"])
+
+    assert all(memory.code_facts(at).total for at in ("basket.py", "basket.py:total", "shop/", "/src", "Cart", "."))
+    assert not any(memory.code_facts(at).total for at in ("/basket.py", "ket.py", "basket.py:tot", "cart.py:total"))
+
+
+def test_only_hooks_limit_the_anchored_facts_and_say_so(
+    memory: SyncCortex, fact: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(selection, "ANCHORED_FACTS_MAX", 1)
+    assert [] == memory.hook_facts(anchored=True).notes
+
+    memory.store("Tax doubles", at=["cart.py:add_tax"])
+
+    assert "only the newest 1" in memory.hook_facts(anchored=True).notes[0]
+    assert [fact] == [one.id for one in memory.code_show("charge").facts]
+
+
+def test_a_store_outside_every_workspace_runs_no_job(
+    memory: SyncCortex, fact: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delattr("cortex.ops.anchors.code_jobs.run_job")
+
+    assert [] == memory.store("add_tax() doubles").anchors
 
 
 @pytest.mark.parametrize("git", [True, False])

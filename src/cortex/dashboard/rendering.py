@@ -16,7 +16,7 @@ from markupsafe import Markup, escape
 from starlette.responses import HTMLResponse
 
 from cortex import ids, times
-from cortex.memory.anchors.stored import strip_records
+from cortex.memory.anchors.stored import strip_records, summarize_records
 from cortex.plurals import counted
 
 # What turns the direction of a text, or cannot be seen at all: text that holds it may read as something else.
@@ -136,6 +136,7 @@ def environment() -> Environment:
         auto_reload=False,
     )
     made.filters |= {
+        "short_anchors": summarize_records,
         "without_anchors": strip_records,
         "moment": format_time,
         "age": age,

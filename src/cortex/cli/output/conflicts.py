@@ -5,6 +5,7 @@ from collections.abc import Iterator
 
 from cortex.cli.terminal import Screen, one_line
 from cortex.ids import short
+from cortex.memory.anchors.stored import summarize_records
 from cortex.ops.cluster.check import ClusterCheck, PeerCheck
 from cortex.ops.cluster.conflicts import ConflictList, ConflictSide, SettledConflict
 from cortex.ops.cluster.rejoin import Rejoined
@@ -28,7 +29,7 @@ def render_conflicts(page: ConflictList, screen: Screen) -> Iterator[str]:
 
 def _render_side(label: str, side: ConflictSide) -> Iterator[str]:
     yield f"  {label}  {'(retracted) ' if side.retracted else ''}{one_line(side.content)}"
-    for name, value in side.fields.items():
+    for name, value in summarize_records(side.fields).items():
         yield f"         {name}: {one_line(json.dumps(value, ensure_ascii=False))}"
     yield f"         by {one_line(side.actor)} at {side.at}, rev {side.rev}"
 

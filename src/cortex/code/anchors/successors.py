@@ -10,6 +10,7 @@ from itertools import pairwise
 from cortex.anchors import AnchorRecord
 from cortex.code.anchors.reader import PlacedUnit, UnitReader
 from cortex.code.answers.inquiry import is_anonymous
+from cortex.code.search.terms import split_words
 from cortex.code.units import CALLABLE_KINDS, TYPE_KINDS, VARIABLE_KINDS, Unit
 
 # A score is the similarity of two bodies, from 0 to 1, plus a bonus for each part of the address that stayed.
@@ -17,11 +18,14 @@ SCORE_MIN = 0.65
 # A unit of the same name with this score ends the search.
 SCORE_CERTAIN = 1.1
 SAME_QUALIFIED_NAME = 0.35
+# In proportion to the words that the two names share.
 SAME_NAME = 0.1
 SAME_FILE_NAME = 0.1
 SAME_FOLDERS = 0.05
 # Taken off for a member in another file while its class is still in place: such a member was most often deleted.
 LEFT_ITS_CLASS = 0.3
+# That doubt shrinks to nothing as the bodies share this many different pairs of tokens, which is no coincidence.
+CONVINCING_PAIRS = 120
 # With less of a lead over the second candidate, choosing the first would be a guess.
 LEAD_MIN = 0.01
 # Shorter bodies, such as `pass` or `= 0`, are alike by chance.
@@ -56,9 +60,11 @@ class SuccessorSearch:
         fitting = [(score, placed) for score, placed in scored if score >= score_min]
         if not fitting:
             return None
-        top, best = max(fitting, key=lambda one: one[0])
-        rivals = {(path, unit.qualified_name) for score, (path, unit) in fitting if score > top - LEAD_MIN}
-        return best if len(rivals) == 1 else None
+        fitting.sort(key=lambda one: -one[0])
+        leading = [placed for score, placed in fitting if score > fitting[0][0] - LEAD_MIN]
+        # A body that was wrapped in an inner function fits that and the outer one equally well.
+        rivals = [placed for placed in leading if not any(_encloses(other, placed) for other in leading)]
+        return rivals[0] if len({(path, unit.qualified_name) for path, unit in rivals}) == 1 else None
 
     def _list_candidates(self) -> Iterator[PlacedUnit]:
         """From every changed file the units with the same hash or name; from the likeliest files all of its kind."""
@@ -95,12 +101,14 @@ class SuccessorSearch:
         keeps_name = unit.qualified_name == record.name if record.name else self._has_same_file_name(path)
         if pairs.total() < TOKEN_PAIRS_MIN and not (keeps_name or (is_identical and path == record.path)):
             return 0.0
+        left_its_class = self._class_remains and path != record.path and not keeps_name
+        doubt = max(0.0, 1 - (len(self._pairs & pairs) / CONVINCING_PAIRS) ** 2)
         return (
             (1.0 if is_identical else measure_similarity(self._pairs, pairs))
             + SAME_QUALIFIED_NAME * keeps_name
-            + SAME_NAME * bool(self._name and unit.name == self._name)
+            + SAME_NAME * measure_similarity(Counter(split_words(self._name)), Counter(split_words(unit.name)))
             + SAME_FILE_NAME * self._has_same_file_name(path)
-            - LEFT_ITS_CLASS * (self._class_remains and path != record.path and not keeps_name)
+            - LEFT_ITS_CLASS * left_its_class * doubt
             + SAME_FOLDERS * measure_similarity(Counter(path.split("/")), Counter(record.path.split("/")))
         )
 
@@ -133,6 +141,10 @@ class SuccessorSearch:
         if path in self._former_files and not (former and path == record.path):
             former += reader.list_former_units(path, self._former_files[path].blob)
         return all(other.qualified_name != unit.qualified_name for other in former)
+
+
+def _encloses(outer: PlacedUnit, inner: PlacedUnit) -> bool:
+    return outer.path == inner.path and inner.unit.qualified_name.startswith(f"{outer.unit.qualified_name}.")
 
 
 def pair_tokens(body: str, name: str) -> Counter[str]:

@@ -50,7 +50,8 @@ def answer_start(event: Event, flags: dict[str, str]) -> list[str]:
     found = _select(
         chosen, event, HookQuery(project=location.name, former_projects=location.elsewhere, max_tokens=budget)
     )
-    found = _attach_anchors(chosen, event, found, read_anchored(chosen, event.folder))
+    anchored = _select_anchored(chosen, event.folder)
+    found = _attach_anchors(chosen, event, structs.replace(found, notes=found.notes + anchored.notes), anchored.facts)
     briefing = briefings.build_briefing(
         found.facts, max_tokens=budget, now=times.now(), apart=found.unvouched, notes=found.notes
     )
@@ -93,13 +94,17 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> list[str]:
 
 def read_anchored(chosen: Settings, folder: Path) -> list[Fact]:
     """The anchored facts of a folder's project, where code memory is in use."""
+    return _select_anchored(chosen, folder).facts
+
+
+def _select_anchored(chosen: Settings, folder: Path) -> HookFacts:
     if not (_has_memory(chosen) and chosen.code_enabled != "off" and chosen.code_folder.is_dir()):
-        return []
+        return HookFacts(facts=[])
     try:
-        return _ask_memory(chosen, HookQuery(project=locate_project(chosen, folder).name, anchored=True)).facts
+        return _ask_memory(chosen, HookQuery(project=locate_project(chosen, folder).name, anchored=True))
     except CortexError as error:
         error_log.write_line(settings.home(), f"facts about the code were left out: {error.message}")
-        return []
+        return HookFacts(facts=[])
 
 
 def _attach_anchors(chosen: Settings, event: Event, found: HookFacts, anchored: list[Fact]) -> HookFacts:

@@ -8,7 +8,7 @@ from msgspec import Meta, structs
 
 from cortex import limits
 from cortex.anchors import ANCHORS_MAX, Anchor, AnchorRecord, leave_unchecked
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx
 from cortex.memory import lookup, projects
 from cortex.memory.model import Fact
 from cortex.memory.time_view import TimeView
@@ -17,9 +17,6 @@ F = TypeVar("F", bound=Fact)
 AnchorStates: TypeAlias = Mapping[AnchorRecord, Anchor]
 
 META_KEY = "cortex.anchors"
-ANCHORED_FACTS_MAX = 5_000
-# No index leads to anchored facts. Briefings and hooks therefore look at this many revisions of a project.
-RECENT_REVISIONS = 20_000
 
 _Records = Annotated[list[AnchorRecord], Meta(max_length=ANCHORS_MAX)]
 
@@ -49,6 +46,14 @@ def strip_records(meta: dict[str, Any] | None) -> dict[str, Any] | None:
     return meta
 
 
+def summarize_records(fields: Mapping[str, Any]) -> dict[str, Any]:
+    """The fields of a fact for a person: the records in `meta` become a list of `anchors`, each with a short hash."""
+    if not (records := read_records(fields.get("meta"))):
+        return dict(fields)
+    anchors = [f"{record.address} ({record.body_hash[:8]})" for record in records]
+    return {**fields, "meta": strip_records(fields["meta"]), "anchors": anchors}
+
+
 def collect_records(facts: Iterable[Fact]) -> list[AnchorRecord]:
     """The distinct records of these facts."""
     return list(dict.fromkeys(record for fact in facts if fact.meta for record in read_records(fact.meta)))
@@ -72,7 +77,7 @@ def select_citing(facts: Iterable[Fact], states: AnchorStates) -> list[Fact]:
     return sorted(selected, key=lambda fact: not any(anchor.is_outdated for anchor in fact.anchors))
 
 
-def find_anchored(tx: Tx, filters: lookup.Filters, view: TimeView, *, recent: bool = False) -> list[Fact]:
+def find_anchored(tx: Tx, filters: lookup.Filters, view: TimeView, limit: int | None = None) -> list[Fact]:
     """The facts with anchors, the last changed first, with long texts cut as in a briefing."""
     narrow, given = filters.condition()
     visible, bindings = view.condition()
@@ -80,24 +85,23 @@ def find_anchored(tx: Tx, filters: lookup.Filters, view: TimeView, *, recent: bo
         f"SELECT {lookup.columns(limits.RECALL_FACT_CHARS)} {lookup.FROM} WHERE r.id = :id AND {narrow} AND {visible}"
     )
     facts: list[Fact] = []
-    for row_id in sorted(_scan_rows(tx, filters, recent=recent), reverse=True):
+    for row_id in sorted(_scan_rows(tx, filters), reverse=True):
         facts += map(lookup.fact_of_row, tx.execute(read, {**given, **bindings, "id": row_id}))
-        if len(facts) == ANCHORED_FACTS_MAX:
+        if len(facts) == limit:
             break
     return facts
 
 
-def find_unasked(tx: Tx, filters: lookup.Filters, view: TimeView, *, recent: bool = True) -> list[Fact]:
+def find_unasked(tx: Tx, filters: lookup.Filters, view: TimeView, limit: int | None = None) -> list[Fact]:
     """The anchored facts that may be shown without being asked for: none that is false, or that nobody vouches for."""
-    return find_anchored(tx, structs.replace(filters.without_false(), vouched=True), view, recent=recent)
+    return find_anchored(tx, structs.replace(filters.without_false(), vouched=True), view, limit)
 
 
-def _scan_rows(tx: Tx, filters: lookup.Filters, *, recent: bool) -> Iterable[int]:
+def _scan_rows(tx: Tx, filters: lookup.Filters) -> Iterable[int]:
+    """An index would need a new schema, which earlier versions refuse to open."""
     scan = f"""SELECT id FROM revision WHERE instr(meta, '"{META_KEY}"')"""
     numbers = projects.find_numbers(tx, filters.projects, filters.reach)
     if numbers is None:
         yield from (row_id for (row_id,) in tx.execute(scan))
     for number in numbers or ():
-        older = "SELECT id FROM revision WHERE project_id = ? ORDER BY id DESC LIMIT 1 OFFSET ?"
-        after = value(tx, older, (number, RECENT_REVISIONS)) if recent else None
-        yield from (row_id for (row_id,) in tx.execute(f"{scan} AND project_id = ? AND id > ?", (number, after or 0)))
+        yield from (row_id for (row_id,) in tx.execute(f"{scan} AND project_id = ?", (number,)))

@@ -17,6 +17,9 @@ from cortex.settings import known_folders
 
 PROMPT_CANDIDATES_MAX = 10
 
+# A hook reads them after every edit, and has little time.
+ANCHORED_FACTS_MAX = 5_000
+
 
 class HookFacts(Struct, frozen=True, kw_only=True):
     """Facts in the order in which to tell them. The hook leaves out what its session knows, and fills its budget.
@@ -44,7 +47,9 @@ def select_for_start(tx: Tx, filters: Filters, now: str, max_tokens: int, former
 
 def select_anchored(tx: Tx, filters: Filters, now: str) -> HookFacts:
     """The facts that cite code, with their records in `meta`: only the hook knows the tree to check them in."""
-    return HookFacts(facts=stored.find_unasked(tx, filters, TimeView(as_of=now)))
+    facts = stored.find_unasked(tx, filters, TimeView(as_of=now), ANCHORED_FACTS_MAX + 1)
+    note = f"Hooks show only the newest {ANCHORED_FACTS_MAX:,} facts about code; `cortex code show` has all."
+    return HookFacts(facts=facts[:ANCHORED_FACTS_MAX], notes=[note] if len(facts) > ANCHORED_FACTS_MAX else [])
 
 
 def narrow_for_prompt(filters: Filters) -> Filters:

@@ -2,6 +2,7 @@
 
 import asyncio
 from dataclasses import replace
+from pathlib import Path
 from typing import TypeVar
 
 from msgspec import Struct
@@ -9,8 +10,11 @@ from msgspec import Struct
 from cortex.anchors import Anchor, AnchorRecord, leave_unchecked
 from cortex.code.anchors import jobs
 from cortex.code.jobs import Job
+from cortex.code.trees.git_layout import real_path
+from cortex.code.workspaces import registry
+from cortex.code.workspaces.locating import locate_folder
 from cortex.errors import CortexError, TimedOut
-from cortex.ops.code.declare import run_job
+from cortex.ops.code.declare import describe_caller, run_job
 from cortex.ops.context import Context
 
 R = TypeVar("R", bound=Struct)
@@ -33,6 +37,8 @@ class AnchorJobs:
     async def cite_mentions(self, names: list[str]) -> list[AnchorRecord]:
         """The records of the names that fit one unit each; none while the workspace cannot answer."""
         try:
+            if not await asyncio.to_thread(self._is_in_workspace):
+                return []
             found = await self._run_briefly(jobs.CiteMentions(names=names))
         except CortexError:
             return []
@@ -58,6 +64,13 @@ class AnchorJobs:
     async def list_touched(self, since: str | None) -> list[str]:
         """The units of the caller's tree that differ from a revision, or from HEAD."""
         return (await run_job(self._ctx, jobs.ListTouchedUnits(since=since))).addresses
+
+    def _is_in_workspace(self) -> bool:
+        """Decided in this process, so that storing a fact in an unrelated folder or project starts no worker."""
+        caller, records = describe_caller(self._ctx.caller), registry.recall_records(self._ctx.settings.code_folder)
+        if caller.folder is None:
+            return any(record.project == caller.project for record in records)
+        return any(map(locate_folder(real_path(Path(caller.folder)), records).belongs_to, records))
 
     async def _run_briefly(self, job: Job[R]) -> R:
         """These jobs report no progress themselves, so any report comes from a long job that they are waiting for."""

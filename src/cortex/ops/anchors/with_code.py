@@ -58,7 +58,7 @@ async def show_with_facts(ctx: Context, request: ShowCode) -> UnitListing:
 
 
 def _is_shown(anchor: Anchor, units: Sequence[UnitDetails]) -> bool:
-    return not anchor.name or any(lies_within(anchor.address, unit.address) for unit in units)
+    return not anchor.name or any(lies_within(anchor.address, f"/{unit.address}") for unit in units)
 
 
 def _fit_facts(facts: Sequence[Fact], budget: int, now: str) -> Iterator[CodeFact]:
@@ -75,7 +75,7 @@ async def _read_anchored(ctx: Context) -> list[Fact]:
 
     def read(tx: Tx) -> list[Fact]:
         view = TimeView(effective_now(tx, ctx.now()))
-        return stored.find_unasked(tx, Filters(projects=None, reach=ctx.reach), view, recent=False)
+        return stored.find_unasked(tx, Filters(projects=None, reach=ctx.reach), view)
 
     def read_file() -> list[Fact]:
         try:

@@ -9,6 +9,7 @@ from cortex.background import backlog
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Invalid, NotFound
 from cortex.memory import projects
+from cortex.memory.anchors.stored import strip_records
 from cortex.memory.graph import extract, name_patterns, relation_words, traversal
 from cortex.memory.graph.traversal import EntitySummary, GraphEdge, GraphNode
 from cortex.memory.model import StoredFact
@@ -248,7 +249,7 @@ async def relate(ctx: Context, request: RelateEntities) -> StoredFact:
     decided = decide(ctx, fact, now, allow_secret=request.allow_secret)
     command = FactsStored(actor=ctx.caller.actor, at=now, facts=(decided,))
     stored = (await ctx.journal.commit(command))[0]
-    if stored.duplicate and stored.meta != fact.meta:
+    if stored.duplicate and strip_records(stored.meta) != fact.meta:
         raise Conflict(
             f"fact {stored.id} reads the same and states something else",
             f"`cortex revise {stored.id} --meta JSON` changes what it states",
