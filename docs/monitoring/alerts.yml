@@ -176,6 +176,16 @@ groups:
         annotations:
           summary: "The cluster certificates of {{ $labels.instance }} expire in {{ $value | humanizeDuration }}"
 
+  - name: cortex-backups
+    rules:
+      - alert: CortexBackupFailing
+        expr: cortex_backup_failed == 1
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The last backup of {{ $labels.instance }} failed"
+          description: "`cortex doctor` has the error."
+
   - name: cortex-sync
     # For members and for nodes with a hub. SPLIT_VIEW and CLOCK_AHEAD raise CortexLedgerFindings.
     rules:

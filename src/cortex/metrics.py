@@ -195,6 +195,9 @@ LAST_VERIFICATION = gauge(
     "cortex_last_verification_timestamp_seconds", "When a log was last verified, in seconds since 1970.", "log"
 )
 
+LAST_BACKUP = gauge("cortex_last_backup_timestamp_seconds", "When a backup to a folder or bucket last succeeded.")
+BACKUP_FAILED = gauge("cortex_backup_failed", "1 if the last backup to a folder or bucket failed, else 0.")
+
 CONSENSUS_AVAILABLE = gauge("cortex_consensus_available", "1 while this member can order votes, else 0.")
 CONSENSUS_HALTED = gauge("cortex_consensus_halted", "1 if ordering has stopped until an operator acts.")
 CONSENSUS_CLOCK_OK = gauge("cortex_consensus_clock_ok", "1 while a majority of members agrees with this one's clock.")

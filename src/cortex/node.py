@@ -7,7 +7,7 @@ import signal
 import socket
 import sys
 from collections.abc import Callable
-from contextlib import AsyncExitStack, ExitStack
+from contextlib import AbstractContextManager, AsyncExitStack, ExitStack, nullcontext
 from functools import partial
 from typing import Any, cast
 
@@ -96,6 +96,7 @@ async def _run(
         # For people alone: programs read the log where it is JSON.
         if settings.log_format == "text" and not await app.context.database.read(api_keys.any_valid):
             note("Nobody has an API key yet. This makes one: cortex key create --name me --scopes admin")
+        stack.enter_context(_schedule_backups(settings, mcp_alone=mcp_alone))
         authenticator, access = Authenticator(app), AccessLog()
         mcp = Mcp(app, authenticator)
         with traces.tracing_middleware() as traced, ExitStack() as told:
@@ -144,6 +145,14 @@ def _add_mcp_port(
     if settings.log_format == "text":
         note(f"MCP is also at {server.url_of(listening, tls=settings.serve_tls_cert is not None)}/mcp")
     return PortRouter(listening.getsockname()[1], build(alone=True), build()), [listening]
+
+
+def _schedule_backups(settings: Settings, *, mcp_alone: bool) -> AbstractContextManager[None]:
+    if mcp_alone or not settings.backup_every_seconds:
+        return nullcontext()
+    from cortex.maintenance.backup_schedule import schedule_backups  # other nodes need not load it
+
+    return schedule_backups(settings)
 
 
 async def _is_member(app: App) -> bool:

@@ -1,6 +1,5 @@
 """Moving to another machine, in the ways that docs/moving.md describes."""
 
-import io
 import shutil
 import sys
 from pathlib import Path
@@ -95,9 +94,7 @@ def test_a_bad_backup_is_named_for_what_it_is_and_changes_nothing(home: Path) ->
         return good[:at] + bytes([good[at] ^ 1]) + good[at + 1 :]
 
     def pack(*names: str) -> bytes:
-        out = io.BytesIO()
-        archive.write_archive(out, [(name, Path("good")) for name in names], "caf\u00e9 olive", silent)
-        return out.getvalue()
+        return b"".join(archive.encrypt_files([(name, Path("good")) for name in names], "caf\u00e9 olive", silent))
 
     assert b"wrong passphrase" in drive(["restore", "good", "--passphrase-file", "-"], b"other\n")[2]
     for cause, contents in {

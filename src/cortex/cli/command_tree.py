@@ -162,6 +162,10 @@ def _generated(operation: Operation, line: Cli) -> CommandSpec:
             from cortex.cli.commands.import_files import ImportCommand
 
             return ImportCommand(operation, line)
+        if operation.name == "transfer.export":
+            from cortex.cli.commands.export import ExportCommand
+
+            return ExportCommand(operation, line)
         if operation.name == "node.doctor":
             from cortex.cli.commands.doctor import DoctorCommand
 

@@ -24,7 +24,13 @@ def load(
         raise Invalid("both --db and --url are given", "give one: a file, or a node")
     flags = {**given.flags, **{name: value for name, (_, value) in options.items()}}
     loaded = settings.resolve(flags=flags, written={name: f"flag {option}" for name, (option, _) in options.items()})
-    if file and loaded.settings.url is not None:
-        raise Invalid(f"{loaded.origins['url']} names a node, and this command works on a file", "give it with --db")
+    if file:
+        require_file(loaded)
     terminal.note(f"warning: {terminal.one_line(warning)}" for warning in loaded.warnings)
     return loaded
+
+
+def require_file(loaded: settings.Loaded) -> None:
+    """Raise Invalid if the settings name a node."""
+    if loaded.settings.url is not None:
+        raise Invalid(f"{loaded.origins['url']} names a node, and this command works on a file", "give it with --db")

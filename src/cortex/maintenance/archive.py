@@ -10,7 +10,8 @@ import hmac
 import os
 import struct
 import unicodedata
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 from typing import BinaryIO
@@ -21,6 +22,7 @@ from nacl.pwhash import argon2id
 
 from cortex import limits
 from cortex.errors import Corrupt, Invalid, Unauthenticated, Unavailable
+from cortex.maintenance.storage.chunk_reader import ChunkReader
 from cortex.progress import Progress
 from cortex.system.files import read_start
 from cortex.trust.keys.admin_key import PASSPHRASE_MEMORY_BYTES_MAX, PASSPHRASE_OPS_MAX
@@ -28,6 +30,8 @@ from cortex.trust.keys.admin_key import PASSPHRASE_MEMORY_BYTES_MAX, PASSPHRASE_
 CHUNK_BYTES = 1 << 20
 # 64 MiB fit a small device; more passes than libsodium's "moderate" make up for some of the memory.
 KDF_PASSES, KDF_MEMORY_BYTES = 8, 64 << 20
+# For a device of 128 MB on which a node is running too.
+EDGE_KDF_PASSES, EDGE_KDF_MEMORY_BYTES = 16, 16 << 20
 
 _FAMILY = b"cortex-backup/"
 _MAGIC = _FAMILY + b"v1\n"
@@ -47,53 +51,72 @@ def is_archive(path: Path) -> bool:
         return False
 
 
-def write_archive(
-    out: BinaryIO, files: Iterable[tuple[str, Path | BinaryIO]], passphrase: str, progress: Progress
-) -> None:
-    """Write each file under its name, a chunk at a time."""
+def encrypt_files(
+    files: Iterable[tuple[str, Path | BinaryIO]], passphrase: str, progress: Progress, *, low_memory: bool = False
+) -> Iterator[bytes]:
+    """The archive of each file under its name, a chunk at a time."""
     salt = os.urandom(argon2id.SALTBYTES)
-    key, check = _derive_key(passphrase, salt, KDF_PASSES, KDF_MEMORY_BYTES)
+    costs = (EDGE_KDF_PASSES, EDGE_KDF_MEMORY_BYTES) if low_memory else (KDF_PASSES, KDF_MEMORY_BYTES)
+    key, check = _derive_key(passphrase, salt, *costs)
     state = sodium.crypto_secretstream_xchacha20poly1305_state()
     start = sodium.crypto_secretstream_xchacha20poly1305_init_push(state, key)
-    header = _HEADER.pack(_MAGIC, KDF_PASSES, KDF_MEMORY_BYTES, salt, check, start)
-    out.write(header + hashlib.sha256(header).digest())
+    header = _HEADER.pack(_MAGIC, *costs, salt, check, start)
+    yield header + hashlib.sha256(header).digest()
 
-    def push(data: bytes, tag: int) -> None:
+    def seal(data: bytes, tag: int) -> bytes:
         frame = sodium.crypto_secretstream_xchacha20poly1305_push(state, data, None, tag)
-        out.write(len(frame).to_bytes(4, "big") + frame)
+        return len(frame).to_bytes(4, "big") + frame
 
+    done = 0
     for name, file in files:
-        push(os.fsencode(name), _NAME)
+        yield seal(os.fsencode(name), _NAME)
         for chunk in read_chunks(file) if isinstance(file, Path) else iter(partial(file.read, CHUNK_BYTES), b""):
-            push(chunk, _CONTENT)
-            progress(out.tell() >> 20, 0, "MiB encrypted")
-    push(b"", _END)
+            yield seal(chunk, _CONTENT)
+            done += len(chunk)
+            progress(done >> 20, 0, "MiB encrypted")
+    yield seal(b"", _END)
 
 
-def read_archive(path: Path, passphrase: str) -> Iterator[str | bytes]:
-    """The name of each file, followed by the chunks of its content. They are complete only when this ends.
+def decrypt_files(
+    chunks: Generator[bytes], source: str, passphrase: str, place_entry: Callable[[str], Path], progress: Progress
+) -> None:
+    """Write each file of an archive where `place_entry` says. They can be trusted only when this returns.
 
-    Raises Unauthenticated for a wrong passphrase, Corrupt for an archive that is damaged or cut off.
+    Raises Unauthenticated for a wrong passphrase, Corrupt for an archive that is damaged or cut off, and OSError.
     """
-    with path.open("rb") as file:
-        state, tag = _read_header(file, passphrase), None
-        while tag != _END:
-            length = int.from_bytes(_read_exactly(file, 4), "big")
-            damaged = Corrupt(f"{path} is damaged after byte {file.tell() - 4} (the passphrase is right)", _HINT)
-            if length > CHUNK_BYTES + _OVERHEAD_BYTES:
-                raise damaged
-            try:
-                data, tag = sodium.crypto_secretstream_xchacha20poly1305_pull(state, _read_exactly(file, length))
-            except CryptoError:
-                raise damaged from None
-            if tag != _END:
-                yield os.fsdecode(data) if tag == _NAME else data
-        if file.read(1):
-            raise Corrupt(f"{path} is damaged: there are bytes after its end", _HINT)
+    archive, current = ChunkReader(chunks, source), None
+    with closing(chunks):
+        for tag, data in _read_frames(archive, passphrase):
+            if tag == _NAME:
+                current = place_entry(os.fsdecode(data))
+                current.touch(0o600, exist_ok=False)
+            elif current is not None:
+                with current.open("ab") as file:
+                    file.write(data)
+                progress(archive.position >> 20, 0, "MiB decrypted")
 
 
-def _read_header(file: BinaryIO, passphrase: str) -> sodium.crypto_secretstream_xchacha20poly1305_state:
-    header = _read_exactly(file, _HEADER.size)
+def _read_frames(file: ChunkReader, passphrase: str) -> Iterator[tuple[int, bytes]]:
+    state, tag = _read_header(file, passphrase), None
+    while tag != _END:
+        damaged = Corrupt(f"{file.name} is damaged after byte {file.position} (the passphrase is right)", _HINT)
+        length = int.from_bytes(_read_exactly(file, 4), "big")
+        if length > CHUNK_BYTES + _OVERHEAD_BYTES:
+            raise damaged
+        try:
+            data, tag = sodium.crypto_secretstream_xchacha20poly1305_pull(state, _read_exactly(file, length))
+        except CryptoError:
+            raise damaged from None
+        if tag != _END:
+            yield tag, data
+    if file.read(1):
+        raise Corrupt(f"{file.name} is damaged: there are bytes after its end", _HINT)
+
+
+def _read_header(file: ChunkReader, passphrase: str) -> sodium.crypto_secretstream_xchacha20poly1305_state:
+    if _read_exactly(file, len(_FAMILY)) != _FAMILY:
+        raise Corrupt(f"{file.name} is not an encrypted backup or export", "a plain one is read by its local path")
+    header = _FAMILY + _read_exactly(file, _HEADER.size - len(_FAMILY))
     magic, passes, memory, salt, check, start = _HEADER.unpack(header)
     if magic != _MAGIC:
         raise Unavailable(f"{file.name} is a backup of a newer Cortex, or damaged", "upgrade cortex-memory")
@@ -120,10 +143,10 @@ def _derive_key(passphrase: str, salt: bytes, passes: int, memory: int) -> tuple
     return derived[:32], derived[32:]
 
 
-def _read_exactly(file: BinaryIO, size: int) -> bytes:
+def _read_exactly(file: ChunkReader, size: int) -> bytes:
     data = file.read(size)
     if len(data) < size:
-        raise Corrupt(f"{file.name} is cut off: it ends after {file.tell()} bytes", _HINT)
+        raise Corrupt(f"{file.name} is cut off: it ends after {file.position} bytes", _HINT)
     return data
 
 

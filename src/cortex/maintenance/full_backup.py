@@ -4,26 +4,22 @@ Names say what a file is, not where it was: `database`, `setting/NAME` for a fil
 `beside/PATH` for `<db>.PATH`. So it can be restored under another home or database name.
 """
 
-from collections.abc import Iterator
-from contextlib import closing
+from collections.abc import Generator, Iterator
+from contextlib import closing, contextmanager
 from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
 import apsw
-from msgspec import Struct
 
-from cortex.app import open_app
 from cortex.db import backup, migrate
-from cortex.db.connect import connect
+from cortex.db.connect import Tx, connect
 from cortex.db.sqlite_errors import translate
 from cortex.errors import Unavailable
-from cortex.maintenance.archive import write_archive
 from cortex.maintenance.work_folder import make_work_folder
-from cortex.ops.node.code_files import add_work_files, has_only_code
-from cortex.progress import Progress
+from cortex.ops.node.code_files import add_work_files
 from cortex.settings import CONFIG_FILE, SETTINGS, Settings, value_types
-from cortex.system.files import UNFINISHED, new_file
+from cortex.system.files import UNFINISHED
 
 DATABASE = "database"
 RECEIPTS = ".receipts"
@@ -33,47 +29,52 @@ BESIDE_DATABASE = ("folders", "hub/hub.json", "hub/ca.pem")
 # The keys that members of a cluster share lie beside the node key.
 MEMBER_KEYS = ("node_key.votes", "node_key.cluster")
 PATH_SETTINGS = tuple(one for one in SETTINGS if one.kind is value_types.PATH and one.name != "home")
-# Keys and certificates. Models and programs are installed on each machine.
-CARRIED_SETTINGS = tuple(one.name for one in PATH_SETTINGS if one.name not in {"db", "embedder_folder", "etcd_bin"})
+# Keys and certificates. Models, programs and a mounted secret are provided on each machine.
+_LOCAL_SETTINGS = {"db", "embedder_folder", "etcd_bin", "cluster_secret_file"}
+CARRIED_SETTINGS = tuple(one.name for one in PATH_SETTINGS if one.name not in _LOCAL_SETTINGS)
 
 
-class FullBackup(Struct, frozen=True, kw_only=True):
-    """An encrypted backup, how many `files` of keys and settings it holds, and those `missing` that settings name."""
+class BackupContent:
+    """The entries of one backup. Reading them counts the `files` beside the database, and notes those `missing`."""
 
-    path: str
-    bytes: int
-    files: int
-    missing: list[str]
+    def __init__(self, settings: Settings) -> None:
+        self._settings = settings
+        self.files = 0
+        self.missing: list[str] = []
 
-
-def back_up_all(settings: Settings, target: Path, passphrase: str, progress: Progress) -> FullBackup:
-    """Write the new file `target`. The database may be in use; its plain copy never lies in the target's folder."""
-    if has_only_code(settings):
-        open_app(settings, face="cli", create=True).close()
-    named = {name: path for name in CARRIED_SETTINGS if (path := setting_path(settings, name)) is not None}
-    written: list[str] = []
-
-    def list_entries(scratch: Path) -> Iterator[tuple[str, Path | BinaryIO]]:
-        # Receipts before the database and keys after it: every receipt has its vote, and every agent its key.
+    def read_entries(self) -> Generator[tuple[str, Path | BinaryIO]]:
+        """Receipts before the database and keys after it: every receipt has its vote, and every agent its key."""
+        settings = self._settings
         receipts = [entry for entry in _list_files(settings) if entry[0].endswith(RECEIPTS)]
         yield from receipts
-        backup.check_integrity(source, source.filename)
-        with backup.open_unnamed_copy(source, scratch, partial(add_work_files, settings)) as copy:
+        with _copy_database(settings) as copy:
             yield DATABASE, copy
+        named = {name: path for name in CARRIED_SETTINGS if (path := setting_path(settings, name)) is not None}
         others = [entry for entry in _list_files(settings) if not entry[0].endswith(RECEIPTS)]
         others += [(f"setting/{name}", path) for name, path in named.items() if path.is_file()]
-        written.extend(name for name, _ in receipts + others)
+        self.files = len(receipts) + len(others)
+        self.missing = [str(path) for path in named.values() if not path.is_file()]
         yield from others
 
+
+@contextmanager
+def open_database(settings: Settings) -> Iterator[Tx]:
+    """A connection to the database as it is. Refuses a missing file and another program's."""
     try:
         with closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as source:
-            migrate.pending_migrations(source, str(settings.db), migrate.load_migrations())  # refuses foreign files
-            with make_work_folder(settings.db) as folder, new_file(target) as out:
-                write_archive(out, list_entries(folder), passphrase, progress)
+            migrate.pending_migrations(source, str(settings.db), migrate.load_migrations())
+            yield source
     except apsw.Error as error:
         raise translate(error, str(settings.db)) from error
-    missing = [str(path) for name, path in named.items() if f"setting/{name}" not in written]
-    return FullBackup(path=str(target.absolute()), bytes=target.stat().st_size, files=len(written), missing=missing)
+
+
+@contextmanager
+def _copy_database(settings: Settings) -> Iterator[BinaryIO]:
+    with open_database(settings) as source, make_work_folder(settings.db) as folder:
+        backup.check_integrity(source, source.filename)
+        with backup.open_unnamed_copy(source, folder, partial(add_work_files, settings)) as copy:
+            source.release_memory()
+            yield copy
 
 
 def setting_path(settings: Settings, name: str) -> Path | None:

@@ -10,10 +10,13 @@ from msgspec import structs
 from cortex import times
 from cortex.db import migrate
 from cortex.db.connect import connect
-from cortex.errors import Corrupt, Unavailable
+from cortex.errors import Corrupt, Invalid, Unavailable
 from cortex.maintenance import full_backup
-from cortex.maintenance.archive import read_archive, read_chunks
+from cortex.maintenance.archive import decrypt_files, read_chunks
+from cortex.maintenance.encrypted_export import EXPORT_NAMES
 from cortex.maintenance.restore_database import Restored, restore
+from cortex.maintenance.storage import series
+from cortex.maintenance.storage.locations import Storage, open_location
 from cortex.maintenance.work_folder import make_work_folder
 from cortex.progress import Progress
 from cortex.settings import CONFIG_FILE, SETTINGS, Settings, toml_file
@@ -27,15 +30,20 @@ _ROOTS = (
 )
 
 
-def restore_all(settings: Settings, source: Path, passphrase: str, progress: Progress) -> Restored:
+def restore_all(settings: Settings, source: Path | str, passphrase: str, progress: Progress) -> Restored:
     """Decrypt the whole backup, put keys and settings in place, then restore the database as `restore` does.
 
-    If that fails, keys and settings are put back as they were. After a crash it can be run again.
+    `source` is a file or an object, or a folder or prefix whose newest backup is meant.
+    If the restore fails, keys and settings are put back as they were. After a crash it can be run again.
     """
     _refuse_foreign_file(settings)
+    storage, archive = open_location(settings, str(source))
+    if archive is None:
+        archive = series.find_newest(storage, "backup")
+        source = storage.locate(archive)
     try:
         with make_work_folder(settings.db) as folder, ExitStack() as undo:
-            staged = _unpack(source, passphrase, folder, progress)
+            staged = _unpack(storage, archive, passphrase, folder, progress)
             database = staged.pop(full_backup.DATABASE)
             carried = [name for name in full_backup.CARRIED_SETTINGS if f"setting/{name}" in staged]
             unset = [name for name in carried if full_backup.setting_path(settings, name) is None]
@@ -60,19 +68,19 @@ def _refuse_foreign_file(settings: Settings) -> None:
             migrate.pending_migrations(tx, str(settings.db), migrate.load_migrations())
 
 
-def _unpack(source: Path, passphrase: str, folder: Path, progress: Progress) -> dict[str, Path]:
+def _unpack(storage: Storage, name: str, passphrase: str, folder: Path, progress: Progress) -> dict[str, Path]:
     staged: dict[str, Path] = {}
-    current, done = folder / "unnamed", 0
-    for part in read_archive(source, passphrase):
-        if isinstance(part, str):
-            if part in staged or not _is_known(part):
-                raise Corrupt(f"{source} holds {part[:200]!r}, which has no place here", "nothing was changed")
-            current = staged[part] = folder / f"{len(staged)}-{PurePosixPath(part).name}"
-            current.touch(0o600)
-        else:
-            with current.open("ab") as file:
-                done += file.write(part)
-            progress(done >> 20, 0, "MiB decrypted")
+    source = storage.locate(name)
+
+    def place_entry(entry: str) -> Path:
+        if entry.partition("/")[0] in EXPORT_NAMES.values():
+            raise Invalid(f"{source} is an export", "read it with `cortex import`")
+        if entry in staged or not _is_known(entry):
+            raise Corrupt(f"{source} holds {entry[:200]!r}, which has no place here", "nothing was changed")
+        staged[entry] = folder / f"{len(staged)}-{PurePosixPath(entry).name}"
+        return staged[entry]
+
+    decrypt_files(storage.read(name), source, passphrase, place_entry, progress)
     if full_backup.DATABASE not in staged:
         raise Corrupt(f"{source} holds no database", "use another backup")
     return staged

@@ -21,6 +21,7 @@ from cortex.background import backlog
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, Forbidden, NotFound
 from cortex.ledger import chain
+from cortex.ops.node.backup_status import BackupStatus, read_backup_status
 from cortex.ops.verification import run_history
 from cortex.serving import problems
 from cortex.serving.authentication import Authenticator
@@ -60,6 +61,7 @@ class MetricsPart:
         if scope["method"] not in {"GET", "HEAD"} or scope["path"] != "/metrics":
             raise NotFound("there is only GET /metrics")
         await self._read_file()
+        _set_backup_metrics(read_backup_status(self._app.context.settings))
         encode, media_type = choose_encoder(headers.get("accept", ""))
         return Response(encode(_Declared()), headers={"content-type": media_type})
 
@@ -80,6 +82,13 @@ class MetricsPart:
         for log, at in verified.items():
             metrics.LAST_VERIFICATION.labels(log).set(at)
         metrics.EMBEDDING_PENDING.labels().set(pending)
+
+
+def _set_backup_metrics(status: BackupStatus | None) -> None:
+    metrics.BACKUP_FAILED.labels().set(int(status is not None and status.error is not None))
+    metrics.LAST_BACKUP.clear()
+    if status is not None and status.succeeded_at is not None:
+        metrics.LAST_BACKUP.labels().set(times.micros(status.succeeded_at) / 1e6)
 
 
 def _figures(tx: Tx) -> tuple[dict[str, int], dict[str, float], int]:

@@ -32,6 +32,17 @@ def stat_or_none(path: Path) -> os.stat_result | None:
         raise Invalid(f"{str(path)!r} is not a path", "leave the NUL character out") from None
 
 
+def is_url(location: str) -> bool:
+    """Whether it begins with a scheme such as `s3://`. A single letter is a drive of Windows."""
+    scheme, separator, _ = location.partition("://")
+    return bool(separator) and len(scheme) > 1 and scheme.isalnum()
+
+
+def names_folder(location: str) -> bool:
+    """Whether it ends with a slash, or is a folder that exists."""
+    return location.endswith(("/", os.sep)) or os.path.isdir(location)  # noqa: PTH112 - Path.is_dir may raise
+
+
 def read_start(path: Path, most: int) -> bytes:
     """The first `most` bytes of a regular file. A pipe or a device is an OSError too: it could keep us waiting."""
     # Not `os.fdopen`: it leaves the descriptor open when it refuses a folder.

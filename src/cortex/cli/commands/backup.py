@@ -1,40 +1,87 @@
-"""`cortex backup`. With `--all` it is no operation: private keys never leave through a node."""
+"""`cortex backup`. An encrypted one is no operation: no caller of a node gets private keys or chooses a place."""
 
+from dataclasses import replace
 from pathlib import Path
 from typing import BinaryIO, cast
 
 import click
+from msgspec import Struct
 
+from cortex.cli import terminal
 from cortex.cli.click_classes import globals_of
 from cortex.cli.commands.maintenance import passphrase_option, read_passphrase
-from cortex.cli.load_settings import load
+from cortex.cli.load_settings import load, require_file
 from cortex.cli.operation_command import OperationCommand
 from cortex.cli.progress import show_progress
-from cortex.cli.run import print_result
+from cortex.cli.run import call_operation, print_result
 from cortex.errors import Invalid
-from cortex.system.files import refuse_existing
+from cortex.ops.invoke import decode
+from cortex.ops.operation import Cli, Operation
+from cortex.settings import Settings
+from cortex.system.files import is_url, names_folder, refuse_existing
+
+_ABOUT_TARGET = (
+    "A new file; or a folder or s3://BUCKET/PREFIX/, which gets the next numbered backup, always as with --all."
+    " Default: the setting backup.target."
+)
 
 
 class BackupCommand(OperationCommand):
-    """Copies the database, or with `--all` writes it with keys and settings into one encrypted file."""
+    """Copies the database, or writes it with keys and settings into one encrypted file or object."""
+
+    def __init__(self, operation: Operation, line: Cli) -> None:
+        super().__init__(operation, line)
+        self.fields["target"] = replace(self.fields["target"], required=False, about=_ABOUT_TARGET)
 
     def _options(self) -> list[click.Parameter]:
-        about = "Include keys and settings, and encrypt everything with a passphrase."
-        return [*super()._options(), click.Option(["--all"], is_flag=True, help=about), passphrase_option()]
+        return [
+            *super()._options(),
+            click.Option(["--all"], is_flag=True, help="Include keys and settings, and encrypt with a passphrase."),
+            click.Option(["--keep"], metavar="N", help="Then delete all but this node's newest N numbered backups."),
+            click.Option(["--list"], is_flag=True, help="Only list what the folder or prefix holds."),
+            passphrase_option(),
+        ]
 
     def _run(self, **options: object) -> int:
         ctx = click.get_current_context()
+        given = globals_of(ctx)
         passphrase_file = cast("BinaryIO | None", ctx.params.pop("passphrase_file"))
-        if not ctx.params.pop("all"):
-            if passphrase_file is not None:
-                raise Invalid("only a backup with --all is encrypted", "add --all")
-            return super()._run(**options)
+        with_keys, keep, only_list = (ctx.params.pop(name) for name in ("all", "keep", "list"))
+        loaded = load(given, {"backup_keep": ("--keep", keep)})
+        settings = loaded.settings
+        target = cast("str | None", self.read(ctx).get("target", settings.backup_target))
+        if not target:
+            raise Invalid("TARGET is missing", f"give it, or set backup.target; see `{ctx.command_path} --help`")
+        if only_list:
+            return _print_listing(settings, target, as_json=given.json)
+        if keep is not None and not names_folder(target):
+            raise Invalid("--keep needs a folder or prefix", "end the target with /")
+        if not is_url(target) and not names_folder(target):
+            if not with_keys:
+                return print_result(self._copy_database(settings, target, passphrase_file), as_json=given.json)
+            refuse_existing(Path(target))
+        require_file(loaded)
         from cortex.maintenance import back_up_all  # loads libsodium, which help and a plain backup do not need
 
-        given = globals_of(ctx)
-        settings, target = load(given, file=True).settings, Path(str(self.read(ctx)["target"]))
-        refuse_existing(target)
         passphrase = read_passphrase(settings, passphrase_file, confirm=True)
         with show_progress() as progress:
             result = back_up_all(settings, target, passphrase, progress)
         return print_result(result, as_json=given.json)
+
+    def _copy_database(self, settings: Settings, target: str, passphrase_file: BinaryIO | None) -> Struct:
+        if passphrase_file is not None:
+            raise Invalid("a backup to a named file is encrypted only with --all", "add --all")
+        result: Struct = call_operation(settings, decode(self.operation, {"target": target}))
+        if settings.backup_passphrase is not None:
+            terminal.note(["warning: this copy is not encrypted; --all encrypts it"])
+        return result
+
+
+def _print_listing(settings: Settings, target: str, *, as_json: bool) -> int:
+    from cortex.maintenance.stored_backup import list_storage  # as in `_run`
+
+    listing = list_storage(settings, target)
+    if as_json:
+        return print_result(listing, as_json=True)
+    terminal.say([f"{file.bytes:>14,}  {terminal.one_line(file.path)}" for file in listing.files] or ["no files"])
+    return 0

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Any, cast
 import click
 
 from cortex.cli.click_classes import globals_of
+from cortex.cli.commands.maintenance import passphrase_option
 from cortex.cli.operation_command import OperationCommand
 from cortex.errors import Invalid
 from cortex.ops.invoke import decode
@@ -24,16 +25,20 @@ class ImportCommand(OperationCommand):
     """The operation's command, with options for what is to be found on this machine."""
 
     def _options(self) -> list[click.Parameter]:
-        return [*super()._options(), *(_option(name, about) for name, about in _OPTIONS.items())]
+        return [*super()._options(), *(_option(name, about) for name, about in _OPTIONS.items()), passphrase_option()]
 
     def _run(self, **given: object) -> int:
         ctx = click.get_current_context()
+        passphrase_file = ctx.params.pop("passphrase_file")
         chosen: frozenset[str] = frozenset(ctx.meta.get(_GIVEN, ()))
         if "--discover" not in chosen:
-            from cortex.cli.commands import import_folders  # loads the runner, which help does not need
+            from cortex.cli.commands import encrypted_transfer, import_folders  # help does not need the runner
 
             request = cast("ImportFiles", decode(self.operation, self.read(ctx)))
             request.check()
+            if any(map(encrypted_transfer.is_encrypted_source, request.paths)):
+                watch = "--watch" in chosen
+                return encrypted_transfer.import_encrypted(request, globals_of(ctx), passphrase_file, watch=watch)
             if not request.dry_run and not import_folders.confirm_plan(request.paths, ask="--yes" not in chosen):
                 return 1
             if "--watch" in chosen:

@@ -13,6 +13,7 @@ from cortex.cli.click_classes import CommandLine, globals_of
 from cortex.cli.terminal import one_line
 from cortex.errors import Invalid
 from cortex.plurals import counted
+from cortex.system.files import is_url, names_folder
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -38,21 +39,23 @@ def read_passphrase(settings: Settings, file: BinaryIO | None, *, confirm: bool)
         return settings.backup_passphrase
     if not terminal.is_interactive():
         raise Invalid(
-            "a backup with keys needs a passphrase", "set CORTEX_BACKUP_PASSPHRASE, or give --passphrase-file"
+            "an encrypted backup or export needs a passphrase",
+            "set CORTEX_BACKUP_PASSPHRASE, or give --passphrase-file",
         )
     return str(click.prompt("Passphrase of the backup", hide_input=True, confirmation_prompt=confirm, err=True))
 
 
 @click.command(cls=CommandLine, params=[passphrase_option()])
-@click.argument("source", metavar="FROM", type=click.Path(path_type=Path))
+@click.argument("source", metavar="FROM", type=click.Path())
 @click.pass_context
-def restore(ctx: click.Context, source: Path, passphrase_file: BinaryIO | None) -> int:
+def restore(ctx: click.Context, source: str, passphrase_file: BinaryIO | None) -> int:
     """Put a backup in the place of the current file.
 
     The backup is verified first and the result after; what was there is kept beside it. The file goes on as a new
     origin. What was forgotten or revoked since the backup is listed, with the commands that do it again.
 
-    A backup made with --all needs its passphrase, and brings keys and settings too.
+    FROM is a file or s3://BUCKET/NAME; or a folder or s3://BUCKET/PREFIX/, for the newest backup there. An encrypted
+    backup needs its passphrase, and brings keys and settings too.
     """
     # Imported here, so that help does not wait for the database and the operations.
     from cortex import maintenance
@@ -63,10 +66,11 @@ def restore(ctx: click.Context, source: Path, passphrase_file: BinaryIO | None) 
 
     given = globals_of(ctx)
     settings = load(given, file=True).settings
-    passphrase = read_passphrase(settings, passphrase_file, confirm=False) if is_archive(source) else None
+    is_encrypted = is_url(source) or names_folder(source) or is_archive(Path(source))
+    passphrase = read_passphrase(settings, passphrase_file, confirm=False) if is_encrypted else None
     with show_progress() as progress:
         if passphrase is None:
-            restored = maintenance.restore(settings, source, progress)
+            restored = maintenance.restore(settings, Path(source), progress)
         else:
             restored = maintenance.restore_all(settings, source, passphrase, progress)
     if given.json:

@@ -17,9 +17,12 @@ from cortex.plurals import counted
 
 def status(found: Status, screen: Screen) -> Iterator[str]:
     """The figures of the file, then the votes log and the last verification of each log."""
-    yield from plain.part(found, ["votes_log", "verified", "hub", "suggestion", "workspaces"])
+    yield from plain.part(found, ["votes_log", "verified", "hub", "suggestion", "workspaces", "backup"])
     yield ""
     yield from plain.details([*_votes_log(found.votes_log), *_verified(found.verified, screen)])
+    if found.backup is not None:
+        yield ""
+        yield from plain.details([("last backup", found.backup.describe())])
     if found.workspaces:
         yield ""
         yield from plain.details(

@@ -22,6 +22,7 @@ from cortex.ops import fields
 from cortex.ops.agents import signing
 from cortex.ops.context import Context
 from cortex.ops.node import api_keys, code_files, model_advice
+from cortex.ops.node.backup_status import BackupStatus, read_backup_status
 from cortex.ops.operation import Cli, Request, Tool, operation
 from cortex.ops.sync.hub_status import HubStatus, read_device_status
 from cortex.ops.verification import run_history
@@ -150,6 +151,7 @@ class Status(Struct, frozen=True, kw_only=True):
     suggestion: str | None = None
     hub: HubStatus | None = None
     workspaces: list[code_files.WorkspaceFigures] = []
+    backup: BackupStatus | None = None
 
 
 class ReadStatus(Request[Status], frozen=True, kw_only=True):
@@ -190,6 +192,7 @@ async def status(ctx: Context, request: ReadStatus) -> Status:
             hub=read_device_status(tx, ctx),
             suggestion=model_advice.suggest_multilingual(tx, ctx),
             workspaces=code_files.measure_workspaces(ctx.settings),
+            backup=read_backup_status(ctx.settings),
         )
 
     return await ctx.database.read(read)
@@ -250,7 +253,7 @@ class Backup(Request[BackedUp], frozen=True, kw_only=True):
     effect="read",
     order="local",
     method="backup",
-    cli=(Cli("backup TARGET", group=_GROUP),),
+    cli=(Cli("backup [TARGET]", group=_GROUP),),
     http=("POST /v1/backup",),
     scope="admin",
     heavy=True,

@@ -26,6 +26,7 @@ from cortex.ops.cluster.status import read_status
 from cortex.ops.context import Context
 from cortex.ops.facts.erase import scrub
 from cortex.ops.node import code_files, model_advice
+from cortex.ops.node.backup_status import advise_on_backups, read_backup_status
 from cortex.ops.operation import Cli, Request, operation
 from cortex.ops.sync.hub import diagnose_hub
 from cortex.ops.verification import run_history
@@ -93,6 +94,9 @@ async def doctor(ctx: Context, request: Diagnose) -> Diagnosis:
     if stat_or_none(ctx.settings.hub_file) is not None:
         found, hint = await diagnose_hub(ctx)
         checks.append(Check(name="hub", ok=not hint, found=found, hint=hint))
+    if (backup := read_backup_status(ctx.settings)) is not None:
+        hint = advise_on_backups(ctx.settings, backup)
+        checks.append(Check(name="backup", ok=not hint, found=backup.describe(), hint=hint))
     return Diagnosis(ok=all(check.ok for check in checks), checks=checks)
 
 

@@ -1,0 +1,32 @@
+"""`cortex export`, which can also encrypt the export and put it in a folder or bucket."""
+
+from typing import TYPE_CHECKING, BinaryIO, cast
+
+import click
+
+from cortex.cli.click_classes import globals_of
+from cortex.cli.commands.maintenance import passphrase_option
+from cortex.cli.operation_command import OperationCommand
+from cortex.ops.invoke import decode
+from cortex.system.files import is_url
+
+if TYPE_CHECKING:
+    from cortex.ops.transfer.export import ExportFacts
+
+
+class ExportCommand(OperationCommand):
+    """The operation's command. Encryption and storage happen on this machine, also when a node exports."""
+
+    def _options(self) -> list[click.Parameter]:
+        about = "Encrypt with the backup passphrase. An --output of s3://BUCKET/PREFIX/ is always encrypted."
+        return [*super()._options(), click.Option(["--encrypt"], is_flag=True, help=about), passphrase_option()]
+
+    def _run(self, **options: object) -> int:
+        ctx = click.get_current_context()
+        passphrase_file = cast("BinaryIO | None", ctx.params.pop("passphrase_file"))
+        if not (ctx.params.pop("encrypt") or passphrase_file or is_url(ctx.params["output"] or "")):
+            return super()._run(**options)
+        from cortex.cli.commands.encrypted_transfer import export_encrypted  # help and plain exports do not need it
+
+        request = cast("ExportFacts", decode(self.operation, self.read(ctx)))
+        return export_encrypted(request, globals_of(ctx), passphrase_file)

@@ -1,0 +1,1 @@
+"""Where encrypted backups and exports are kept: a folder, or a prefix in an S3 bucket."""

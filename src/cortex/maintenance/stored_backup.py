@@ -1,0 +1,113 @@
+"""Writing an encrypted backup to a file, folder or bucket, and deleting those that are no longer kept."""
+
+import hashlib
+import os
+from contextlib import closing
+from pathlib import Path
+
+from msgspec import Struct
+
+from cortex.app import open_app
+from cortex.errors import CortexError, Unavailable
+from cortex.ledger.node_key import NodeKey
+from cortex.maintenance.archive import encrypt_files
+from cortex.maintenance.full_backup import BackupContent, open_database
+from cortex.maintenance.storage import series
+from cortex.maintenance.storage.folder import FolderStorage
+from cortex.maintenance.storage.locations import Storage, open_location, write_verified
+from cortex.ops.node import backup_status
+from cortex.ops.node.code_files import has_only_code
+from cortex.progress import Progress
+from cortex.settings import Settings
+from cortex.system.files import is_url, names_folder, stat_or_none
+
+
+class FullBackup(Struct, frozen=True, kw_only=True):
+    """An encrypted backup, how many `files` of keys and settings it holds, and those `missing` that settings name.
+
+    `deleted` are the older backups that `backup.keep` removed.
+    """
+
+    path: str
+    bytes: int
+    files: int
+    missing: list[str]
+    deleted: list[str] = []
+
+
+class ListedFile(Struct, frozen=True):
+    """A file in a folder or under a prefix."""
+
+    path: str
+    bytes: int
+
+
+class StorageListing(Struct, frozen=True):
+    """The files by name, which puts numbered ones oldest first."""
+
+    files: list[ListedFile]
+
+
+def back_up_all(settings: Settings, target: Path | str, passphrase: str, progress: Progress) -> FullBackup:
+    """Write the new file or object `target`, or the next numbered backup if it is a folder or prefix.
+
+    The database may be in use. Its plain copy never lies at the target.
+    """
+    if has_only_code(settings):
+        open_app(settings, face="cli", create=True).close()
+    if stat_or_none(settings.db) is None:
+        raise Unavailable(f"there is no file {settings.db}", "check --db; `cortex init` makes a new one")
+    target = str(target)
+    if not is_url(target) and not names_folder(target):
+        return _write_backup(settings, *open_location(settings, target), passphrase, progress)
+    with backup_status.record_attempt(settings) as record:
+        storage, name = open_location(settings, target)
+        if isinstance(storage, FolderStorage):
+            record.mount_points[storage.locate()] = _require_mounted(settings, storage, record.mount_points)
+        result = _write_backup(settings, storage, name, passphrase, progress)
+        record.status.path = result.path
+    return result
+
+
+def list_storage(settings: Settings, location: str) -> StorageListing:
+    """The files in a folder or under a prefix, without hidden ones."""
+    storage, _ = open_location(settings, f"{location.removesuffix('/')}/")
+    files = sorted(storage.list_files().items())
+    return StorageListing([ListedFile(storage.locate(name), size) for name, size in files if not name.startswith(".")])
+
+
+def _write_backup(
+    settings: Settings, storage: Storage, name: str | None, passphrase: str, progress: Progress
+) -> FullBackup:
+    writer = None
+    if name is None:
+        writer = _identify_node(settings)
+        series.delete_unfinished_backups(storage, writer)
+        name = series.choose_next_name(storage, "backup", writer)
+    content = BackupContent(settings)
+    with closing(content.read_entries()) as entries:
+        chunks = encrypt_files(entries, passphrase, progress, low_memory=settings.edge_mode == "on")
+        size = write_verified(storage, name, chunks)
+    path = storage.locate(name)
+    try:
+        deleted = series.delete_old_backups(storage, writer, settings.backup_keep) if writer else []
+    except CortexError as error:
+        raise type(error)(f"{path} was written, but {error.message}", error.hint) from None
+    return FullBackup(path=path, bytes=size, files=content.files, missing=content.missing, deleted=deleted)
+
+
+def _identify_node(settings: Settings) -> str:
+    """Derived from the node's public key: a restored node continues its series, and a new empty one does not."""
+    with open_database(settings):  # a missing key is made here, but never beside another program's file
+        return hashlib.sha256(NodeKey(settings.node_key_path).vkey("cortex/backup").encode()).hexdigest()[:8]
+
+
+def _require_mounted(settings: Settings, folder: FolderStorage, mount_points: dict[str, str]) -> str:
+    """The folder's mount point. Refuses the bare folder that is left where a disk was unmounted."""
+    earlier = mount_points.get(folder.locate())
+    if not series.list_series(folder, "backup") and earlier is not None and not os.path.ismount(earlier):
+        raise Unavailable(
+            f"{earlier} is not mounted, as it was for the last backup",
+            f"mount it; if that is intended, delete {backup_status.locate_record(settings)}",
+        )
+    return folder.find_mount_point()

@@ -1,0 +1,388 @@
+"""Encrypted backups and exports in a folder and in a real S3 server, as docs/backups.md describes them."""
+
+import errno
+import os
+import re
+import select
+import shutil
+import signal
+import socket
+import socketserver
+import subprocess
+import sys
+import threading
+import time
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+import pytest
+import urllib3
+from tests import nodes
+from tests.cli.argv import drive, run
+from tests.deploy.seaweed import BUCKET, SECRET, WEED, run_seaweed
+
+from cortex import maintenance, settings, times
+from cortex.code.workspaces.jobs import IndexCode
+from cortex.errors import Conflict, Unavailable
+from cortex.maintenance import archive
+from cortex.maintenance.storage.folder import FolderStorage
+from cortex.progress import silent
+from cortex.system import file_lock
+
+pytestmark = pytest.mark.xdist_group("seaweed")
+PASSPHRASE = "olive tram kettle"
+
+
+@pytest.fixture(scope="module")
+def seaweed(tmp_path_factory):
+    if not WEED.exists():
+        pytest.skip("SeaweedFS is not installed: `make seaweedfs` needs micromamba")
+    folder = tmp_path_factory.mktemp("seaweed")
+    with run_seaweed(folder) as server:
+        yield server
+    shutil.rmtree(folder, ignore_errors=True)
+
+
+@pytest.fixture(autouse=True)
+def fact(tmp_path, monkeypatch):
+    """The id of the one fact in a new home."""
+    for name in [name for name in os.environ if name.startswith(("AWS_", "CORTEX_"))]:
+        monkeypatch.delenv(name)
+    monkeypatch.setenv("CORTEX_HOME", str(tmp_path / "old"))
+    monkeypatch.setenv("CORTEX_PROJECT", "here")
+    monkeypatch.setenv("CORTEX_EMBEDDER_KIND", "none")
+    monkeypatch.setenv("CORTEX_BACKUP_PASSPHRASE", PASSPHRASE)
+    monkeypatch.setattr(archive, "KDF_MEMORY_BYTES", 8 << 10)
+    monkeypatch.chdir(tmp_path)
+    return succeed("store Invoices-on-the-3rd")["id"]
+
+
+@pytest.fixture
+def prefix(seaweed, monkeypatch):
+    for name, value in seaweed.variables.items():
+        monkeypatch.setenv(name, value)
+    return f"s3://{BUCKET}/{uuid.uuid4().hex}/ü+x/"
+
+
+@pytest.fixture
+def folder():
+    Path("disk").mkdir()
+    return "disk/"
+
+
+@pytest.fixture(params=["folder", "prefix"])
+def target(request):
+    return request.getfixturevalue(request.param)
+
+
+def succeed(line):
+    answer = run(["--json", *line.split()])
+    assert 0 == answer.exit_code, answer
+    return answer.body
+
+
+def fail(line):
+    code, out, err = drive(line.split())
+    text = (out + err).decode()
+    assert code != 0
+    assert SECRET not in text
+    assert PASSPHRASE not in text
+    return text
+
+
+def list_paths(target):
+    return [file["path"] for file in succeed(f"backup --list {target}")["files"]]
+
+
+def add_ballast(mebibytes):
+    """A file that backups carry along, to make them large cheaply."""
+    Path("old/admin").mkdir(exist_ok=True)
+    with Path("old/admin/ballast").open("wb") as file:
+        file.truncate(mebibytes << 20)
+
+
+def test_one_command_restores_facts_votes_and_keys_on_a_new_machine(target, fact, monkeypatch):
+    first = succeed(f"backup {target}")["path"]
+    for line in ("agent add ana", f"vote {fact} +1 --agent ana", "store later", "key create --name ci --scopes read"):
+        succeed(line)
+    succeed(f"backup {target}")
+    votes, keys = succeed(f"votes {fact}"), succeed("key list")
+    shutil.rmtree("old")
+    monkeypatch.setenv("CORTEX_HOME", "new")
+
+    assert 2 == succeed(f"restore {target.rstrip('/')}")["facts"]
+
+    assert (votes["votes"], keys) == (succeed(f"votes {fact}")["votes"], succeed("key list"))
+    for line in (f"vote {fact} -1 --agent ana", f"resolve {fact} false", "ledger verify", "vote-ledger verify"):
+        succeed(line)
+    assert [Path(first).name] == succeed(f"backup {target} --keep 2")["deleted"]
+
+
+def test_a_named_object_carries_work_files(prefix, repository, tmp_path, monkeypatch):
+    repository.write({"a.py": "def charge(): pass\n"}).commit().ask(IndexCode())
+    succeed(f"--db {repository.home.settings.db} backup {prefix}monday")
+    monkeypatch.setenv("CORTEX_HOME", "new")
+
+    assert 1 == succeed(f"restore {prefix}monday")["workspaces"]
+    assert "exists already" in fail(f"backup {prefix}monday")
+
+
+def test_a_clock_that_jumps_changes_neither_the_newest_nor_what_is_kept(folder, monkeypatch):
+    paths = []
+    for year in (2999, 2000, 1970):
+        with monkeypatch.context() as patch:
+            patch.setattr(times, "now", lambda year=year: f"{year}-01-01T00:00:00.000000Z")
+            paths.append(succeed(f"backup {folder} --keep 2")["path"])
+
+    assert paths[1:] == list_paths(folder)
+    assert paths[2] == succeed(f"restore {folder}")["source"]
+
+
+def test_an_empty_replacement_neither_deletes_nor_hides_the_backups_of_a_lost_node(folder, monkeypatch):
+    precious = succeed(f"backup {folder}")["path"]
+    monkeypatch.setenv("CORTEX_HOME", "new")
+    succeed("init")
+
+    succeed(f"backup {folder} --keep 1")
+
+    assert precious in fail(f"restore {folder}")
+    assert 1 == succeed(f"restore {precious}")["facts"]
+
+
+@pytest.mark.parametrize(
+    ("target", "form"), [("prefix", "jsonl"), ("prefix", "markdown"), ("folder", "csv")], indirect=["target"]
+)
+def test_the_newest_export_is_imported(target, form, monkeypatch):
+    export = f"export --format {form} --output {target} {'' if '://' in target else '--encrypt'}"
+    succeed(export)
+    succeed("store later")
+    path = succeed(export)["path"]
+    backup = succeed(f"backup {target} --keep 1")["path"]
+    monkeypatch.setenv("CORTEX_HOME", "new")
+
+    report = succeed(f"import {target}")
+
+    assert (2, 0) == (report["stored"], succeed(f"import {path}")["stored"])
+    assert report["files"][0]["path"].startswith(path)
+    assert "is an export" in fail(f"restore {path}")
+    assert "is not an export" in fail(f"import {backup}")
+    assert [] == [*Path().glob("*/.cortex.db.*")]
+
+
+@pytest.mark.parametrize(("write", "read"), [("backup", "restore"), ("export --output", "import")])
+def test_a_bad_object_or_passphrase_changes_nothing(prefix, seaweed, monkeypatch, write, read):
+    key = succeed(f"{write} {prefix}")["path"].removeprefix(f"s3://{BUCKET}/")
+    good = seaweed.get(key)
+    monkeypatch.setenv("CORTEX_HOME", "new")
+    Path("other").write_text("other")
+
+    assert b"Invoices" not in good
+    assert "wrong passphrase" in fail(f"{read} {prefix} --passphrase-file other")
+    for cause, content in {
+        "cut off": good[:-21],
+        "damaged": good[:300] + bytes([good[300] ^ 1]) + good[301:],
+        "not an encrypted": Path("old/cortex.db").read_bytes(),
+    }.items():
+        seaweed.put(key, content)
+        assert cause in fail(f"{read} {prefix}")
+    assert [] == [*Path("new").iterdir()]
+
+
+def test_wrong_settings_and_places_are_named(prefix, monkeypatch):
+    for name, value, cause in [
+        ("S3_SECRET_KEY", "wrong", "SignatureDoesNotMatch"),
+        ("S3_ACCESS_KEY", "nobody", "InvalidAccessKeyId"),
+        ("S3_ACCESS_KEY", "reader", "AccessDenied"),
+        ("S3_ACCESS_KEY", "", "half of the S3 key"),
+        ("BACKUP_PASSPHRASE", "", "needs a passphrase"),
+    ]:
+        with monkeypatch.context() as patch:
+            patch.setenv(f"CORTEX_{name}", value)
+            assert cause in fail(f"backup {prefix}")
+            assert cause in fail(f"export --output {prefix}")
+    assert "NoSuchBucket" in fail("backup s3://missing/a/")
+    assert "NoSuchKey" in fail(f"restore {prefix}missing")
+    assert "no numbered backup" in fail(f"restore {prefix}")
+    assert "without credentials" in fail(f"backup s3://writer:{SECRET}@{BUCKET}/")
+    assert "mount or create" in fail("backup missing/")
+    assert [] == list_paths(prefix)
+    assert SECRET not in str(succeed("config show"))
+
+
+def test_no_client_is_made_without_an_endpoint_and_a_key(monkeypatch):
+    monkeypatch.setattr("cortex.maintenance.storage.bucket.Minio", lambda *_, **__: pytest.fail("a client was made"))
+
+    assert "no S3 server is set" in fail("backup s3://bucket/")
+    monkeypatch.setenv("CORTEX_S3_ENDPOINT", "http://127.0.0.1")
+    assert "no S3 key is set" in fail("backup s3://bucket/")
+
+
+def test_the_variables_of_aws_are_read(seaweed, monkeypatch):
+    monkeypatch.setenv("AWS_ENDPOINT_URL", seaweed.variables["CORTEX_S3_ENDPOINT"])
+    monkeypatch.setenv("AWS_ACCESS_KEY_ID", "reader")
+    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", SECRET)
+
+    assert [f"s3://{BUCKET}/ready"] == list_paths(f"s3://{BUCKET}")
+
+
+@contextmanager
+def cut_connections_after(budget, port):
+    """Route S3 requests through a relay that drops every connection once `budget` bytes have passed."""
+
+    class Relay(socketserver.BaseRequestHandler):
+        def handle(self):
+            nonlocal budget
+            with suppress(OSError), socket.create_connection(("127.0.0.1", port)) as upstream:
+                other = {self.request: upstream, upstream: self.request}
+                while budget > 0 and (ready := select.select([*other], [], [], 60)[0]):
+                    if not (data := ready[0].recv(1 << 16)):
+                        return
+                    budget -= len(data)
+                    other[ready[0]].sendall(data)
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Relay) as relay, pytest.MonkeyPatch.context() as patch:
+        relay.daemon_threads = True
+        threading.Thread(target=relay.serve_forever, args=(0.02,), daemon=True).start()
+        patch.setenv("CORTEX_S3_ENDPOINT", f"http://127.0.0.1:{relay.server_address[1]}")
+        try:
+            yield
+        finally:
+            relay.shutdown()
+
+
+def test_a_connection_lost_between_parts_loses_nothing(prefix, seaweed, monkeypatch):
+    add_ballast(7)
+    good = succeed(f"backup {prefix}")["path"]
+
+    with cut_connections_after(6 << 20, seaweed.port):
+        assert "cannot be written" in fail(f"backup {prefix} --keep 1")
+    assert "the last attempt failed" in fail("doctor")
+    monkeypatch.setenv("CORTEX_HOME", "new")
+    with cut_connections_after(3 << 20, seaweed.port):
+        assert "cannot be read" in fail(f"restore {prefix}")
+
+    assert ([good], []) == (list_paths(prefix), [*Path("new").iterdir()])
+    assert 1 == succeed(f"restore {prefix}")["facts"]
+
+
+def test_an_object_that_appears_during_the_upload_is_not_replaced(prefix, seaweed):
+    key = f"{prefix}one".removeprefix(f"s3://{BUCKET}/")
+
+    with pytest.raises(Conflict):
+        maintenance.back_up_all(settings.load(), f"{prefix}one", PASSPHRASE, lambda *_: seaweed.put(key, b"theirs"))
+
+    assert b"theirs" == seaweed.get(key)
+
+
+def test_a_folder_that_is_full_or_returns_other_bytes_keeps_its_backups(folder, monkeypatch):
+    monkeypatch.setenv("CORTEX_BACKUP_KEEP", "1")
+    good = succeed(f"backup {folder}")["path"]
+
+    def run_out_of_space(*_):
+        raise OSError(errno.ENOSPC, "No space left")
+
+    with pytest.raises(Unavailable, match="No space left"):
+        maintenance.back_up_all(settings.load(), folder, PASSPHRASE, run_out_of_space)
+    assert [Path(good).name] == [path.name for path in Path(folder).iterdir()]
+    monkeypatch.setattr(FolderStorage, "read", lambda *_: [b"other"])
+    assert "differs from what was written" in fail(f"backup {folder}")
+    assert good in list_paths(folder)
+
+
+def test_the_bare_mount_point_of_an_earlier_backup_is_refused(folder, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(os.path, "ismount", lambda path: Path(path).name == "disk")
+        Path(succeed(f"backup {folder}")["path"]).unlink()
+
+    assert "is not mounted" in fail(f"backup {folder}")
+    assert [] == list_paths(folder)
+
+
+def test_a_killed_backup_leaves_no_plain_text_and_is_reported_and_cleaned_up(folder):
+    program = (
+        "import os; from cortex import maintenance, settings;"
+        "maintenance.back_up_all(settings.load(), 'disk/', 'x', lambda *_: os.kill(os.getpid(), 9))"
+    )
+
+    assert -signal.SIGKILL == subprocess.run([sys.executable, "-c", program], check=False).returncode
+
+    (unfinished,) = Path(folder).iterdir()
+    assert b"Invoices" not in unfinished.read_bytes()
+    assert ([], "it was interrupted") == (list_paths(folder), succeed("status")["backup"]["error"])
+    succeed(f"backup {folder}")
+    assert (False, None) == (unfinished.exists(), succeed("status")["backup"]["error"])
+
+
+def test_two_backups_at_once_take_turns(folder, monkeypatch):
+    monkeypatch.setattr(file_lock, "LOCK_SECONDS", 120)
+
+    with ThreadPoolExecutor() as pool:
+        backups = [*pool.map(lambda _: maintenance.back_up_all(settings.load(), folder, PASSPHRASE, silent), "ab")]
+
+    assert ["000001", "000002"] == sorted(Path(backup.path).name.split("-")[1] for backup in backups)
+
+
+def test_a_node_backs_up_on_schedule_and_reports_failures(tmp_path):
+    variables = {"TARGET": str(tmp_path / "disk"), "EVERY_SECONDS": "1", "PASSPHRASE": PASSPHRASE}
+    with (
+        nodes.running(tmp_path, **{f"CORTEX_BACKUP_{name}": value for name, value in variables.items()}) as node,
+        urllib3.PoolManager(headers={"authorization": f"Bearer {node.key}"}) as http,
+    ):
+
+        def wait_for_metric(line):
+            deadline = time.monotonic() + 120
+            while f"\n{line}" not in http.request("GET", f"{node.url}/metrics").data.decode():
+                assert time.monotonic() < deadline, line
+                time.sleep(0.2)
+
+        wait_for_metric("cortex_backup_failed 1")
+        Path("disk").mkdir()
+        wait_for_metric("cortex_last_backup_timestamp_seconds ")
+        wait_for_metric("cortex_backup_failed 0")
+
+    assert list_paths("disk/")
+
+
+def test_callers_of_a_node_choose_no_place_and_store_their_exports_themselves(prefix, folder, shared_node, monkeypatch):
+    with urllib3.PoolManager(headers={"authorization": f"Bearer {shared_node.key}"}) as http:
+        for route, field in (("backup", "target"), ("export", "output")):
+            for place in (prefix, str(Path(folder, "copy").absolute())):
+                http.request("POST", f"{shared_node.url}/v1/{route}", json={field: place})
+    assert [] == list_paths(prefix) == list_paths(folder)
+    monkeypatch.setenv("CORTEX_URL", shared_node.url)
+    monkeypatch.setenv("CORTEX_KEY", shared_node.key)
+    monkeypatch.setenv("CORTEX_PROJECT", "storage-elsewhere")
+    succeed("store on-the-node")
+
+    assert "works on a file" in fail(f"backup {prefix}")
+    assert 1 == succeed(f"export --output {prefix}")["facts"]
+    assert 1 == succeed(f"import {prefix}")["duplicates"]
+
+
+def test_the_script_of_the_manual_opens_a_backup_without_cortex(folder):
+    manual = (Path(__file__).parents[2] / "docs" / "backups.md").read_text()
+    (script,) = re.findall(r"```python\n(.*?)```", manual, re.DOTALL)
+
+    subprocess.run([sys.executable, "-c", script, succeed(f"backup {folder}")["path"]], check=True)
+
+    assert b"Invoices" in Path("opened/database").read_bytes()
+
+
+@pytest.mark.soak
+def test_ten_times_the_size_takes_no_more_memory(prefix, monkeypatch):
+    monkeypatch.setenv("CORTEX_EDGE_MODE", "on")
+    # Through a small parent: a child's peak starts at the size of the process that started it.
+    measure = (
+        "import resource as r, subprocess as s, sys; s.check_output(sys.argv[1:]); print(r.getrusage(-1).ru_maxrss)"
+    )
+    peaks = {}
+    for size in (30, 300):
+        add_ballast(size)
+        for command in ("backup", "restore"):
+            argv = [sys.executable, "-c", measure, sys.executable, "-m", "cortex", command, prefix]
+            peaks[command, size] = int(subprocess.check_output(argv)) >> 10
+    print(peaks)
+
+    assert all(peaks[command, 300] < min(128, peaks[command, 30] + 16) for command in ("backup", "restore"))
