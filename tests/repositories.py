@@ -28,7 +28,13 @@ class CodeHome:
 
     def __init__(self, folder: Path, **options: object) -> None:
         folder.mkdir(parents=True, exist_ok=True)
-        chosen = {"code_worker": "off", "code_idle_seconds": 120, "agent": "tester", **options}
+        chosen = {
+            "code_worker": "off",
+            "code_idle_seconds": 120,
+            "code_deadline_ms": 120_000,
+            "agent": "tester",
+            **options,
+        }
         variables = {f"CORTEX_{name.upper()}": str(value) for name, value in chosen.items()}
         self.environ = {**os.environ, "HOME": str(folder), "USERPROFILE": str(folder), **variables}
         self.settings = settings.load(environ=self.environ, cwd=folder)

@@ -38,6 +38,7 @@ def hook(shop: Repository, monkeypatch: pytest.MonkeyPatch) -> Iterator[Hook]:
     """Answers an event in this process, with a deadline that a busy machine cannot miss."""
     monkeypatch.setenv("CORTEX_HOME", str(shop.home.settings.home))
     monkeypatch.setenv("CORTEX_CODE_WORKER", "on")
+    monkeypatch.setenv("CORTEX_CODE_DEADLINE_MS", "120000")
     monkeypatch.setattr(command, "CODE_SECONDS", 120)
 
     def answer(host: str, event: str, **fields: Any) -> str:
@@ -69,10 +70,22 @@ def test_a_map_that_was_not_ready_comes_with_the_next_prompt(
         late.setattr(
             code_questions.CodeClient, "run", lambda _self, _job, _caller, progress, **_: progress(0, 9_000, "files")
         )
+        late.setenv("CORTEX_CODE_WORKER", "off")
         late.setattr(background, "start_command", run_command)
         assert "" == hook("codex", "SessionStart")
 
         assert "charge" in hook("codex", "UserPromptSubmit", prompt="Go on")
+
+
+def test_no_process_waits_for_the_map_while_the_worker_indexes(hook: Hook, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(background, "start_command", lambda *_, **__: pytest.fail("a command was started"))
+    with monkeypatch.context() as late:
+        late.setattr(
+            code_questions.CodeClient, "run", lambda _self, _job, _caller, progress, **_: progress(0, 9_000, "files")
+        )
+        assert "" == hook("codex", "SessionStart")
+
+    assert "charge" in hook("codex", "UserPromptSubmit", prompt="Go on")
 
 
 @pytest.mark.parametrize(

@@ -40,6 +40,11 @@ class CodeClient:
         self._runner: JobRunner | None = None
         self._resources = ExitStack()
 
+    @property
+    def uses_worker(self) -> bool:
+        """False while jobs run in this process, and so end with it."""
+        return self._launcher is not None and time.monotonic() >= self._fallback_until
+
     def keep_worker_alive(self) -> None:
         """Until `close`, the worker does not end for idleness, and is restarted if it is killed."""
         if self._launcher is not None:
@@ -80,7 +85,7 @@ class CodeClient:
         self._resources.close()
 
     def _connect(self, check: launch.WaitCheck) -> Connection | None:
-        if self._launcher is None or time.monotonic() < self._fallback_until:
+        if self._launcher is None or not self.uses_worker:
             return None
         try:
             return self._launcher.connect(check)

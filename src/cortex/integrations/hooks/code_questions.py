@@ -24,6 +24,10 @@ R = TypeVar("R", bound=Struct)
 AWAITED_FILES_MAX = 150
 
 
+class _IndexingTakesLong(TimeoutError):
+    """The job is running, and has too many files left to be waited for."""
+
+
 class HookQuestions:
     """Asks about the tree of a folder, as the host's agent: that is the author of what a question finds changed."""
 
@@ -38,11 +42,16 @@ class HookQuestions:
         )
 
     def draw_map(self, late_map: Path) -> str | None:
-        """The map, empty where there is none. None if it takes too long: a command then writes it to `late_map`."""
+        """The map, empty where there is none. None if it takes too long.
+
+        A command then writes it to `late_map`. That is not done while the worker builds a large index, which is when
+        memory is shortest: a later hook asks again.
+        """
         try:
-            answer = self._ask(DrawCodeMap(), detached=not self._caller.may_register)
-        except TimeoutError:
-            if self._caller.may_register:  # the command would adopt any folder
+            answer = self._ask(DrawCodeMap(), detached=True)
+        except TimeoutError as error:
+            is_worker_indexing = isinstance(error, _IndexingTakesLong) and self._client.uses_worker
+            if self._caller.may_register and not is_worker_indexing:  # the command would adopt any folder
                 options = f"--db={self._settings.db}", f"--project={self._caller.project}", "--json"
                 with late_map.open("wb") as file:
                     background.start_command(self._folder, "code", "map", *options, output=file.fileno())
@@ -88,7 +97,7 @@ class HookQuestions:
 
         def leave_if_long(done: int, total: int, _label: str) -> None:
             if total - done > AWAITED_FILES_MAX:
-                outcomes.put(TimeoutError())
+                outcomes.put(_IndexingTakesLong())
 
         def run() -> None:
             try:
