@@ -17,6 +17,7 @@ from tests.repositories import Repository
 from cortex.code.index import garbage, indexer
 from cortex.code.index.parsers import ParserPool
 from cortex.code.storage import hold_lock
+from cortex.code.units import UnitId
 from cortex.code.workspaces import background, open_trees
 from cortex.code.workspaces.jobs import IndexCode, ShowIndexStatus, VerifyWorkspace
 
@@ -185,3 +186,19 @@ def test_only_a_few_trees_stay_open(
     siblings = observer.ask(lambda view: {tree.name for tree in workspace.siblings(view.tree)})
     assert ({"a", "b", "c"}, 2) == (siblings, len(workspace.trees.by_key))
     assert repository.root in workspace.trees.by_key
+
+
+def test_after_an_edit_background_work_finds_the_recent_callers_again(
+    repository: Repository, observer: Observer
+) -> None:
+    one = UnitId("a.py", 1)
+    repository.write({"a.py": define("one"), "gone.py": define("gone")})
+    observer.ask(lambda view: [view.resolver.callers(unit) for unit in (one, UnitId("gone.py", 1))])
+    repository.write({"b.py": "import a\na.one()", "gone.py": None})
+    assert observer.ask(lambda view: view.resolver.callers(one, deadline=0)).partial
+
+    while observer.workspace.work():
+        pass
+
+    ready = observer.ask(lambda view: view.resolver.callers(one, deadline=0))
+    assert (False, ["b.py"]) == (ready.partial, [edge.source.path for edge in ready.edges])

@@ -72,7 +72,8 @@ def _load_ranking(inquiry: Inquiry, files: Sequence[str]) -> list[_Landmark]:
     if stored := rankings.read_ranking(view.db, revision):
         with suppress(msgspec.DecodeError):  # a damaged row is replaced below
             return msgspec.msgpack.decode(stored, type=list[_Landmark])
-    landmarks = _rank_definitions(inquiry, files)
+    with view.db:  # thousands of look-ups, each of which would otherwise lock the file
+        landmarks = _rank_definitions(inquiry, files)
     if not inquiry.partial and not view.tree.unindexed:
         rankings.store_ranking(view.db, revision, msgspec.msgpack.encode(landmarks))
     return landmarks

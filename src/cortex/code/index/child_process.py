@@ -9,16 +9,17 @@ from cortex.code.index.frames import read_frame, write_frame
 from cortex.errors import Unavailable
 
 
-def start_child(module: str) -> subprocess.Popen[bytes]:
+def start_child(module: str, *arguments: str) -> subprocess.Popen[bytes]:
     """Run a module of Cortex with pipes to and from it."""
     try:
         # -P and the working folder keep modules of the user's repository off the import path.
         return subprocess.Popen(  # noqa: S603
-            [sys.executable, "-P", "-m", module],
+            [sys.executable, "-P", "-m", module, *arguments],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,
             cwd=Path(__file__).parents[3],
+            start_new_session=True,  # Ctrl-C must not look like a crash
         )
     except OSError as error:
         raise Unavailable(f"the process {module} could not be started ({error.strerror})", "try again") from None

@@ -8,12 +8,15 @@ import heapq
 from collections.abc import Container, Iterable
 from typing import TYPE_CHECKING
 
+import msgspec
+
 if TYPE_CHECKING:  # the parser processes import this module, and they do not need SQLite
     from cortex.db.connect import Tx
 
 DEFINED, MENTIONED = "d", "m"
 
 _NAME_CHARACTERS_MAX = 1_000
+_BLOB_IDS = msgspec.json.Decoder(list[int])
 
 
 def encode_names(role: str, names: Iterable[str]) -> str:
@@ -28,7 +31,11 @@ def merge_segments(tx: "Tx") -> None:
 
 def find_blobs(db: "Tx", role: str, name: str) -> list[int]:
     """The blobs of all trees in which a name has this role."""
-    return [row for (row,) in db.execute("SELECT rowid FROM name WHERE name MATCH ?", (encode_names(role, [name]),))]
+    # One row for all blobs: a common name has thousands, and fetching each costs more than finding it.
+    listed = db.execute(
+        "SELECT json_group_array(rowid) FROM name WHERE name MATCH ?", (encode_names(role, [name]),)
+    ).get
+    return _BLOB_IDS.decode(listed)
 
 
 def list_defined(db: "Tx", blobs: Container[int]) -> list[str]:
@@ -51,7 +58,7 @@ def rank_mentioned(db: "Tx", blobs: Container[int], limit: int) -> list[tuple[st
         name = _decode(token)
         if len(best) == limit and (not best or (bound, name) < best[0]):
             break
-        count = sum(blob in blobs for blob in find_blobs(db, MENTIONED, name))
+        count = len([blob for blob in find_blobs(db, MENTIONED, name) if blob in blobs])
         if count and any(blob in blobs for blob in find_blobs(db, DEFINED, name)):
             (heapq.heappushpop if len(best) == limit else heapq.heappush)(best, (count, name))
     return [(name, count) for count, name in sorted(best, key=lambda item: (-item[0], item[1]))]

@@ -2,18 +2,16 @@
 
 import atexit
 import signal
-import subprocess
-import sys
 import threading
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
-from pathlib import Path
 
 import msgspec
 
 from cortex.code.index.blob_data import DerivedBlob, skip_blob
-from cortex.code.index.frames import READY, read_frame, write_frame
+from cortex.code.index.child_process import ask_child, start_child
+from cortex.code.index.frames import READY, read_frame
 from cortex.errors import Unavailable
 from cortex.system.machine import cores
 from cortex.system.process_memory import resident_mb
@@ -36,31 +34,17 @@ class _Parser:
     """One parser process."""
 
     def __init__(self, seconds_max: float, bytes_max: int) -> None:
-        try:
-            # -P and the working folder keep modules of the indexed repository off the import path.
-            self.process = subprocess.Popen(  # noqa: S603
-                [sys.executable, "-P", "-m", _MAIN_MODULE, str(seconds_max), str(bytes_max)],
-                stdin=subprocess.PIPE,
-                stdout=subprocess.PIPE,
-                stderr=subprocess.DEVNULL,
-                cwd=Path(__file__).parents[3],
-                start_new_session=True,  # Ctrl-C must not look like a crash
-            )
-        except OSError as error:
-            raise Unavailable(f"a parser process could not be started ({error.strerror})", "try again") from None
+        self.process = start_child(_MAIN_MODULE, str(seconds_max), str(bytes_max))
         self._is_ready = False
 
     def exchange(self, request: bytes) -> bytes:
         """The answer to a request; empty if the process ended over it."""
-        assert self.process.stdin is not None
         assert self.process.stdout is not None
         if not self._is_ready and read_frame(self.process.stdout) != READY:
             self.close()
             raise Unavailable("a parser process ended at its start", f"`python -m {_MAIN_MODULE}` shows why")
         self._is_ready = True
-        with suppress(OSError):
-            write_frame(self.process.stdin, request)
-        return read_frame(self.process.stdout)
+        return ask_child(self.process, request)
 
     def close(self) -> int:
         """End the process and return its exit status."""

@@ -194,7 +194,7 @@ class IndexedTree:
         return rules_for(path, self.read(path) if path in self._script_languages and path in self.sources else b"")
 
     def _list_paths(self, blobs: Iterable[int]) -> list[str]:
-        return sorted(path for blob in blobs for path in self.paths_by_blob.get(blob, ()))
+        return sorted([path for blob in blobs for path in self.paths_by_blob.get(blob, ())])
 
     def _link_indexed(self) -> dict[BlobKey, str]:
         """Link the changed paths to the rows of their blobs. Returns the blobs that have no row yet."""

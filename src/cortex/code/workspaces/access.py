@@ -16,14 +16,11 @@ from cortex.code.workspaces import registry
 from cortex.code.workspaces.locating import TreeLocation, is_too_wide, locate_folder, may_hold_source
 from cortex.code.workspaces.model import WorkspaceRecord
 from cortex.code.workspaces.work_file import translate_errors
-from cortex.code.workspaces.workspace import ChangeListener, Workspace
+from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Invalid, NotFound
 from cortex.settings import project_detection
 
 T = TypeVar("T")
-
-# Every workspace is opened with these.
-LISTENERS: tuple[ChangeListener, ...] = ()
 
 _CREATE_HINT = "register one with `cortex workspace create NAME FOLDER`"
 
@@ -85,7 +82,7 @@ def use_workspace(ctx: JobContext, record: WorkspaceRecord) -> Iterator[Workspac
     """A workspace, for this job alone. The key of its resident is its folder."""
 
     def open_resident() -> Workspace:
-        return Workspace(record, ctx.settings, watch=ctx.in_worker, listeners=LISTENERS)
+        return Workspace(record, ctx.settings, watch=ctx.in_worker)
 
     key = ctx.settings.folder / record.id
     with translate_errors(key), ctx.use(key, open_resident) as resident:

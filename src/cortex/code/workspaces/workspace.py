@@ -231,7 +231,7 @@ class Workspace(Resident):
         if time.monotonic() > self._embedding_until:
             self.trim()
             PARSERS.close()
-            process_memory.trim()
+        process_memory.trim()  # also what searches have left since
         self._embedding_until = time.monotonic() + _EMBEDDING_SECONDS
 
     def trim(self) -> None:

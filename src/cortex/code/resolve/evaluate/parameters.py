@@ -128,8 +128,6 @@ def _infer_from_callee(solver: Solver, function: v.FunctionValue, position: int)
     found = [_read_parameter_type(solver, one, position) for one in _find_declared_types(solver, path, definition)]
     for index in solver.form(path).consumers(definition):
         call = solver.form(path).expression(index)
-        if isinstance(call, ex.DeclaredExpr):
-            found += [_read_parameter_type(solver, one, position) for one in solver.evaluate(path, call.declared)]
         if not isinstance(call, ex.CallExpr) or call.kind != "call" or definition not in list_arguments(call):
             continue
         for callee in find_targets(solver, path, index):
