@@ -55,6 +55,11 @@ class JobCaller(Struct, frozen=True, kw_only=True):
     # Patterns of the projects that it may see; None for all.
     projects: tuple[str, ...] | None = None
 
+    @property
+    def may_read_secrets(self) -> bool:
+        """Over the network, only a caller who could register any folder may read secrets files."""
+        return self.folder is not None or self.may_register
+
     def reaches(self, project: str) -> bool:
         """Whether it may see the workspaces of a project."""
         return self.projects is None or any(match_wildcards(pattern, project) for pattern in self.projects)

@@ -36,7 +36,6 @@ def describe_edit(inquiry: Inquiry, question: DescribeEdit) -> EditNotes:
     old_blobs = _find_old_blobs(inquiry, question.paths)
     if not question.paths:
         old_blobs = {path: blob for path, blob in old_blobs.items() if not _was_described(inquiry.view.tree, path)}
-    _described.setdefault(inquiry.view.tree, {}).update({path: inquiry.view.files.get(path) for path in old_blobs})
     changes = [
         change
         for path in inquiry.until_deadline(old_blobs)
@@ -51,6 +50,8 @@ def describe_edit(inquiry: Inquiry, question: DescribeEdit) -> EditNotes:
             users += list_direct_users(inquiry, change.id)
     inquiry.edges.update(step.certainty for step in users)
     lines = [_describe_users(inquiry, changes, users), _describe_collisions(inquiry, changes, users)]
+    # Last, because the question is asked again if a file changes under it.
+    _described.setdefault(inquiry.view.tree, {}).update({path: inquiry.view.files.get(path) for path in old_blobs})
     return inquiry.answer(EditNotes, lines=[escape_closing_tags(line) for line in lines if line])
 
 

@@ -9,13 +9,15 @@ from msgspec.structs import replace
 
 from cortex.code.answers import calls, dependencies, edit_notes, graph, impact, listing, overview, unused
 from cortex.code.answers.inquiry import Inquiry
-from cortex.code.answers.questions import CodeQuestion, DescribeEdit
+from cortex.code.answers.questions import CodeQuestion, DescribeEdit, ShowCode
 from cortex.code.answers.results import CodeAnswer
 from cortex.code.locks.edit_warnings import describe_locks
 from cortex.code.sessions.following import follow_target
+from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.vfs.authors import record_author
 from cortex.code.worker.context import JobContext
 from cortex.code.workspaces.access import OpenedTree, ask_tree
+from cortex.errors import Forbidden
 
 
 def make_handler(answer: Callable[[Inquiry, Any], CodeAnswer]) -> Callable[[JobContext, Any], CodeAnswer]:
@@ -39,6 +41,19 @@ def make_handler(answer: Callable[[Inquiry, Any], CodeAnswer]) -> Callable[[JobC
     return handle
 
 
+def show_code(ctx: JobContext, job: ShowCode) -> CodeAnswer:
+    """The only question that quotes files which are not indexed, and so the only one that could quote secrets."""
+
+    def answer(inquiry: Inquiry, question: ShowCode) -> CodeAnswer:
+        shown = listing.show_code(inquiry, question)
+        for path in sorted({unit.path for unit in shown.units}):
+            if not ctx.caller.may_read_secrets and is_secret_file(path, inquiry.view.read(path)):
+                raise Forbidden(f"{path} is a secrets file", "over the network, only an admin of all projects reads it")
+        return shown
+
+    return make_handler(answer)(ctx, job)
+
+
 def describe_edit(ctx: JobContext, job: DescribeEdit) -> CodeAnswer:
     """What a hook asks after an edit. The author is recorded first, since indexing may take long."""
     record_author(ctx, job, job.paths)
@@ -51,7 +66,7 @@ def describe_edit(ctx: JobContext, job: DescribeEdit) -> CodeAnswer:
 
 
 HANDLERS = (
-    make_handler(listing.show_code),
+    show_code,
     make_handler(listing.outline_code),
     make_handler(listing.list_units),
     make_handler(calls.find_callers),

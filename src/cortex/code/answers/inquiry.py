@@ -21,7 +21,7 @@ A = TypeVar("A", bound=CodeAnswer)
 T = TypeVar("T")
 
 UNPARSED_FILES_MAX = 20
-# Broken files beyond this number are judged by what the index has of them, without being read.
+# Files with syntax errors beyond this number are judged by what the index has of them, without being read.
 _SEARCHED_FILES_MAX = 50
 _CACHED_FILES_MAX = 8
 _CACHED_UNITS_MAX = 5_000
@@ -54,6 +54,8 @@ class Inquiry:
         tree, unparsed = self.view.info, [UnparsedFile(*file) for file in sorted(self.unparsed.items())]
         if len(unparsed) > UNPARSED_FILES_MAX:
             self.notes.append(f"In all, {len(unparsed):,} files that matter here are not fully parsed.")
+        if tree.root and not self.view.has_folder(self.folder):
+            self.notes.append(f"The tree has no file in the current folder, {self.folder}. Ignored files are left out.")
         return kind(
             tree=tree,
             edges=EdgeCounts(**self.edges),
@@ -156,11 +158,13 @@ class Inquiry:
 
     def check_words(self, words: Collection[str]) -> None:
         """Record the files with code that are not fully parsed and may contain one of the words."""
-        broken = sorted(filter(self.has_edges, self.list_broken()), key=lambda path: (path in self.view.sources, path))
+        broken = sorted(filter(self.has_edges, self.list_broken()))
+        indexed = [path for path in broken if path in self.view.sources]
+        searched = [path for path in broken if path not in self.view.sources] + indexed[:_SEARCHED_FILES_MAX]
         patterns = [word.encode(errors="replace") for word in words if word]
-        contents = ((path, self.view.read_file(path)) for path in broken[:_SEARCHED_FILES_MAX])
+        contents = ((path, self.view.read_file(path)) for path in self.until_deadline(searched))
         self.check_files(path for path, data in contents if data is None or any(word in data for word in patterns))
-        if len(broken) > _SEARCHED_FILES_MAX:
+        if len(indexed) > _SEARCHED_FILES_MAX:
             self.check_files(path for word in words for path in self.view.files_mentioning(word))
 
     def check_users(self, units: Collection[UnitId]) -> None:

@@ -5,9 +5,10 @@ import msgspec
 from cortex.code.compression import compress
 from cortex.code.index import names
 from cortex.code.index.blob_data import BlobSummary, DerivedBlob, skip_blob
-from cortex.code.languages.registry import lower_file
+from cortex.code.languages.registry import WITH_EDGES, lower_file
 from cortex.code.search.documents import make_documents
 from cortex.code.trees.blobs import LFS_HEADER
+from cortex.code.versions.secret_files import is_secret_file
 from cortex.syntax.decoding import is_binary, normalize_source
 
 _MINIFIED_LANGUAGES = {"javascript", "css", "html", "json"}
@@ -20,6 +21,8 @@ def derive_blob(content: bytes, language: str) -> DerivedBlob:
     size, lines = len(content), len(content.splitlines())
     if content.startswith(LFS_HEADER):
         return skip_blob(language, size, "lfs_pointer", "run `git lfs pull`")
+    if language not in WITH_EDGES and is_secret_file("", content):
+        return DerivedBlob(BlobSummary(None, size))
     if is_binary(content):
         return skip_blob(language, size, "binary")
     if language in _MINIFIED_LANGUAGES and size > max(_MINIFIED_BYTES_MIN, lines * _MINIFIED_LINE_BYTES):

@@ -26,6 +26,7 @@ _DERIVING_FILES = (
     *_TEXT_FILES,
     "code/answers/overview.py",
     "code/units.py",
+    "code/versions/secret_files.py",
     "code/form/*.py",
     "code/languages/**/*.py",
     "syntax/*.py",

@@ -1,7 +1,6 @@
 """A worktree or plain folder. The files on disk are the truth, and a refresh learns exactly how they changed."""
 
 import os
-import shutil
 import sys
 from array import array
 from collections.abc import Callable, Iterator, Sequence
@@ -10,7 +9,8 @@ from pathlib import Path
 
 from cortex.code.trees import blobs, paths
 from cortex.code.trees.git import Git, GitHead
-from cortex.code.trees.git_layout import MAIN_TREE_ID, find_git_folders
+from cortex.code.trees.git_layout import MAIN_TREE_ID, find_git_folders, name_worktree
+from cortex.code.trees.git_program import find_git
 from cortex.code.trees.model import FileEntry, SeenChange, SkippedPath
 from cortex.code.trees.tree import ReadBlob, Tree
 from cortex.code.trees.walker import FolderWalker
@@ -37,7 +37,7 @@ class DiskTree(Tree):
     def __init__(self, walker: FolderWalker, algorithm: str, read_blob: ReadBlob) -> None:
         self.root = walker.root
         self.git_folders = folders = find_git_folders(self.root)
-        name = paths.printable(self.root.name)
+        name = name_worktree(self.root, folders)
         super().__init__(
             folders.tree_id if folders else MAIN_TREE_ID, name, "worktree" if folders else "folder", read_blob
         )
@@ -130,7 +130,7 @@ class DiskTree(Tree):
     def _poll(self) -> set[str]:
         changed = self.walker.poll()
         changed |= {path for path, stamp in self._hard_links.items() if blobs.stamp_file(self.root / path) != stamp}
-        if self.walker.git_failure and shutil.which("git"):  # try git again
+        if self.walker.git_failure and find_git():  # try git again
             changed.add("")
         # Renaming a folder above the root causes no event.
         before, self._root_identity = self._root_identity, None

@@ -2,7 +2,6 @@
 
 import os
 import re
-import shutil
 import subprocess
 import sys
 from collections.abc import Iterable, Sequence
@@ -13,13 +12,12 @@ from typing import NamedTuple
 from cortex.code.trees import paths
 from cortex.code.trees.blobs import CONTENT_BYTES_MAX
 from cortex.code.trees.git_layout import GitFolders, find_git_folders, read_text, real_path
+from cortex.code.trees.git_program import find_git, read_neutral_environment
 from cortex.code.trees.model import SUBMODULE, FileEntry
 from cortex.errors import TooLarge, Unavailable
 
 GIT_SECONDS_MAX = 120
 
-# Any other GIT_* variable, such as GIT_DIR inside a git hook, could point git at another repository.
-_INHERITED_VARIABLES = {"GIT_CONFIG_GLOBAL", "GIT_CONFIG_SYSTEM", "GIT_CONFIG_NOSYSTEM", "GIT_EXEC_PATH"}
 _VARIABLES = {"GIT_OPTIONAL_LOCKS": "0", "GIT_NO_LAZY_FETCH": "1", "GIT_ALLOW_PROTOCOL": "", "LC_ALL": "C"}
 _OPTIONS = {
     "core.fsmonitor": "",
@@ -122,7 +120,7 @@ class Git:
         """The submodule at `path`, if it is checked out."""
         root = self.root / path
         folders = find_git_folders(root) if real_path(root) == root != self.root else None
-        return Git(root, folders) if folders else None
+        return Git(root, folders) if folders and folders.private != root else None
 
     def list_tracked(self) -> TrackedPaths:
         """The content of git's index, without the blob ids: the files on disk decide those."""
@@ -209,18 +207,13 @@ class Git:
         return None
 
     def _command(self, *arguments: str) -> list[str]:
-        program = shutil.which("git")
+        program = find_git()
         if program is None:
             raise Unavailable("git is not installed", "install git to work with commits and branches")
         return [program, "-C", str(self.root), *config_arguments(_OPTIONS), *arguments]
 
     def _environment(self) -> dict[str, str]:
-        variables = {
-            name: value
-            for name, value in os.environ.items()
-            if not name.startswith("GIT_") or name in _INHERITED_VARIABLES
-        }
-        return variables | _VARIABLES | {"GIT_CEILING_DIRECTORIES": str(self.root.parent)}
+        return read_neutral_environment() | _VARIABLES | {"GIT_CEILING_DIRECTORIES": str(self.root.parent)}
 
 
 def config_arguments(options: dict[str, str]) -> list[str]:

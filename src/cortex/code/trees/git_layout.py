@@ -67,6 +67,12 @@ def is_linked_worktree(root: Path) -> bool:
     return Path(read_text(root / ".git")).parent.name == "worktrees"
 
 
+def name_worktree(root: Path, folders: GitFolders | None) -> str:
+    """The folder's name. Codex names all its worktrees like the main one, so those get their parent's name too."""
+    is_namesake = folders and folders.tree_id != MAIN_TREE_ID and root.name == folders.common.parent.name
+    return paths.printable(f"{root.parent.name}/{root.name}" if is_namesake else root.name)
+
+
 def is_bare(common: Path) -> bool:
     """Whether a repository has no main worktree."""
     return _read_option(common, "bare").lower() == "true"

@@ -22,6 +22,8 @@ _TOOL_FOLDERS = {"node_modules", "__pycache__", ".hg", ".svn", ".jj"}
 _TOOL_MARKERS = {"pyvenv.cfg", "CACHEDIR.TAG", "conda-meta"}
 # A change to one of these can change what belongs to the tree in the whole folder.
 _RULE_NAMES = {".git", ".gitignore", *_TOOL_MARKERS}
+# IO_REPARSE_TAG_MOUNT_POINT. Windows reports a junction as a folder, although it may lead anywhere.
+_JUNCTION_TAG = 0xA0000003
 
 
 class FolderWalker:
@@ -76,10 +78,10 @@ class FolderWalker:
         while level:
             below: list[str] = []
             for path, status in self._select(level):
-                if stat.S_ISDIR(status.st_mode):
-                    below += self._enter(path, status)
-                else:
+                if not stat.S_ISDIR(status.st_mode):
                     yield path, status
+                elif getattr(status, "st_reparse_tag", 0) != _JUNCTION_TAG:
+                    below += self._enter(path, status)
             level = below
 
     def skip_unreadable(self, path: str, error: OSError) -> None:

@@ -10,6 +10,7 @@ from contextlib import ExitStack, suppress
 from multiprocessing.connection import Connection
 from pathlib import Path
 
+from cortex.code.trees.git_program import list_program_folders, read_neutral_environment
 from cortex.code.worker import endpoint, messages
 from cortex.code.worker.files import PACKAGE, WorkerFiles, identify_build
 from cortex.code.worker.messages import Greeting, StopOrder
@@ -25,9 +26,6 @@ COMMAND = (sys.executable, "-P", "-m", "cortex.code.worker")
 
 # Called during every wait; ends it by raising.
 WaitCheck = Callable[[], None]
-
-# These name git's own files. Its other variables are about one repository, as in a git hook.
-_GIT_VARIABLES = ("GIT_CONFIG_GLOBAL", "GIT_CONFIG_SYSTEM", "GIT_CONFIG_NOSYSTEM", "GIT_EXEC_PATH")
 
 
 class WorkerLauncher:
@@ -151,12 +149,8 @@ def spawn_detached(
 
 def _make_environment() -> dict[str, str]:
     """The environment without what belongs to this caller or its repository: the worker serves others too."""
-    environ = {
-        name: value
-        for name, value in os.environ.items()
-        if name in _GIT_VARIABLES or not name.startswith(("GIT_", "CORTEX_"))
-    }
-    environ["PATH"] = os.pathsep.join(folder for folder in os.get_exec_path() if Path(folder).is_absolute())
+    environ = {name: value for name, value in read_neutral_environment().items() if not name.startswith("CORTEX_")}
+    environ["PATH"] = os.pathsep.join(list_program_folders())
     # Of the module path only installed packages stay, and Cortex itself: a project's sources are often on it.
     folders = [Path(folder).resolve() for folder in sys.path if folder]
     installed = [folder for folder in folders if folder == PACKAGE.parent or folder.name == "site-packages"]

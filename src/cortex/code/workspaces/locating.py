@@ -59,7 +59,7 @@ def locate_folder(folder: Path, records: Sequence[WorkspaceRecord]) -> TreeLocat
     adopted = {record.root for record in records}
     upwards = (folder, *folder.parents)
     for root in upwards:
-        if str(root) in created or (find_git_folders(root) and (str(root) in adopted or not is_too_wide(root))):
+        if str(root) in created or (_is_repository(root) and (str(root) in adopted or not is_too_wide(root))):
             return locate_root(root)
     for root in takewhile(lambda above: not is_too_wide(above), upwards):
         if str(root) in adopted or _list_manifest_types(root):
@@ -87,6 +87,14 @@ def detect_type(root: Path) -> WorkspaceType:
     """The type that the manifests in a root agree on."""
     types = _list_manifest_types(root)
     return types.pop() if len(types) == 1 else "mixed"
+
+
+def _is_repository(root: Path) -> bool:
+    """A bare repository inside a checkout does not count: it may be committed files, with any git configuration."""
+    folders = find_git_folders(root)
+    if folders is None or folders.private != root:
+        return folders is not None
+    return not any(find_git_folders(above) and not is_too_wide(above) for above in root.parents)
 
 
 def _list_manifest_types(folder: Path) -> set[WorkspaceType]:

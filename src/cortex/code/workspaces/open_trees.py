@@ -48,7 +48,8 @@ class OpenTrees:
         for root in dict.fromkeys([self.root, *git_layout.list_linked_roots(common), *seen_roots]):
             folders = find_git_folders(root)
             if folders and folders.common == common and _is_worktree(root, folders):
-                worktrees.append(Worktree(folders.tree_id, root.name, str(root), git_layout.read_branch(folders)))
+                name = git_layout.name_worktree(root, folders)
+                worktrees.append(Worktree(folders.tree_id, name, str(root), git_layout.read_branch(folders)))
         return worktrees
 
     def read_git_activity(self, worktree: Worktree) -> float:
@@ -71,7 +72,7 @@ class OpenTrees:
         return self.keep_open(root, tree)
 
     def open_named(self, name: str, worktrees: list[Worktree], start: Path) -> Tree:
-        """The worktree with this root, branch or folder name; else a revision, as the worktree `start` reads it."""
+        """The worktree with this root, branch or name; else a revision, as the worktree `start` reads it."""
         for field in ("root", "branch", "name"):
             roots = [worktree.root for worktree in worktrees if getattr(worktree, field) == name]
             if len(roots) > 1:
