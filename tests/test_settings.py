@@ -262,6 +262,16 @@ def test_every_setting_can_be_given_in_the_config_file_by_its_key(person: Path, 
         key = "key"
         [sync]
         seconds = 11
+        [surreal]
+        url = ["ws://one", "wss://two"]
+        namespace = "ns"
+        database = "db"
+        user = "ann"
+        password = "word"
+        auth_level = "database"
+        timeout_ms = 160
+        retries = 0
+        code = "off"
         [code]
         enabled = "off"
         worker = "off"
@@ -291,8 +301,9 @@ def test_every_setting_can_be_given_in_the_config_file_by_its_key(person: Path, 
     member = (None, "127.0.0.1", ("a.example", "b=[::1]:9"), "a", None, home / "secret")
     hub = ("https://hub.example", "ctx_2", home / "hub.pem")
     cluster = (*member, home / "etcd", ("http://host:2379",), home / "ca", home / "cert", home / "key", *hub, 11)
+    surreal = (("ws://one", "wss://two"), "ns", "db", "ann", "word", "database", 160, 0, "off")
     code = ("off", "off", 12, 53, 14, 15, 15)
-    expected = (*paths_and_names, *figures, *embedder, 999, "rrf", *votes, *node, *cluster, *code)
+    expected = (*paths_and_names, *figures, *embedder, 999, "rrf", *votes, *node, *cluster, *surreal, *code)
     assert expected == msgspec.structs.astuple(loaded.settings)
     assert {"home", "admin_passphrase", "backup_passphrase", "cluster_token", "cluster_secret"} == {
         name for name, origin in loaded.origins.items() if origin == "default"
@@ -324,6 +335,9 @@ def test_every_setting_can_be_given_by_its_variable(person: Path, repo: Path) ->
         "edge_mode": "on",
         "mcp_listen": "on",
         "hub_url": "https://hub.example",
+        "surreal_url": "ws://one:8000, https://two/rpc",
+        "surreal_auth_level": "database",
+        "surreal_code": "off",
         "code_enabled": "off",
         "code_worker": "off",
         "code_memory_mb": "70",

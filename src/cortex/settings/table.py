@@ -115,6 +115,15 @@ class Settings(Struct, frozen=True, kw_only=True):
     hub_key: value_types.Secret | None = None
     hub_ca: Path | None = None
     sync_seconds: int = 30
+    surreal_url: tuple[str, ...] = ()
+    surreal_namespace: str = "cortex"
+    surreal_database: str = "memory"
+    surreal_user: str | None = None
+    surreal_password: value_types.Secret | None = None
+    surreal_auth_level: Literal["root", "namespace", "database"] = "root"
+    surreal_timeout_ms: int = 30_000
+    surreal_retries: int = 3
+    surreal_code: Literal["on", "off"] = "on"
     code_enabled: Literal["on", "off"] = "on"
     code_worker: Literal["on", "off"] = "on"
     code_idle_seconds: int = 900
@@ -132,6 +141,11 @@ class Settings(Struct, frozen=True, kw_only=True):
     def roster_path(self) -> Path:
         """The list of a cluster's members, in the member's private folder. It exists only on a member."""
         return self.db.with_name(self.db.name + ".cluster") / "roster.json"
+
+    @property
+    def mirror_folder(self) -> Path:
+        """The folder beside the database that holds the files of its SurrealDB mirror."""
+        return self.db.with_name(self.db.name + ".mirror")
 
     @property
     def code_folder(self) -> Path:
@@ -278,6 +292,15 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("hub.key", "config", value_types.KEY, None, "the API key for that hub", secret=True),
     Setting("hub.ca", "config", value_types.PATH, None, "the CA of its certificate, as PEM; else the system's"),
     Setting("sync.seconds", "config", value_types.SECONDS, 30, "how often the hub or a member is asked for news"),
+    Setting("surreal.url", "config", value_types.SURREAL_URLS, (), "the SurrealDB that mirrors facts and code"),
+    Setting("surreal.namespace", "config", value_types.SURREAL_NAME, "cortex", "the mirror's namespace"),
+    Setting("surreal.database", "config", value_types.SURREAL_NAME, "memory", "the mirror's database"),
+    Setting("surreal.user", "config", value_types.AGENT, None, "the user that signs in to its servers"),
+    Setting("surreal.password", "config", value_types.PASSPHRASE, None, "that user's password", secret=True),
+    Setting("surreal.auth_level", "config", value_types.SURREAL_LEVEL, "root", "where that user is defined"),
+    Setting("surreal.timeout_ms", "config", value_types.ENDPOINT_WAIT, 30_000, "longest wait for a server"),
+    Setting("surreal.retries", "config", value_types.SURREAL_RETRIES, 3, "further tries once every server has failed"),
+    Setting("surreal.code", "config", value_types.SWITCH, "on", "off mirrors facts and entities alone"),
     Setting("code.enabled", "config", value_types.SWITCH, "on", "off refuses all operations and hooks of code memory"),
     Setting("code.worker", "config", value_types.SWITCH, "on", "off runs code jobs in the calling process"),
     Setting("code.idle_seconds", "config", value_types.SECONDS, 900, "how long an unused code worker stays"),

@@ -51,6 +51,7 @@ _REDIS = re.compile(r"(?:rediss?|unix)://[!-~]+")
 _HOST = r"(?:[A-Za-z0-9](?:[A-Za-z0-9.-]{0,252})|[0-9A-Fa-f:]{2,45})"
 _NODE = r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}"
 _PEER = rf"(?:{_NODE}=\[[0-9A-Fa-f:]{{2,45}}\]|(?:{_NODE}=)?[A-Za-z0-9][A-Za-z0-9.-]{{0,252}})(?::[1-9][0-9]{{0,4}})?"
+_SURREAL_URL = re.compile(r"(?:ws|http)s?://[A-Za-z0-9.:\[\]_-]{1,260}(?:/[A-Za-z0-9._/-]{0,260})?")
 _SHOWN_CHARS = 60
 
 
@@ -198,6 +199,17 @@ def _read_redis(given: RawSetting) -> Value:
     return Secret(value) if usable else None
 
 
+def _read_surreal_urls(given: RawSetting) -> Value:
+    value = given.value
+    if isinstance(value, str) and ("@" in value or "?" in value):  # the usual message would quote it
+        raise Invalid("the URL holds a user, a password or a query", "use surreal.user and surreal.password")
+    urls = [url.strip() for url in value.split(",")] if isinstance(value, str) else value
+    if not isinstance(urls, list | tuple) or len(urls) > limits.HOSTS_MAX:
+        return None
+    usable = list(urls) == ["embedded"] or all(isinstance(url, str) and _SURREAL_URL.fullmatch(url) for url in urls)
+    return tuple(dict.fromkeys(urls)) if usable else None
+
+
 def _is_network(name: str) -> bool:
     """Whether it is an address, or a network by its first address and the length of its prefix."""
     try:
@@ -308,6 +320,10 @@ REDIS = SettingType("a URL that begins with redis://, rediss:// or unix://", _re
 MEMORY = _whole(0, MEMORY_MB_MAX)
 LOG_FORMAT = _matching("|".join(LOG_FORMATS), f"one of {', '.join(LOG_FORMATS)}")
 LOG_LEVEL = _matching("|".join(LOG_LEVELS), f"one of {', '.join(LOG_LEVELS)}")
+SURREAL_URLS = SettingType("embedded, or URLs such as wss://host:8000, separated by commas", _read_surreal_urls)
+SURREAL_NAME = _matching("[A-Za-z0-9_-]{1,64}", "1 to 64 of the characters A-Z a-z 0-9 _ -")
+SURREAL_LEVEL = _matching("root|namespace|database", "one of root, namespace, database")
+SURREAL_RETRIES = _whole(0, 20)
 CODE_MEMORY = _whole(50, 65_536)
 CODE_FILE = _whole(1, 65_536)
 CODE_VERSIONS = _whole(0, 1_000_000)
