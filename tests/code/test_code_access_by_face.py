@@ -25,10 +25,12 @@ from repositories import CodeHome, Repository
 INLINE = {"CORTEX_CODE_WORKER": "off"}
 
 USE_THE_MEMORY = """
-import sys, cortex, cortex.requests, cortex.node, cortex.mcp.transports.stdio_local, cortex.integrations.hooks.command
+import sys, cortex
 from cortex.cli.main import main
-from cortex.mcp.tools import EVERYTHING, ToolCatalog
 assert main(["store", "Orders ship on Friday"]) == main(["search", "orders"]) == 0
+assert not {"cortex.ops.memory_operations", "cortex.importers"} & set(sys.modules)
+import cortex.requests, cortex.node, cortex.mcp.transports.stdio_local, cortex.integrations.hooks.command
+from cortex.mcp.tools import EVERYTHING, ToolCatalog
 with cortex.open() as memory:
     memory.search("orders")
 ToolCatalog().offer(cortex.settings.load(flags={"mcp_tools": "trust"}), EVERYTHING)

@@ -13,7 +13,7 @@ from msgspec import Meta, Struct
 
 from cortex import settings
 from cortex.mcp.transports.stdio import run
-from cortex.ops import catalog
+from cortex.ops import catalog, memory_operations
 from cortex.ops.context import Context
 from cortex.ops.operation import Request, Tool, operation
 
@@ -102,7 +102,7 @@ async def hold(ctx: Context, request: Hold) -> Counted:
 ADDED = (hold, count, wait, stuck, break_down)
 
 if __name__ == "__main__":
-    catalog.MEMORY_OPERATIONS += ADDED
+    memory_operations.OPERATIONS += ADDED
     catalog.load_operations.cache_clear()
     catalog.BY_REQUEST.loaded |= {operation.request: operation for operation in ADDED}
     if sys.argv[1:] == ["node"]:

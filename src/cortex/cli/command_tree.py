@@ -12,7 +12,7 @@ from cortex.cli.click_classes import warn_of_repeated_options, with_globals, wri
 from cortex.cli.extra_commands import EXTRAS, ExtraCommand
 from cortex.cli.usage import parse_usage
 from cortex.errors import Invalid
-from cortex.ops.catalog import MEMORY_OPERATIONS, load_operations
+from cortex.ops.catalog import EVERYDAY_OPERATIONS, load_memory_operations, load_operations
 from cortex.ops.operation import Cli, Operation
 
 # The headings of the help. What is used every day stands there alone, and in no other group.
@@ -47,7 +47,7 @@ class CommandSpec:
 @cache
 def lines(*, with_code: bool = True) -> tuple[CommandSpec, ...]:
     """Every command: operations in the order of the catalog, the extra ones before or after them."""
-    operations = load_operations() if with_code else MEMORY_OPERATIONS
+    operations = load_operations() if with_code else load_memory_operations()
     extras = [extra for extra in EXTRAS if with_code or extra.group != "Code"]
     generated = [_generated(operation, line) for operation in operations for line in operation.cli]
     before, after = ([_extra(extra) for extra in extras if extra.leads is leads] for leads in (True, False))
@@ -58,7 +58,9 @@ def lines(*, with_code: bool = True) -> tuple[CommandSpec, ...]:
 
 def root() -> "Group":
     """The command `cortex`."""
-    group = Group("cortex", (), lines(with_code=False), help=_ABOUT)
+    everyday = (_generated(operation, line) for operation in EVERYDAY_OPERATIONS for line in operation.cli)
+    # A word that others follow may have more commands among the other operations.
+    group = Group("cortex", (), tuple(line for line in everyday if len(line.words) == 1), help=_ABOUT)
     version = click.version_option(__version__, prog_name="cortex", message="%(prog)s %(version)s")
     return version(group)
 
@@ -106,7 +108,11 @@ class Group(click.Group):
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         words = (*self._prefix, cmd_name)
-        below = _starting_with(words, self._loaded) or _starting_with(words, self._lines)
+        below = (
+            _starting_with(words, self._loaded)
+            or _starting_with(words, lines(with_code=False))
+            or _starting_with(words, self._lines)
+        )
         if not below:
             return None
         if below[0].words == words:

@@ -9,8 +9,8 @@ from cortex.app import actor_of
 from cortex.background import backlog
 from cortex.db.connect import connect
 from cortex.embed import choose
+from cortex.ops.catalog import BY_REQUEST
 from cortex.ops.cluster.status import ListClusterNodes, ReadClusterStatus
-from cortex.ops.facts.audit import AuditFacts
 from cortex.ops.facts.preferences import detects_by_default
 from cortex.ops.facts.write import StoreFact, StoreFacts
 from cortex.ops.operation import Request
@@ -52,8 +52,8 @@ def request_for_node(settings: Settings, request: Request[Any]) -> Request[Any] 
         return structs.replace(request, max_tokens=request.max_tokens or settings.recall_tokens)
     if isinstance(request, StoreFact) and request.detect_preference is None:
         return structs.replace(request, detect_preference=detects_by_default("cli", settings))
-    if isinstance(request, AuditFacts):
-        return None if request.paths else request
+    if BY_REQUEST[type(request)].name == "memory.audit":  # by name: its module imports the readers of files
+        return None if getattr(request, "paths", None) else request
     return request if isinstance(request, SearchFacts | StoreFact | StoreFacts | EmbedFacts) else None
 
 

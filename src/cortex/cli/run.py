@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import click
 import msgspec
@@ -29,9 +29,11 @@ from cortex.ops.node.code_files import has_only_code
 from cortex.ops.operation import FileUse, Operation, Request
 from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.search import SearchResult
-from cortex.ops.transfer.import_files import ImportFiles, ImportReport
 from cortex.settings import Settings, known_folders
 from cortex.settings.value_types import Secret
+
+if TYPE_CHECKING:
+    from cortex.ops.transfer.import_files import ImportFiles, ImportReport
 
 R = TypeVar("R", bound=Struct)
 
@@ -99,8 +101,8 @@ def _dispatch(settings: Settings, operation: Operation, request: Request[Any], s
     if settings.url is not None:
         return _run_there(local_node.add_member_secret(settings, request), operation, request, stream)
     node = local_node.find_node_settings(settings)
-    if node is not None and isinstance(request, ImportFiles) and settings.embedder_kind != "none":
-        return _import_beside_node(settings, operation, request, stream)
+    if node is not None and operation.name == "transfer.import" and settings.embedder_kind != "none":
+        return _import_beside_node(settings, operation, cast("ImportFiles", request), stream)
     if node is None or (forwarded := local_node.request_for_node(settings, request)) is None:
         return _run_here(settings, operation, request, stream)
     node = structs.replace(node, project=locate_project(settings, Path.cwd()).name)
@@ -113,7 +115,7 @@ def _dispatch(settings: Settings, operation: Operation, request: Request[Any], s
         return result
 
 
-def _import_beside_node(settings: Settings, operation: Operation, request: ImportFiles, stream: _Stream) -> Struct:
+def _import_beside_node(settings: Settings, operation: Operation, request: "ImportFiles", stream: _Stream) -> Struct:
     """Read the files here, where their paths are valid, and leave the embedding to the node."""
     report = cast(
         "ImportReport", _run_here(structs.replace(settings, embedder_kind="none"), operation, request, stream)

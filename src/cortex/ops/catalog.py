@@ -1,7 +1,7 @@
-"""Everything that Cortex can do, in the order of the help and of the lists of tools and routes.
+"""Everything that Cortex can do, imported in three steps: everyday operations, all of the memory, code memory.
 
-Each subject has a folder, whose `operations.py` lists what can be done: in parts, where other subjects come between.
-The operations of code memory are imported when one of them is looked up, or when `OPERATIONS` is asked for.
+A step is taken when one of its operations is looked up, or when `MEMORY_OPERATIONS` or `OPERATIONS` is asked for.
+Importing is most of the time of a command such as `cortex store`.
 """
 
 import functools
@@ -10,36 +10,14 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from msgspec import Struct
 
-from cortex.ops.agents import operations as agents
-from cortex.ops.cluster import operations as cluster
-from cortex.ops.facts import commands, erase, retract_many
-from cortex.ops.facts import operations as facts
+from cortex.ops.facts import commands, erase, read, retract_many, write
 from cortex.ops.journal import Command
-from cortex.ops.ledger import operations as ledger
-from cortex.ops.node import operations as node
 from cortex.ops.operation import Operation, Output
 from cortex.ops.search import operations as search
-from cortex.ops.sync import hub
-from cortex.ops.transfer import operations as transfer
-from cortex.ops.votes import operations as votes
 
 K = TypeVar("K")
 
-MEMORY_OPERATIONS: tuple[Operation, ...] = (
-    *node.SETUP,
-    *facts.STORING,
-    *transfer.OPERATIONS,
-    *search.SEARCHING,
-    *facts.KEEPING,
-    *votes.VOTING,
-    *agents.OPERATIONS,
-    *votes.VOTES_LOG,
-    *ledger.OPERATIONS,
-    *node.UPKEEP,
-    *search.MODEL,
-    *cluster.OPERATIONS,
-    *hub.OPERATIONS,
-)
+EVERYDAY_OPERATIONS: tuple[Operation, ...] = (write.store, *search.SEARCHING, read.show, read.list_facts, write.revise)
 
 COMMANDS: tuple[type[Command[Any]], ...] = (
     commands.FactsStored,
@@ -55,12 +33,19 @@ COMMANDS: tuple[type[Command[Any]], ...] = (
 _outputs: dict[type[Struct], Output] = {}
 
 
+def load_memory_operations() -> tuple[Operation, ...]:
+    """All operations but those of code memory."""
+    from cortex.ops import memory_operations  # an everyday command needs few of them
+
+    return memory_operations.OPERATIONS
+
+
 @functools.cache
 def load_operations() -> tuple[Operation, ...]:
     """All operations, those of code memory last."""
     from cortex.ops.code import operations as code  # a process that does not use code memory imports none of it
 
-    every = (*MEMORY_OPERATIONS, *code.OPERATIONS)
+    every = (*load_memory_operations(), *code.OPERATIONS)
     assert len({operation.request for operation in every}) == len(every), "a request belongs to one operation"
     assert len({operation.method for operation in every}) == len(every), "a method belongs to one operation"
     _outputs.update({operation.response: operation.output for operation in every if operation.output is not None})
@@ -73,34 +58,37 @@ def find_output(response: Struct) -> Output | None:
 
 
 class OperationIndex(Mapping[K, Operation]):
-    """Operations by one of their properties. Only a key that the memory's operations lack loads the others."""
+    """Operations by one of their properties. A key that is not among the loaded ones loads the next step."""
 
     def __init__(self, key_of: Callable[[Operation], K]) -> None:
         self._key_of = key_of
-        self.loaded = {key_of(operation): operation for operation in MEMORY_OPERATIONS}
+        self.loaded = {key_of(operation): operation for operation in EVERYDAY_OPERATIONS}
 
     def __getitem__(self, key: K) -> Operation:
-        return self.loaded.get(key) or self._load_all()[key]
+        return self.loaded.get(key) or self._add(load_memory_operations()).get(key) or self._add(load_operations())[key]
 
     def __iter__(self) -> Iterator[K]:
-        return iter(self._load_all())
+        return iter(self._add(load_operations()))
 
     def __len__(self) -> int:
-        return len(self._load_all())
+        return len(self._add(load_operations()))
 
-    def _load_all(self) -> dict[K, Operation]:
-        self.loaded = self.loaded | {self._key_of(operation): operation for operation in load_operations()}
-        return self.loaded
+    def _add(self, operations: tuple[Operation, ...]) -> dict[K, Operation]:
+        self.loaded = added = {self._key_of(operation): operation for operation in operations} | self.loaded
+        return added
 
 
 BY_REQUEST = OperationIndex(lambda operation: operation.request)
 BY_NAME = OperationIndex(lambda operation: operation.name)
 
 if TYPE_CHECKING:
+    MEMORY_OPERATIONS: tuple[Operation, ...]
     OPERATIONS: tuple[Operation, ...]
 else:
 
     def __getattr__(name: str) -> tuple[Operation, ...]:
+        if name == "MEMORY_OPERATIONS":
+            return load_memory_operations()
         if name != "OPERATIONS":
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
         return load_operations()

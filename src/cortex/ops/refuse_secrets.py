@@ -4,17 +4,19 @@ import asyncio
 from collections.abc import Callable, Collection, Iterator
 from functools import lru_cache
 from operator import attrgetter
-from typing import Annotated, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Annotated, ParamSpec, TypeVar
 
 from msgspec import Meta, Struct, json, structs
 
 from cortex import limits
 from cortex.errors import Sensitive
-from cortex.importers import Item
 from cortex.memory.model import Fact, RevisionContent
 from cortex.ops.context import Context
 from cortex.sensitive import credentials, personal
 from cortex.sensitive.match import Match, describe_place
+
+if TYPE_CHECKING:
+    from cortex.importers import Item
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -33,7 +35,7 @@ _DEFAULT_TEXTS = ("[]", "knowledge")
 _SECRET_CHARS_MIN = 7  # `密码` and five digits: in a shorter text none could be known
 
 
-def texts(of: RevisionContent | Fact | Item) -> Iterator[tuple[str, str]]:
+def texts(of: "RevisionContent | Fact | Item") -> Iterator[tuple[str, str]]:
     """What is looked through of a fact, by name: lists and objects as JSON."""
     for name in _TEXTS:
         given = getattr(of, name)

@@ -1,0 +1,110 @@
+"""The renderer for each type of response that is not about facts themselves."""
+
+from collections.abc import Callable, Iterable
+from typing import Any
+
+from msgspec import Struct
+
+from cortex.cli.output import (
+    api_keys,
+    audit,
+    cluster,
+    conflicts,
+    forgotten,
+    graph,
+    hook_facts,
+    hub,
+    imports,
+    ledger,
+    reports,
+    votes,
+    votes_log,
+)
+from cortex.cli.terminal import Screen
+from cortex.ledger.findings import Verification
+from cortex.memory.prompts.selection import HookFacts
+from cortex.ops.agents.admin_key import AdminChange, AdminStatus
+from cortex.ops.agents.agents import AgentList, AgentView
+from cortex.ops.agents.trust_level import AgentChange
+from cortex.ops.cluster.check import ClusterCheck
+from cortex.ops.cluster.conflicts import ConflictList, SettledConflict
+from cortex.ops.cluster.model import ClusterNodes, ClusterStatus, JoinToken, MembershipChange
+from cortex.ops.cluster.rejoin import Rejoined
+from cortex.ops.facts.audit import AuditReport
+from cortex.ops.facts.forget_many import ForgottenFacts
+from cortex.ops.facts.graph import EntityList, EntityPath, Neighbourhood
+from cortex.ops.facts.retract_many import RetractedFacts
+from cortex.ops.ledger.ledger import ExportedLedger, LedgerHead, LedgerHistory, ProofOfFact
+from cortex.ops.ledger.verify_external import ExternalReport
+from cortex.ops.node.api_keys import ApiKey, ApiKeys, NewApiKey
+from cortex.ops.node.database_file import Initialized, Status
+from cortex.ops.node.doctor import Diagnosis
+from cortex.ops.node.health import Health
+from cortex.ops.sync.hub import HubSynced
+from cortex.ops.sync.hub_status import HubStatus
+from cortex.ops.transfer.documents import ImportedDocuments
+from cortex.ops.transfer.import_files import ImportReport
+from cortex.ops.verification.run import VotesReport
+from cortex.ops.votes.ballots import CountedVote, CountedVotes
+from cortex.ops.votes.exports import ExportedVotes, VoteExports
+from cortex.ops.votes.fact_votes import FactVotes
+from cortex.ops.votes.history_and_proofs import ProofOfVote, VoteHistory
+from cortex.ops.votes.log import VoteLogHead
+from cortex.ops.votes.policies import ClockConfirmed, PolicyView
+from cortex.ops.votes.resolve import Resolution
+from cortex.ops.votes.resubmit import Resubmitted
+from cortex.ops.votes.submit_event import SubmittedEvent
+
+RENDERERS: dict[type[Struct], Callable[[Any, Screen], Iterable[str]]] = {
+    HookFacts: hook_facts.render_hook_facts,
+    ForgottenFacts: forgotten.render_removed,
+    RetractedFacts: forgotten.render_removed,
+    EntityList: graph.entities,
+    Neighbourhood: graph.neighbourhood,
+    EntityPath: graph.path,
+    Status: reports.status,
+    Diagnosis: reports.diagnosis,
+    Health: reports.health,
+    ImportReport: imports.imported,
+    ImportedDocuments: reports.documents,
+    AuditReport: audit.report,
+    Verification: ledger.verification,
+    Initialized: ledger.initialized,
+    LedgerHead: ledger.head,
+    ProofOfFact: ledger.proof,
+    ExportedLedger: ledger.exported,
+    LedgerHistory: ledger.history,
+    ExternalReport: ledger.external,
+    VotesReport: votes_log.verification,
+    VoteLogHead: votes_log.head,
+    ProofOfVote: votes_log.proof,
+    ExportedVotes: votes_log.exported,
+    VoteExports: votes_log.exports,
+    VoteHistory: votes_log.history,
+    Resubmitted: votes_log.resubmitted,
+    CountedVote: votes.vote_result,
+    CountedVotes: votes.counted_batch,
+    FactVotes: votes.votes,
+    Resolution: votes.resolution,
+    AgentList: votes.agents,
+    AgentView: votes.agent,
+    AgentChange: votes.changed,
+    SubmittedEvent: votes.submitted,
+    AdminStatus: votes.admin,
+    AdminChange: votes.admin_changed,
+    PolicyView: votes.policy,
+    ClockConfirmed: votes.clock,
+    ClusterStatus: cluster.render_status,
+    ClusterNodes: cluster.render_nodes,
+    JoinToken: cluster.render_token,
+    MembershipChange: cluster.render_change,
+    HubStatus: hub.render_status,
+    HubSynced: hub.render_synced,
+    ConflictList: conflicts.render_conflicts,
+    SettledConflict: conflicts.render_settled,
+    ClusterCheck: conflicts.render_check,
+    Rejoined: conflicts.render_rejoined,
+    NewApiKey: api_keys.created,
+    ApiKeys: api_keys.listed,
+    ApiKey: api_keys.revoked,
+}
