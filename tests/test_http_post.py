@@ -2,6 +2,7 @@
 
 import socket
 import threading
+import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -120,6 +121,7 @@ def going_on() -> Iterator[str]:
             with suppress(OSError):  # the client has gone
                 while True:
                     connection.sendall(b"HTTP/1.1 100 Continue\r\n\r\n")
+                    time.sleep(0.1)  # newer Pythons give up after 100 of them, which must not come before the deadline
 
         thread = threading.Thread(target=serve)
         thread.start()

@@ -69,7 +69,8 @@ def plant_error(monkeypatch: pytest.MonkeyPatch, name: str, right: str, wrong: s
     source = textwrap.dedent(inspect.getsource(function))
     assert right in source, f"{name} has changed: plant this error anew"
     module = compile(source.replace(right, wrong), name, "exec")
-    monkeypatch.setattr(function, "__code__", next(code for code in module.co_consts if inspect.iscode(code)))
+    by_name = {code.co_name: code for code in module.co_consts if inspect.iscode(code)}
+    monkeypatch.setattr(function, "__code__", by_name[function.__name__])
 
 
 @pytest.mark.parametrize("error", PLANTED)
