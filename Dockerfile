@@ -1,0 +1,93 @@
+# A Cortex node: `docker build -t cortex .` See docs/containers.md.
+# The stages system, libraries and package are the same in both Dockerfiles, so that the images share their layers.
+
+# Any Debian 12 or later, with or without Python.
+ARG BASE=debian:trixie-slim
+
+FROM $BASE AS system
+# More Debian packages, such as git for code memory.
+ARG PACKAGES=""
+# Python cannot cache bytecode on a read-only root, so every stage compiles what it adds.
+RUN apt-get update \
+    && DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends \
+        ca-certificates tini tzdata $(command -v python3 >/dev/null || echo python3) $PACKAGES \
+    && apt-get clean && rm -rf /var/lib/apt/lists/* \
+    && python3 -m compileall -q -x '/tests?/|-packages/' "$(python3 -c 'import os; print(os.path.dirname(os.__file__))')" \
+    && echo 'cortex:x:10001:10001::/data:/usr/sbin/nologin' >> /etc/passwd \
+    && echo 'cortex:x:10001:' >> /etc/group \
+    && install --directory --owner 10001 --group 10001 --mode 700 /data
+
+FROM system AS libraries
+ENV PIP_NO_CACHE_DIR=1 PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_ROOT_USER_ACTION=ignore PIP_PYTHON=/opt/cortex/bin/python
+RUN python3 -m venv --without-pip /opt/cortex && apt-get update \
+    && { python3 -m pip --version 2>/dev/null || apt-get install --yes --no-install-recommends python3-pip; }
+WORKDIR /source
+COPY pyproject.toml ./
+# The base install and the extra edge, without the grammars and the large parts that Cortex never loads.
+RUN python3 -c 'import tomllib; project = tomllib.load(open("pyproject.toml", "rb"))["project"]; \
+        print(*project["dependencies"], *project["optional-dependencies"].get("edge", []), sep="\n")' > requirements.txt \
+    && grep -v '^tree-sitter-' requirements.txt > libraries.txt \
+    && python3 -m pip install --no-compile --requirement libraries.txt \
+    && cd /opt/cortex/lib/python3*/site-packages \
+    && rm -rf hf_xet numpy/tests numpy/*/tests onnxruntime/capi/libonnxruntime.so* \
+        onnxruntime/quantization onnxruntime/tools onnxruntime/transformers \
+    && python3 -m compileall -q --invalidation-mode unchecked-hash .
+
+FROM libraries AS package
+COPY pyproject.toml README.md LICENSE ./
+COPY src src
+RUN python3 -m pip install --no-compile --no-deps --no-warn-script-location --root /package . \
+    && python3 -m compileall -q --invalidation-mode unchecked-hash -s /package -p / /package
+# Any of english, multilingual and reranker, or none. The default model is pulled without its name, as older versions need.
+ARG MODELS=english
+ARG HF_ENDPOINT
+RUN --mount=type=cache,target=/models \
+    export PYTHONPATH="$(echo /package/opt/cortex/lib/python3*/site-packages)" HF_HUB_DISABLE_XET=1 \
+    && for model in $MODELS; do \
+        CORTEX_EMBEDDER_FOLDER=/models/$model /package/opt/cortex/bin/cortex model pull ${model#english} \
+        && cp -r /models/$model/. /package/opt/cortex/models || exit 1; \
+    done \
+    && chmod -R a+rX /package
+
+FROM libraries AS extras
+ARG EXTRAS="cluster otel redis s3 timestamps"
+COPY pyproject.toml ./
+RUN python3 -c 'import sys, tomllib; extras = tomllib.load(open("pyproject.toml", "rb"))["project"]["optional-dependencies"]; \
+        sys.stderr.writelines(f"WARNING: this version has no extra {name}\n" for name in sys.argv[1:] if name not in extras); \
+        print(*(line for name in sys.argv[1:] for line in extras.get(name, [])), sep="\n")' $EXTRAS >> requirements.txt \
+    && python3 -m pip install --requirement requirements.txt
+# A member of a cluster starts its own etcd.
+RUN apt-get update && apt-get download etcd-server && dpkg --extract etcd-server_*.deb etcd \
+    && cp etcd/usr/bin/etcd /opt/cortex/bin/ \
+    && install -D --mode 644 etcd/usr/share/doc/etcd-server/copyright /opt/cortex/share/etcd/copyright
+
+FROM system AS runtime
+COPY --from=extras /opt/cortex /opt/cortex
+# The members in docker-compose.yml share a volume here.
+RUN install --directory --owner 10001 --group 10001 --mode 700 /secrets
+
+FROM runtime
+COPY --from=package /package/opt/cortex /opt/cortex
+LABEL org.opencontainers.image.title="Cortex" org.opencontainers.image.licenses="Apache-2.0"
+ENV PATH=/opt/cortex/bin:$PATH \
+    TMPDIR=/data \
+    HF_HUB_DISABLE_XET=1 \
+    CORTEX_HOME=/data \
+    CORTEX_PROJECT=default \
+    CORTEX_EMBEDDER_FOLDER=/opt/cortex/models \
+    CORTEX_SERVE_HOST=0.0.0.0
+USER 10001:10001
+WORKDIR /data
+VOLUME /data
+EXPOSE 8484
+# A certificate is not verified here: it names the node as its clients know it.
+HEALTHCHECK --interval=10s --timeout=5s --start-period=60s CMD ["python", "-IS", "-c", "import http.client as h, os, ssl, sys; \
+    get = os.environ.get; \
+    host = get('CORTEX_SERVE_HOST') or '127.0.0.1'; \
+    address = {'0.0.0.0': '127.0.0.1', '::': '::1'}.get(host, host), int(get('CORTEX_SERVE_PORT') or 8484); \
+    tls = get('CORTEX_SERVE_TLS_CERT') and ssl._create_unverified_context(); \
+    node = h.HTTPSConnection(*address, context=tls) if tls else h.HTTPConnection(*address); \
+    node.request('GET', '/health/ready'); \
+    sys.exit(node.getresponse().status != 200)"]
+ENTRYPOINT ["tini", "-s", "--", "cortex"]
+CMD ["serve"]

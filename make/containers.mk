@@ -1,0 +1,28 @@
+# Tests of the images use buildah and podman, as root on Debian, and are skipped elsewhere.
+.PHONY: containers clean-containers
+
+CONTAINER_TOOLS := $(CURDIR)/.venv/containers
+CONTAINER_PACKAGES := buildah podman conmon runc catatonit debootstrap debian-archive-keyring patchelf
+
+test soak: containers
+
+containers: environment
+	@$(MAKE) --silent .venv/containers/ready >/dev/null || \
+		{ apt-get update && $(MAKE) --silent .venv/containers/ready; } >/dev/null 2>&1 || \
+		echo "going on without podman and buildah: the images are tested as root on Debian" >&2
+
+# The packages, and the libraries that this machine lacks, are only unpacked: installing podman would enable services.
+# Both programs restart themselves with an empty environment, so the library path is written into them.
+.venv/containers/ready: make/containers.mk
+	rm -rf $(@D) && mkdir $(@D)
+	cd $(@D) && apt-get -qq -o APT::Sandbox::User=root download $(CONTAINER_PACKAGES) $$(apt-get install --simulate \
+		--no-install-recommends $(CONTAINER_PACKAGES) | awk '/^Inst lib/ { print $$2 }')
+	cd $(@D) && for package in *.deb; do dpkg -x $$package . && rm $$package || exit 1; done
+	cd $(@D)/usr/bin && ./patchelf --force-rpath buildah podman conmon \
+		--set-rpath "$$(printf '%s:' "$(CONTAINER_TOOLS)"/usr/lib/*-linux-* "$(CONTAINER_TOOLS)"/lib/*-linux-*)/usr/lib"
+	$(@D)/usr/bin/podman --version
+	touch $@
+
+# Removes the images that the tests keep between runs.
+clean-containers:
+	rm -rf ~/.cache/cortex-containers /run/cortex-containers

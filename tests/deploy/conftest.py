@@ -1,0 +1,31 @@
+"""Podman and the two images, which are built once for all test processes."""
+
+
+import pytest
+from containers import Podman, find_obstacle
+from image_builds import build_image
+
+# The first test that needs an image builds it.
+BUILD_SECONDS = 1800
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    if "podman" in getattr(item, "fixturenames", ()) and not item.get_closest_marker("soak"):
+        item.add_marker(pytest.mark.timeout(BUILD_SECONDS))
+
+
+@pytest.fixture(scope="session")
+def podman(tmp_path_factory: pytest.TempPathFactory) -> Podman:
+    if obstacle := find_obstacle():
+        pytest.skip(obstacle)
+    return Podman(tmp_path_factory.mktemp("podman"))
+
+
+@pytest.fixture(scope="session")
+def node_image(podman: Podman) -> str:
+    return build_image(podman, "Dockerfile")
+
+
+@pytest.fixture(scope="session")
+def edge_image(podman: Podman) -> str:
+    return build_image(podman, "Dockerfile.edge")

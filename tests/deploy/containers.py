@@ -1,0 +1,217 @@
+"""Podman and buildah with a store and a configuration of their own, and the containers that a test starts."""
+
+import json
+import os
+import secrets
+import subprocess
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import httpx2
+
+from cortex.bench.cluster.local_node import reserve_port
+
+ROOT = Path(__file__).parents[2]
+TOOLS = ROOT / ".venv" / "containers" / "usr"
+# Read at import, before the tests get a scratch HOME. All checkouts share it; `make clean-containers` removes it.
+CACHE = Path.home() / ".cache" / "cortex-containers"
+STATE = Path("/run/cortex-containers")
+
+WAIT_SECONDS = 120
+# The last lines of a failed command's output that are shown.
+ERROR_CHARS = 4000
+# A container whose test was killed ends by itself.
+LIFE_SECONDS = 3600
+HARDENING = ("--read-only", "--read-only-tmpfs=false", "--cap-drop=all", "--security-opt=no-new-privileges")
+
+_CONFIGURATION = {
+    "containers.conf": f"""
+        [containers]
+        netns = "host"
+        log_driver = "k8s-file"
+        http_proxy = false
+        default_sysctls = []
+        default_ulimits = ["nofile=4096:4096", "nproc=4096:4096"]
+        [network]
+        network_config_dir = "{STATE}/networks"
+        [engine]
+        cgroup_manager = "cgroupfs"
+        events_logger = "none"
+        lock_type = "file"
+        pull_policy = "never"
+        runtime = "runc"
+        tmp_dir = "{STATE}/libpod"
+        conmon_path = ["{TOOLS}/bin/conmon"]
+        helper_binaries_dir = ["{TOOLS}/bin"]
+        runtimes = {{ runc = ["{TOOLS}/sbin/runc", "{TOOLS}/bin/runc"] }}
+    """,
+    "storage.conf": f'[storage]\ndriver = "vfs"\ngraphroot = "{CACHE}/storage"\nrunroot = "{STATE}/storage"',
+    "registries.conf": 'unqualified-search-registries = []\n[[registry]]\nlocation = "localhost"\nblocked = true',
+    "policy.json": json.dumps(
+        {
+            "default": [{"type": "reject"}],
+            "transports": {"containers-storage": {"": [{"type": "insecureAcceptAnything"}]}},
+        }
+    ),
+}
+
+
+class CommandFailed(AssertionError):
+    """A program exited with an error."""
+
+
+def find_obstacle() -> str | None:
+    """Why containers cannot be tested on this machine."""
+    if not (TOOLS.parent / "ready").exists():
+        return "podman and buildah are missing: `make containers` unpacks them on Debian"
+    return "debootstrap and podman need root" if os.geteuid() else None
+
+
+class Podman:
+    """Runs `podman ARGUMENTS` when called. Containers are on the host's network, and no registry is ever asked."""
+
+    def __init__(self, home: Path) -> None:
+        folder = home / ".config" / "containers"
+        folder.mkdir(parents=True, exist_ok=True)
+        (CACHE / "tmp").mkdir(parents=True, exist_ok=True)
+        for name, text in _CONFIGURATION.items():
+            (folder / name).write_text(text)
+        self.environment = {
+            **os.environ,
+            "HOME": str(home),
+            "PATH": f"{TOOLS}/bin:{TOOLS}/sbin:{os.environ['PATH']}:/usr/sbin:/sbin",
+            "TMPDIR": str(CACHE / "tmp"),
+            "STORAGE_DRIVER": "vfs",
+            "BUILDAH_ISOLATION": "chroot",
+            "BUILDAH_FORMAT": "docker",  # the OCI format has no health check
+            "CONTAINERS_CONF": str(folder / "containers.conf"),
+            "CONTAINERS_STORAGE_CONF": str(folder / "storage.conf"),
+            "CONTAINERS_REGISTRIES_CONF": str(folder / "registries.conf"),
+            "DEBOOTSTRAP_DIR": str(TOOLS / "share" / "debootstrap"),
+            "DISABLE_HC_SYSTEMD": "true",
+        }
+
+    def __call__(self, *arguments: str | Path, stdin: str = "") -> str:
+        return self.run_tool("podman", *arguments, stdin=stdin)
+
+    def run_tool(self, *command: str | Path, stdin: str = "") -> str:
+        """The standard output of podman, buildah or another program. Raises CommandFailed."""
+        done = subprocess.run(command, env=self.environment, input=stdin, capture_output=True, text=True, check=False)
+        if done.returncode:
+            output = done.stdout[-ERROR_CHARS:] + done.stderr[-ERROR_CHARS:]
+            raise CommandFailed(f"{' '.join(map(str, command))} exited with {done.returncode}:\n{output}")
+        return done.stdout.strip()
+
+    def read_log(self, container: str) -> str:
+        """What a container wrote to both of its streams."""
+        return self.run_tool("sh", "-c", 'podman logs "$0" 2>&1', container)
+
+    @contextmanager
+    def volume(self) -> Iterator[str]:
+        """The name of an empty volume."""
+        name = self("volume", "create", make_name())
+        try:
+            yield name
+        finally:
+            self("volume", "rm", "--force", name)
+
+    @contextmanager
+    def create(self, image: str, *options: str, **variables: str) -> Iterator["Container"]:
+        """A container that will listen on free ports of loopback, with a read-only root and no capabilities."""
+        with ExitStack() as stack:
+            client = stack.enter_context(httpx2.Client(timeout=WAIT_SECONDS, trust_env=False))
+            container = Container(self, make_name(), reserve_port(stack), reserve_port(stack), client)
+            variables = {
+                "CORTEX_SERVE_HOST": "127.0.0.1",
+                "CORTEX_SERVE_PORT": str(container.port),
+                "CORTEX_MCP_PORT": str(container.mcp_port),
+                **variables,
+            }
+            options += tuple(f"--env={name}={value}" for name, value in variables.items())
+            self("create", f"--name={container.name}", f"--timeout={LIFE_SECONDS}", *HARDENING, *options, image)
+            stack.callback(self, "rm", "--force", "--volumes", "--time=0", container.name)
+            yield container
+
+    @contextmanager
+    def start(self, image: str, *options: str, **variables: str) -> Iterator["Container"]:
+        """As `create`, once it answers."""
+        with self.create(image, *options, **variables) as container:
+            container.start()
+            yield container
+
+
+def make_name() -> str:
+    """A name that no other test has in the shared store."""
+    return f"cortex-test-{secrets.token_hex(6)}"
+
+
+@dataclass
+class Container:
+    """Cortex in a container, and the API key that requests to it carry."""
+
+    podman: Podman
+    name: str
+    port: int
+    mcp_port: int
+    client: httpx2.Client
+    key: str = ""
+
+    @property
+    def url(self) -> str:
+        return f"http://127.0.0.1:{self.port}"
+
+    def start(self) -> None:
+        """Start it, and wait until it answers."""
+        self.podman("start", self.name)
+        process = Path("/proc", str(self.inspect()["State"]["Pid"]))
+        deadline = time.monotonic() + WAIT_SECONDS
+        while process.exists() and time.monotonic() < deadline:
+            try:
+                self.client.get(f"{self.url}/health/live")
+                return
+            except httpx2.TransportError:
+                time.sleep(0.05)
+        raise AssertionError(f"the container does not answer:\n{self.podman.read_log(self.name)}")
+
+    def stop(self) -> int:
+        """Send its stop signal, and return its exit code."""
+        self.podman("stop", f"--time={WAIT_SECONDS}", self.name)
+        return self.inspect()["State"]["ExitCode"]
+
+    def inspect(self) -> Any:
+        return json.loads(self.podman("container", "inspect", self.name))[0]
+
+    def cortex(self, *arguments: str, stdin: str = "") -> Any:
+        """The result of a command of Cortex inside it."""
+        options = ["--interactive"] if stdin else []
+        return json.loads(self.podman("exec", *options, self.name, "cortex", *arguments, "--json", stdin=stdin))
+
+    def create_key(self) -> None:
+        """Make the first key as the docs do."""
+        self.key = self.cortex("key", "create", "--name", "me", "--scopes", "admin")["secret"]
+
+    def request(self, method: str, path: str, /, **fields: Any) -> Any:
+        """The answer to a REST request that has to succeed."""
+        content: dict[str, Any] = {"params" if method == "GET" else "json": fields}
+        answer = self.client.request(
+            method, self.url + path, headers={"authorization": f"Bearer {self.key}"}, **content
+        )
+        assert answer.is_success, answer.text
+        return answer.json()
+
+    def call_tool(self, name: str, **arguments: Any) -> str:
+        """The answer of a tool to a new client of the MCP port."""
+        url = f"http://127.0.0.1:{self.mcp_port}/mcp"
+        headers = {"authorization": f"Bearer {self.key}", "accept": "application/json, text/event-stream"}
+
+        def send(**message: Any) -> httpx2.Response:
+            return self.client.post(url, headers=headers, json={"jsonrpc": "2.0", **message}).raise_for_status()
+
+        hello = {"protocolVersion": "2025-11-25", "capabilities": {}, "clientInfo": {"name": "test", "version": "1"}}
+        headers["mcp-session-id"] = send(id=1, method="initialize", params=hello).headers["mcp-session-id"]
+        send(method="notifications/initialized")
+        return send(id=2, method="tools/call", params={"name": name, "arguments": arguments}).text

@@ -1,0 +1,148 @@
+"""Builds the images on a base made by debootstrap, keeping each stage under a digest of what it is made from.
+
+Buildah's own cache (`--layers`) would copy the whole file system for every instruction, since the store is vfs. So the
+stages of a Dockerfile are built one by one, unchanged but for the names by which they refer to each other.
+`python tests/deploy/image_builds.py` builds both images ahead of the tests.
+"""
+
+import hashlib
+import os
+import re
+import shutil
+import ssl
+import subprocess
+import sys
+import tempfile
+import time
+import tomllib
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+from containers import CACHE, ROOT, TOOLS, CommandFailed, Podman, find_obstacle
+
+# As the Dockerfiles' default base.
+SUITE = "trixie"
+# Of each stage, so many images stay, and those that a running test may still need.
+IMAGES_KEPT = 2
+IN_USE_SECONDS = 600
+
+_BUNDLE = "/etc/build-certificates.pem"
+_DOWNLOAD_VARIABLES = ("PIP_INDEX_URL", "PIP_DEFAULT_TIMEOUT", "HF_ENDPOINT", "HF_HUB_")
+
+
+def build_base(podman: Podman) -> str:
+    """The tag of a minimal Debian that downloads as this machine does: from its mirror, with its certificates."""
+    bundle = Path(ssl.get_default_verify_paths().cafile or "/etc/ssl/certs/ca-certificates.crt")
+    variables = [
+        f"{name}={value}" for name, value in sorted(os.environ.items()) if name.startswith(_DOWNLOAD_VARIABLES)
+    ]
+    variables += [f"{name}={_BUNDLE}" for name in ("SSL_CERT_FILE", "PIP_CERT", "REQUESTS_CA_BUNDLE")]
+    inputs = [SUITE, bundle.read_text(), *variables]
+    return _build_once(podman, "base", inputs, partial(_bootstrap, podman, bundle, variables))
+
+
+def build_image(podman: Podman, dockerfile: str) -> str:
+    """The tag of the image that a Dockerfile at the root makes of this checkout."""
+    base, tags = build_base(podman), dict[str, str]()
+    # The stage extras is built together with the next one, which is all that needs it.
+    _, *stages = re.split(
+        r"(?m)^(?=FROM (?!.*\nCOPY --from=extras))", re.sub(r"(?m)^#.*\n", "", (ROOT / dockerfile).read_text())
+    )
+    for stage in stages:
+        name = [dockerfile.partition(".")[2] or "node", *re.findall(r"(?m)^FROM \S+ AS (\w+)", stage)][-1]
+        text = re.sub(r"(?m)(^FROM |--from=)(\w+)", lambda match: match[1] + tags.get(match[2], match[2]), stage)
+        if name == "package":  # only its result is kept, since each use copies the whole image
+            text += "FROM scratch\nCOPY --from=package /package /package\n"
+        copied = [source for line in re.findall(r"(?m)^COPY (?!--from)(.*) \S+$", text) for source in line.split()]
+        inputs = [base, text, *(_digest_source(source, name) for source in copied)]
+        tags[name] = _build_once(podman, name, inputs, partial(_build_stage, podman, base, text))
+    return tags[name]
+
+
+def run_build(podman: Podman, dockerfile: Path, context: Path, tag: str, *arguments: str) -> None:
+    """A plain `buildah build` with build arguments such as BASE=TAG."""
+    options = ["--pull-never", "--no-cache", "--force-rm", *(f"--build-arg={argument}" for argument in arguments)]
+    podman.run_tool("buildah", "build", *options, "--file", dockerfile, "--tag", tag, context)
+
+
+def _build_stage(podman: Podman, base: str, text: str, tag: str) -> None:
+    with tempfile.TemporaryDirectory() as folder:
+        dockerfile = Path(folder, "Dockerfile")
+        dockerfile.write_text(f"ARG BASE\n{text}")
+        run_build(podman, dockerfile, ROOT, tag, f"BASE={base}")
+
+
+def _digest_source(name: str, stage: str) -> str:
+    if name == "pyproject.toml" and stage != "package":  # the slow stages read only its requirements
+        project = tomllib.loads((ROOT / name).read_text())["project"]
+        extras = project["optional-dependencies"]
+        return repr([project["dependencies"], extras["edge"] if stage == "libraries" else extras])
+    digest = hashlib.sha256()
+    for path in [ROOT / name, *sorted((ROOT / name).rglob("*"))]:
+        if path.is_file() and not path.parent.name.endswith(("__pycache__", ".egg-info")):
+            digest.update(bytes(path.relative_to(ROOT)) + b"\0" + path.read_bytes())
+    return digest.hexdigest()
+
+
+def _bootstrap(podman: Podman, bundle: Path, variables: list[str], tag: str) -> None:
+    mirrors = podman.run_tool("apt-get", "indextargets", "--format=$(REPO_URI)", "Label: Debian").split()
+    options = ["--variant=minbase", f"--keyring={TOOLS}/share/keyrings/debian-archive-keyring.gpg"]
+    container = podman.run_tool("buildah", "from", "scratch")
+    try:
+        root = Path(podman.run_tool("buildah", "mount", container))
+        # In a mount namespace of its own, an interrupted run leaves nothing mounted.
+        podman.run_tool("unshare", "--mount", "env", "-u", "TMPDIR", "debootstrap", *options, SUITE, root, *mirrors[:1])
+        # What Debian's slim images leave out too.
+        for folder in ("usr/share/doc", "usr/share/locale", "usr/share/man", "var/cache/apt", "var/lib/apt/lists"):
+            shutil.rmtree(root / folder)
+            (root / folder).mkdir()
+        (root / "etc/apt/apt.conf.d/no-languages").write_text('Acquire::Languages "none";\n')
+        (root / "etc/dpkg/dpkg.cfg.d/no-sync").write_text("force-unsafe-io\n")
+        shutil.copyfile(bundle, f"{root}{_BUNDLE}")
+        settings = ["PATH=/usr/local/bin:/usr/sbin:/usr/bin", *variables]
+        podman.run_tool("buildah", "config", *(f"--env={setting}" for setting in settings), container)
+        podman.run_tool("buildah", "commit", container, tag)
+    finally:
+        podman.run_tool("buildah", "rm", container)
+
+
+def _build_once(podman: Podman, name: str, inputs: list[str], build: Callable[[str], None]) -> str:
+    """Build an image unless it is there; other processes that need it wait. A marker file records its last use."""
+    import fcntl  # Windows has none, and imports this module before it skips the tests
+
+    marker = CACHE / "stages" / name / hashlib.sha256(repr(inputs).encode()).hexdigest()[:16]
+    marker.parent.mkdir(parents=True, exist_ok=True)
+    tag = _tag_of(marker)
+    with marker.open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if subprocess.run(["podman", "image", "exists", tag], env=podman.environment, check=False).returncode:
+            try:
+                build(tag)
+            except CommandFailed:  # a download may fail once
+                build(tag)
+        marker.touch()
+    _remove_stale(podman, marker.parent)
+    return tag
+
+
+def _tag_of(marker: Path) -> str:
+    return f"localhost/cortex-{marker.parent.name}:{marker.name}"
+
+
+def _remove_stale(podman: Podman, markers: Path) -> None:
+    # Another process may be removing them too, or have a container of one.
+    with suppress(FileNotFoundError, CommandFailed):
+        for used, marker in sorted((marker.stat().st_mtime, marker) for marker in markers.iterdir())[:-IMAGES_KEPT]:
+            if used < time.time() - IN_USE_SECONDS:
+                podman("rmi", "--ignore", _tag_of(marker))
+                marker.unlink()
+
+
+if __name__ == "__main__":
+    if obstacle := find_obstacle():
+        sys.exit(obstacle)
+    with tempfile.TemporaryDirectory() as home:
+        for file in ("Dockerfile", "Dockerfile.edge"):
+            print(build_image(Podman(Path(home)), file))
