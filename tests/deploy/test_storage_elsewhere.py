@@ -166,6 +166,7 @@ def test_the_newest_export_is_imported(target, form, monkeypatch):
 
     assert (2, 0) == (report["stored"], succeed(f"import {path}")["stored"])
     assert report["files"][0]["path"].startswith(path)
+    assert b".cortex.db." not in drive(["export"])[1], "no fact names the temporary folder"
     assert "is an export" in fail(f"restore {path}")
     assert "is not an export" in fail(f"import {backup}")
     assert [] == [*Path().glob("*/.cortex.db.*")]
@@ -228,8 +229,8 @@ def test_the_variables_of_aws_are_read(seaweed, monkeypatch):
 
 
 @contextmanager
-def cut_connections_after(budget, port):
-    """Route S3 requests through a relay that drops every connection once `budget` bytes have passed."""
+def cut_connections_after(budget, port, *, once=False):
+    """Route S3 requests through a relay that drops connections after `budget` bytes: all, or one if `once`."""
 
     class Relay(socketserver.BaseRequestHandler):
         def handle(self):
@@ -241,6 +242,8 @@ def cut_connections_after(budget, port):
                         return
                     budget -= len(data)
                     other[ready[0]].sendall(data)
+                if once and budget <= 0:
+                    budget = sys.maxsize
 
     with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Relay) as relay, pytest.MonkeyPatch.context() as patch:
         relay.daemon_threads = True
@@ -254,7 +257,8 @@ def cut_connections_after(budget, port):
 
 def test_a_connection_lost_between_parts_loses_nothing(prefix, seaweed, monkeypatch):
     add_ballast(7)
-    good = succeed(f"backup {prefix}")["path"]
+    with cut_connections_after(6 << 20, seaweed.port, once=True):
+        good = succeed(f"backup {prefix}")["path"]
 
     with cut_connections_after(6 << 20, seaweed.port):
         assert "cannot be written" in fail(f"backup {prefix} --keep 1")
@@ -383,6 +387,6 @@ def test_ten_times_the_size_takes_no_more_memory(prefix, monkeypatch):
         for command in ("backup", "restore"):
             argv = [sys.executable, "-c", measure, sys.executable, "-m", "cortex", command, prefix]
             peaks[command, size] = int(subprocess.check_output(argv)) >> 10
-    print(peaks)
+    print("peak MiB:", peaks)
 
     assert all(peaks[command, 300] < min(128, peaks[command, 30] + 16) for command in ("backup", "restore"))

@@ -20,6 +20,7 @@ from cortex.ops.operation import Cli, Operation
 from cortex.settings import Settings
 from cortex.system.files import is_url, names_folder, refuse_existing
 
+_ABOUT = "Back up while Cortex is in use: a plain copy of the database, or an encrypted one with keys and settings."
 _ABOUT_TARGET = (
     "A new file; or a folder or s3://BUCKET/PREFIX/, which gets the next numbered backup, always as with --all."
     " Default: the setting backup.target."
@@ -31,6 +32,7 @@ class BackupCommand(OperationCommand):
 
     def __init__(self, operation: Operation, line: Cli) -> None:
         super().__init__(operation, line)
+        self.help = _ABOUT
         self.fields["target"] = replace(self.fields["target"], required=False, about=_ABOUT_TARGET)
 
     def _options(self) -> list[click.Parameter]:

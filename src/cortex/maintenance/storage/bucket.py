@@ -1,16 +1,17 @@
 """A prefix in an S3 bucket as storage."""
 
+import io
 import os
 import ssl
 from collections.abc import Generator, Iterable, Iterator
 from contextlib import closing, contextmanager
-from typing import BinaryIO, cast
+from typing import Any, BinaryIO, cast
 from urllib.parse import urlsplit
 
 import certifi
 import urllib3
 from minio import Minio
-from minio.credentials import EnvAWSProvider, IamAwsProvider, Provider, StaticProvider
+from minio.credentials.providers import EnvAWSProvider, IamAwsProvider, Provider, StaticProvider
 from minio.error import MinioException, S3Error
 
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, Unauthenticated, Unavailable
@@ -82,6 +83,15 @@ class BucketStorage:
             raise Conflict(f"{self.locate(name)} exists already", "give another name, or a prefix that ends with /")
 
 
+class _BlockwisePool(urllib3.PoolManager):
+    """Sends a body in small blocks. Otherwise the time-out would apply to a whole part, and fail slow uplinks."""
+
+    def urlopen(self, method: str, url: str, redirect: bool = True, **options: Any) -> urllib3.BaseHTTPResponse:  # type: ignore[override]
+        if options.get("body") and isinstance(options["body"], bytes):
+            options["body"] = io.BytesIO(options["body"])
+        return super().urlopen(method, url, redirect, **options)
+
+
 def _make_client(settings: Settings) -> Minio:
     endpoint = settings.s3_endpoint or os.environ.get("AWS_ENDPOINT_URL_S3") or os.environ.get("AWS_ENDPOINT_URL")
     if not endpoint:
@@ -98,7 +108,7 @@ def _make_client(settings: Settings) -> Minio:
 
 
 def _make_pool(settings: Settings, *, secure: bool) -> urllib3.PoolManager:
-    return urllib3.PoolManager(
+    return _BlockwisePool(
         ssl_context=_load_authorities(settings) if secure else None,
         timeout=settings.s3_timeout_ms / 1000,
         retries=urllib3.Retry(
