@@ -449,7 +449,7 @@ def test_an_unknown_key_names_file_line_and_nearest_name(person: Path, repo: Pat
         ("a = 1\nb = \"x", "line 2: not TOML"),
         ("a = 1\na = 2", "line 2: not TOML: Cannot overwrite a value"),
         ("x = " + "[" * 9_000, "nested too deeply"),
-        (f"db.{'a.' * 2_000}b = 1", "db is a table"),
+        (f"db.{'a.' * 2_000}b = 1", "table"),  # newer Pythons refuse a key of so many parts themselves
     ],
 )  # fmt: skip
 def test_what_a_file_says_wrong_is_named_with_its_line(person: Path, repo: Path, text: str, said: str) -> None:
