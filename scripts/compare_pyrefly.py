@@ -7,7 +7,8 @@ Compared are pairs of a function and a function or class of the project that it 
 checked. pyrefly reports only calls that are written out, under the name that is written. So a lambda counts as the
 function around it, a constructor as its class, and of Cortex's certain edges those count whose line spells the callee.
 The second figure of precision leaves out that last condition. The second line scores every edge between functions
-that `cortex code graph --calls` prints, apart from constructors, which pyrefly reports under their class.
+that `cortex code graph --calls` prints, apart from constructors, which pyrefly reports under their class. Its
+second figure leaves out all special methods, since pyrefly reports no call for `with`, `for` or a callable object.
 """
 
 import argparse
@@ -113,7 +114,11 @@ def main() -> None:
     )
     for caller, callee in sorted(graph - wanted) if options.verbose else ():
         print(f"only the graph: {caller} -> {callee}")
-    print(f"graph: precision {len(graph & wanted) / len(graph):.3f}, recall {len(graph & wanted) / len(wanted):.3f}")
+    ordinary = {call for call in graph if not call[1].endswith("__")}
+    print(
+        f"graph: precision {len(graph & wanted) / len(graph):.3f} ({len(ordinary & wanted) / len(ordinary):.3f}), "
+        f"recall {len(graph & wanted) / len(wanted):.3f}"
+    )
 
 
 if __name__ == "__main__":
