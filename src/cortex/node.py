@@ -57,7 +57,7 @@ def run(
     tls.ssl_context(settings)  # what is wrong there is told before anything listens
     if http2 and settings.mcp_listen == "on" and not mcp_alone:
         raise Invalid("HTTP/2 is served on one port only", "leave out --http2, or --mcp-port and mcp.listen")
-    machine.save_memory()
+    machine.save_memory(small=settings.edge_mode == "on")
     port = settings.mcp_port if mcp_alone else settings.serve_port
     listening = server.listen(settings.serve_host, port)
     with listening, node_log.log_to(settings), asyncio.Runner(loop_factory=_loop_factory()) as runner:

@@ -10,12 +10,13 @@ import httpx2
 import pytest
 
 import cortex
-from cortex.bench import fixture
+from cortex.bench import corpus, fixture
 from cortex.bench.cluster.local_node import reserve_port
 from cortex.errors import CortexError
 from cortex.ops.node.api_keys import CreateKey, RevokeKey
 from cortex.ops.sync import hub_file
 from cortex.ops.sync.hub import apply_hub_settings
+from cortex.ops.verification import facts_log, run
 from nodes import Node, running
 
 
@@ -56,6 +57,17 @@ def test_a_hub_in_the_settings_is_checked_only_when_it_changes(tmp_path: Path) -
         assert hub_file.HubAddress(url=hub.url, key=hub.key) == start_device(tmp_path, hub_url=hub.url, hub_key=hub.key)
         with pytest.raises(CortexError, match="refuses"):
             start_device(tmp_path, hub_url=hub.url, hub_key=key)
+
+
+def test_a_device_verifies_in_the_background_without_a_second_process(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delattr(facts_log, "in_worker")
+    with fixture.open_throwaway(tmp_path / "device.db", edge_mode="on") as app:
+        asyncio.run(fixture.store(app, corpus.facts(3)))
+        task = run.transactions_task(app.context, incremental=False, nice=10)
+
+        assert asyncio.run(run.verify_transactions(app.context, task)).ok
 
 
 def test_a_hub_without_a_key_is_refused(tmp_path: Path, shared_node: Node) -> None:

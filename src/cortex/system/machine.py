@@ -4,8 +4,10 @@ import getpass
 import os
 import sys
 
-# The number of `M_ARENA_MAX` in glibc's malloc.h.
+# The numbers of `M_ARENA_MAX` and `M_MMAP_THRESHOLD` in glibc's malloc.h.
 _ARENAS_MAX = -8
+_MAP_FROM = -3
+_LARGE_BLOCK_BYTES = 256 << 10
 
 
 def machine_name() -> str:
@@ -29,12 +31,15 @@ def cores() -> int:
     return os.cpu_count() or 1
 
 
-def save_memory() -> None:
+def save_memory(*, small: bool = False) -> None:
     """Let threads take their memory from as many places as there are cores. To be called before there are any threads.
 
     glibc gives each thread a place of its own, and what is freed there stays with it: 20 MiB in a busy node.
+    On a `small` device all threads share one, and large blocks go back to the system as soon as they are freed.
     """
     import ctypes  # no other process waits for it to be imported
 
     if sys.platform == "linux" and (choose := getattr(ctypes.CDLL(None), "mallopt", None)) is not None:
-        choose(_ARENAS_MAX, cores())
+        choose(_ARENAS_MAX, 1 if small else cores())
+        if small:
+            choose(_MAP_FROM, _LARGE_BLOCK_BYTES)

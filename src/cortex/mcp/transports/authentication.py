@@ -27,6 +27,7 @@ from cortex.settings.value_types import RawSetting
 
 # Connections and sessions open at once, and how often open ones are looked over for keys that were revoked.
 MCP_SESSIONS_MAX = 1_000
+MCP_EDGE_SESSIONS_MAX = 100
 MCP_LOOK_OVER_SECONDS = 1
 
 # Where an incoming message stands in the scope of its request, for what only sees that.
@@ -177,8 +178,9 @@ def _asked_for(settings: Settings, query: bytes) -> Settings:
 class OpenConnections:
     """Connections that last: so many at most, ended when their key is revoked or nobody used them for long."""
 
-    def __init__(self, still_valid: Callable[[IncomingMessage], bool]) -> None:
+    def __init__(self, still_valid: Callable[[IncomingMessage], bool], *, small: bool = False) -> None:
         self._still_valid = still_valid
+        self._most = MCP_EDGE_SESSIONS_MAX if small else MCP_SESSIONS_MAX
         self._open: dict[object, OpenConnection] = {}
         self._looking: asyncio.Task[None] | None = None
         self._over = False
@@ -191,10 +193,10 @@ class OpenConnections:
         if self._over:
             # Clients that are disconnected come back at once, and would keep the server from ending.
             raise Unavailable("the node is ending", "try again", retry_after_ms=1_000)
-        if len(self._open) >= MCP_SESSIONS_MAX:
+        if len(self._open) >= self._most:
             self._make_room()
-        if len(self._open) >= MCP_SESSIONS_MAX:
-            raise Unavailable(f"{MCP_SESSIONS_MAX} sessions are open", "close some of them", retry_after_ms=10_000)
+        if len(self._open) >= self._most:
+            raise Unavailable(f"{self._most} sessions are open", "close some of them", retry_after_ms=10_000)
         connection = OpenConnection(incoming, end, idle_seconds, self._open)
         self._open[connection] = connection
         if self._looking is None or self._looking.done():

@@ -12,7 +12,8 @@ from cortex.serving.authentication import Authenticator
 
 def build_http_app(app: App, authenticator: Authenticator) -> McpHttpApp:
     """Answers everybody who has a key."""
-    return McpHttpApp(build(_session), ApiKeyAuthenticator(app, authenticator))
+    small = app.context.settings.edge_mode == "on"
+    return McpHttpApp(build(_session), ApiKeyAuthenticator(app, authenticator), small=small)
 
 
 def _session(calling: Calling) -> ClientSession:

@@ -29,10 +29,10 @@ logger = logging.getLogger("cortex.mcp.network")
 class McpHttpApp:
     """Answers MCP clients at `/mcp` (streams and JSON over HTTP, and WebSockets), `/sse` and `/messages`."""
 
-    def __init__(self, server: Server[Any], authenticator: McpAuthenticator) -> None:
+    def __init__(self, server: Server[Any], authenticator: McpAuthenticator, *, small: bool = False) -> None:
         self._server = server
         self._authenticator = authenticator
-        self._connections = OpenConnections(authenticator.still_valid)
+        self._connections = OpenConnections(authenticator.still_valid, small=small)
         self._streams = SseTransport(server, authenticator, self._connections)
         self._sockets = WebSocketTransport(server, authenticator, self._connections)
         self._closing = asyncio.Event()

@@ -67,7 +67,7 @@ async def verify_transactions(ctx: Context, task: VerificationTask) -> Verificat
     started_at = ctx.now()
     size, notes = await _before(ctx, task)
     task = structs.replace(task, notes=notes.held)
-    if not task.nice and (ctx.caller.alone or size <= limits.VERIFY_INLINE_LEAVES):
+    if not votes_log.needs_worker(ctx, task, size):
         report = await ctx.database.read(lambda tx: facts_log.verify(tx, task, ctx.progress))
     else:
         # Whoever shares a core with it goes first.

@@ -116,10 +116,17 @@ def task_of(
     )
 
 
+def needs_worker(ctx: Context, task: facts_log.LedgerTask, size: int) -> bool:
+    """Whether a log of `size` entries is verified by a second process. A small device has no memory for one."""
+    if ctx.settings.edge_mode == "on":
+        return False
+    return bool(task.nice) or (not ctx.caller.alone and size > limits.VERIFY_INLINE_LEAVES)
+
+
 async def verify_here_or_apart(ctx: Context, task: VoteTask) -> VotesExamined:
     """Verify here, or in a worker process where others wait for this one or the task stands back."""
     size = await ctx.database.read(lambda tx: integer(tx, "SELECT coalesce(max(id), 0) FROM vote_ledger"))
-    if not task.nice and (ctx.caller.alone or size <= limits.VERIFY_INLINE_LEAVES):
+    if not needs_worker(ctx, task, size):
         return await ctx.database.read(lambda tx: verify(tx, task, ctx.progress))
     # Whoever shares a core with it goes first.
     behind = structs.replace(task, nice=limits.WATCH_NICENESS)
