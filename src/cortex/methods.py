@@ -1807,6 +1807,7 @@ class Methods:
         preview: bool | None = None,
         check_with: str | None = None,
         expected_revision: str | None = None,
+        expected_result: str | None = None,
         keep_open: bool | None = None,
         lessons: list[str] | None = None,
         lock_tokens: list[int] | None = None,
@@ -1835,7 +1836,14 @@ class Methods:
         """End a session without merging it. Its files stay readable, and its commits stay on their branch."""
         return await self.call(_make_request("session.abandon", locals()))
 
-    async def session_clean(self, *, workspace: str | None = None, expired: bool | None = None) -> "SessionCleanup":
+    async def session_clean(
+        self,
+        *,
+        workspace: str | None = None,
+        expired: bool | None = None,
+        older_than_days: int | None = None,
+        force: bool | None = None,
+    ) -> "SessionCleanup":
         """Remove the folders of ended sessions, unless they hold something that is kept nowhere else."""
         return await self.call(_make_request("session.clean", locals()))
 

@@ -41,7 +41,7 @@ def read_page(visitor: Visitor, address: str) -> Elements:
 
 
 def find_actions(page: Elements, name: str) -> list[str]:
-    actions = [str(attributes["action"]) for tag, attributes in page.found if tag == "form"]
+    actions = [str(attributes["action"]) for _, attributes in page.found if attributes.get("method") == "post"]
     return [action for action in actions if action.startswith(f"/code/shop/{name}")]
 
 
@@ -129,6 +129,42 @@ def test_forms_of_an_outdated_preview_change_nothing(shop: Repository, visitor: 
     assert (404, 409, PAY) == (resolved.status_code, merged.status_code, (shop.root / "shop/pay.py").read_text())
     assert "my draft" in resolved.text
     assert find_actions(Elements(merged.text), "merge")
+
+
+def test_an_edit_of_the_session_after_the_preview_is_not_merged_unseen(shop: Repository, visitor: Visitor) -> None:
+    start_conflict(shop, visitor.memory)
+    [merge] = find_actions(read_page(visitor, "/code/shop/merge?session=fees&strategy=theirs"), "merge")
+    visitor.memory.call(r.WriteFile(workspace="shop", tree="fees", path="late.py", content="LATE = 1\n"))
+
+    refused = visitor.post(merge)
+
+    assert (409, False) == (refused.status_code, (shop.root / "late.py").exists())
+    assert 200 == visitor.post(*find_actions(Elements(refused.text), "merge")).status_code
+    assert PAY.replace("1", "2") == (shop.root / "shop/pay.py").read_text()
+
+
+@pytest.mark.parametrize(
+    ("strategy", "take", "in_target", "path", "content"),
+    [
+        ("auto", "proposal", PAY.replace("1", "3"), "shop/pay.py", PAY.replace("amount +", "abs(amount) +")),
+        ("manual", "proposal", PAY.replace("1", "3"), "shop/pay.py", f"import math\n{PAY}"),
+        ("auto", "accept", "FEE = 3\n", "shop/new.py", CART),
+    ],
+    ids=["proposal", "review", "reference"],
+)
+def test_a_proposal_is_taken_and_a_broken_reference_accepted(
+    shop: Repository, visitor: Visitor, strategy: str, take: str, in_target: str, path: str, content: str
+) -> None:
+    visitor.memory.call(r.StartSession(workspace="shop", name="fees", virtual=True))
+    visitor.memory.call(r.WriteFile(workspace="shop", tree="fees", path=path, content=content))
+    shop.write({"shop/pay.py": in_target})
+    page = read_page(visitor, f"/code/shop/merge?session=fees&strategy={strategy}")
+
+    resolved = visitor.post(find_actions(page, "resolve")[0], take=take)
+    visitor.post(*find_actions(read_page(visitor, resolved.headers["location"]), "merge"))
+
+    assert take in [attributes.get("value") for tag, attributes in page.found if tag == "button"]
+    assert content.replace("1", "3") == (shop.root / path).read_text()
 
 
 def test_forms_need_their_scope_and_our_origin(shop: Repository, visitor: Visitor) -> None:

@@ -4,8 +4,9 @@ import msgspec
 import pytest
 from tests.merge.merge_cases import expand
 
+from cortex.code.merging.merge_orders import MergeOrder
+from cortex.code.merging.single_file import merge_in_child
 from cortex.errors import Invalid, NotFound
-from cortex.merge import process
 from cortex.merge.file import SYNTAX_BYTES_MAX, TEXT_BYTES_MAX, merge_file
 from cortex.merge.resolution import MarkerStyle, render_markers, resolve_all, resolve_by_choice, resolve_with_text
 from cortex.merge.results import FileMerge, LineSpan
@@ -83,21 +84,11 @@ def test_changes_that_merge_but_meet_in_a_call_are_named(path: str, case: str, e
     assert expected == [(warning.unit, warning.other_unit) for warning in merge.warnings]
 
 
-def test_an_index_answers_for_the_rest_of_the_tree() -> None:
-    class Index:
-        def is_defined_elsewhere(self, name: str) -> bool:
-            return name == "moved"
-
-        def is_import_broken(self, statement: str) -> bool:
-            return statement == "import c"
-
+def test_a_function_that_moved_within_its_package_may_get_new_calls() -> None:
     moved = "package a\n\n«func moved() {}\n¦¦func moved() {}\n»\nfunc f() {«¦¦ moved() »}\n"
 
     assert merge_case(moved, "a.go").content is None
-    assert expand(moved)[3] == merge_case(moved, "a.go", index=Index()).content
-    assert [("reference", "import c  # né\n")] == [
-        (c.kind, c.theirs) for c in merge_case(IMPORTS, index=Index()).conflicts
-    ]
+    assert expand(moved)[3] == merge_case(moved, "a.go", package_names=["moved"]).content
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-32", "cp1252"])
@@ -150,11 +141,10 @@ def test_the_limits_on_time_and_depth_end_in_a_conflict() -> None:
     assert {"limit"} == {conflict.kind for conflict in late.conflicts} == {conflict.kind for conflict in deep.conflicts}
 
 
-def test_a_merge_that_has_to_be_killed_ends_in_a_conflict(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(process, "_KILL_SECONDS", 0.001)
+def test_a_merge_that_has_to_be_killed_ends_in_a_conflict() -> None:
     base, ours, theirs, _ = expand("a = «1¦2¦1»\n" + "f(x); " * 100_000 + "\nb = «1¦1¦2»\n")
 
-    merge = process.merge_in_child(base, ours, theirs, "a.py")
+    merge = merge_in_child(MergeOrder("a.py", base, ours, theirs, seconds_max=0.0001))
 
     assert ["limit", "limit"] == [conflict.kind for conflict in merge.conflicts]
 

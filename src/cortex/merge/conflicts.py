@@ -129,7 +129,7 @@ def _propose(conflict: MergeConflict, before: str, after: str, language: str) ->
     except Unmergeable:
         return None
     proposal = merged[len(before) : len(merged) - len(after)]
-    return proposal if merged == before + proposal + after and not any(find_broken_references(roots, None)) else None
+    return proposal if merged == before + proposal + after and not any(find_broken_references(roots)) else None
 
 
 def _read_lines(text: bytes) -> list[bytes]:

@@ -6,6 +6,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 
+MERGE_SECONDS_MAX = 10.0
+
 _DEADLINE = ContextVar("merge_deadline", default=math.inf)
 
 

@@ -1,18 +1,18 @@
 """The merge of one file, from the bytes of its three versions to a `FileMerge`."""
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Container
 
 from msgspec.structs import replace
 
 from cortex.errors import ParseError
 from cortex.merge.clean import merge_cleanly
 from cortex.merge.conflicts import add_proposals, describe_conflicts, make_conflict
-from cortex.merge.deadline import limit_time
+from cortex.merge.deadline import MERGE_SECONDS_MAX, limit_time
 from cortex.merge.gates.references import find_broken_references
 from cortex.merge.interference import find_interferences
 from cortex.merge.repeated import find_merged_side
-from cortex.merge.results import FileMerge, LineSpan, MergeWarning, ReferenceIndex
+from cortex.merge.results import FileMerge, LineSpan, MergeWarning
 from cortex.merge.text_formats import decode_versions
 from cortex.merge.tree.merger import TreeMerger
 from cortex.merge.tree.nodes import parse_root
@@ -20,7 +20,6 @@ from cortex.merge.variants import build_line_variants, build_variants
 from cortex.merge.versions import Three, Unmergeable
 from cortex.syntax.detection import detect_language
 
-MERGE_SECONDS_MAX = 10.0
 # A larger file is merged by lines alone.
 SYNTAX_BYTES_MAX = 1024 * 1024
 # A larger file is not merged as text.
@@ -36,14 +35,17 @@ def merge_file(
     theirs: bytes,
     path: str,
     *,
-    index: ReferenceIndex | None = None,
+    package_names: Container[str] = (),
     seconds_max: float = MERGE_SECONDS_MAX,
 ) -> FileMerge:
     """Merge three versions of a file; what no rule allows is a conflict in the result.
 
     `path` only tells the language. `base` is empty for a file that both sides added. `seconds_max` is processor time.
+    `package_names` are defined in other files and need no import, as after a move within a Go package.
     """
-    return _merge_contents(Three(base, ours, theirs), lambda texts: _merge_in_time(texts, path, index, seconds_max))
+    return _merge_contents(
+        Three(base, ours, theirs), lambda texts: _merge_in_time(texts, path, package_names, seconds_max)
+    )
 
 
 def refuse_file(base: bytes, ours: bytes, theirs: bytes, reason: str) -> FileMerge:
@@ -63,23 +65,23 @@ def _merge_contents(contents: Three[bytes], merge_texts: Callable[[Three[bytes]]
     return replace(merge_texts(texts), text_format=text_format)
 
 
-def _merge_in_time(texts: Three[bytes], path: str, index: ReferenceIndex | None, seconds_max: float) -> FileMerge:
+def _merge_in_time(texts: Three[bytes], path: str, package_names: Container[str], seconds_max: float) -> FileMerge:
     try:
         with limit_time(seconds_max):
-            return _merge_texts(texts, path, index)
+            return _merge_texts(texts, path, package_names)
     except (TimeoutError, ParseError):
         return _refuse_changed_lines(texts, f"the merge took more than {seconds_max:g} s")
     except RecursionError:
         return _refuse_changed_lines(texts, "the file is nested too deeply to be merged by syntax")
 
 
-def _merge_texts(texts: Three[bytes], path: str, index: ReferenceIndex | None) -> FileMerge:
+def _merge_texts(texts: Three[bytes], path: str, package_names: Container[str]) -> FileMerge:
     if (merged := texts.merge_trivially()) is not None:  # One side changed only the format.
         return FileMerge(parts=(merged.decode(),), method="trivial")
     language = next(filter(None, texts.map(lambda text: detect_language(path, text))), None)
     obstacle = _find_obstacle(texts)
     if language and not obstacle:
-        return _merge_source(texts, language, index)
+        return _merge_source(texts, language, package_names)
     message = f"merged by lines and not checked: {obstacle}"
     warnings = (MergeWarning(kind="unchecked", message=message),) if language else ()
     return FileMerge(parts=describe_conflicts(build_line_variants(texts), texts), method="lines", warnings=warnings)
@@ -95,11 +97,11 @@ def _find_obstacle(texts: Three[bytes]) -> str | None:
     return "the base has conflict markers" if base > max(sides) else None
 
 
-def _merge_source(texts: Three[bytes], language: str, index: ReferenceIndex | None) -> FileMerge:
+def _merge_source(texts: Three[bytes], language: str, package_names: Container[str]) -> FileMerge:
     roots = texts.map(lambda text: parse_root(text, language))
     warnings = find_interferences(roots)
     merger = TreeMerger()
-    refusals = list(find_broken_references(roots, index))
+    refusals = list(find_broken_references(roots, package_names))
     if not refusals:
         if (side := find_merged_side(roots)) is not None:
             return FileMerge(parts=(side.decode(),), method="syntax", warnings=warnings)

@@ -1,6 +1,6 @@
 """What the merge of a file returns, and what it can ask of an index. Loads no grammar."""
 
-from typing import Literal, Protocol
+from typing import Literal
 
 from msgspec import Struct
 
@@ -96,13 +96,3 @@ class FileMerge(Struct, frozen=True, kw_only=True):
         """The merged file, or None while a conflict is open."""
         texts = [part for part in self.parts if isinstance(part, str)]
         return self.text_format.encode("".join(texts)) if len(texts) == len(self.parts) else None
-
-
-class ReferenceIndex(Protocol):
-    """What a caller knows of the merged tree around the file."""
-
-    def is_defined_elsewhere(self, name: str) -> bool:
-        """Whether the file can use `name` without binding it, as after a move within a Go package."""
-
-    def is_import_broken(self, statement: str) -> bool:
-        """Whether this import, which one side added, names something that the merged tree no longer has."""

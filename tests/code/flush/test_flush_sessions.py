@@ -6,7 +6,7 @@ import pytest
 from tests.code.flush.drafts import PAY, edit
 from tests.repositories import Repository
 
-from cortex.errors import Conflict, NotFound, OutOfScope, SyncConflict, VersionConflict
+from cortex.errors import Conflict, LockConflict, NotFound, OutOfScope, SyncConflict, VersionConflict
 from cortex.requests import (
     AbandonSession,
     ListLocks,
@@ -106,3 +106,33 @@ def test_a_flush_checks_the_reads_of_a_serializable_session(shop: Repository) ->
     shop.ask(UpdateSession(session="task"))
 
     assert shop.ask(RunFlush(tree="task")).flushed
+
+
+@pytest.mark.parametrize("virtual", [True, False])
+def test_a_lock_that_is_renewed_from_another_tree_does_not_outlive_its_session(shop: Repository, virtual: bool) -> None:
+    shop.ask(StartSession(name="task", virtual=virtual, ttl_seconds=3600))
+    token = shop.ask(TakeLock(target="src", tree="task")).token
+
+    assert shop.ask(TakeLock(target="src", token=token, ttl_seconds=7200)).seconds_left <= 3600
+
+
+def test_resolving_a_flush_needs_the_token_of_a_lock_in_the_same_tree(shop: Repository) -> None:
+    edit(shop, {"notes.txt": "two\n"})
+    token = shop.write({"notes.txt": "three\n"}).ask(TakeLock(target="notes.txt", tree="draft"), actor="ada").token
+
+    with pytest.raises(LockConflict):
+        shop.ask(ResolveFlush(tree="draft", use="target"), actor="bob")
+
+    assert [] == shop.ask(ResolveFlush(tree="draft", use="target", lock_tokens=[token]), actor="ada").conflicts
+
+
+@pytest.mark.parametrize("virtual", [True, False])
+def test_a_secrets_file_is_not_committed_even_if_it_had_another_name_before(shop: Repository, virtual: bool) -> None:
+    edit(shop, {"scratch.txt": "KEY=1\n"}, tree=None)
+    (shop.root / "scratch.txt").rename(shop.root / ".env")
+    shop.write({"deploy.pem": "secret\n"}).ask(StartSession(name="task", virtual=virtual))
+    edit(shop, {"notes.txt": "two\n"}, tree="task")
+
+    shop.ask(RunFlush(tree="task", branch="topic"))
+
+    assert "notes.txt" == shop.git("diff", "--name-only", "HEAD", "topic")

@@ -108,9 +108,10 @@ def _complete_labels(labels: tuple[str, ...], files: tuple[str, str, str]) -> tu
 
 def _run_merge(base: bytes, ours: bytes, theirs: bytes, path: str) -> FileMerge:
     # `cortex --help` imports every command, and must not load the parser.
-    from cortex.merge.process import merge_in_child
+    from cortex.code.merging.merge_orders import MergeOrder
+    from cortex.code.merging.single_file import merge_in_child
 
-    return merge_in_child(base, ours, theirs, path)
+    return merge_in_child(MergeOrder(path.encode(errors="replace").decode(), base, ours, theirs))
 
 
 def _read_file(name: str) -> bytes:

@@ -17,6 +17,7 @@ from cortex.code.trees import paths
 from cortex.code.trees.git_layout import real_path
 from cortex.code.trees.model import FileEntry, PathChange, compare_files
 from cortex.code.trees.tree import ReadBlob, Tree
+from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.vfs import writing
 from cortex.code.vfs.writing import FileWrite, WriteBatch
 from cortex.code.worker.context import JobContext
@@ -178,6 +179,8 @@ class BranchDestination(Destination):
         """What was uncommitted at the fork, apart from what only seems so in a sparse or converted checkout."""
         base = self.source.base.files
         differing = {change.path for change in compare_files(self._start.files, base)}
+        # A fork lists a secrets file if its content is kept under another name.
+        differing -= {path for path in differing if path in base and is_secret_file(path)}
         if not differing:
             return differing
         checkout = self.workspace.tree(start=_find_origin(self.workspace, self.source))

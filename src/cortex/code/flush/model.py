@@ -83,6 +83,8 @@ class FlushReport(Struct, frozen=True, kw_only=True):
     conflicts: list[FlushConflict]
     authors: list[str]
     secrets: list[str] = []
+    # Those that the session set to another commit, which is not flushed.
+    submodules: list[str] = []
     uncommitted: list[str] = []
     blocked: str | None = None
     checks: list[CommandRun] = []

@@ -63,6 +63,7 @@ class FlushPlan:
             conflicts=self.conflicts,
             authors=list(order.authors),
             secrets=list(self.source.secrets),
+            submodules=list(self.source.submodules),
             uncommitted=[change.path for change in self.changes if change.path in uncommitted],
         )
 

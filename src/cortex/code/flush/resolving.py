@@ -39,7 +39,7 @@ def resolve_flush(ctx: JobContext, job: ResolveFlush) -> ResolvedFlush:
             with closing(FileMerger(plan.workspace, ctx.check_cancelled)) as merger:
                 files = [_merge(plan, merger, each) if job.use == "merge" else _copy(plan, each) for each in chosen]
             batch = WriteBatch(files, ctx.caller.actor, "resolve", revision, job.lock_tokens, record=record)
-            write_files(plan.workspace, plan.source.tree, batch._replace(source=plan.source.tree))
+            write_files(plan.workspace, plan.source.tree, batch)
         return ResolvedFlush(list(marks), FlushPlan(plan.target).conflicts)
 
 

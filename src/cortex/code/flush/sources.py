@@ -10,6 +10,7 @@ from cortex.code.sessions.folders import has_unfinished_merge
 from cortex.code.sessions.planning import is_copy_of_target, list_stale_reads
 from cortex.code.sessions.results import CodeSession
 from cortex.code.sessions.rows import find_by_tree, find_session
+from cortex.code.sessions.submodules import find_changed_submodules
 from cortex.code.trees.model import FileEntry, name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.versions import rows
@@ -36,6 +37,7 @@ class FlushSource(NamedTuple):
     owner: str | None
     session: CodeSession | None = None
     secrets: Sequence[str] = ()
+    submodules: Sequence[str] = ()
     # Files that lost the uncommitted work of the origin, as by `git stash`. Flushing them would undo it there too.
     discarded: Collection[str] = ()
 
@@ -108,6 +110,7 @@ def _open_session(workspace: Workspace, session: CodeSession) -> FlushSource:
         owner=session.agent,
         session=session,
         secrets=secrets,
+        submodules=list(find_changed_submodules(trees)),
         discarded=set(sides.list_discarded(workspace, base, tree, changes) if session.folder else ()),
     )
 

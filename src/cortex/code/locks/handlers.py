@@ -13,14 +13,14 @@ from cortex.code.locks import leases
 from cortex.code.locks.jobs import TTL_SECONDS_MAX, ListLocks, LockList, ReleasedLocks, ReleaseLock, TakeLock, TakenLock
 from cortex.code.locks.leases import Lease, LockHolder, LockTarget
 from cortex.code.sessions.guards import require_running
-from cortex.code.sessions.rows import find_by_tree
+from cortex.code.sessions.results import CodeSession
+from cortex.code.sessions.rows import find_by_folder, find_by_tree, find_session
 from cortex.code.storage import transaction
 from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.worker.context import JobContext
 from cortex.code.workspaces.access import JobTarget, OpenedTree, find_target, use_workspace
 from cortex.code.workspaces.workspace import Workspace
-from cortex.db.connect import Tx
 from cortex.errors import Forbidden, Invalid, LockConflict, NotFound, TimedOut, Unavailable
 
 # Fewer than a process has threads for jobs, so that the release they wait for can get through.
@@ -86,22 +86,34 @@ def _try_lock(ctx: JobContext, job: TakeLock, place: JobTarget, target: LockTarg
     with use_workspace(ctx, place.record) as workspace:
         tree = workspace.tree(place.tree_name, place.root)
         with transaction(workspace.work_db) as tx:
-            seconds_max = _measure_session(tx, tree)
+            seconds_max = _limit_to_session(find_by_tree(tx, tree))
             if job.token is None:
                 lease, renewed = leases.take_lease(tx, job, target, LockHolder(ctx.caller.actor, tree.id), tree.name)
             else:
                 lease = leases.get_own_lease(leases.list_leases(tx), job.token, ctx.caller.actor)
                 if lease.target != target:
                     raise Invalid(f"the lock {job.token} is on {lease.target}, not on {target}")
+                if lease.holder.tree_id != tree.id:
+                    seconds_max = _limit_to_session(_find_session_of_lease(workspace, lease))
                 lease, renewed = leases.renew_lease(tx, lease, job), True
             if lease.ttl_seconds > seconds_max:
                 lease = leases.renew_lease(tx, lease, replace(job, ttl_seconds=seconds_max))
     return TakenLock(**asdict(lease.show()), renewed=renewed)
 
 
-def _measure_session(db: Tx, tree: Tree) -> int:
-    """The seconds that a lock may last without outliving the tree's session. Raises if that is over."""
-    session = find_by_tree(db, tree)
+def _find_session_of_lease(workspace: Workspace, lease: Lease) -> CodeSession | None:
+    """The open session in which a lock was taken. Its token can renew it from any tree."""
+    db, tree_id = workspace.work_db, lease.holder.tree_id
+    if tree_id.startswith("virtual/"):
+        session = find_session(db, lease.tree_name)
+    else:
+        roots = (worktree.root for worktree in workspace.worktrees() if worktree.id == tree_id)
+        session = find_by_folder(db, next(roots, ""))
+    return None if session is None or session.ended_at else session
+
+
+def _limit_to_session(session: CodeSession | None) -> int:
+    """The seconds that a lock may last without outliving its session. Raises if that is over."""
     if session is None:
         return TTL_SECONDS_MAX
     require_running(session)

@@ -111,6 +111,11 @@ def renew_lease(tx: Tx, lease: Lease, job: TakeLock) -> Lease:
     return renewed
 
 
+def move_lease(tx: Tx, lease: Lease, path: str) -> None:
+    """Put a lease on another path. It keeps its token and its time."""
+    tx.execute("UPDATE lease SET path = ? WHERE token = ?", (path, lease.token))
+
+
 def get_own_lease(held: Iterable[Lease], token: int, agent: str) -> Lease:
     """The lease with a token. Raises LockConflict if it has ended or is another agent's."""
     lease = next((lease for lease in held if lease.token == token), None)

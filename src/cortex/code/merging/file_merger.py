@@ -9,7 +9,7 @@ from weakref import WeakKeyDictionary
 import msgspec
 
 from cortex.code.index.child_process import ask_child, start_child
-from cortex.code.merging.merge_orders import MergeOrder
+from cortex.code.merging.merge_orders import MERGER_MODULE, MergeOrder
 from cortex.code.workspaces.workspace import Workspace
 from cortex.merge.results import FileMerge
 
@@ -34,7 +34,7 @@ class FileMerger:
         key = hashlib.blake2b(request).digest()
         answer = self._answers.get(key)
         if answer is None:
-            self._process = self._process or start_child("cortex.code.merging.merger_process")
+            self._process = self._process or start_child(MERGER_MODULE)
             answer = ask_child(self._process, request)
             if not answer:
                 self.close()

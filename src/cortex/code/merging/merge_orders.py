@@ -2,19 +2,17 @@
 
 from msgspec import Struct
 
+from cortex.merge.deadline import MERGE_SECONDS_MAX
+
+MERGER_MODULE = "cortex.code.merging.merger_process"
+
 
 class MergeOrder(Struct, frozen=True):
-    """Three versions of a file. It is also the file's `ReferenceIndex`: `package_names` need no import in it."""
+    """Three versions of a file. The fields are the arguments of `merge_file`."""
 
     path: str
     base: bytes
     ours: bytes
     theirs: bytes
     package_names: tuple[str, ...] = ()
-
-    def is_defined_elsewhere(self, name: str) -> bool:
-        return name in self.package_names
-
-    def is_import_broken(self, statement: str) -> bool:
-        """Never here: `references.py` judges the imports of all files once the merged tree exists."""
-        return False
+    seconds_max: float = MERGE_SECONDS_MAX

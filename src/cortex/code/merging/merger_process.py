@@ -8,7 +8,7 @@ import msgspec
 from cortex.code.index.frames import read_frame, write_frame
 from cortex.code.index.process_limits import limit_memory, limit_time
 from cortex.code.merging.merge_orders import MergeOrder
-from cortex.merge.file import MERGE_SECONDS_MAX, merge_file
+from cortex.merge.file import merge_file
 
 MEMORY_BYTES_MAX = 1 << 30
 
@@ -19,9 +19,9 @@ def serve() -> None:
     os.dup2(2, 1)  # a grammar's scanner may print
     limit_memory(MEMORY_BYTES_MAX)
     while request := read_frame(sys.stdin.buffer):
-        limit_time(2 * MERGE_SECONDS_MAX)
         order = msgspec.msgpack.decode(request, type=MergeOrder)
-        merged = merge_file(order.base, order.ours, order.theirs, order.path, index=order)
+        limit_time(2 * order.seconds_max)  # the merge's own limit comes first where it can
+        merged = merge_file(**msgspec.structs.asdict(order))
         write_frame(answers, msgspec.msgpack.encode(merged))
 
 

@@ -99,7 +99,8 @@ class CollisionSearch:
         names = {name for name, _ in ours}
         for change in list_changed_units(self._inquiry.workspace, peer.base, peer.tree, file):
             name = change.unit.qualified_name
-            if name in names if change.kind == "removed" else (name, change.unit.body_hash) not in ours:
+            is_shared = name not in names if change.kind == "removed" else (name, change.unit.body_hash) in ours
+            if not is_shared:
                 yield change
 
     def _find_new_callers(self, peer: PeerTree, callees: Iterable[UnitChange]) -> Iterator[UnitCollision]:

@@ -94,9 +94,7 @@ def _attempt_merge(
         trees = sides.open_sides(workspace, session, into)
         collisions, notes = workspace.retry(lambda: reports.find_collisions(ctx, workspace, trees, only_target=True))
     plan = workspace.retry(lambda: make_plan(ctx, workspace, session, job))
-    if job.expected_revision not in {None, plan.target_revision}:
-        message = f"{plan.target.name} is at revision {plan.target_revision}, not {job.expected_revision}"
-        raise VersionConflict(message, "preview the merge again")
+    _check_expected_revisions(plan, job)
     report = (
         preview_plan(ctx, workspace, plan, job) if job.preview else reports.describe_plan(workspace, plan, job.limit)
     )
@@ -118,6 +116,15 @@ def _attempt_merge(
         collisions=collisions[: job.limit],
         notes=report.notes + notes,
     )
+
+
+def _check_expected_revisions(plan: MergePlan, job: MergeSession) -> None:
+    if job.expected_revision not in {None, plan.target_revision}:
+        message = f"{plan.target.name} is at revision {plan.target_revision}, not {job.expected_revision}"
+        raise VersionConflict(message, "preview the merge again")
+    if job.expected_result not in {None, plan.result.revision}:
+        message = f"the merge of {plan.session.name} no longer gives the result that was previewed"
+        raise VersionConflict(message, "preview the merge again")
 
 
 def _make_batch(ctx: JobContext, plan: MergePlan, job: MergeJob[Any]) -> WriteBatch:

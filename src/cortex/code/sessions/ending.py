@@ -13,10 +13,13 @@ from cortex.code.sessions.scripts import run_folder_script
 from cortex.code.storage import transaction
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.git_layout import real_path
+from cortex.code.trees.model import name_some
+from cortex.code.versions.rows import delete_tree
 from cortex.code.worker.context import JobContext
 from cortex.code.workspaces.access import find_target
 from cortex.code.workspaces.model import WorkspaceRecord
 from cortex.code.workspaces.workspace import Workspace
+from cortex.db.connect import Tx
 from cortex.errors import Unavailable
 
 
@@ -35,7 +38,7 @@ def abandon_session(ctx: JobContext, job: AbandonSession) -> SessionDetails:
 
 
 def clean_sessions(ctx: JobContext, job: CleanSessions) -> SessionCleanup:
-    """Try again to remove the folders that ended sessions have left."""
+    """Try again to remove the folders that ended sessions have left, and delete old sessions if asked to."""
     record, notes = find_target(ctx, job).record, []
     with opening.lock_sessions(ctx, record) as workspace:
         expired = rows.list_sessions(workspace.work_db, "expired") if job.expired else []
@@ -51,7 +54,13 @@ def clean_sessions(ctx: JobContext, job: CleanSessions) -> SessionCleanup:
         notes += [f"Abandoned {session.name}.", *release_folder(ctx, record, session)]
     for session in left:
         notes += _remove_folder(ctx, record, session)
-    return SessionCleanup(removed=sorted({one for one in candidates if not os.path.lexists(one)}), notes=notes)
+    removed, deleted = sorted({one for one in candidates if not os.path.lexists(one)}), 0
+    if job.older_than_days is not None:
+        with opening.lock_sessions(ctx, record) as workspace, transaction(workspace.work_db) as tx:
+            deleted, kept = _delete_old_sessions(tx, job.older_than_days, force=job.force)
+        if kept:
+            notes.append(f"Kept, since they may hold work that was not merged: {name_some(kept)}.")
+    return SessionCleanup(removed=removed, notes=notes, deleted_sessions=deleted)
 
 
 def end_session(
@@ -78,6 +87,28 @@ def _abandon(workspace: Workspace, session: CodeSession) -> CodeSession:
     trees = sides.open_sides(workspace, session)
     with transaction(workspace.work_db):
         return end_session(workspace, session, trees, "abandoned")
+
+
+def _delete_old_sessions(tx: Tx, days: int, *, force: bool) -> tuple[int, list[str]]:
+    """Delete ended sessions with their stored trees. Returns their number, and the names of the old ones that stay."""
+    latest_end, deleted, kept = times.later(times.now(), seconds=-days * 86_400), 0, []
+    for session in rows.list_sessions(tx, "ended"):
+        if str(session.ended_at) > latest_end:
+            continue
+        if _has_own_folder(session) or not (force or _was_merged_whole(tx, session)):
+            kept.append(session.name)
+            continue
+        rows.delete_session(tx, session)
+        delete_tree(tx, sides.name_snapshot(session, "base"))
+        delete_tree(tx, session.name if session.kind == "virtual" else sides.name_snapshot(session, "last"))
+        deleted += 1
+    return deleted, kept
+
+
+def _was_merged_whole(db: Tx, session: CodeSession) -> bool:
+    """A decision on a conflict may have dropped lines that only the session has."""
+    merges = rows.list_merges(db, session)
+    return session.state == "merged" and not any(merge.decisions or merge.overwritten for merge in merges)
 
 
 def _has_own_folder(session: CodeSession) -> bool:

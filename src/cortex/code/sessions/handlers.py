@@ -21,6 +21,7 @@ from cortex.code.sessions import (
     sides,
     starting,
 )
+from cortex.code.sessions.submodules import find_changed_submodules
 from cortex.code.trees.model import PathChange, name_some
 from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.worker.context import JobContext
@@ -130,6 +131,8 @@ def _describe_status(
     collisions, notes = reports.find_collisions(ctx, workspace, trees)
     if session and (outside := [file.path for file in files if not guards.may_write(session, file.path)]):
         notes.append(f"Outside its write globs, so they will not merge: {name_some(outside)}.")
+    if session and (submodules := find_changed_submodules(trees)):
+        notes.append(f"Submodules at another commit, which will not merge: {name_some(list(submodules))}.")
     if session and session.folder and tree.root is None:
         notes.append("Its folder is gone. These are the files that Cortex last saw there.")
     return replace(status, collisions=collisions[:limit], omitted=status.omitted + len(collisions[limit:]), notes=notes)

@@ -146,6 +146,7 @@ class MergeSession(MergeJob[results.SessionMerge], frozen=True, kw_only=True):
     preview: Annotated[bool, Meta(description="Change nothing; a check is still run.")] = False
     check_with: CheckField | None = None
     expected_revision: Annotated[_Line, Meta(description="Only if the target is at this revision.")] | None = None
+    expected_result: Annotated[_Line, Meta(description="Only if the result has this revision.")] | None = None
     keep_open: KeepOpenField = False
     lessons: LessonsField = []
     lock_tokens: Annotated[list[int], Meta(max_length=100, description="Tokens of locks on the files.")] = []
@@ -180,3 +181,11 @@ class CleanSessions(WorkspaceJob[results.SessionCleanup], frozen=True, kw_only=T
     writes: ClassVar[bool] = True
 
     expired: Annotated[bool, Meta(description="Abandon the expired sessions first.")] = False
+    older_than_days: (
+        Annotated[int, Meta(ge=0, le=36_500, description="Also delete sessions that were merged this long ago.")] | None
+    ) = None
+    force: Annotated[bool, Meta(description="Delete old sessions even if some of their work was not merged.")] = False
+
+    def check(self) -> None:
+        if self.force and self.older_than_days is None:
+            raise Invalid("force applies only to deleting old sessions", "give older_than_days too")

@@ -14,6 +14,7 @@ from cortex.code.merging.trees import merge_trees, overwrite_tree
 from cortex.code.sessions import flushed, guards, rows, sides
 from cortex.code.sessions.folders import has_unfinished_merge, have_same_content
 from cortex.code.sessions.results import CodeSession
+from cortex.code.sessions.submodules import find_changed_submodules
 from cortex.code.trees.model import PathChange, compare_files, name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.versions.secret_files import is_secret_file
@@ -51,6 +52,7 @@ def plan_merge(
     for side in filter(has_unfinished_merge, (tree, target)):
         raise Conflict(f"a merge or rebase of git is unfinished in {side.root}", "finish or abort it first")
     changes, notes = _select_changes(session, opened, sides.list_changes(workspace, base, tree), decisions)
+    _check_submodules(opened, decisions)
     incoming = sides.list_changes(workspace, base, target)
     ours, theirs = sides.build_side(base, target, incoming), sides.build_side(base, tree, changes)
     if session.isolation == "serializable":
@@ -123,6 +125,14 @@ def _select_changes(
         else:
             selected.append(change)
     return selected, [f"Secrets files are never merged: {name_some(secrets)}."] * bool(secrets)
+
+
+def _check_submodules(trees: sides.SessionSides, decisions: MergeDecisions) -> None:
+    """Merging a submodule's commit would change git's index, which Cortex never does."""
+    for path, commit in find_changed_submodules(trees).items():
+        change = f"set this submodule to {commit[:12]}" if commit else "removed this submodule"
+        reason = f"the session {change}; do the same in the target with git, or leave it out with ours"
+        decisions.decide(path, "submodule", reason, commit, choices=("ours",))
 
 
 def is_copy_of_target(trees: sides.SessionSides, path: str) -> bool:

@@ -103,6 +103,7 @@ def describe_plan(workspace: Workspace, plan: MergePlan, limit: int, top: str = 
         strategy=decisions.strategy,
         target=str(plan.target.root or plan.target.name),
         target_revision=plan.target_revision,
+        result_revision=plan.result.revision,
         files=files[:limit],
         conflicts=conflicts[:limit],
         open_conflicts=len(decisions.open),

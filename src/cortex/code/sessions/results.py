@@ -112,8 +112,8 @@ class MergeCheck(Struct, frozen=True, kw_only=True):
 class SessionMerge(Struct, frozen=True, kw_only=True):
     """A merge or its preview. `ok` says that nothing stands in its way, `merged` that the target was changed.
 
-    `files` are the changes to the target, and `target_revision` is its revision before them. `conflicts` are the open
-    ones. `stale` are decisions that no longer apply, because a side has changed those lines since.
+    `files` are the changes to the target, which lead from `target_revision` to `result_revision`. `conflicts` are the
+    open ones. `stale` are decisions that no longer apply, because a side has changed those lines since.
     """
 
     workspace: str
@@ -123,6 +123,7 @@ class SessionMerge(Struct, frozen=True, kw_only=True):
     strategy: MergeStrategy
     target: str
     target_revision: str
+    result_revision: str = ""
     files: list[SessionFile]
     conflicts: list[TreeConflict] = []
     open_conflicts: int = 0
@@ -144,10 +145,11 @@ class SessionResolved(SessionMerge, frozen=True, kw_only=True):
 
 
 class SessionCleanup(Struct, frozen=True, kw_only=True):
-    """The folders that were removed. `notes` say why others stay."""
+    """The folders that were removed, and how many sessions were deleted. `notes` say why others stay."""
 
     removed: list[str]
     notes: list[str]
+    deleted_sessions: int = 0
 
 
 class SessionStep(Struct, frozen=True, kw_only=True, omit_defaults=True):

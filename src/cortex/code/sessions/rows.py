@@ -93,6 +93,11 @@ def update_session(tx: Tx, session: CodeSession, **columns: str | None) -> CodeS
     return read_again(tx, session)
 
 
+def delete_session(tx: Tx, session: CodeSession) -> None:
+    """Delete a session with the record of its merges."""
+    tx.execute("DELETE FROM session WHERE id = ?", (session.id,))
+
+
 def retire_name(tx: Tx, session: CodeSession) -> None:
     """Free the name of an ended session. No chosen name has a dot, so the new one is free."""
     names = f"{session.name}.{session.id}", session.name

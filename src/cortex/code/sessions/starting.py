@@ -18,7 +18,7 @@ from cortex.code.sessions.scripts import run_folder_script
 from cortex.code.storage import transaction, unsynced_transaction
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.git import Git
-from cortex.code.trees.git_layout import read_text, real_path
+from cortex.code.trees.git_layout import real_path
 from cortex.code.trees.tree import Tree
 from cortex.code.versions import rows as tree_rows
 from cortex.code.worker.context import JobContext
@@ -132,7 +132,9 @@ def _adopt_worktree(ctx: JobContext, workspace: Workspace, job: StartSession, tr
         raise Invalid(f"{tree.name} did not branch off {target.name}", "name another target with into")
     name = _choose_name(workspace, job.name, re.sub(r"[^A-Za-z0-9_]+", "-", tree.name).strip("-_")[:64])
     draft = _draft_session(ctx, workspace, job, name, target)
-    return _insert(workspace, replace(draft, kind="adopted", folder=str(tree.root), branch=tree.head.branch), base)
+    return _insert_with_base(
+        workspace, replace(draft, kind="adopted", folder=str(tree.root), branch=tree.head.branch), base
+    )
 
 
 def _start_with_folder(
@@ -159,7 +161,7 @@ def _start_with_folder(
             raise Unavailable(f"uncommitted files cannot be copied to {folder} ({error})", "try again") from None
         notes = bring_local_files(local, folder) if local else []
         draft = _draft_session(ctx, workspace, job, name, target)
-        session = _insert(workspace, replace(draft, kind="folder", folder=str(folder), branch=branch), origin)
+        session = _insert_with_base(workspace, replace(draft, kind="folder", folder=str(folder), branch=branch), origin)
         on_failure.pop_all()
     return session, notes + ["Its submodules are not checked out."] * bool(git.submodules)
 
@@ -192,8 +194,14 @@ def _has_branch(workspace: Workspace, name: str) -> bool:
     common = git.folders.common
     if os.access(f"{common}/reftable", os.F_OK):
         return git.find_commit(reference) is not None
-    # Packed references are sorted, so branches are in the part of the file that is read.
-    return os.access(f"{common}/{reference}", os.F_OK) or f" {reference}\n" in f"{read_text(common / 'packed-refs')}\n"
+    return os.access(f"{common}/{reference}", os.F_OK) or _is_packed(common / "packed-refs", reference)
+
+
+def _is_packed(packed_refs: Path, reference: str) -> bool:
+    try:
+        return f" {reference}\n".encode() in packed_refs.read_bytes()
+    except OSError:  # no reference is packed
+        return False
 
 
 def _undo_worktree(git: Git, folder: Path, branch: str) -> None:
@@ -202,7 +210,7 @@ def _undo_worktree(git: Git, folder: Path, branch: str) -> None:
     folders.delete_spare_branch(git, branch)
 
 
-def _insert(workspace: Workspace, draft: CodeSession, base: Tree) -> CodeSession:
+def _insert_with_base(workspace: Workspace, draft: CodeSession, base: Tree) -> CodeSession:
     with transaction(workspace.work_db) as tx:
         session = rows.insert_session(tx, draft)
         sides.save_snapshot(workspace, session, "base", base)

@@ -5,7 +5,7 @@ from typing import cast
 from starlette.responses import Response
 
 from cortex.code.locks.jobs import ListLocks, ReleaseLock
-from cortex.code.merging.model import ResolutionChoice, TreeConflict
+from cortex.code.merging.model import MergeStrategy, ResolutionChoice, TreeConflict
 from cortex.code.sessions import jobs
 from cortex.code.sessions.results import CodeSession, SessionChanges, SessionMerge
 from cortex.dashboard import rendering
@@ -54,13 +54,20 @@ async def abandon_session(visit: WorkspaceVisit) -> Response:
 
 async def preview_merge(visit: WorkspaceVisit, fault: CortexError | None = None) -> Response:
     """What a merge would do now. `fault` is why the form that was just sent has been refused."""
-    merge = await visit.ask(jobs.PreviewMerge(session=visit.read_text("session"), patch=True, limit=_FILES_SHOWN))
-    return _render_merge(visit, merge, fault)
+    job = jobs.PreviewMerge(
+        session=visit.read_text("session"), strategy=_read_strategy(visit), patch=True, limit=_FILES_SHOWN
+    )
+    return _render_merge(visit, await visit.ask(job), fault)
 
 
 async def merge_session(visit: WorkspaceVisit) -> Response:
-    """Merge, unless the target has changed since the preview."""
-    job = jobs.MergeSession(session=visit.read_text("session"), expected_revision=visit.read_text("revision"))
+    """Merge, unless the target or the result has changed since the preview."""
+    job = jobs.MergeSession(
+        session=visit.read_text("session"),
+        strategy=_read_strategy(visit),
+        expected_revision=visit.read_text("revision"),
+        expected_result=visit.read_text("result"),
+    )
     try:
         merge = await visit.ask(job)
     except Conflict as error:
@@ -73,16 +80,21 @@ async def resolve_conflict(visit: WorkspaceVisit) -> Response:
     take = cast("ResolutionChoice", form.get("take", ""))  # the operation checks it
     # Browsers send CRLF; the merge gives the text the line ends of its file.
     text = form.get("text", "").replace("\r\n", "\n") if take == "text" else None
+    conflict, strategy = visit.read_text("conflict"), _read_strategy(visit)
     try:
-        await visit.ask(jobs.ResolveConflict(session=name, conflict=visit.read_text("conflict"), take=take, text=text))
+        await visit.ask(jobs.ResolveConflict(session=name, strategy=strategy, conflict=conflict, take=take, text=text))
     except (Conflict, Invalid, NotFound) as error:
         return await preview_merge(visit, error)
-    return visit.redirect("merge", session=name)
+    return visit.redirect("merge", session=name, strategy=strategy)
 
 
 async def release_lock(visit: WorkspaceVisit) -> Response:
     await visit.ask(ReleaseLock(token=visit.read_number("token"), force=True))
     return visit.redirect("sessions")
+
+
+def _read_strategy(visit: WorkspaceVisit) -> MergeStrategy:
+    return cast("MergeStrategy", visit.read_text("strategy") or "auto")  # the operation checks it
 
 
 async def _read_status(

@@ -2,14 +2,14 @@
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from typing import Literal
 
 from tree_sitter import Node
 
 from cortex.merge.deadline import check_deadline
 from cortex.merge.gates.imports import list_imports
-from cortex.merge.results import ReferenceIndex, Side
+from cortex.merge.results import Side
 from cortex.merge.tokens import compile_word, quote_code
 from cortex.merge.tree.kinds import LANGUAGES_WITHOUT_BINDINGS, parse_kinds
 from cortex.merge.tree.names import read_name
@@ -46,7 +46,7 @@ _IMPORT_PATHS = parse_kinds("scoped_identifier qualified_identifier qualified_na
 _SIDE_PAIRS: tuple[tuple[Side, Side], ...] = (("ours", "theirs"), ("theirs", "ours"))
 
 
-def find_broken_references(roots: Three[MergeNode], index: ReferenceIndex | None) -> Iterator[Unmergeable]:
+def find_broken_references(roots: Three[MergeNode], package_names: Container[str] = ()) -> Iterator[Unmergeable]:
     if roots.base.language in LANGUAGES_WITHOUT_BINDINGS - {"yaml"}:
         return
     pattern = _YAML_ANCHOR if roots.base.language == "yaml" else _IDENTIFIER
@@ -57,12 +57,10 @@ def find_broken_references(roots: Three[MergeNode], index: ReferenceIndex | None
             if (
                 fewer[name] < count < more[name]
                 and _is_left_unbound(name, roots.base, roots.get(remover), roots.get(user))
-                and not (index and index.is_defined_elsewhere(name.decode()))
+                and name.decode() not in package_names
             ):
                 reason = f"{remover} removed the definition or import of {quote_code(name)}, and {user} has new uses"
                 yield Unmergeable("reference", reason, name)
-    if index:
-        yield from _find_broken_imports(roots, index)
 
 
 def find_identifiers(root: MergeNode, name: bytes) -> Iterator[Node]:
@@ -169,11 +167,3 @@ def _is_member(node: Node, source: bytes) -> bool:
         return False
     is_own = source.startswith((b"Self::", b"self::", b"this."), parent.start_byte)
     return parent.type in _MEMBER_ACCESSES or (parent.type in _QUALIFIED_NAMES and not is_own)
-
-
-def _find_broken_imports(roots: Three[MergeNode], index: ReferenceIndex) -> Iterator[Unmergeable]:
-    base, ours, theirs = roots.map(lambda root: {node.text for node in list_imports(root)})
-    for statement in sorted((ours ^ theirs) - base):
-        if index.is_import_broken(statement.decode()):
-            reason = f"the new {quote_code(statement)} does not resolve in the merged tree"
-            yield Unmergeable("reference", reason, statement)

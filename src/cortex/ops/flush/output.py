@@ -26,10 +26,12 @@ def format_flush(report: FlushReport) -> Iterator[str]:
     yield f"{verb} {label(report.tree)} to {target}: {counted(len(report.files), 'file')}, plan {report.plan}"
     if report.blocked:
         yield f"Blocked: {flatten(report.blocked)}"
-    if report.secrets:
-        yield f"Secrets files are left out: {name_some(report.secrets)}"
-    if report.uncommitted:
-        yield f"Includes uncommitted work that the tree began with: {name_some(report.uncommitted)}"
+    remarks = {
+        "Secrets files are left out": report.secrets,
+        "The commits of submodules are left out": report.submodules,
+        "Includes uncommitted work that the tree began with": report.uncommitted,
+    }
+    yield from (f"{remark}: {name_some(paths)}" for remark, paths in remarks.items() if paths)
     if report.commit and report.files:
         yield f"Commit {report.commit} by {', '.join(map(label, report.authors))}"
     yield from _format_conflicts(report.conflicts)

@@ -71,7 +71,7 @@ def format_merge(merge: results.SessionMerge) -> Iterator[str]:
     if merge.merged:
         yield f"Merged {subject}. The changes are not committed."
     elif merge.ok:
-        yield f"Ready to merge {subject} (at revision {merge.target_revision})."
+        yield f"Ready to merge {subject} (at revision {merge.target_revision}, result {merge.result_revision})."
     else:
         yield f"Cannot merge {subject}" + (
             f": {counted(merge.open_conflicts, 'conflict')}." if merge.open_conflicts else "."
@@ -95,6 +95,8 @@ def format_merge(merge: results.SessionMerge) -> Iterator[str]:
 def format_cleanup(cleanup: results.SessionCleanup) -> Iterator[str]:
     """What went, and what stays."""
     yield f"Removed {counted(len(cleanup.removed), 'folder')}."
+    if cleanup.deleted_sessions:
+        yield f"Deleted {counted(cleanup.deleted_sessions, 'ended session')}."
     yield from map(flatten, cleanup.notes)
 
 

@@ -1,0 +1,43 @@
+"""Moving locks along with the files and folders that a write through Cortex renames."""
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from cortex.code.locks import leases
+from cortex.code.merging.drafts import DraftTree
+from cortex.code.merging.renames import find_folder_moves, find_renames
+from cortex.code.trees import paths
+from cortex.code.trees.blobs import hash_blob
+from cortex.code.trees.model import FileEntry, compare_files
+from cortex.code.trees.tree import Tree
+from cortex.code.workspaces.workspace import Workspace
+
+if TYPE_CHECKING:  # that module calls this one
+    from cortex.code.vfs.writing import WriteBatch
+
+
+def move_locks(workspace: Workspace, tree: Tree, batch: "WriteBatch") -> None:
+    """Call it in the transaction of a write, before the files change.
+
+    Only the main checkout counts: until a rename arrives there, other agents know the file by its old path.
+    """
+    deleted = [file.path for file in batch.files if file.content is None]
+    if not deleted or tree.root != workspace.trees.root:
+        return
+    vacated = set(deleted).union(*map(paths.ancestors, deleted))
+    affected = [lease for lease in leases.list_leases(workspace.work_db) if lease.target.path in vacated]
+    moves = _find_moves(tree, batch, workspace.trees.algorithm) if affected else {}
+    for lease in affected:
+        if path := moves.get(lease.target.path):
+            leases.move_lease(workspace.work_db, lease, path)
+
+
+def _find_moves(tree: Tree, batch: "WriteBatch", algorithm: str) -> dict[str, str]:
+    result = DraftTree(tree)
+    for file in batch.files:
+        if file.content is None:
+            result.remove_file(file.path)
+        else:
+            result.put_file(file.path, FileEntry(hash_blob(file.content, algorithm)), partial(bytes, file.content))
+    renames = find_renames(tree, result, compare_files(tree.files, result.files))
+    return renames | find_folder_moves(result, renames)
