@@ -19,6 +19,7 @@ from typing import NamedTuple
 
 from cortex.merge.file import merge_file
 from cortex.merge.resolution import MarkerStyle, render_markers
+from cortex.merge.tokens import count_tokens
 from cortex.syntax.detection import detect_language
 
 
@@ -82,6 +83,15 @@ def name_outcome(case: Case, content: bytes | None) -> str:
     return f"git-{'conflict' if by_git is None else 'clean'}/{outcome}"
 
 
+def check_properties(case: Case, content: bytes) -> Iterator[str]:
+    """The outcomes of swapping the sides, which may change order and layout, and of merging each side in again."""
+    swapped = merge_file(case.base, case.theirs, case.ours, case.path).content or b""
+    yield "swapped/same" if count_tokens(swapped) == count_tokens(content) else "swapped/differs"
+    for side in (case.ours, case.theirs):
+        again = merge_file(case.base, content, side, case.path).content
+        yield "again/same" if again == content else "again/differs"
+
+
 def replay_clone(clone: Path, commits: int, output: Path | None, seconds: list[float]) -> Counter[str]:
     counts = Counter[str]()
     for cases in islice(read_merges(clone), commits):
@@ -92,6 +102,8 @@ def replay_clone(clone: Path, commits: int, output: Path | None, seconds: list[f
             seconds.append(time.process_time() - started)
             outcome = name_outcome(case, merge.content)
             counts.update({outcome: 1, "files": 1, "warned": int(bool(merge.warnings))})
+            if merge.content is not None and outcome.startswith("git-conflict"):
+                counts.update(check_properties(case, merge.content))
             if output and not outcome.endswith("as-committed"):
                 folder = output / outcome / f"{clone.name}-{case.commit[:8]}-{case.path.replace('/', '_')}"
                 write_case(case, folder)

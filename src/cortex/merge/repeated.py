@@ -22,12 +22,11 @@ def find_merged_side(roots: Three[MergeNode]) -> bytes | None:
 
 
 def _contains(base: MergeNode, side: MergeNode, other: MergeNode) -> bool:
-    before, after, edited = map(_count_lines, (base, side, other))
-    new_lines = edited.keys() - before.keys()
-    has_most_new_lines = 2 * len(new_lines & after.keys()) > len(new_lines)
-    # A line that is still there would pass as deleted by the other and added anew by this side.
-    has_deleted_lines = any(after[line] > edited[line] for line in before - edited)
-    if not has_most_new_lines or has_deleted_lines or _changes_deleted_code(Three(base, side, other)):
+    before, after, edited = (set(_list_lines(root)) for root in (base, side, other))
+    new_lines = edited - before
+    has_most_new_lines = 2 * len(new_lines & after) > len(new_lines)
+    versions = Three(base, side, other)
+    if not has_most_new_lines or _keeps_deleted_lines(versions) or _changes_deleted_code(versions):
         return False
     for text in _guess_earlier_texts(base, side, other):
         earlier = parse_root(text, base.language)
@@ -38,8 +37,22 @@ def _contains(base: MergeNode, side: MergeNode, other: MergeNode) -> bool:
     return False
 
 
-def _count_lines(root: MergeNode) -> Counter[bytes]:
-    return Counter(filter(None, (line.strip(b" \t,") for line in split_lines(root.source))))
+def _list_lines(root: MergeNode) -> list[bytes]:
+    return list(filter(None, (line.strip(b" \t,") for line in split_lines(root.source))))
+
+
+def _keeps_deleted_lines(roots: Three[MergeNode]) -> bool:
+    """Whether ours still has a line that theirs deleted. That would pass as the deletion and an addition.
+
+    A line that theirs has elsewhere too, such as `try {`, counts only in its old place.
+    """
+    lines = roots.map(_list_lines)
+    base, ours, theirs = lines.map(Counter)
+    surplus = {line for line in base - theirs if ours[line] > theirs[line]}
+    if not surplus <= theirs.keys():
+        return True
+    in_ours, in_theirs = (dict(match_items(lines.base, side)) for side in (lines.ours, lines.theirs))
+    return any(lines.base[row] in surplus for row in in_ours.keys() - in_theirs.keys())
 
 
 def _changes_deleted_code(roots: Three[MergeNode]) -> bool:

@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
+from cortex.merge.gates.contradictions import list_assigned_constants, list_twice_implemented
 from cortex.merge.gates.imports import map_imported_names
 from cortex.merge.tokens import quote_code
 from cortex.merge.tree.kinds import KEYED_ENTRIES, SCRIPT_LANGUAGES, parse_kinds
@@ -16,9 +17,10 @@ from cortex.merge.versions import Three, Unmergeable
 _CASES = parse_kinds("switch_case expression_case case_statement match_arm when")
 _PARAMETER_LISTS = parse_kinds("formal_parameters parameter_list method_parameters")
 _CLAIMS: dict[str, tuple[str, Callable[[MergeNode], bytes | None]]] = {
-    **dict.fromkeys(KEYED_ENTRIES | {"array_element_initializer"}, ("key", read_name)),
+    **dict.fromkeys(KEYED_ENTRIES | {"array_element_initializer", "argument", "value_argument"}, ("key", read_name)),
     **dict.fromkeys(_CASES, ("case", lambda node: node.read_field("pattern", "value"))),
     "export_specifier": ("export", lambda node: node.read_field("alias", "name")),
+    "marker_annotation": ("annotation", read_name),
     # In TypeScript the decorators of different methods are siblings.
     "decorator": ("decorator", lambda node: node.text if node.language == "python" else None),
 }
@@ -82,6 +84,14 @@ def _list_clashes(node: MergeNode) -> Iterator[_Clash]:
             yield _Clash(f"{quote_code(name)} with the value of another enum member", name)
     for name in list_misplaced_fields(node):
         yield _Clash(f"the field {quote_code(name)} behind one that has to follow it", name)
+    yield from _list_contradictions(node)
+
+
+def _list_contradictions(node: MergeNode) -> Iterator[_Clash]:
+    for name in list_assigned_constants(node):
+        yield _Clash(f"an assignment to the constant {quote_code(name)}", name)
+    for trait in list_twice_implemented(node):
+        yield _Clash(f"{quote_code(trait)} both derived and implemented", trait)
     if node.kind == "modifiers" and node.find_child("abstract") and node.find_child("final"):
         yield _Clash("`abstract` together with `final`", b"final")
 

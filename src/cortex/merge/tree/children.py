@@ -3,7 +3,7 @@
 from collections import Counter
 from typing import NamedTuple
 
-from cortex.merge.diff import merge_sequences
+from cortex.merge.diff import diff_three
 from cortex.merge.tokens import quote_code, strip_layout
 from cortex.merge.tree.context import MergeContext, refuse_node
 from cortex.merge.tree.kinds import parse_kinds
@@ -13,11 +13,19 @@ from cortex.merge.tree.unions import unite_sets
 from cortex.merge.versions import Three, Unmergeable
 
 _OPERATORS = parse_kinds("&& || and or + - * / < > <= >= == != === !==")
+# Optional parts of a declaration in Java, TypeScript and Rust, in the order in which they are written.
+_OPTIONAL_PARTS = (
+    *("visibility_modifier", "function_modifiers", "accessibility_modifier", "static", "readonly", "async"),
+    *("type_parameters", "superclass", "interfaces", "permits"),
+)
+
+# A child's field or kind, and its number among those.
+_Slot = tuple[str, int]
 
 
 class _Child(NamedTuple):
     node: MergeNode
-    gap: bytes
+    gap: bytes | None
 
 
 def merge_children(context: MergeContext, nodes: Three[MergeNode], *, in_statement: bool) -> bytes:
@@ -25,7 +33,7 @@ def merge_children(context: MergeContext, nodes: Three[MergeNode], *, in_stateme
     slots = nodes.map(_read_slots)
     rows = {slot: Three(*(version.get(slot) for version in slots)) for slot in slots.base | slots.ours | slots.theirs}
     texts = {slot: row.map(lambda child: child.node.text if child else None) for slot, row in rows.items()}
-    order = merge_sequences(slots.map(list))
+    order = _order_slots(slots.map(list))
     changes = sum(text.ours != text.theirs for text in texts.values())
     if order is None or (in_statement and changes > 1 and not context.is_proposal):
         raise refuse_node(nodes.base)
@@ -35,8 +43,23 @@ def merge_children(context: MergeContext, nodes: Three[MergeNode], *, in_stateme
     for place, slot in enumerate(order):
         gap = merge_gaps(rows[slot].map(lambda child: child.gap if child else None))
         children = rows[slot].map(lambda child: child.node if child else None)
-        parts += [gap if gap and place else b"", _merge_slot(context, children, in_statement=in_statement)]
+        if gap is None:  # It was the first child in its version.
+            gap = b" "
+        parts += [gap if place else b"", _merge_slot(context, children, in_statement=in_statement)]
     return b"".join(parts) + merge_layout(nodes.map(lambda node: node.source[node.children[-1].end : node.end]))
+
+
+def _order_slots(slots: Three[list[_Slot]]) -> list[_Slot] | None:
+    """None if changes touch, unless both only add optional parts, such as `extends` and `implements`."""
+    order: list[_Slot] = []
+    for chunk in diff_three(slots):
+        base, ours, theirs = stretch = chunk.cut(slots)
+        if (merged := stretch.merge_trivially()) is None:
+            if base or any(role not in _OPTIONAL_PARTS for role, _ in ours + theirs):
+                return None
+            merged = sorted({*ours, *theirs}, key=lambda slot: _OPTIONAL_PARTS.index(slot[0]))
+        order += merged
+    return order
 
 
 def _check_operators(nodes: Three[MergeNode]) -> None:
@@ -46,14 +69,14 @@ def _check_operators(nodes: Three[MergeNode]) -> None:
             raise Unmergeable("both_changed", "one side changed an operator, and the other the same expression")
 
 
-def _read_slots(node: MergeNode) -> dict[tuple[str, int], _Child]:
+def _read_slots(node: MergeNode) -> dict[_Slot, _Child]:
     slots = {}
     seen = Counter[str]()
     previous_end = node.children[0].start
     for child in node.children:
         role = child.field or ("comment" if child.is_comment else child.kind)
         seen[role] += 1
-        slots[role, seen[role]] = _Child(child, node.source[previous_end : child.start])
+        slots[role, seen[role]] = _Child(child, node.source[previous_end : child.start] if slots else None)
         previous_end = child.end
     return slots
 

@@ -57,7 +57,8 @@ class ListElement:
 
     def read_content(self) -> tuple[bytes, bytes]:
         """A value that is equal for elements that differ only in layout."""
-        return strip_layout(self.text + self.remark), read_structure(self.main)
+        text = self.text.rstrip(b";,") if self.kind.endswith("_signature") else self.text
+        return strip_layout(text + self.remark), read_structure(self.main)
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,12 +8,13 @@ from cortex.merge.tree import kinds
 from cortex.merge.tree.elements import ListElement, is_file_header
 from cortex.merge.tree.list_rules import ListRule
 from cortex.merge.tree.matching import ElementKey, KeyedElements
-from cortex.merge.tree.names import read_name, read_overload, unwrap_declaration
+from cortex.merge.tree.names import is_keyword_argument, read_name, read_overload, unwrap_declaration
 from cortex.merge.tree.nodes import MergeNode
 from cortex.merge.tree.records import belongs_last, is_positional_field, is_required_field
 
 _RUN_IN_ORDER = kinds.SCRIPT_LANGUAGES | {"python"}
 _CATCH_ALL_TYPE = re.compile(rb"\b(any|unknown|object)\b")
+_STYLE_SHEET_IMPORT = re.compile(rb"import\s*[\"'].*(css|\.sass|\.less|styl)")
 _REQUIRE = re.compile(rb"var \w+ = require\(|require(_relative)? [\"']")
 
 
@@ -65,7 +66,7 @@ def _is_order_free(key: ElementKey, element: ListElement, rule: ListRule) -> boo
     if key.repetition and not element.main.is_comment:
         return False
     if rule.mode == "keywords":
-        return element.kind == "keyword_argument"
+        return is_keyword_argument(element.main)
     if (element.main.language, element.kind) in {("python", "expression_statement"), ("ruby", "assignment")}:
         return read_name(element.main) is not None
     return rule.mode == "modifiers" or element.kind in kinds.DECLARATIONS or bool(_REQUIRE.match(element.main.text))
@@ -103,10 +104,12 @@ def _needs_declaration(users: KeyedElements, definers: KeyedElements) -> bool:
 
 
 def _is_order_significant(element: ListElement) -> bool:
-    """Whether its order among others of its kind matters: an initializer, a bare import, a positional field."""
+    """Whether its order among others of its kind matters: an initializer, a style sheet, a positional field."""
     node = element.main
-    is_bare_import = node.kind == "import_statement" and node.children[1].field == "source"
-    return is_bare_import or node.kind in kinds.INITIALIZERS or is_positional_field(node) or is_file_header(node)
+    if node.parent and node.parent.kind in kinds.SUPERTYPE_LISTS:  # Whether it may be the base class.
+        return element.gap is None or node.find_child("constructor_invocation") is not None
+    is_style_sheet = node.kind == "import_statement" and bool(_STYLE_SHEET_IMPORT.match(node.text))
+    return is_style_sheet or node.kind in kinds.INITIALIZERS or is_positional_field(node) or is_file_header(node)
 
 
 def _shadows_overload(first: KeyedElements, second: KeyedElements) -> bool:

@@ -18,7 +18,7 @@ IMPORTS = parse_kinds("""
     namespace_use_declaration import preproc_include
 """)
 # A similar import is another import, never an edited one.
-MATCHED_EXACTLY = IMPORTS | {"import_specifier", "identifier"}
+MATCHED_EXACTLY = IMPORTS | {"import_specifier", "namespace_use_clause", "identifier"}
 
 # Both sides may insert these at the same place of a module.
 DECLARATIONS = (IMPORTS - {"import_spec"}) | parse_kinds("""
@@ -42,7 +42,7 @@ MERGED_BY_CHILD = DECLARATIONS | parse_kinds("""
     attribute_item annotation assignment expression_statement document stream block_node pair block_mapping_pair
     program object literal_element type_annotation function_body variable_declaration annotation_argument_list
     return_statement parenthesized_expression jsx_element element method_definition
-    public_field_definition field_definition class_heritage
+    public_field_definition field_definition class_heritage property_signature method_signature function_declarator
 """)
 
 # These are evaluated where they stand, so one that mentions another has to follow it.
@@ -57,6 +57,9 @@ SPREADS = parse_kinds("jsx_expression rest_pattern base_field_initializer remain
 
 # These run where they stand, for their effects.
 INITIALIZERS = parse_kinds("static_initializer class_static_block anonymous_initializer block")
+
+# Of C# and Kotlin: any number of interfaces, and at most one class.
+SUPERTYPE_LISTS = parse_kinds("base_list delegation_specifiers")
 
 ENUM_BODIES = parse_kinds("""
     enumerator_list enum_body enum_variant_list enum_member_declaration_list enum_declaration_list enum_class_body

@@ -57,6 +57,8 @@ def join_elements(
     if usual is None:
         usual = _invent_gap(lists, head, separator)
     gaps = [_complete_gap(element, usual, separator) for element in elements[1:]]
+    if lists.base.node.kind in {"object_type", "interface_body"}:
+        gaps = [_terminate_member(element, gap, lists) for element, gap in zip(elements, gaps, strict=False)]
     following = zip(elements, [*gaps, tail], strict=True)
     return head + b"".join(element.text + _attach_remark(element.remark, gap) for element, gap in following)
 
@@ -94,6 +96,13 @@ def _complete_gap(element: MergedElement, usual: bytes, separator: bytes) -> byt
     if separator in gap or element.text.startswith(b";"):
         return gap
     return usual if separator in usual else separator + gap
+
+
+def _terminate_member(member: MergedElement, gap: bytes, lists: Three[ElementList]) -> bytes:
+    """The last member of a TypeScript type needs no `;` or `,` until another follows it on its line."""
+    if b"\n" in gap or gap.strip() or member.text.endswith((b";", b",", b"*/")):
+        return gap
+    return (b"," if any(each.node.find_child(",") for each in lists) else b";") + gap
 
 
 def _attach_remark(remark: bytes, gap: bytes) -> bytes:

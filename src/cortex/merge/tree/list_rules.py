@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from typing import Literal, NamedTuple
 
+from cortex.merge.tree.kinds import parse_kinds
 from cortex.merge.tree.names import read_name
 from cortex.merge.tree.nodes import MergeNode
 
@@ -19,9 +20,13 @@ _COMMA_SET = ListRule("set", b",")
 _ALTERNATIVES = ListRule("set", b"|")
 _MODIFIERS = ListRule("modifiers")
 _DECLARATIONS = ListRule("declarations")
+_ARGUMENTS = ListRule("keywords", b",")
 _STATEMENTS = ListRule("ordered")
 _COMMA_LIST = ListRule("ordered", b",")
 
+_OWNERS_OF_DECLARATIONS = parse_kinds(
+    "class_definition class singleton_class module internal_module namespace_definition"
+)
 _TOML_SETS = {
     b"project": b"keywords classifiers dependencies authors maintainers optional-dependencies dynamic".split(),
     b"build-system": [b"requires"],
@@ -31,7 +36,7 @@ _TOML_TABLES_OF_SETS = (b"project.optional-dependencies", b"dependency-groups")
 
 def _choose_for_body(node: MergeNode) -> ListRule:
     owner = node.parent or node
-    has_members = owner.kind in {"class_definition", "class", "module", "internal_module"}
+    has_members = owner.kind in _OWNERS_OF_DECLARATIONS
     return _DECLARATIONS if has_members or owner.read_field("condition").endswith(b"TYPE_CHECKING") else _STATEMENTS
 
 
@@ -100,15 +105,15 @@ _TABLES: dict[str, _Table] = {
     "python": {
         _DECLARATIONS: "module",
         _choose_for_body: "block",
-        _COMMA_SET: "import_from_statement set",
-        ListRule("keywords", b","): "argument_list",
+        _COMMA_SET: "import_from_statement future_import_statement set",
+        _ARGUMENTS: "argument_list",
         _choose_for_literal: "dictionary",
         _choose_for_python_list: "list tuple",
         _COMMA_LIST: "parameters",
     },
     "java": {
         _DECLARATIONS: "program",
-        _MEMBERS: "class_body interface_body enum_body_declarations annotation_type_body",
+        _MEMBERS: "class_body interface_body enum_body_declarations annotation_type_body module_body",
         _MODIFIERS: "modifiers",
         _COMMA_SET: "enum_body type_list throws annotation_argument_list",
         _ALTERNATIVES: "catch_type",
@@ -135,31 +140,35 @@ _TABLES: dict[str, _Table] = {
     },
     "csharp": {
         _DECLARATIONS: "compilation_unit declaration_list",
-        _COMMA_SET: "enum_member_declaration_list",
+        _COMMA_SET: "enum_member_declaration_list base_list",
         _STATEMENTS: "block",
-        _COMMA_LIST: "argument_list parameter_list",
+        _ARGUMENTS: "argument_list",
+        _COMMA_LIST: "parameter_list",
     },
     "php": {
         _DECLARATIONS: "program",
         _MEMBERS: "declaration_list enum_declaration_list",
-        _COMMA_SET: "class_interface_clause",
+        _COMMA_SET: "class_interface_clause namespace_use_group",
         _choose_for_literal: "array_creation_expression",
-        _STATEMENTS: "compound_statement",
-        _COMMA_LIST: "arguments formal_parameters",
+        _choose_for_body: "compound_statement",
+        _ARGUMENTS: "arguments",
+        _COMMA_LIST: "formal_parameters",
     },
     "kotlin": {
         _DECLARATIONS: "source_file",
         _MEMBERS: "class_body",
         _MODIFIERS: "modifiers",
-        _COMMA_SET: "enum_class_body",
+        _COMMA_SET: "enum_class_body delegation_specifiers",
         _STATEMENTS: "block",
-        _COMMA_LIST: "value_arguments function_value_parameters",
+        _ARGUMENTS: "value_arguments",
+        _COMMA_LIST: "function_value_parameters",
     },
     "ruby": {
         _DECLARATIONS: "program",
         _choose_for_body: "body_statement",
         _choose_for_literal: "hash",
-        _COMMA_LIST: "method_parameters argument_list array",
+        _ARGUMENTS: "argument_list",
+        _COMMA_LIST: "method_parameters array",
     },
     "json": {_COMMA_SET: "object", _COMMA_LIST: "array"},
     "yaml": {

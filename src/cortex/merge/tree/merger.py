@@ -11,9 +11,10 @@ from cortex.merge.tree.elements import ElementList, ListElement, read_structure,
 from cortex.merge.tree.kinds import MERGED_BY_CHILD
 from cortex.merge.tree.layout import merge_layout
 from cortex.merge.tree.list_rules import ListRule, find_list_rule
-from cortex.merge.tree.names import read_scalar, unwrap_declaration
+from cortex.merge.tree.names import is_keyword_argument, read_name, read_scalar, unwrap_declaration
 from cortex.merge.tree.nodes import MergeNode
 from cortex.merge.tree.ordered_lists import merge_ordered
+from cortex.merge.tree.unions import unite_alternatives
 from cortex.merge.tree.unordered_lists import merge_unordered
 from cortex.merge.tree.wrapped_blocks import merge_wrapped
 from cortex.merge.versions import Three, Unmergeable, VersionName
@@ -61,13 +62,13 @@ class TreeMerger:
         if _differ_only_in_layout(nodes.ours, nodes.theirs):
             return nodes.ours.text
         if not nodes.map(lambda node: node.kind).are_equal():
-            return self._merge_decorated(nodes)
+            return unite_alternatives(nodes) or self._merge_decorated(nodes)
         if rule := find_list_rule(nodes.base):
             return self._merge_list(nodes, rule, in_statement=in_statement)
         return self._merge_fixed_shape(nodes, in_statement=in_statement)
 
     def _merge_decorated(self, nodes: Three[MergeNode]) -> bytes:
-        """The only change of kind that merges: a declaration got or lost `export` or its only decorators."""
+        """A declaration got or lost `export` or its only decorators."""
         inner = nodes.map(unwrap_declaration)
         prefix = nodes.map(lambda node: node.source[node.start : unwrap_declaration(node).start]).merge_trivially()
         ends_alike = all(outer.end == node.end for outer, node in zip(nodes, inner, strict=True))
@@ -82,7 +83,7 @@ class TreeMerger:
             lists = nodes.map(lambda node: split_list(node, rule))
             if rule.mode != "keywords" or lists.map(_list_positional).are_equal():
                 return merge_unordered(self, lists, rule)
-        elif (merged := self._merge_by_lines(nodes)) is not None:
+        if (merged := self._merge_by_lines(nodes)) is not None:
             return merged
         lists = nodes.map(lambda node: split_list(node, ListRule("ordered", rule.separator)))
         return merge_ordered(self, lists, rule.separator, in_statement=in_statement)
@@ -124,11 +125,21 @@ class TreeMerger:
             return _merge_attached(elements.map(lambda each: each.main.source[each.start : each.main.start]))
         except Unmergeable:
             leading = elements.map(lambda each: each.nodes[: each.nodes.index(each.main)])
-            if not leading.map(lambda nodes: [node.kind for node in nodes]).are_equal():
+            keyed = leading.map(_key_annotations)
+            order = keyed.map(list).merge_trivially()
+            if order is None or keyed.base.keys() - order:
                 raise
-        gaps = (node.source[node.end : following.start] for node, following in pairwise(elements.ours.nodes))
-        rows = (Three(*row) for row in zip(*leading, strict=True))
-        return b"".join(self.merge_nodes(row) + gap for row, gap in zip(rows, gaps, strict=False))
+        longer: VersionName = "ours" if list(keyed.ours) == order else "theirs"
+        parts = []
+        for key, (node, following) in zip(order, pairwise(elements.get(longer).nodes), strict=False):
+            if key in keyed.base:
+                parts.append(self.merge_nodes(Three(*(version[key] for version in keyed))))
+            elif all(version.get(key, node).text == node.text for version in keyed):
+                parts.append(node.text)
+            else:
+                raise Unmergeable("both_added", "both sides added the same attribute, differently")
+            parts.append(node.source[node.end : following.start])
+        return b"".join(parts)
 
 
 class SettlingMerger(TreeMerger):
@@ -189,7 +200,13 @@ def _differ_only_in_layout(ours: MergeNode, theirs: MergeNode) -> bool:
 
 
 def _list_positional(arguments: ElementList) -> list[bytes]:
-    return [element.text for element in arguments.elements if element.kind != "keyword_argument"]
+    return [element.text for element in arguments.elements if not is_keyword_argument(element.main)]
+
+
+def _key_annotations(nodes: list[MergeNode]) -> dict[tuple[bytes, int, int], MergeNode]:
+    """Comments and attributes by their name, by how many have that name, and by their place among those."""
+    names = [read_name(node.find_child("attribute")) or node.kind.encode() for node in nodes]
+    return {(name, names.count(name), names[:place].count(name)): nodes[place] for place, name in enumerate(names)}
 
 
 def _merge_attached(texts: Three[bytes]) -> bytes:

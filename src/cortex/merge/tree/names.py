@@ -38,9 +38,13 @@ def unwrap_declaration(node: MergeNode) -> MergeNode:
     return (node.find_field("definition", "declaration") if is_wrapper else None) or node
 
 
+def is_keyword_argument(node: MergeNode) -> bool:
+    return node.kind in {"keyword_argument", "pair", "argument", "value_argument"} and read_name(node) is not None
+
+
 def read_scalar(entry: MergeNode) -> bytes | None:
     """The value of a key or a Python assignment, if it is as plain as a number or a string."""
-    if entry.kind not in kinds.KEYED_ENTRIES and entry.kind != "assignment":
+    if entry.kind not in kinds.KEYED_ENTRIES and entry.kind != "assignment" and not is_keyword_argument(entry):
         return None
     value = next(child for child in reversed(entry.children) if not child.is_comment)
     return None if value.kind == "block_node" or re.search(rb"[\n(\[{]", value.text) else value.text
@@ -101,7 +105,7 @@ def _name_import(node: MergeNode) -> bytes | None:
         return b"import " + source + namespace + (b" type" if node.find_child("type") else b"")
     if node.kind == "import_from_statement" and not node.find_child("wildcard_import"):
         return b"from " + node.read_field("module_name")
-    if node.find_child("scoped_use_list"):
+    if node.find_child("scoped_use_list") or node.find_child("namespace_use_group"):
         return strip_layout(node.text.partition(b"{")[0])
     if node.kind == "import_spec":
         return strip_layout(node.text)
@@ -176,4 +180,5 @@ _READERS: dict[str, Callable[[MergeNode], bytes | None]] = {
     "impl_item": _name_implementation,
     "method_declaration": _name_method,
     "table": lambda node: b"[" + _normalize_toml_key(node.children[1].text) + b"]",
+    "value_argument": lambda node: node.children[0].text if node.find_child("=") else None,
 }

@@ -2,6 +2,7 @@
 
 from cortex.merge.tokens import strip_layout
 from cortex.merge.tree.elements import split_list
+from cortex.merge.tree.kinds import SUPERTYPE_LISTS, parse_kinds
 from cortex.merge.tree.layout import copy_element, join_elements
 from cortex.merge.tree.list_rules import ListRule, find_list_rule
 from cortex.merge.tree.matching import key_elements
@@ -9,12 +10,15 @@ from cortex.merge.tree.nodes import MergeNode
 from cortex.merge.versions import Three
 
 # These have nothing to merge but the one list inside them.
-_WRAPPERS = ("super_interfaces", "import_statement", "import_clause", "use_declaration", "scoped_use_list")
+_WRAPPERS = parse_kinds("""
+    super_interfaces extends_interfaces class_heritage import_statement import_clause import_declaration
+    use_declaration scoped_use_list namespace_use_declaration
+""")
 
 
 def unite_sets(ours: MergeNode, theirs: MergeNode) -> bytes | None:
     """Ours, extended by the elements that only theirs has. None if they are not sets, or disagree on an element."""
-    if ours.kind != theirs.kind:
+    if ours.kind != theirs.kind or ours.kind in SUPERTYPE_LISTS:
         return None
     if ours.kind in _WRAPPERS:
         return _unite_inner_sets(ours, theirs)
@@ -22,6 +26,15 @@ def unite_sets(ours: MergeNode, theirs: MergeNode) -> bytes | None:
     if rule and rule == find_list_rule(theirs) and rule.mode in {"set", "modifiers"}:
         return _unite_elements(ours, theirs, rule)
     return None
+
+
+def unite_alternatives(nodes: Three[MergeNode]) -> bytes | None:
+    """The union type, if each side added alternatives to what was a single type."""
+    for side in (nodes.ours, nodes.theirs):
+        rule = find_list_rule(side) if side.kind == "union_type" else None
+        if rule is None or nodes.base.text not in [each.text for each in split_list(side, rule).elements]:
+            return None
+    return unite_sets(nodes.ours, nodes.theirs)
 
 
 def _unite_inner_sets(ours: MergeNode, theirs: MergeNode) -> bytes | None:
@@ -42,7 +55,7 @@ def _unite_elements(ours: MergeNode, theirs: MergeNode, rule: ListRule) -> bytes
     disagree = any(first[key].read_content() != second[key].read_content() for key in first.keys() & second.keys())
     if is_annotated or disagree or not first:
         return None
-    gap = None if rule.separator else b" "
+    gap = b" " if rule.mode == "modifiers" else None
     additions = [copy_element(element)._replace(gap=gap) for key, element in second.items() if key not in first]
     elements = [*map(copy_element, first.values()), *additions]
     return join_elements(elements, Three(ours_list, ours_list, ours_list), rule.separator)

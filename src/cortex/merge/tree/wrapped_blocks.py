@@ -32,8 +32,7 @@ def merge_wrapped(texts: Three[bytes]) -> bytes | None:
 def _find_merged_side(lines: Three[Lines]) -> Lines | None:
     """A side that is already the result of this rule: taking the other's edit out and merging it in gives it back."""
     for side, other in ((lines.ours, lines.theirs), (lines.theirs, lines.ours)):
-        unshifted = {*lines.base, *other} - {*side}
-        if {line.lstrip() for line in unshifted if line.strip()}.isdisjoint(map(bytes.lstrip, side)):
+        if not (_shifts_lines(lines.base + other, side) or _shifts_lines(lines.base, other)):
             continue
         candidates = (
             _merge(Three(other, side, lines.base)),
@@ -43,6 +42,10 @@ def _find_merged_side(lines: Three[Lines]) -> Lines | None:
         if any(candidate and _merge(Three(lines.base, candidate, other)) == side for candidate in candidates):
             return side
     return None
+
+
+def _shifts_lines(old: Lines, new: Lines) -> bool:
+    return not {line.lstrip() for line in {*old} - {*new} if line.strip()}.isdisjoint(map(bytes.lstrip, new))
 
 
 def _transfer_edits(old: Lines, new: Lines, target: Lines) -> Lines | None:
@@ -105,11 +108,21 @@ def _merge_chunk(chunks: list[DiffChunk], place: int, lines: Three[Lines]) -> Li
     if not versions.base and not versions.get(editor):
         return []
     shifts = _find_shifts(chunks, place, lines, _OTHER_SIDE[editor])
+    if None in shifts and _is_only_wrapper(chunks, lines, editor):
+        return versions.get(editor)  # The wrapper opens above the first line or closes below the last.
     if len(shifts) != 1 or (shift := shifts.pop()) is None:
         raise _Ambiguous
     if shift and shift in (own := _find_shifts(chunks, place, lines, editor)) and 0 not in own:
         raise _Ambiguous  # Both sides moved the lines, for one wrapper or for two.
     return [_shift_line(line, shift) for line in versions.get(editor)]
+
+
+def _is_only_wrapper(chunks: list[DiffChunk], lines: Three[Lines], side: Side) -> bool:
+    """Whether a side indented lines that it kept, and the other side shifted none."""
+    other = _OTHER_SIDE[side]
+    kept = (chunk.cut(lines) for chunk in chunks if chunk.kind in {"unchanged", other})
+    has_indented = any(shift > 0 for versions in kept for shift in _measure_shifts(versions, side))
+    return has_indented and not any(any(_measure_shifts(chunk.cut(lines), other)) for chunk in chunks)
 
 
 def _find_shifts(chunks: list[DiffChunk], place: int, lines: Three[Lines], side: Side) -> set[int | None]:
