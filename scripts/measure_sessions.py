@@ -1,12 +1,14 @@
 """Time the start of sessions, and questions while thousands are open: `python scripts/measure_sessions.py REPOSITORY`.
 
-It works on a clone, and runs the jobs as the worker does, without the socket.
+It works on a clone, and runs the jobs as the worker does, without the socket. With `--folders N` it opens N sessions
+with folders instead; give it a small repository.
 """
 
+import argparse
 import itertools
+import os
 import statistics
 import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Callable
@@ -28,27 +30,44 @@ WRITING_SESSIONS = 100
 FOLDERS = 7
 
 
-def measure(work: Callable[[], object], times: int = 1) -> float:
+def measure(work: Callable[[], object], times: int = 1, clock: Callable[[], float] = time.perf_counter) -> float:
     """The median in milliseconds."""
-    marks = [time.perf_counter()]
+    marks = [clock()]
     for _ in range(times):
         work()
-        marks.append(time.perf_counter())
+        marks.append(clock())
     return round(1000 * statistics.median(end - start for start, end in itertools.pairwise(marks)), 2)
+
+
+def read_processor_time() -> float:
+    """Of this process and of the git commands that it ran."""
+    return time.process_time() + os.times().children_user + os.times().children_system
 
 
 def run_git(*words: object) -> None:
     subprocess.run(["git", *map(str, words)], check=True, capture_output=True)
 
 
-def report(run: Callable[[Job[Any]], object], root: Path) -> None:
+def prepare_questions(run: Callable[[Job[Any]], object]) -> tuple[Job[Any], ...]:
     run(StartSession(name="mine", virtual=True))
     run(WriteFile(tree="mine", path="mine.py", content="def mine():\n    return 1\n"))
-    questions = (
+    return (
         FindCallers(tree="mine", name="mine"),
         ShowSessionStatus(session="mine"),
         DescribeEdit(tree="mine", paths=["mine.py"]),
     )
+
+
+def report_folders(run: Callable[[Job[Any]], object], count: int) -> None:
+    questions = prepare_questions(run)
+    for _ in range(count):
+        run(StartSession())
+    times = [measure(partial(run, job), 5, read_processor_time) for job in (*questions, StartSession())]
+    print(f"processor time of callers, status, hook, start with {count} folders:", times)
+
+
+def report(run: Callable[[Job[Any]], object], root: Path) -> None:
+    questions = prepare_questions(run)
     print("callers, status, hook with 1 session:", [measure(partial(run, job), 21) for job in questions])
     print("virtual start:", measure(partial(run, StartSession(virtual=True)), OPEN_SESSIONS))
     print(f"with {OPEN_SESSIONS} sessions:", [measure(partial(run, job), 21) for job in questions])
@@ -65,14 +84,25 @@ def report(run: Callable[[Job[Any]], object], root: Path) -> None:
     print("start with a folder, git worktree add:", [statistics.median(times) for times in zip(*pairs, strict=True)])
 
 
-def main(repository: str) -> None:
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("repository")
+    parser.add_argument("--folders", type=int, default=0)
+    arguments = parser.parse_args()
     with tempfile.TemporaryDirectory() as home, closing(JobRunner(in_worker=True)) as runner:
         root, loaded = Path(home).resolve() / "clone", settings.load(environ={"HOME": home})
-        run_git("clone", repository, root)
+        run_git("clone", arguments.repository, root)
         chosen = CodeSettings(**{name: getattr(loaded, f"code_{name}") for name in CodeSettings.__struct_fields__})
         caller = JobCaller(actor="agent", project="clone", folder=str(root), may_register=True)
-        report(lambda job: runner.run(job, caller, chosen, silent, lambda: False), root)
+
+        def run(job: Job[Any]) -> object:
+            return runner.run(job, caller, chosen, silent, lambda: False)
+
+        if arguments.folders:
+            report_folders(run, arguments.folders)
+        else:
+            report(run, root)
 
 
 if __name__ == "__main__":
-    main(sys.argv[1])
+    main()

@@ -122,6 +122,7 @@ MERGING = {
     "named arguments.cs": "class X { int a = F(1«¦, b: 2¦, c: 3»); }\n",
     "named arguments.kt": "val a = f(a = 1«¦, b = 2¦, c = 3»)\n",
     "named arguments.rb": "f(1, a: 1«¦, b: 2¦, c: 3»)\n",
+    "new key keeps its parent.yaml": "a:\n  b: 1\n«¦c:\n¦¦  e: 3\nc:\n»  d: 2\n«¦¦  e: 3\n¦»",
     "grouped imports.php": "<?php\nuse A\\{Z«¦, B¦, C»};\n",
 }
 
@@ -232,6 +233,7 @@ CONFLICTING = {
     "two base classes.kt": "class X : I«¦, A()¦, B()» {\n}\n",
     "named argument twice.kt": "val a = f(\n«¦  b = 2,\n¦»  a = 1,\n«¦¦  b = 3,\n»)\n",
     "positional arguments.php": "<?php\nf($a«¦, $b¦, $c»);\n",
+    "annotation added twice.java": "«¦@X(1)\n¦»@Y\n«¦¦@X(2)\n»class A {}\n",
     "value.toml": '[p]\nversion = "«1¦2¦3»"\n',
     "entries appended.md": "- a\n«¦- b\n¦- c\n»",
     "commands appended.sh": "a\n«¦b\n¦c\n»",

@@ -6,6 +6,7 @@ from msgspec import Meta
 
 from cortex.code.flush.model import CommandRun, CommandRuns, FlushReport, ResolvedFlush, WorkspaceCommands
 from cortex.code.jobs import R, TreeField, TreeJob, WorkspaceJob
+from cortex.code.locks.jobs import LockToken
 
 TIMEOUT_SECONDS_MAX = 2 * 3600
 
@@ -29,7 +30,7 @@ class FlushJob(TreeJob[R], frozen=True, kw_only=True):
     tree: Annotated[TreeField, Meta(description="The virtual tree or session.")] | None = None
     to: Annotated[TreeField, Meta(description="A worktree or folder; the tree's origin unless given.")] | None = None
     branch: Annotated[TreeField, Meta(description="Commit to this branch instead; it may be new.")] | None = None
-    lock_tokens: Annotated[list[int], Meta(max_length=100, description="Tokens of your locks there.")] = []
+    lock_tokens: Annotated[list[LockToken], Meta(max_length=100, description="Tokens of your locks there.")] = []
 
 
 class PreviewFlush(FlushJob[FlushReport], frozen=True, kw_only=True):
@@ -106,5 +107,5 @@ class ListCommandRuns(WorkspaceJob[CommandRuns], frozen=True, kw_only=True):
     """Show the kept results of commands, the newest first."""
 
     name: _CommandName | None = None
-    id: Annotated[int, Meta(ge=1, description="Only the run with this number.")] | None = None
+    id: Annotated[int, Meta(ge=1, le=2**53, description="Only the run with this number.")] | None = None
     limit: Annotated[int, Meta(ge=1, le=100, description="Most runs to show.")] = 5

@@ -16,7 +16,7 @@ LockMode: TypeAlias = Literal["exclusive", "shared"]
 _Target = Annotated[
     str, Meta(min_length=1, max_length=4096, description="A file, a folder, or a unit as `name` or `path:name`.")
 ]
-_Token = Annotated[int, Meta(ge=1, le=2**53)]
+LockToken = Annotated[int, Meta(ge=1, le=2**53)]
 _NAME_CHARS_MAX = 200
 
 
@@ -74,7 +74,9 @@ class TakeLock(TreeJob[TakenLock], frozen=True, kw_only=True):
     ) = None
     wait_seconds: Annotated[float, Meta(ge=0, le=WAIT_SECONDS_MAX, description="Seconds to wait for it.")] = 0
     reason: Annotated[str, Meta(max_length=200, description="What it is for; others are shown this.")] = ""
-    token: Annotated[_Token, Meta(description="Renew the lock with this token, and fail if it was lost.")] | None = None
+    token: Annotated[LockToken, Meta(description="Renew the lock with this token, and fail if it was lost.")] | None = (
+        None
+    )
 
 
 class ReleaseLock(TreeJob[ReleasedLocks], frozen=True, kw_only=True):
@@ -83,7 +85,7 @@ class ReleaseLock(TreeJob[ReleasedLocks], frozen=True, kw_only=True):
     writes: ClassVar[bool] = True
 
     target: _Target | None = None
-    token: Annotated[_Token, Meta(description="The token of the lock.")] | None = None
+    token: Annotated[LockToken, Meta(description="The token of the lock.")] | None = None
     all: Annotated[bool, Meta(description="Release all your locks in the tree.")] = False
     force: Annotated[bool, Meta(description="Release it even if another holds it; for admins.")] = False
 

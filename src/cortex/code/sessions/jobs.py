@@ -5,6 +5,7 @@ from typing import Annotated, ClassVar, Literal, TypeVar
 from msgspec import Meta, Struct
 
 from cortex.code.jobs import TreeJob, WorkspaceJob
+from cortex.code.locks.jobs import LockToken
 from cortex.code.merging.model import MergeStrategy, ResolutionChoice
 from cortex.code.sessions import results
 from cortex.errors import Invalid
@@ -149,7 +150,7 @@ class MergeSession(MergeJob[results.SessionMerge], frozen=True, kw_only=True):
     expected_result: Annotated[_Line, Meta(description="Only if the result has this revision.")] | None = None
     keep_open: KeepOpenField = False
     lessons: LessonsField = []
-    lock_tokens: Annotated[list[int], Meta(max_length=100, description="Tokens of locks on the files.")] = []
+    lock_tokens: Annotated[list[LockToken], Meta(max_length=100, description="Tokens of locks on the files.")] = []
 
 
 class ResolveConflict(MergeJob[results.SessionResolved], frozen=True, kw_only=True):

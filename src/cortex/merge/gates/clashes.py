@@ -20,7 +20,7 @@ _CLAIMS: dict[str, tuple[str, Callable[[MergeNode], bytes | None]]] = {
     **dict.fromkeys(KEYED_ENTRIES | {"array_element_initializer", "argument", "value_argument"}, ("key", read_name)),
     **dict.fromkeys(_CASES, ("case", lambda node: node.read_field("pattern", "value"))),
     "export_specifier": ("export", lambda node: node.read_field("alias", "name")),
-    "marker_annotation": ("annotation", read_name),
+    **dict.fromkeys(("annotation", "marker_annotation"), ("annotation", read_name)),
     # In TypeScript the decorators of different methods are siblings.
     "decorator": ("decorator", lambda node: node.text if node.language == "python" else None),
 }

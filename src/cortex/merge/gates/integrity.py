@@ -8,6 +8,7 @@ from cortex.merge.gates.clashes import check_clashes
 from cortex.merge.gates.duplicates import check_duplicates
 from cortex.merge.gates.imports import map_imported_names
 from cortex.merge.gates.lines import check_moves, check_runs
+from cortex.merge.gates.nesting import check_nesting
 from cortex.merge.gates.validity import check_validity
 from cortex.merge.tokens import count_tokens, quote_code
 from cortex.merge.tree.kinds import IMPORTS
@@ -31,6 +32,7 @@ def check_syntax(roots: Three[MergeNode], text: bytes) -> None:
     _check_lost_names(roots, merged)
     check_duplicates(roots, merged)
     check_clashes(roots, merged)
+    check_nesting(roots, merged)
     check_runs(roots, merged)
     check_moves(roots.map(lambda root: root.source), text)
     check_validity(roots, merged)

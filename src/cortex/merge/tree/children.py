@@ -70,7 +70,7 @@ def _check_operators(nodes: Three[MergeNode]) -> None:
 
 
 def _read_slots(node: MergeNode) -> dict[_Slot, _Child]:
-    slots = {}
+    slots: dict[_Slot, _Child] = {}
     seen = Counter[str]()
     previous_end = node.children[0].start
     for child in node.children:
