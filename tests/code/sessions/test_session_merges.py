@@ -163,9 +163,14 @@ def test_two_processes_that_merge_at_once_both_arrive(shop: Repository) -> None:
     assert ([0, 0], f"top\n{NOTES}end\n") == ([run.returncode for run in runs], read(shop, "notes.txt")), runs
 
 
-@pytest.mark.parametrize("rounds", [8, pytest.param(500, marks=[pytest.mark.soak, pytest.mark.timeout(1_800)])])
-def test_a_killed_merge_leaves_the_target_and_the_session_as_before_or_as_after(shop: Repository, rounds: int) -> None:
-    chance, name, steps, killed, is_merged = random.Random(22), "", None, 0, True
+SOAK_RUNS = [pytest.param(seed, 125, marks=[pytest.mark.soak, pytest.mark.timeout(1_800)]) for seed in range(4)]
+
+
+@pytest.mark.parametrize(("seed", "rounds"), [(22, 8), *SOAK_RUNS])
+def test_a_killed_merge_leaves_the_target_and_the_session_as_before_or_as_after(
+    shop: Repository, seed: int, rounds: int
+) -> None:
+    chance, name, steps, killed, is_merged = random.Random(seed), "", None, 0, True
     shop.write({"swap": "file"}).commit()
     while killed < rounds:
         if is_merged:
