@@ -93,6 +93,7 @@ async def _run(
             from cortex.serving.member_port import run_member  # a single node never imports it
 
             watch.left = await stack.enter_async_context(run_member(app, url))
+        await _start_mirror(app, stack)
         # For people alone: programs read the log where it is JSON.
         if settings.log_format == "text" and not await app.context.database.read(api_keys.any_valid):
             note("Nobody has an API key yet. This makes one: cortex key create --name me --scopes admin")
@@ -110,11 +111,7 @@ async def _run(
                         told.enter_context(node_file.publish(record, address))
                 if not mcp_alone:
                     watch.start()
-                # What was loaded is left out from now on: a look at all of it would stop every request for 50 ms.
-                gc.freeze()
-                # Requests leave next to nothing that only the collector finds, so it need not look after every few.
-                gc.set_threshold(COLLECTED_AFTER, 10, 10)
-                gc.enable()
+                _resume_garbage_collection()
                 ready(url)
 
             async def ending() -> None:
@@ -153,6 +150,22 @@ def _schedule_backups(settings: Settings, *, mcp_alone: bool) -> AbstractContext
     from cortex.maintenance.backup_schedule import schedule_backups  # other nodes need not load it
 
     return schedule_backups(settings)
+
+
+def _resume_garbage_collection() -> None:
+    # What was loaded is left out from now on: a look at all of it would stop every request for 50 ms.
+    gc.freeze()
+    # Requests leave next to nothing that only the collector finds, so it need not look after every few.
+    gc.set_threshold(COLLECTED_AFTER, 10, 10)
+    gc.enable()
+
+
+async def _start_mirror(app: App, stack: AsyncExitStack) -> None:
+    context = app.context
+    if context.settings.surreal_url:
+        from cortex.mirror.supervisor import supervise_follower  # a node without a mirror never imports it
+
+        await stack.enter_async_context(supervise_follower(context.settings, context.semantic_index.left_pending))
 
 
 async def _is_member(app: App) -> bool:

@@ -70,7 +70,7 @@ class _BoundedWalk:
             self.skipped.add(unit_id)
             return []
         self._files_left -= files
-        steps = _list_further_users(self._inquiry, unit_id)
+        steps = list_further_users(self._inquiry, unit_id)
         self._reached.update(step.unit for step in steps)
         return steps
 
@@ -179,7 +179,7 @@ def _list_uncommitted(inquiry: Inquiry) -> tuple[list[UnitChange], list[UnitStep
     return changes, find_dangling_uses(inquiry, changes, old_blobs)
 
 
-def _list_further_users(inquiry: Inquiry, unit_id: UnitId) -> list[UnitStep]:
+def list_further_users(inquiry: Inquiry, unit_id: UnitId) -> list[UnitStep]:
     """As `list_direct_users`, at less cost: arguments are not traced, and callers spare the search for other uses."""
     unit = inquiry.get_unit(unit_id)
     edges = list(inquiry.ask(inquiry.resolver.callers, unit_id, level=0))

@@ -7,6 +7,7 @@ from msgspec import Struct
 
 from cortex.code.anchors import handlers as anchors
 from cortex.code.answers import handlers as answers
+from cortex.code.export import handlers as export
 from cortex.code.flush import handlers as flush
 from cortex.code.locks import handlers as locks
 from cortex.code.search import handlers as search
@@ -26,4 +27,5 @@ HANDLERS: tuple[Handler, ...] = (
     *sessions.HANDLERS,
     *flush.HANDLERS,
     *locks.HANDLERS,
+    *export.HANDLERS,
 )

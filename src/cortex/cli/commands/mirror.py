@@ -1,0 +1,114 @@
+"""`cortex mirror`: the copy in SurrealDB. Help loads this module, so each command imports the mirror itself."""
+
+import signal
+import sys
+from contextlib import suppress
+
+import click
+import msgspec
+
+from cortex.cli import terminal
+from cortex.cli.click_classes import CommandLine, globals_of
+from cortex.cli.load_settings import load
+from cortex.cli.progress import show_progress
+from cortex.cli.run import print_result
+from cortex.db.database import Database
+from cortex.errors import Invalid
+from cortex.settings import Settings
+
+
+@click.command(cls=CommandLine)
+@click.pass_context
+def sync(ctx: click.Context) -> int:
+    """Bring the SurrealDB mirror up to date, once.
+
+    An interrupted run goes on where it stopped. The setting surreal.url says where the mirror is.
+    """
+    return _sync_once(ctx, rebuild=False)
+
+
+@click.command(cls=CommandLine)
+@click.pass_context
+def rebuild(ctx: click.Context) -> int:
+    """Drop the mirror's tables and fill them again.
+
+    Tables that Cortex did not make stay as they are.
+    """
+    return _sync_once(ctx, rebuild=True)
+
+
+@click.command(cls=CommandLine)
+@click.pass_context
+def follow(ctx: click.Context) -> None:
+    """Keep the mirror up to date until Ctrl-C.
+
+    `cortex serve` does this by itself when surreal.url is set.
+    """
+    settings = _load_settings(ctx)
+    from cortex.mirror.commands import open_deriver
+    from cortex.mirror.follower import MirrorFollower
+
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    with suppress(KeyboardInterrupt), open_deriver(settings) as derive:
+        terminal.note([f"following into {', '.join(settings.surreal_url)}; Ctrl-C ends it"])
+        MirrorFollower(settings, lambda note: terminal.note([terminal.one_line(note)]), derive).run()
+
+
+@click.command(cls=CommandLine)
+@click.pass_context
+def status(ctx: click.Context) -> int:
+    """Show what the mirror holds and how far it is behind."""
+    settings = _load_settings(ctx)
+    from cortex.mirror.status import read_status
+
+    Database.open(settings.db, create=False).close()  # checks the file, and migrates an old one
+    return print_result(read_status(settings), as_json=globals_of(ctx).json)
+
+
+@click.command(cls=CommandLine)
+@click.argument("surrealql")
+@click.option("--param", multiple=True, metavar="NAME=TEXT", help="Bind $NAME to a text.")
+@click.option("--embed", multiple=True, metavar="NAME=TEXT", help="Bind $NAME to the vector of a text.")
+@click.pass_context
+def query(ctx: click.Context, surrealql: str, param: tuple[str, ...], embed: tuple[str, ...]) -> None:
+    """Run SurrealQL on the mirror and print the last result as JSON.
+
+    With - the query is read from standard input.
+    """
+    settings = _load_settings(ctx)
+    from cortex.mirror.commands import embed_parameters, query_mirror
+
+    try:
+        text = sys.stdin.read() if surrealql == "-" else surrealql
+        "".join((text, *param, *embed)).encode()
+    except UnicodeError:
+        raise Invalid("the query or a parameter is not UTF-8", "convert it") from None
+    parameters = {**_split_pairs(param), **embed_parameters(settings, _split_pairs(embed))}
+    result = msgspec.json.encode(query_mirror(settings, text, parameters))
+    terminal.say_json(msgspec.json.format(result).decode())
+
+
+def _sync_once(ctx: click.Context, *, rebuild: bool) -> int:
+    settings = _load_settings(ctx)
+    from cortex.mirror.commands import open_deriver, sync_mirror
+
+    with show_progress() as progress:
+        with open_deriver(settings, progress) as derive:
+            derive()
+        result = sync_mirror(settings, progress, rebuild=rebuild)
+    return print_result(result, as_json=globals_of(ctx).json)
+
+
+def _load_settings(ctx: click.Context) -> Settings:
+    from cortex.mirror.requirements import require_mirror
+
+    settings = load(globals_of(ctx), file=True).settings
+    require_mirror(settings)
+    return settings
+
+
+def _split_pairs(pairs: tuple[str, ...]) -> dict[str, str]:
+    parts = [pair.partition("=") for pair in pairs]
+    if not all(name.isidentifier() and equals for name, equals, _ in parts):
+        raise Invalid("a parameter is not of the form NAME=TEXT", "for $name, write --param name=charge")
+    return {name: text for name, _, text in parts}

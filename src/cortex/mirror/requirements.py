@@ -1,0 +1,14 @@
+"""What must hold before the rest of this package is imported."""
+
+from importlib.util import find_spec
+
+from cortex.errors import Invalid, Unavailable
+from cortex.settings import Settings
+
+
+def require_mirror(settings: Settings) -> None:
+    """Raise unless a mirror is configured and the SDK is installed."""
+    if not settings.surreal_url:
+        raise Invalid("no mirror is configured", "set surreal.url (CORTEX_SURREAL_URL) to `embedded` or to a server")
+    if find_spec("surrealdb") is None:
+        raise Unavailable("the mirror needs the extra `surreal`", 'in Cortex\'s folder, run pip install ".[surreal]"')

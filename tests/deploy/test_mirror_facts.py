@@ -1,0 +1,253 @@
+"""Facts and entities in the embedded SurrealDB."""
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from tests.deploy.mirrors import SIMILAR_FACTS, Mirror
+from tests.ops.living import PROJECTS, Life
+from tests.replication import replicas
+
+from cortex.background.embedder_handle import EmbedderHandle
+from cortex.embed.stub import WordEmbedder
+from cortex.maintenance.restore_database import restore
+from cortex.mirror import commands
+from cortex.progress import silent
+from cortex.requests import CastVote, ForgetFact, RetractFact, ReviseFact, ShowFact
+from embedders import Opening, contents, cosine, embed, meant
+from opened import Clock, Memory
+from sampling import mark_cases
+
+
+@pytest.fixture
+def mirror(tmp_path: Path) -> Mirror:
+    return Mirror(tmp_path / "memory.db")
+
+
+def test_facts_arrive_with_entities_and_relations(memory: Memory, mirror: Mirror) -> None:
+    memory.store(
+        "Alice leads Apollo", meta={"relations": [{"subject": "Alice", "predicate": "leads", "object": "Apollo"}]}
+    )
+    before = mirror.run("status")
+
+    mirror.run("sync")
+
+    assert (False, 1) == (before["up_to_date"], before["lag"]["facts"])
+    assert ["Alice", "Apollo"] == sorted(mirror.query("SELECT VALUE ->mentions->entity.name FROM fact")[0])
+    assert ["Apollo"] == mirror.query("entity:['work', 'alice']->(relates_to WHERE predicate = 'leads')->entity.name")
+    assert {"written": 0, "deleted": 0, "notes": []} == mirror.run("sync")
+
+
+def test_revisions_ends_votes_and_retractions_arrive(memory: Memory, mirror: Mirror) -> None:
+    revised, ended, voted, retracted, _ = (memory.store(text).id for text in ("old", "ended", "voted", "wrong", "same"))
+    memory.store("port 1", key="port")
+    mirror.run("sync")
+    now = memory.clock.advance(hours=1)
+    memory.call(ReviseFact(id=revised, content="new"))
+    memory.call(ReviseFact(id=ended, valid_until=now))
+    for agent in ("ann", "ben", "cleo"):
+        memory.call(CastVote(id=voted, vote=-1), actor=agent)
+    memory.call(RetractFact(id=retracted))
+    memory.store("port 2", key="port")
+
+    lag, synced = mirror.run("status")["lag"], mirror.run("sync")
+
+    assert (6, 5, 1) == (lag["facts"], synced["written"], synced["deleted"])
+    assert ["ended", "new", "port 1", "port 2", "same", "voted"] == mirror.list_contents()
+    assert {"ended", "port 1"} == set(
+        mirror.query("SELECT VALUE content FROM fact WHERE ends_at = <datetime>$t", t=now)
+    )
+    shown = memory.call(ShowFact(id=voted))
+    assert [[shown.verdict, shown.consensus_score, 3]] == mirror.query(
+        "SELECT VALUE [verdict, consensus_score, votes_against] FROM type::thing('fact', $id)", id=voted
+    )
+
+
+def test_late_vectors_give_the_similarity_of_cortex(
+    opening: Opening, mirror: Mirror, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    embedder, question = WordEmbedder(64), "red boat harbour"
+    monkeypatch.setattr(commands, "EmbedderHandle", lambda settings: EmbedderHandle(settings, embedder))
+    with opening(embedder_kind="none") as memory:
+        memory.clock.set("2020-01-01T00:00:00Z")
+        for text in ("red car", "red boat in the harbour", "red boat engine invoice"):
+            memory.store(text)
+        memory.store(question, valid_from="2019-01-01T00:00:00Z", valid_until="2019-02-01T00:00:00Z")
+    mirror.run("sync")
+    embed(memory := opening(embedder=embedder))
+
+    mirror.run("sync")
+
+    rows = mirror.run("query", SIMILAR_FACTS, "--embed", f"question={question}")
+    assert 3 == len(rows)
+    assert contents(meant(memory, question)) == [row["content"] for row in rows]
+    for row in rows:
+        assert pytest.approx(cosine(embedder, question, row["content"]), abs=0.01) == row["similarity"]
+
+
+def test_a_long_fact_has_a_vector_for_each_passage(opening: Opening, mirror: Mirror) -> None:
+    memory, text = opening(embedder=WordEmbedder(64)), " ".join(f"This is sentence {n}." for n in range(200))
+    memory.store(text)
+    embed(memory)
+
+    mirror.run("sync")
+
+    [[first, *_, last]] = mirror.query("SELECT VALUE passages FROM fact")
+    assert (0, len(text), 64) == (first["start"], last["end"], len(last["embedding"]))
+
+
+def test_changes_from_another_node_arrive(tmp_path: Path, memory: Memory, mirror: Mirror) -> None:
+    clock = replicas.Clock()
+    here, there = (replicas.Replica(name, clock, tmp_path) for name in ("here", "there"))
+    memory.close()
+    here.tx = memory.sql()
+    revised, forgotten = there.store("first"), there.store("private")
+    here.pull(there)
+    mirror.run("sync")
+    assert ["first", "private"] == mirror.list_contents()
+    there.revise(revised, "second")
+    there.forget(forgotten)
+    here.pull(there)
+    here.tx.close()
+
+    mirror.run("sync")
+
+    assert ["second"] == mirror.list_contents()
+
+
+def test_forgotten_text_leaves_the_tables_with_a_sync_and_the_files_with_a_rebuild(
+    memory: Memory, mirror: Mirror
+) -> None:
+    def find_traces() -> set[str]:
+        files = filter(Path.is_file, mirror.folder.rglob("*"))
+        return {file.suffix for file in files if b"zanzibar" in file.read_bytes().lower()}
+
+    fact = memory.store("We bank with ZanzibarTrust in PostgreSQL")
+    memory.store("Billing uses PostgreSQL")
+    mirror.run("sync")
+    memory.call(ForgetFact(id=fact.id))
+
+    mirror.run("sync")
+
+    assert "zanzibar" not in str(mirror.dump()).lower()
+    assert ".clog" in find_traces()
+    mirror.assert_equals_rebuilt()
+    assert set() == find_traces()
+
+
+def test_values_that_surrealdb_cannot_hold_do_not_stop_it(memory: Memory, mirror: Mirror) -> None:
+    nested: object = "fact:one"
+    for _ in range(30):
+        nested = {"in": nested}
+    memory.store("a\0b", meta={"id": "x:y", "large": 2**63, "deep": nested}, valid_until="9999-01-01T00:00:00Z")
+
+    mirror.run("sync")
+
+    assert [["a\ufffdb", str(2**63), True]] == mirror.query(
+        "SELECT VALUE [content, meta.large, type::is::string(meta.id)] FROM fact"
+    )
+
+
+@pytest.mark.parametrize("by_hand", [False, True])
+def test_a_restored_memory_is_noticed(opening: Opening, mirror: Mirror, tmp_path: Path, by_hand: bool) -> None:
+    with opening() as memory:
+        memory.store("kept")
+    backup = Path(shutil.copy(memory.path, tmp_path / "backup.db"))
+    with opening() as memory:
+        memory.store("lost")
+    mirror.run("sync")
+    if by_hand:
+        shutil.copy(backup, memory.path)
+    else:
+        restore(memory.app.context.settings, backup, silent)
+    opening().store("later")
+
+    notes = mirror.run("sync")["notes"]
+
+    assert "restored" in notes[0]
+    assert ["kept", "later"] == mirror.list_contents()
+
+
+def test_a_different_memory_needs_a_rebuild(opening: Opening, mirror: Mirror) -> None:
+    with opening() as memory:
+        memory.store("first")
+    mirror.run("sync")
+    memory.path.write_bytes(b"")
+    opening().store("second")
+
+    assert "different memory file" in mirror.fail("sync")["message"]
+    assert ["first"] == mirror.list_contents()
+    mirror.run("rebuild")
+    assert ["second"] == mirror.list_contents()
+
+
+@pytest.mark.parametrize("damage", ["torn log", "removed table"])
+def test_a_mirror_that_lost_data_is_filled_again(memory: Memory, mirror: Mirror, damage: str) -> None:
+    memory.store("one")
+    mirror.run("sync")
+    if damage == "torn log":
+        [log] = mirror.folder.rglob("*.clog")
+        os.truncate(log, log.stat().st_size - 200)
+    else:
+        mirror.query("REMOVE TABLE fact")
+
+    assert "filled again" in mirror.run("sync")["notes"][0]
+    assert ["one"] == mirror.list_contents()
+
+
+@pytest.mark.parametrize("place", ["", "USE DB other;", "USE NS other DB other;"])
+def test_a_rebuild_keeps_other_tables(memory: Memory, mirror: Mirror, place: str) -> None:
+    mirror.run("sync")
+    mirror.query(f"{place} CREATE customer:1")
+
+    assert "more than the mirror" in mirror.run("rebuild")["notes"][0]
+    assert ["customer:1"] == mirror.query(f"{place} SELECT VALUE id FROM customer")
+
+
+def test_a_foreign_table_with_one_of_our_names_is_refused(memory: Memory, mirror: Mirror) -> None:
+    mirror.run("sync")
+    mirror.query("REMOVE TABLE entity; CREATE entity:mine")
+
+    assert "conflict" == mirror.fail("sync")["kind"] == mirror.fail("rebuild")["kind"]
+    assert ["entity:mine"] == mirror.query("SELECT VALUE id FROM entity")
+
+
+def test_mistakes_are_explained(memory: Memory, mirror: Mirror, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert "CORTEX_SURREAL_URL" in Mirror(memory.path, surreal_url="").fail("sync")["hint"]
+    assert "not_found" == mirror.fail("query", "RETURN 1")["kind"]
+    mirror.run("sync")
+    for words in (["SELECT FROM"], ["THROW 'no'; RETURN 1"], ["RETURN 1", "--param", "x"], ["\udcff"]):
+        assert "invalid" == mirror.fail("query", *words)["kind"]
+    monkeypatch.setitem(sys.modules, "surrealdb", None)
+    assert ".[surreal]" in mirror.fail("sync")["hint"]
+
+
+def test_nothing_is_imported_while_the_mirror_is_off(tmp_path: Path) -> None:
+    script = (
+        "import sys, cortex.node; from cortex.cli.main import main; main(['--help']); main(['store', 'x', '--db', 'm.db'])\n"
+        "sys.exit(any(name.startswith(('surrealdb', 'cortex.mirror')) for name in sys.modules))"
+    )
+
+    assert 0 == subprocess.run([sys.executable, "-c", script], cwd=tmp_path, check=False).returncode
+
+
+class NamingLife(Life):
+    def text(self) -> str:
+        first, second = self.random.sample(["PostgreSQL", "Redis", "REDIS", "PayService", "Ann Miller"], 2)
+        return f"{first} uses {second} for the {super().text()}"
+
+
+@pytest.mark.parametrize(("seed",), mark_cases([(seed,) for seed in range(10)], lambda seed: seed < 1))  # noqa: PT006
+def test_following_facts_equals_rebuilding(opening: Opening, clock: Clock, mirror: Mirror, seed: int) -> None:
+    life = NamingLife(opening, clock, seed, PROJECTS)
+
+    for _ in range(2):
+        for _ in range(25):
+            life.live()
+            if life.random.random() < 0.3:
+                mirror.run("sync")
+        life.embed()
+        mirror.assert_equals_rebuilt()

@@ -1,0 +1,206 @@
+"""The mirror on servers that fail, and its followers as processes."""
+
+import logging
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from surrealdb import Surreal
+from surrealdb.data import cbor
+from tests.cli import argv
+from tests.deploy.mirrors import Mirror, wait_until
+from tests.deploy.surreal_server import PASSWORD, SurrealServer
+
+import cortex
+from cortex.mirror.schema import WRITE_BATCH
+from cortex.ops.facts.write import ForgetFact, NewFact, StoreFacts
+from embedders import Opening
+from nodes import running
+from opened import Memory
+
+COMMAND = (sys.executable, "-m", "cortex", "mirror")
+
+
+@pytest.fixture
+def server() -> Iterator[SurrealServer]:
+    with closing(SurrealServer()) as server:
+        yield server
+
+
+def connect(db: Path, *servers: SurrealServer, **options: object) -> Mirror:
+    urls = ",".join(server.url for server in servers)
+    return Mirror(db, **{"surreal_url": urls, "surreal_user": "ann", "surreal_password": PASSWORD, **options})
+
+
+def fail_batches(server: SurrealServer, *faults: str | None) -> None:
+    remaining = iter(faults)
+    server.fault = lambda text: next(remaining, None) if text == WRITE_BATCH else None
+
+
+def count_batches(server: SurrealServer) -> int:
+    return sum(text == WRITE_BATCH for text, _ in server.queries)
+
+
+@pytest.mark.filterwarnings("ignore::DeprecationWarning")  # the SDK's use of websockets
+def test_text_is_only_bound_and_the_official_client_reads_it(
+    memory: Memory, server: SurrealServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    text = "ZanzibarTrust'⟩`\"; REMOVE TABLE fact; -- $writer"
+    memory.store(text, meta={"entities": [text], text: 1})
+    monkeypatch.setenv("no_proxy", "*")
+
+    connect(memory.path, surreal_url=server.url.replace("ws", "http") + "/rpc", surreal_auth_level="database").run(
+        "sync"
+    )
+
+    with Surreal(server.url) as client:
+        client.signin({"username": "ann", "password": PASSWORD, "namespace": "cortex", "database": "memory"})
+        client.use("cortex", "memory")
+        assert [text] == client.query("SELECT VALUE content FROM fact")
+    assert server.sign_ins[1] == server.sign_ins[0]
+    assert not any("zanzibar" in query.lower() for query, _ in server.queries)
+
+
+def test_endpoints_take_turns_and_a_failed_one_rests(memory: Memory, server: SurrealServer) -> None:
+    memory.store("Billing uses PostgreSQL")
+    with closing(SurrealServer(server.engine)) as second:
+        mirror = connect(memory.path, server, second, surreal_retries=0)
+        mirror.run("sync")
+        assert [(3, 1), (2, 1)] == [(len(one.queries), len(one.sign_ins)) for one in (server, second)]
+        server.fault = lambda _: "drop"
+
+        mirror.run("rebuild")
+
+        assert 4 == len(server.queries)
+        assert [False, True] == [state == "ok" for state in mirror.run("status")["endpoints"].values()]
+
+
+@pytest.mark.parametrize("fault", ["drop", "lose", "junk", "expire"])
+def test_a_failed_batch_is_sent_again(memory: Memory, server: SurrealServer, fault: str) -> None:
+    memory.store("Billing uses PostgreSQL")
+    fail_batches(server, fault)
+
+    connect(memory.path, server).assert_equals_rebuilt()
+
+
+def test_a_silent_server_times_out_and_shows_in_the_status(memory: Memory, server: SurrealServer) -> None:
+    memory.store("one")
+    server.fault = lambda _: "hang"
+    mirror = connect(memory.path, server, surreal_timeout_ms=100, surreal_retries=1)
+
+    error, status = mirror.fail("sync"), mirror.run("status")
+
+    assert "unavailable" == error["kind"]
+    assert error["message"] in status["last_error"]
+    assert (False, 1) == (status["up_to_date"], status["lag"]["facts"])
+
+
+def test_a_query_of_the_user_is_not_repeated(memory: Memory, server: SurrealServer) -> None:
+    server.fault = lambda _: "lose"
+
+    assert "unavailable" == connect(memory.path, server).fail("query", "CREATE note")["kind"]
+    assert 1 == len(server.queries)
+
+
+def test_an_unconfirmed_or_late_batch_does_not_keep_a_forgotten_fact(memory: Memory, server: SurrealServer) -> None:
+    fact, mirror = memory.store("Billing uses PostgreSQL"), connect(memory.path, server, surreal_retries=0)
+    fail_batches(server, "lose")
+    mirror.fail("sync")
+    late = cbor.encode({"id": "1", "method": "query", "params": server.queries[-1]})
+    memory.call(ForgetFact(id=fact.id))
+
+    mirror.run("sync")
+
+    assert b"changed from elsewhere" in server.engine.execute(late)
+    assert [] == mirror.dump()
+
+
+def test_two_memories_do_not_share_a_database(opening: Opening, server: SurrealServer) -> None:
+    first, second = (connect(opening(name).path, server) for name in ("first.db", "second.db"))
+    first.run("sync")
+    first.query("CREATE customer:1")
+
+    assert "conflict" == second.fail("sync")["kind"]
+    second.run("rebuild")
+    assert "conflict" == first.fail("sync")["kind"]
+    assert ["customer:1"] == second.query("SELECT VALUE id FROM customer")
+
+
+def test_a_password_is_never_shown(memory: Memory, server: SurrealServer, caplog: pytest.LogCaptureFixture) -> None:
+    for name in ("cortex", "websockets.client"):
+        caplog.set_level(logging.DEBUG, name)
+    wrong = connect(memory.path, server, surreal_password="zanzibar")
+    in_url = connect(memory.path, surreal_url=server.url.replace("//", "//ann:zanzibar@"))
+
+    answers = [wrong.fail("sync"), in_url.fail("sync"), wrong.run("status")]
+
+    assert ["unauthenticated", "invalid"] == [answer["kind"] for answer in answers[:2]]
+    assert "zanzibar" not in f"{answers} {caplog.text}"
+    assert "BINARY" not in caplog.text
+
+
+def test_a_killed_sync_goes_on_where_it_stopped(memory: Memory, server: SurrealServer) -> None:
+    memory.call(StoreFacts(facts=[NewFact(content=f"note {number}") for number in range(260)]))
+    mirror = connect(memory.path, server, surreal_timeout_ms=600_000)
+    fail_batches(server, None, "hang")
+    with subprocess.Popen([*COMMAND, "sync"], env=os.environ | mirror.variables) as process:
+        try:
+            wait_until(lambda: count_batches(server) == 2)
+        finally:
+            process.kill()
+
+    assert 10 == mirror.run("sync")["written"]
+    assert 260 == len(mirror.list_contents())
+
+
+@pytest.mark.soak
+def test_the_embedded_engine_survives_being_killed(memory: Memory) -> None:
+    def measure_log() -> int:
+        return sum(file.stat().st_size for file in mirror.folder.rglob("*.clog"))
+
+    mirror = Mirror(memory.path)
+    for turn in range(4):
+        memory.call(StoreFacts(facts=[NewFact(content=f"PayService{turn}x{n} uses Redis") for n in range(300)]))
+        goal = measure_log() + 20_000
+        with subprocess.Popen([*COMMAND, "follow"], env=os.environ | mirror.variables) as process:
+            try:
+                wait_until(lambda goal=goal: measure_log() > goal)
+            finally:
+                process.kill()
+
+    mirror.assert_equals_rebuilt()
+
+
+def test_a_follower_lets_queries_use_the_embedded_engine(memory: Memory) -> None:
+    mirror = Mirror(memory.path)
+    mirror.run("sync")
+    with subprocess.Popen([*COMMAND, "follow"], env=os.environ | mirror.variables) as process:
+        try:
+            memory.store("one")
+            wait_until(lambda: mirror.list_contents() == ["one"])
+            memory.store("two")
+            wait_until(lambda: mirror.list_contents() == ["one", "two"])
+        finally:
+            process.terminate()
+
+    assert 0 == process.returncode
+
+
+def test_a_node_stores_while_its_mirror_is_down_and_catches_up(tmp_path: Path, server: SurrealServer) -> None:
+    mirror = connect(tmp_path / "node" / ".cortex" / "cortex.db", server, surreal_retries=0)
+    server.fault = lambda _: "drop"
+
+    with running(tmp_path, **mirror.variables) as node, cortex.open(url=node.url, key=node.key) as client:
+        wait_until(lambda: server.queries)
+        client.store("one")
+        server.fault = lambda _: None
+        wait_until(lambda: mirror.list_contents() == ["one"])
+        argv.drive(["store", "It runs on PostgreSQL", "--db", str(node.db)])
+        wait_until(lambda: mirror.query("SELECT VALUE name FROM entity") == ["PostgreSQL"])
+        assert mirror.run("status")["following"]
+
+    assert not mirror.run("status")["following"]
