@@ -1,0 +1,93 @@
+"""Cortex on an emulated Raspberry Pi: Debian's Python for arm64 under qemu, with text search only."""
+
+import json
+import os
+import sys
+from pathlib import Path
+
+import pytest
+from installations import (
+    ALL_PARTS_WORK,
+    ROOT,
+    SHARES_THE_BUILD,
+    TOOLS,
+    build_package,
+    find_system_python,
+    run,
+    run_installer,
+    scratch_folder,
+)
+
+import cortex
+import nodes
+
+ARM = TOOLS / "arm64"
+PYTHON = ARM / "bin" / "python"
+ALWAYS_IMPORTED = ("anyio", "click", "h11", "httpcore2", "httpx2", "msgspec", "nacl")
+
+pytestmark = [*SHARES_THE_BUILD, pytest.mark.skipif(not (ARM / "ready").exists(), reason="qemu is missing: make arm")]
+
+# Runs several command lines in one process, since each start takes seconds under emulation.
+RUN_COMMANDS = """
+import json, platform, sys
+from cortex.cli.main import main
+assert platform.machine() == "aarch64"
+for arguments in json.loads(sys.argv[1]):
+    assert main([*arguments, "--json"]) == 0, arguments
+"""
+
+
+def compile_natively(*folders: Path) -> None:
+    """Bytecode is portable, and takes ten times as long to make under emulation."""
+    if python := find_system_python():
+        run(python, "-m", "compileall", "-q", *folders)
+
+
+@pytest.fixture(scope="module")
+def packages() -> Path:
+    """The wheel and its dependencies for arm64."""
+    folder = scratch_folder() / "arm64"
+    version = (ARM / "root" / "usr" / "bin" / "python3").resolve().name.removeprefix("python")
+    target = ["--python-platform", "aarch64-manylinux_2_28", "--python-version", version, "--target", folder]
+    wheel = f"{build_package()['wheel']}[edge]"
+    run_installer("uv", "pip", "install", "--python", sys.executable, *target, "--only-binary", ":all:", wheel)
+    compile_natively(ARM / "root" / "usr" / "lib" / f"python{version}", *(folder / name for name in ALWAYS_IMPORTED))
+    return folder
+
+
+def test_a_device_syncs_with_its_hub_and_each_verifies_the_file_of_the_other(packages: Path, tmp_path: Path) -> None:
+    device = tmp_path / "device.db"
+    with nodes.running(tmp_path) as hub, cortex.open(hub.url, key=hub.key, project="farm") as at_hub:
+        at_hub.store("The pump runs at night")
+        commands = [
+            ["store", "The greenhouse is at 21 °C"],
+            ["hub", "set", hub.url, "--key", hub.key],
+            ["hub", "sync"],
+            ["search", "pump"],
+            ["ledger", "verify", "--db", str(hub.db)],
+        ]
+
+        output = run(
+            *(PYTHON, "-c", RUN_COMMANDS, json.dumps(commands)),
+            # The sources come first because they are compiled already. The soak runs the wheel's.
+            PYTHONPATH=f"{ROOT / 'src'}{os.pathsep}{packages}",
+            HOME=tmp_path,
+            CORTEX_DB=device,
+            CORTEX_PROJECT="farm",
+            CORTEX_EDGE_MODE="on",
+            CORTEX_EMBEDDER_KIND="none",
+        )
+
+        assert ["The greenhouse is at 21 °C"] == [hit.fact.content for hit in at_hub.search("greenhouse")]
+    *_, found, hub_report = map(json.loads, output.splitlines())
+    device_report = json.loads(run("cortex", "ledger", "verify", "--db", device, "--json"))
+    assert ["The pump runs at night"] == [hit["fact"]["content"] for hit in found["hits"]]
+    assert [(True, 2), (True, 2)] == [(report["ok"], report["revisions"]) for report in (hub_report, device_report)]
+
+
+@pytest.mark.soak
+def test_every_part_of_the_wheel_works_on_arm(packages: Path) -> None:
+    compile_natively(packages)
+    command = ["env", f"PYTHONPATH={packages}", PYTHON, "-m", "cortex"]
+
+    assert ALL_PARTS_WORK == run(sys.executable, ROOT / "scripts" / "check_install.py", *command)

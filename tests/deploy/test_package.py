@@ -1,0 +1,179 @@
+"""The package installs from each kind of source, with each installer and Python, and then works."""
+
+import json
+import shutil
+import sys
+import tarfile
+import tempfile
+import zipfile
+from collections.abc import Iterator
+from functools import cache
+from pathlib import Path
+
+import pytest
+from installations import (
+    ALL_PARTS_WORK,
+    ROOT,
+    SHARES_THE_BUILD,
+    TOOLS,
+    VERSIONS,
+    build_package,
+    check_install,
+    copy_sources,
+    find_system_python,
+    install_wheel,
+    run,
+    run_installer,
+    scratch_folder,
+)
+
+import local_model
+from cortex._version import __version__
+
+pytestmark = SHARES_THE_BUILD
+
+INSTALLERS = ("pip", "uv", "pipx")
+SOURCES = ("wheel", "sdist", "git")
+# Twelve of the 36 combinations, in which every pair of version, installer and source occurs.
+MATRIX = [
+    (version, installer, SOURCES[(row + column) % len(SOURCES)])
+    for row, version in enumerate(VERSIONS)
+    for column, installer in enumerate(INSTALLERS)
+]
+PLATFORMS = {
+    "x86_64-manylinux_2_28": VERSIONS,
+    "aarch64-manylinux_2_28": VERSIONS,
+    "aarch64-apple-darwin": VERSIONS,
+    "x86_64-apple-darwin": VERSIONS,
+    "x86_64-pc-windows-msvc": VERSIONS,
+    "aarch64-pc-windows-msvc": VERSIONS[1:],
+}
+
+
+@pytest.fixture
+def home() -> Iterator[Path]:
+    with tempfile.TemporaryDirectory(dir=scratch_folder()) as folder:
+        yield Path(folder)
+
+
+@cache
+def find_source(kind: str) -> str:
+    if kind != "git":
+        return str(build_package()[kind])
+    identity = ("-c", "user.name=Test", "-c", "user.email=test@example.org")
+    for arguments in (["init"], ["add", "."], [*identity, "commit", "-m", "Sources"]):
+        run("git", *arguments, cwd=copy_sources())
+    return f"git+{copy_sources().as_uri()}"
+
+
+def confine_installers(home: Path) -> dict[str, object]:
+    return {
+        "HOME": home,
+        "UV_TOOL_DIR": home / "tools",
+        "UV_TOOL_BIN_DIR": home / "bin",
+        "PIPX_HOME": home / "apps",
+        "PIPX_BIN_DIR": home / "bin",
+        "PIPX_DEFAULT_BACKEND": "pip",  # it would hand the work to uv
+        "PIP_COMPILE": "0",  # most modules of the dependencies are never imported
+    }
+
+
+def read_client_command(home: Path) -> list[str]:
+    entry = json.loads((home / ".cursor" / "mcp.json").read_text())["mcpServers"]["cortex"]
+    return [entry["command"], *entry["args"][: entry["args"].index("mcp")]]
+
+
+def test_the_wheel_has_every_file_of_the_package_and_no_other() -> None:
+    sources = copy_sources() / "src"
+    expected = {path.relative_to(sources).as_posix() for path in (sources / "cortex").rglob("*") if path.is_file()}
+
+    with zipfile.ZipFile(build_package()["wheel"]) as wheel:
+        assert expected == {name for name in wheel.namelist() if ".dist-info/" not in name}
+
+
+def test_the_sdist_has_the_docs_and_the_files_for_deployment() -> None:
+    with tarfile.open(build_package()["sdist"]) as sdist:
+        names = {name.partition("/")[2] for name in sdist.getnames()}
+
+    assert {"LICENSE", "docs/systemd.md", "deploy/systemd/cortex.service"} <= names
+
+
+def test_every_part_of_the_installed_wheel_works() -> None:
+    assert ALL_PARTS_WORK == check_install(install_wheel() / "bin")
+
+
+def test_uvx_runs_the_wheel(home: Path) -> None:
+    uvx = ["uvx", "--python", find_system_python() or sys.executable, "--from", find_source("wheel")]
+
+    assert f"cortex {__version__}\n" == run_installer(*uvx, "cortex-memory", "--version", **confine_installers(home))
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize(
+    ("runner", "option"), [("uvx", "--from"), ("uv run --no-project", "--with"), ("pipx run", "--spec")]
+)
+def test_a_client_connected_from_a_cache_works_when_the_cache_is_gone(home: Path, runner: str, option: str) -> None:
+    cached = [*runner.split(), "--python", sys.executable, option, find_source("wheel"), "cortex-memory"]
+    run_installer(*cached, "install", "--client", "cursor", **confine_installers(home))
+    command = read_client_command(home)
+
+    shutil.rmtree(home / "apps", ignore_errors=True)
+    hidden = (scratch_folder() / "uv").rename(home / "hidden")
+    try:
+        stored = run(*command, "store", "Invoices go out on the 3rd", "--json", HOME=home)
+    finally:
+        hidden.rename(scratch_folder() / "uv")
+
+    assert home / ".cortex" / "program" / "bin" / "python" == Path(command[0])
+    assert "Invoices go out on the 3rd" == json.loads(stored)["content"]
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize(("version", "installer", "source"), MATRIX)
+def test_it_installs_and_works(home: Path, version: str, installer: str, source: str) -> None:
+    python = TOOLS / "pythons" / version / "bin" / "python"
+    if not python.exists():
+        pytest.skip(f"Python {version} is missing: make pythons")
+    if installer == "pip":
+        run(python, "-m", "venv", home)
+    command = {
+        "pip": [home / "bin" / "pip", "install"],
+        "uv": ["uv", "tool", "install", "--python", python],
+        "pipx": ["pipx", "install", "--python", python],
+    }[installer]
+
+    run_installer(*command, find_source(source), **confine_installers(home))
+    run(home / "bin" / "cortex", "install", "--client", "cursor", HOME=home)
+
+    assert ALL_PARTS_WORK == check_install(home / "bin")
+    assert run(read_client_command(home)[0], "--version").startswith(f"Python {version}.")
+    assert not (home / ".cortex" / "program").exists(), "a permanent installation needs no copy"
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize(
+    ("platform", "version"), [(name, version) for name, versions in PLATFORMS.items() for version in versions]
+)
+def test_every_dependency_has_a_wheel(platform: str, version: str) -> None:
+    target = ["--python", sys.executable, "--python-platform", platform, "--python-version", version]
+    wanted = [ROOT / "pyproject.toml", "--extra", "edge", "--extra", "cluster", "--only-binary", ":all:"]
+
+    resolved = run_installer("uv", "pip", "compile", *target, *wanted, MACOSX_DEPLOYMENT_TARGET="14.0")
+
+    assert ((platform, version) != ("x86_64-apple-darwin", "3.14")) == ("onnxruntime==" in resolved)
+
+
+@pytest.mark.soak
+@local_model.needs_model
+def test_without_onnxruntime_search_goes_by_words_and_the_quickstart_says_why(home: Path) -> None:
+    run("uv", "venv", "--python", sys.executable, home)
+    run_installer("uv", "pip", "install", "--python", home, find_source("wheel"))
+    run("uv", "pip", "uninstall", "--python", home, "onnxruntime")
+
+    def run_cortex(*arguments: str) -> str:
+        return run(home / "bin" / "cortex", *arguments, HOME=home, CORTEX_EMBEDDER_FOLDER=local_model.MODELS)
+
+    run_cortex("store", "Invoices go out on the 3rd")
+
+    assert "on the 3rd" in run_cortex("search", "invoices")
+    assert "onnxruntime" in run_cortex("quickstart")
