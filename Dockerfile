@@ -80,14 +80,12 @@ USER 10001:10001
 WORKDIR /data
 VOLUME /data
 EXPOSE 8484
-# A certificate is not verified here: it names the node as its clients know it.
-HEALTHCHECK --interval=10s --timeout=5s --start-period=60s CMD ["python", "-IS", "-c", "import http.client as h, os, ssl, sys; \
-    get = os.environ.get; \
-    host = get('CORTEX_SERVE_HOST') or '127.0.0.1'; \
-    address = {'0.0.0.0': '127.0.0.1', '::': '::1'}.get(host, host), int(get('CORTEX_SERVE_PORT') or 8484); \
-    tls = get('CORTEX_SERVE_TLS_CERT') and ssl._create_unverified_context(); \
-    node = h.HTTPSConnection(*address, context=tls) if tls else h.HTTPConnection(*address); \
-    node.request('GET', '/health/ready'); \
-    sys.exit(node.getresponse().status != 200)"]
+# Bash needs a tenth of Python's memory. A certificate is not verified here: it names the node as its clients know it.
+HEALTHCHECK --interval=10s --timeout=5s --start-period=60s CMD ["bash", "-ec", "\
+    host=${CORTEX_SERVE_HOST:-localhost} port=${CORTEX_SERVE_PORT:-8484}; \
+    ask() { printf 'GET /health/ready HTTP/1.0\\r\\nHost: localhost\\r\\n\\r\\n'; }; \
+    if [[ $CORTEX_SERVE_TLS_CERT ]]; then exec 3< <(ask | openssl s_client -quiet -connect \"[$host]:$port\"); \
+    else exec 3<>/dev/tcp/$host/$port; ask >&3; fi; \
+    [[ $(cat <&3) == 'HTTP/1.'?' 200 '* ]]"]
 ENTRYPOINT ["tini", "-s", "--", "cortex"]
 CMD ["serve"]

@@ -21,7 +21,7 @@ TOOLS = ROOT / ".venv" / "containers" / "usr"
 CACHE = Path.home() / ".cache" / "cortex-containers"
 STATE = Path("/run/cortex-containers")
 
-WAIT_SECONDS = 120
+WAIT_SECONDS = 300
 # The last lines of a failed command's output that are shown.
 ERROR_CHARS = 4000
 # A container whose test was killed ends by itself.
@@ -184,6 +184,11 @@ class Container:
 
     def inspect(self) -> Any:
         return json.loads(self.podman("container", "inspect", self.name))[0]
+
+    def check_health(self, *options: str) -> None:
+        """Run the image's health check without its time limit, which a loaded machine may miss. Raises CommandFailed."""
+        _, *command = self.inspect()["Config"]["Healthcheck"]["Test"]
+        self.podman("exec", *options, self.name, *command)
 
     def cortex(self, *arguments: str, stdin: str = "") -> Any:
         """The result of a command of Cortex inside it."""

@@ -1,0 +1,96 @@
+"""Both images, run with a read-only root, no writable /tmp and no capabilities."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from containers import ROOT, WAIT_SECONDS, CommandFailed, Container, Podman
+
+from cortex.bench.cluster.local_node import wait_for
+
+pytestmark = pytest.mark.xdist_group("images")
+
+
+@pytest.fixture(scope="module")
+def node(podman: Podman, node_image: str) -> Iterator[Container]:
+    with podman.start(node_image) as container:
+        container.create_key()
+        yield container
+
+
+def wait_until_found(container: Container, question: str, fact: str) -> None:
+    def is_found() -> bool:
+        return fact in str(container.request("POST", "/v1/search", query=question))
+
+    wait_for(f"an answer to {question!r}", is_found, WAIT_SECONDS)
+
+
+def test_the_dockerfiles_share_their_first_stages() -> None:
+    node, edge = ((ROOT / name).read_text().split("\nFROM ") for name in ("Dockerfile", "Dockerfile.edge"))
+
+    assert node[1:4] == edge[1:4]
+
+
+def test_a_node_runs_unprivileged_with_etcd_and_its_extras(podman: Podman, node: Container) -> None:
+    script = "id -u; etcd --version; python -c 'import cryptography, minio, tree_sitter_go'; touch /tmp/a 2>&1 || true"
+
+    lines = podman("exec", node.name, "sh", "-ec", script).splitlines()
+
+    assert "10001" == lines[0]
+    assert lines[1].startswith("etcd Version: 3.")
+    assert lines[-1].endswith("Read-only file system")
+
+
+def test_a_key_is_needed_and_never_logged(podman: Podman, node: Container) -> None:
+    assert 401 == node.client.get(f"{node.url}/v1/facts").status_code
+    assert "cortex key create" in podman.read_log(node.name)
+    assert "ctx_" not in podman.read_log(node.name)
+
+
+def test_the_health_check_passes_only_where_a_node_answers(node: Container) -> None:
+    node.check_health()
+
+    with pytest.raises(CommandFailed, match="Connection refused"):
+        node.check_health(f"--env=CORTEX_SERVE_PORT={node.mcp_port}")
+
+
+def test_a_device_syncs_with_its_hub_and_both_search_by_meaning(
+    podman: Podman, node: Container, edge_image: str
+) -> None:
+    from_hub, from_device = "Invoices are sent on Mondays", "The greenhouse pump is broken"
+    node.request("POST", "/v1/facts", content=from_hub)
+    key = node.request("POST", "/v1/keys", name="device", scopes=["write"])["secret"]
+
+    with podman.start(edge_image, CORTEX_HUB_URL=node.url, CORTEX_HUB_KEY=key) as device:
+        device.create_key()
+        device.call_tool("cortex_store", content=from_device)
+
+        wait_until_found(device, "billing day", from_hub)
+        wait_until_found(node, "irrigation failure", from_device)
+        assert 256 == device.request("GET", "/v1/edge/health")["memory_mb_max"]
+        assert 0 == device.stop()
+
+
+@pytest.mark.soak
+def test_a_device_with_tls_and_no_network_is_healthy_and_has_its_model(
+    podman: Podman, edge_image: str, tmp_path: Path
+) -> None:
+    pem = tmp_path / "node.pem"
+    podman.run_tool(
+        "openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=node", "-keyout", pem, "-out", pem
+    )
+    pem.chmod(0o644)
+    # The image's own address, in a network namespace that has loopback alone.
+    settings = {
+        "CORTEX_SERVE_HOST": "0.0.0.0",
+        "CORTEX_SERVE_TLS_CERT": "/node.pem",
+        "CORTEX_SERVE_TLS_KEY": "/node.pem",
+    }
+
+    with podman.create(edge_image, "--network=none", f"--volume={pem}:/node.pem:ro", **settings) as device:
+        podman("start", device.name)
+        wait_for("its URL", lambda: f":{device.port}" in podman.read_log(device.name), WAIT_SECONDS)
+        device.cortex("store", "Invoices are sent on Mondays")
+
+        device.check_health()
+        assert "hybrid" == device.cortex("search", "billing day")["mode"]
