@@ -32,6 +32,7 @@ LEAD_MIN = 0.01
 TOKEN_PAIRS_MIN = 8
 
 _COMPARED_FILES_MAX = 12
+_SIMILAR_NAME = 0.5
 _SIZE_RATIO_MAX = 3
 _SEARCHED_WORDS_MAX = 30
 _TOKEN = re.compile(r"\w+|\S")
@@ -44,6 +45,7 @@ class SuccessorSearch:
     def __init__(self, reader: UnitReader, record: AnchorRecord, body: str | None) -> None:
         self._reader, self._record, self._body = reader, record, body
         self._name = record.name.rpartition(".")[2]
+        self._name_words = Counter(split_words(self._name))
         self._pairs = pair_tokens(body or "", self._name)
         self._former_files = reader.list_cited_files(record)
         owner = record.name.rpartition(".")[0]
@@ -67,7 +69,7 @@ class SuccessorSearch:
         return rivals[0] if len({(path, unit.qualified_name) for path, unit in rivals}) == 1 else None
 
     def _list_candidates(self) -> Iterator[PlacedUnit]:
-        """From every changed file the units with the same hash or name; from the likeliest files all of its kind."""
+        """From every changed file the units with the same hash or a similar name; from the likeliest files all."""
         record, view = self._record, self._reader.view
         changed = {path for path, entry in view.files.items() if self._former_files.get(path) != entry}
         likeliest = {record.path, *self._rank_files(changed)}
@@ -75,9 +77,16 @@ class SuccessorSearch:
         kinds = next(family for family in families if record.kind in family)
         for path in sorted(changed | {record.path}):
             for unit in self._reader.list_units(path):
+                if unit.kind not in kinds:
+                    continue
                 is_same = unit.body_hash == record.body_hash or (self._name and unit.name == self._name)
-                if unit.kind in kinds and (is_same or (path in likeliest and self._is_comparable(unit))):
+                if is_same or (
+                    self._is_comparable(unit) and (path in likeliest or self._compare_name(unit) > _SIMILAR_NAME)
+                ):
                     yield PlacedUnit(path, unit)
+
+    def _compare_name(self, unit: Unit) -> float:
+        return measure_similarity(self._name_words, Counter(split_words(unit.name)))
 
     def _is_comparable(self, unit: Unit) -> bool:
         smaller, larger = sorted((len(self._body or ""), unit.end_byte - unit.start_byte))
@@ -106,7 +115,7 @@ class SuccessorSearch:
         return (
             (1.0 if is_identical else measure_similarity(self._pairs, pairs))
             + SAME_QUALIFIED_NAME * keeps_name
-            + SAME_NAME * measure_similarity(Counter(split_words(self._name)), Counter(split_words(unit.name)))
+            + SAME_NAME * self._compare_name(unit)
             + SAME_FILE_NAME * self._has_same_file_name(path)
             - LEFT_ITS_CLASS * left_its_class * doubt
             + SAME_FOLDERS * measure_similarity(Counter(path.split("/")), Counter(record.path.split("/")))
