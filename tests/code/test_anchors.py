@@ -114,6 +114,16 @@ def test_a_long_method_is_followed_out_of_its_class_and_into_a_wrapper(shop: Rep
         assert "stale at b.py:send, was a.py:Shop.ship" == describe(memory, fact)
 
 
+def test_a_short_member_follows_its_renamed_class(shop: Repository, memory: SyncCortex) -> None:
+    members = indent(f"{CHARGE}def close(self): pass\n", "    ")
+    shop.write({"a.py": f"class Till:\n{members}"}).commit()
+    fact = memory.store("Closing does nothing", at=["a.py:Till.close"]).id
+
+    shop.write({"a.py": None, "b.py": f"class Register:\n{members}"})
+
+    assert "moved to b.py:Register.close, was a.py:Till.close" == describe(memory, fact)
+
+
 def test_a_place_may_leave_out_leading_folders_and_classes(shop: Repository, memory: SyncCortex) -> None:
     shop.write({"src/shop/basket.py": CART})
     memory.store("Totals include tax", at=["basket.py:total"])

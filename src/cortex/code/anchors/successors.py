@@ -7,6 +7,8 @@ from collections.abc import Iterable, Iterator
 from functools import cached_property
 from itertools import pairwise
 
+from msgspec.structs import replace
+
 from cortex.anchors import AnchorRecord
 from cortex.code.anchors.reader import PlacedUnit, UnitReader
 from cortex.code.answers.inquiry import is_anonymous
@@ -48,18 +50,49 @@ class SuccessorSearch:
         self._name_words = Counter(split_words(self._name))
         self._pairs = pair_tokens(body or "", self._name)
         self._former_files = reader.list_cited_files(record)
-        owner = record.name.rpartition(".")[0]
+        self._owner = owner = record.name.rpartition(".")[0]
         self._class_remains = bool(owner) and any(one.qualified_name == owner for one in reader.list_units(record.path))
 
     def find(self) -> PlacedUnit | None:
         """The one new unit that is clearly the cited one, renamed or moved."""
         named = map(PlacedUnit._make, self._reader.view.units_named(self._name) if self._name else ())
         namesakes = (placed for placed in named if placed.unit.qualified_name == self._record.name)
-        return self._choose(namesakes, SCORE_CERTAIN) or self._choose(self._list_candidates(), SCORE_MIN)
+        return (
+            self._choose(namesakes, SCORE_CERTAIN)
+            or self._follow_class()
+            or self._choose(self._list_candidates(), SCORE_MIN)
+        )
+
+    def _follow_class(self) -> PlacedUnit | None:
+        """A member goes where its class went, however short or changed it is."""
+        reader, record = self._reader, self._record
+        if not self._owner or self._class_remains:
+            return None
+        former = reader.list_former_units(record.path, record.blob)
+        if not (owner := next((unit for unit in former if unit.qualified_name == self._owner), None)):
+            return None
+        cited = replace(record, name=self._owner, kind=owner.kind, body_hash=owner.body_hash)
+        memo, key = reader.view.memo, ("successor", cited)
+        if key not in memo:
+            memo[key] = SuccessorSearch(reader, cited, reader.read_cited_body(cited)).find()
+        members = self._list_members(memo[key].path, memo[key].unit.qualified_name) if memo[key] else []
+        return max(members, key=self._score, default=None)
+
+    def _list_members(self, path: str, owner: str) -> list[PlacedUnit]:
+        """The members of a class, or without one of the file, that have the cited unit's name."""
+        name = f"{owner}.{self._name}" if owner else self._name
+        return [PlacedUnit(path, unit) for unit in self._reader.list_units(path) if unit.qualified_name == name]
+
+    def _is_beside_namesake(self, placed: PlacedUnit) -> bool:
+        """A class or file that has a `close` did not rename the cited `close` to something else."""
+        owner, _, name = placed.unit.qualified_name.rpartition(".")
+        return bool(self._owner and name != self._name and self._list_members(placed.path, owner))
 
     def _choose(self, candidates: Iterable[PlacedUnit], score_min: float) -> PlacedUnit | None:
         scored = ((self._score(placed), placed) for placed in candidates if self._is_new(placed))
-        fitting = [(score, placed) for score, placed in scored if score >= score_min]
+        fitting = [
+            (score, placed) for score, placed in scored if score >= score_min and not self._is_beside_namesake(placed)
+        ]
         if not fitting:
             return None
         fitting.sort(key=lambda one: -one[0])

@@ -129,7 +129,7 @@ class VersionedTree:
 
     def check_secret(self, path: str, content: bytes = b"") -> None:
         """Refuse a secrets file to a caller over the network, unless it may read any folder of this machine."""
-        if self.ctx.caller.folder is None and not self.ctx.caller.may_register and is_secret_file(path, content):
+        if not self.ctx.caller.may_read_secrets and is_secret_file(path, content):
             raise Forbidden(f"{path} is a secrets file", "over the network, only an admin of all projects reads those")
 
     def load(self, version: FileVersion) -> tuple[FileVersion, bytes]:
