@@ -1,7 +1,7 @@
 """Anchor facts in a Python repository, follow them through its next commits, and compare with an independent oracle.
 
 The oracle uses Python's `ast` and git's rename detection, and follows each unit from one commit to the next. Cortex
-sees only the cited version and the current tree.
+has the cited version, the current tree and git's history.
 """
 
 import argparse

@@ -124,12 +124,27 @@ def test_a_short_member_follows_its_renamed_class(shop: Repository, memory: Sync
     assert "moved to b.py:Register.close, was a.py:Till.close" == describe(memory, fact)
 
 
+def test_a_unit_is_followed_through_commits_that_rewrite_and_rename_it(
+    shop: Repository, memory: SyncCortex, fact: str
+) -> None:
+    rewritten = "def charge(order):\n    return queue.put(Job(order.id, priority=HIGH))\n"
+    shop.write({"billing.py": rewritten}).commit()
+    shop.write({"billing.py": None, "jobs.py": rewritten.replace("charge", "enqueue")}).commit()
+    shop.write({"jobs.py": "def enqueue(*items):\n    yield from map(send, items)\n"}).commit()
+    assert "stale at jobs.py:enqueue, was billing.py:charge" == describe(memory, fact)
+
+    shop.write({"jobs.py": "def post(*items):\n    yield from map(send, items)\n"})
+    assert "stale at jobs.py:post, was billing.py:charge" == describe(memory, fact)
+    shop.write({"jobs.py": None}).commit()
+    assert "gone from billing.py:charge" == describe(memory, fact)
+
+
 def test_a_place_may_leave_out_leading_folders_and_classes(shop: Repository, memory: SyncCortex) -> None:
     shop.write({"src/shop/basket.py": CART})
     memory.store("Totals include tax", at=["basket.py:total"])
 
     assert all(memory.code_facts(at).total for at in ("basket.py", "basket.py:total", "shop/", "/src", "Cart", "."))
-    assert not any(memory.code_facts(at).total for at in ("/basket.py", "ket.py", "basket.py:tot", "cart.py:total"))
+    assert not any(memory.code_facts(at).total for at in ("/basket.py", "et.py", "basket.py:tot", "cart.py:total"))
 
 
 def test_only_hooks_limit_the_anchored_facts_and_say_so(

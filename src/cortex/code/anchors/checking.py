@@ -6,11 +6,12 @@ import time
 from msgspec.structs import replace
 
 from cortex.anchors import Anchor, AnchorRecord, leave_unchecked
+from cortex.code.anchors.history import trace_unit
 from cortex.code.anchors.jobs import CheckedAnchor
 from cortex.code.anchors.reader import PlacedUnit, UnitReader
-from cortex.code.anchors.successors import SuccessorSearch, measure_similarity, pair_tokens
+from cortex.code.anchors.successors import SCORE_AFTER_DELETION, SuccessorSearch, measure_similarity, pair_tokens
 from cortex.code.worker.context import JobContext
-from cortex.errors import NotFound, TimedOut, TooLarge
+from cortex.errors import NotFound, TimedOut, TooLarge, Unavailable
 from cortex.progress import silent
 from cortex.quoting import abridge
 from cortex.sensitive import credentials
@@ -56,7 +57,7 @@ class AnchorChecker:
     def _follow(self, record: AnchorRecord) -> tuple[Anchor, PlacedUnit | None]:
         reader = self._reader
         units = reader.list_units(record.path)
-        namesakes = [PlacedUnit(record.path, unit) for unit in units if unit.qualified_name == record.name]
+        namesakes = self._list_namesakes(record)
         found = next((placed for placed in namesakes if placed.unit.body_hash == record.body_hash), None)
         if found:
             return self._describe(record, found, None), found
@@ -79,7 +80,27 @@ class AnchorChecker:
         is_overdue = self._deadline is not None and time.monotonic() > self._deadline
         if is_overdue or not self._reader.complete_index(progress, self._deadline):
             raise TimedOut("it is no longer there, and the search for it is not finished")
-        return SuccessorSearch(self._reader, record, body).find()
+        search = SuccessorSearch(self._reader, record, body)
+        return search.find_moved() or self._search_history(record, search)
+
+    def _search_history(self, record: AnchorRecord, direct: SuccessorSearch) -> PlacedUnit | None:
+        """Go on from the unit's last committed version. `direct` compares the cited version with the tree."""
+        try:
+            last, is_deleted = trace_unit(self._reader, record)
+        except (NotFound, TooLarge, Unavailable):  # a shallow or partial clone lacks commits or their files
+            return direct.find()
+        if is_deleted:
+            return direct.find(SCORE_AFTER_DELETION)
+        if last == record:
+            return direct.find()
+        body = self._reader.read_cited_body(last)
+        if namesakes := self._list_namesakes(last):
+            return self._choose_overload(namesakes, body or "")
+        return SuccessorSearch(self._reader, last, body).find() or direct.find()
+
+    def _list_namesakes(self, record: AnchorRecord) -> list[PlacedUnit]:
+        units = self._reader.list_units(record.path)
+        return [PlacedUnit(record.path, unit) for unit in units if unit.qualified_name == record.name]
 
     def _describe(self, record: AnchorRecord, placed: PlacedUnit, body: str | None) -> Anchor:
         path, unit = placed

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from cortex.anchors import AnchorRecord, leave_unchecked
 from cortex.code.anchors import citing, jobs
 from cortex.code.anchors.checking import AnchorChecker
-from cortex.code.anchors.reader import UnitReader
+from cortex.code.anchors.reader import UnitReader, open_reader
 from cortex.code.answers.changes import compare_units
 from cortex.code.jobs import TreeJob
 from cortex.code.trees.git import Git
@@ -102,7 +102,7 @@ HANDLERS = (cite_units, cite_mentions, check_anchors, select_anchors, list_touch
 
 def _read_tree(ctx: JobContext, target: JobTarget, read: Callable[[UnitReader], T]) -> T:
     with use_workspace(ctx, target.record) as workspace:
-        return workspace.retry(lambda: read(UnitReader(workspace, target)))
+        return workspace.retry(lambda: read(open_reader(workspace, target)))
 
 
 def _find_own_target(ctx: JobContext, job: TreeJob[Any]) -> JobTarget | None:

@@ -8,7 +8,10 @@ from functools import lru_cache, partial
 from typing import NamedTuple
 
 from cortex.anchors import AnchorRecord
+from cortex.code.index.view import IndexedTree
+from cortex.code.trees.git import GitHead
 from cortex.code.trees.model import FileEntry
+from cortex.code.trees.tree import Tree
 from cortex.code.units import Unit
 from cortex.code.workspaces.access import JobTarget, OpenedTree
 from cortex.code.workspaces.workspace import Workspace
@@ -19,6 +22,7 @@ from cortex.syntax.decoding import normalize_source
 # Catching up with this many edited files does not count as building an index.
 EDITED_FILES_MAX = 30
 _CACHED_FILES_MAX = 32
+_CACHED_COMMITS_MAX = 8
 _SEARCHED_COMMITS_MAX = 20
 
 
@@ -32,15 +36,11 @@ class PlacedUnit(NamedTuple):
 class UnitReader:
     """A refreshed tree, for one job."""
 
-    def __init__(self, workspace: Workspace, target: JobTarget) -> None:
-        self.workspace = workspace
-        self.tree = workspace.tree(target.tree_name, target.root)
-        self.view = workspace.view(self.tree, deadline=time.monotonic())
-        self.opened = OpenedTree(workspace, self.view, target.folder)
+    def __init__(self, opened: OpenedTree) -> None:
+        self.opened, self.workspace, self.view, self.tree = opened, opened.workspace, opened.view, opened.view.tree
         self._read_source = lru_cache(_CACHED_FILES_MAX)(lambda path: normalize_source(self.tree.read(path)))
-        self.list_former_units = lru_cache(_CACHED_FILES_MAX)(partial(workspace.units_of, self.tree))
-        if len(self.tree.unindexed) <= EDITED_FILES_MAX:
-            self.complete_index()
+        self.list_former_units = lru_cache(_CACHED_FILES_MAX)(partial(self.workspace.units_of, self.tree))
+        self.open_commit = lru_cache(_CACHED_COMMITS_MAX)(self._open_commit)
 
     def complete_index(self, progress: Progress = silent, deadline: float | None = None) -> bool:
         """Index the rest of the tree. Returns whether that was done by the deadline."""
@@ -93,6 +93,13 @@ class UnitReader:
         """The files of the commit at which a record was made; none if that is not known here."""
         return self.workspace.trees.open_commit(record.commit).files if self.has_commit(record.commit) else {}
 
+    def _open_commit(self, commit: str) -> "UnitReader":
+        """A view from the workspace would be indexed in the background, and take the place of a warm one."""
+        workspace, tree = self.workspace, Tree(commit, "commit", "commit", self.tree.read_blob)
+        tree.head = GitHead(None, commit)
+        tree.replace_files(workspace.trees.open_commit(commit).files)
+        return UnitReader(OpenedTree(workspace, IndexedTree(workspace.record.name, tree, workspace.indexer), ""))
+
     def _list_blobs(self, record: AnchorRecord) -> Iterator[str]:
         """The cited version of the file. It may never have been committed, so the committed ones follow."""
         yield record.blob
@@ -100,6 +107,15 @@ class UnitReader:
             commits = git.run("rev-list", f"-{_SEARCHED_COMMITS_MAX}", head, "--", f":(literal){record.path}")
             for commit in commits.split():
                 yield from git.run("rev-parse", "--verify", "--quiet", f"{commit}:{record.path}").split()
+
+
+def open_reader(workspace: Workspace, target: JobTarget) -> UnitReader:
+    """Refresh the target's tree, and index it if only a few files are missing."""
+    view = workspace.view(workspace.tree(target.tree_name, target.root), deadline=time.monotonic())
+    reader = UnitReader(OpenedTree(workspace, view, target.folder))
+    if len(view.tree.unindexed) <= EDITED_FILES_MAX:
+        reader.complete_index()
+    return reader
 
 
 def _make_file_unit(blob: str) -> Unit:

@@ -17,6 +17,8 @@ from cortex.code.units import CALLABLE_KINDS, TYPE_KINDS, VARIABLE_KINDS, Unit
 
 # A score is the similarity of two bodies, from 0 to 1, plus a bonus for each part of the address that stayed.
 SCORE_MIN = 0.65
+# Needed instead if the history says that the unit was deleted. Its copy may have come in another commit.
+SCORE_AFTER_DELETION = 0.95
 # A unit of the same name with this score ends the search.
 SCORE_CERTAIN = 1.1
 SAME_QUALIFIED_NAME = 0.35
@@ -42,9 +44,10 @@ _WORD = re.compile(r"[^\W\d]\w{2,}")
 
 
 class SuccessorSearch:
-    """Compares one cited unit with those of a completely indexed tree. `body` is its text, if that is known."""
+    """Compares one cited unit with those of a tree. `body` is its text, if that is known."""
 
-    def __init__(self, reader: UnitReader, record: AnchorRecord, body: str | None) -> None:
+    def __init__(self, reader: UnitReader, record: AnchorRecord, body: str | None, *, is_indexed: bool = True) -> None:
+        self._is_indexed = is_indexed
         self._reader, self._record, self._body = reader, record, body
         self._name = record.name.rpartition(".")[2]
         self._name_words = Counter(split_words(self._name))
@@ -53,17 +56,22 @@ class SuccessorSearch:
         self._owner = owner = record.name.rpartition(".")[0]
         self._class_remains = bool(owner) and any(one.qualified_name == owner for one in reader.list_units(record.path))
 
-    def find(self) -> PlacedUnit | None:
-        """The one new unit that is clearly the cited one, renamed or moved."""
-        named = map(PlacedUnit._make, self._reader.view.units_named(self._name) if self._name else ())
-        namesakes = (placed for placed in named if placed.unit.qualified_name == self._record.name)
-        return (
-            self._choose(namesakes, SCORE_CERTAIN)
-            or self._follow_class()
-            or self._choose(self._list_candidates(), SCORE_MIN)
-        )
+    @cached_property
+    def changed_paths(self) -> set[str]:
+        """The files that are new or different since the cited commit."""
+        return {path for path, entry in self._reader.tree.files.items() if self._former_files.get(path) != entry}
 
-    def _follow_class(self) -> PlacedUnit | None:
+    def find(self, score_min: float = SCORE_MIN) -> PlacedUnit | None:
+        """The one new unit that is clearly the cited one, renamed or moved."""
+        return self.find_moved() or self._follow_class(score_min) or self._choose(self._list_candidates(), score_min)
+
+    def find_moved(self) -> PlacedUnit | None:
+        """The quick case: the index has it under the same name in another file."""
+        named = self._reader.view.units_named(self._name) if self._name and self._is_indexed else ()
+        namesakes = (PlacedUnit(path, unit) for path, unit in named if unit.qualified_name == self._record.name)
+        return self._choose(namesakes, SCORE_CERTAIN)
+
+    def _follow_class(self, score_min: float) -> PlacedUnit | None:
         """A member goes where its class went, however short or changed it is."""
         reader, record = self._reader, self._record
         if not self._owner or self._class_remains:
@@ -72,9 +80,10 @@ class SuccessorSearch:
         if not (owner := next((unit for unit in former if unit.qualified_name == self._owner), None)):
             return None
         cited = replace(record, name=self._owner, kind=owner.kind, body_hash=owner.body_hash)
-        memo, key = reader.view.memo, ("successor", cited)
+        memo, key = reader.view.memo, ("successor", cited, score_min, self._is_indexed)
         if key not in memo:
-            memo[key] = SuccessorSearch(reader, cited, reader.read_cited_body(cited)).find()
+            search = SuccessorSearch(reader, cited, reader.read_cited_body(cited), is_indexed=self._is_indexed)
+            memo[key] = search.find(score_min)
         members = self._list_members(memo[key].path, memo[key].unit.qualified_name) if memo[key] else []
         return max(members, key=self._score, default=None)
 
@@ -103,9 +112,8 @@ class SuccessorSearch:
 
     def _list_candidates(self) -> Iterator[PlacedUnit]:
         """From every changed file the units with the same hash or a similar name; from the likeliest files all."""
-        record, view = self._record, self._reader.view
-        changed = {path for path, entry in view.files.items() if self._former_files.get(path) != entry}
-        likeliest = {record.path, *self._rank_files(changed)}
+        record, changed = self._record, self.changed_paths
+        likeliest = {record.path, *self._rank_files(changed)} if self._is_indexed else changed
         families = (CALLABLE_KINDS, TYPE_KINDS, VARIABLE_KINDS, {record.kind})
         kinds = next(family for family in families if record.kind in family)
         for path in sorted(changed | {record.path}):

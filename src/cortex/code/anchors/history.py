@@ -1,0 +1,80 @@
+"""Following a unit through the commits that renamed or moved it. In one commit it changes little and has few rivals."""
+
+from bisect import bisect_left
+from typing import NamedTuple
+from weakref import WeakKeyDictionary
+
+from msgspec.structs import replace
+
+from cortex.anchors import AnchorRecord
+from cortex.code.anchors.reader import UnitReader
+from cortex.code.anchors.successors import SuccessorSearch
+from cortex.code.trees.git import Git
+from cortex.code.workspaces.workspace import Workspace
+
+MOVES_MAX = 8
+# All files that a commit changed are parsed, so the trace ends before a larger one.
+CHANGED_FILES_MAX = 200
+_CACHED_TRACES_MAX = 5_000
+
+
+class UnitTrace(NamedTuple):
+    """The last committed version of a unit that was found, and whether a commit removed it without a successor."""
+
+    last: AnchorRecord
+    is_deleted: bool = False
+
+
+# By record and commit. Unlike the memo of a tree, these outlast edits.
+_traces: WeakKeyDictionary[Workspace, dict[tuple[AnchorRecord, str], UnitTrace]] = WeakKeyDictionary()
+
+
+def trace_unit(reader: UnitReader, record: AnchorRecord) -> UnitTrace:
+    """Follow a record up to the tree's commit."""
+    git, head = reader.workspace.trees.git, reader.tree.head.commit
+    if not (git and head and record.name and record.commit != head and reader.has_commit(record.commit)):
+        return UnitTrace(record)
+    known = _traces.setdefault(reader.workspace, {})
+    if (record, head) not in known:
+        if len(known) >= _CACHED_TRACES_MAX:
+            del known[next(iter(known))]
+        known[record, head] = _follow_moves(reader, git, record, head)
+    return known[record, head]
+
+
+def _follow_moves(reader: UnitReader, git: Git, record: AnchorRecord, head: str) -> UnitTrace:
+    for _ in range(MOVES_MAX):
+        if present := _cite_at(reader, git, record, head):
+            return UnitTrace(present)
+        removal = _find_removal(reader, git, record, head)
+        parent = removal and git.find_commit(f"{removal}^")
+        if not (removal and parent and (last := _cite_at(reader, git, record, parent))):
+            break
+        after = reader.open_commit(removal)
+        search = SuccessorSearch(after, last, reader.read_cited_body(last), is_indexed=False)
+        if len(search.changed_paths) > CHANGED_FILES_MAX:
+            return UnitTrace(last)
+        if not (successor := search.find()):
+            return UnitTrace(last, is_deleted=True)
+        record = after.cite(successor)
+    return UnitTrace(record)
+
+
+def _find_removal(reader: UnitReader, git: Git, record: AnchorRecord, head: str) -> str | None:
+    """The commit after which the cited file no longer has the unit."""
+    span, path = f"{record.commit}..{head}", f":(literal){record.path}"
+    commits = git.run("rev-list", "--first-parent", "--reverse", span, "--", path).split()
+    place = bisect_left(commits, x=True, key=lambda commit: _cite_at(reader, git, record, commit) is None)
+    return commits[place] if place < len(commits) else None
+
+
+def _cite_at(reader: UnitReader, git: Git, record: AnchorRecord, commit: str) -> AnchorRecord | None:
+    """The record of the unit at the same address in a commit. Of overloads, an unchanged one is preferred."""
+    blob = git.run("rev-parse", "--verify", "--quiet", f"{commit}:{record.path}").strip()
+    units = reader.list_former_units(record.path, blob) if blob else []
+    hashes = [unit.body_hash for unit in units if unit.qualified_name == record.name]
+    if not hashes:
+        return None
+    return replace(
+        record, blob=blob, commit=commit, body_hash=record.body_hash if record.body_hash in hashes else hashes[-1]
+    )
