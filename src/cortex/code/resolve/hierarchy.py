@@ -23,7 +23,8 @@ def find_base_edges(solver: Solver, cls: Definition) -> Iterator[CodeEdge]:
     if isinstance(cls, ClassValue):
         for base in classes.list_bases(solver, cls):
             yield from _link(solver, cls, base, "inherit")
-        for name in _list_method_names(solver, cls):
+        ancestors = [one for one in classes.list_ancestors(solver, cls) if isinstance(one, ClassValue)]
+        for name in sorted({name for one in ancestors for name in _list_required_names(solver, one)}):
             for interface in _list_interfaces(solver, cls, name):
                 yield from _link(solver, cls, interface, "inherit")
 
@@ -207,6 +208,17 @@ def _list_method_names(solver: Solver, cls: ClassValue) -> tuple[str, ...]:
         if _list_methods(solver, ancestor, name)
     }
     return tuple(sorted(names))
+
+
+@structure_query
+def _list_required_names(solver: Solver, cls: ClassValue) -> tuple[str, ...]:
+    """The names of a class's own methods that some structural interface has too."""
+    return tuple(
+        name
+        for part in classes.list_parts(solver, cls)
+        for name in solver.scope(part).bindings
+        if solver.files_mentioning(keys.REQUIREMENT + name, cls.path) and _list_methods(solver, cls, name)
+    )
 
 
 def _list_classes_with(solver: Solver, key: str, path: str) -> list[ClassValue]:

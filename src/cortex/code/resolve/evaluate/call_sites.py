@@ -1,12 +1,13 @@
 """Finds the calls that may enter a function or instantiate a class, without reading the whole tree."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import chain
 
 from cortex.code.form import expressions as ex
 from cortex.code.form.access_paths import last_name
+from cortex.code.form.encoding import Form
 from cortex.code.resolve.evaluate import values as v
-from cortex.code.resolve.evaluate.bindings import is_computed_variable
+from cortex.code.resolve.evaluate.bindings import is_computed_variable, reads_top_level
 from cortex.code.resolve.evaluate.calls import names_own_class
 from cortex.code.resolve.evaluate.classes import find_owners, list_descendants, list_parts
 from cortex.code.resolve.evaluate.flow import ValueFlow
@@ -64,17 +65,70 @@ def is_local(solver: Solver, definition: Definition) -> bool:
     return scope.name.startswith("<lambda") or (parent.kind == "function" and scope.name in parent.bindings)
 
 
-def find_uses(solver: Solver, path: str, name: str, *, guesses: bool = True) -> Iterator[Site]:
+def find_uses(
+    solver: Solver, path: str, name: str, *, guesses: bool = True, only_of: Definition | None = None
+) -> Iterator[Site]:
     """The expressions of the tree that spell a name or one of its aliases, those of the file `path` first.
 
     Without `guesses`, other files' uses on an unknown receiver are left out, unless arguments can tell namesakes apart.
+    With `only_of`, so are the plain names that certainly mean another function.
     """
     for alias in list_aliases(solver, path, name):
         for file in dict.fromkeys([path, *solver.files_mentioning(alias, path)]):
             solver.check_deadline()
             wants_all = guesses or file == path or solver.rules(path).overloads
-            for index in solver.form(file).uses(alias) if wants_all else _list_traceable_uses(solver, file, alias):
+            if only_of and _means_other_function(solver, file, alias, only_of):
+                uses: Sequence[int] = _list_remaining_uses(solver, file, alias, wants_all)
+            else:
+                uses = _list_uses(solver, file, alias, wants_all)
+            for index in uses:
                 yield file, index
+
+
+def _list_uses(solver: Solver, path: str, name: str, wants_all: bool) -> Sequence[int]:
+    return solver.form(path).uses(name) if wants_all else _list_traceable_uses(solver, path, name)
+
+
+def _means_other_function(solver: Solver, path: str, name: str, definition: Definition) -> bool:
+    rules = solver.rules(path)
+    if rules.overloads or rules.implicit_receiver or not isinstance(definition, v.FunctionValue):
+        return False
+    functions = _find_top_level_functions(solver, path, name)
+    return bool(functions) and (definition.path, definition.scope) not in functions
+
+
+@structure_query
+def _find_top_level_functions(solver: Solver, path: str, name: str) -> tuple[tuple[str, int], ...]:
+    """What a file's functions mean by a top-level name, as paths and scopes; nothing unless all are free functions."""
+    form = solver.form(path)
+    first = next((index for index in form.listed(name) if _is_top_level_read(form, index)), None)
+    values = v.NOTHING if first is None else solver.evaluate(path, first)
+    functions = [
+        (one.path, one.scope)
+        for one in values
+        if isinstance(one, v.FunctionValue) and one.receiver is None and not list_declaring_classes(solver, one)
+    ]
+    return tuple(sorted(functions)) if len(functions) == len(values) else ()
+
+
+@structure_query
+def _list_remaining_uses(solver: Solver, path: str, name: str, wants_all: bool) -> tuple[int, ...]:
+    """The uses other than the reads of a top-level name and the import that supplies them. Most files have none."""
+    form = solver.form(path)
+    uses = _list_uses(solver, path, name, wants_all)
+    reads = {index for index in uses if _is_top_level_read(form, index)}
+    meaning = solver.evaluate(path, min(reads, default=ex.OPAQUE))
+    return tuple(
+        index
+        for index in uses
+        if index not in reads
+        and not (isinstance(form.expression(index), ex.ImportExpr) and solver.evaluate(path, index) == meaning)
+    )
+
+
+def _is_top_level_read(form: Form, index: int) -> bool:
+    use = form.expression(index)
+    return isinstance(use, ex.NameExpr) and reads_top_level(form, use)
 
 
 @structure_query
@@ -87,11 +141,13 @@ def _list_traceable_uses(solver: Solver, path: str, name: str) -> tuple[int, ...
     )
 
 
-def find_definition_uses(solver: Solver, definition: Definition, *, guesses: bool = True) -> Iterator[Site]:
-    """The expressions that may name a function or class."""
+def find_definition_uses(
+    solver: Solver, definition: Definition, *, guesses: bool = True, filtered: bool = True
+) -> Iterator[Site]:
+    """The expressions that may name a function or class. Unless `filtered`, those of all its namesakes too."""
     scope, form = solver.scope(definition), solver.form(definition.path)
     if not is_local(solver, definition):
-        return find_uses(solver, definition.path, scope.name, guesses=guesses)
+        return find_uses(solver, definition.path, scope.name, guesses=guesses, only_of=definition if filtered else None)
     parent = form.scope(scope.parent or 0)
     return ((definition.path, use) for use in form.uses(scope.name) if parent.start <= use < parent.end)
 
@@ -140,7 +196,7 @@ class CallSearch:
         ignored = (ex.ImportExpr, ex.NameExpr) if needs_owner else (ex.ImportExpr,)
         if not is_accessor:
             self.flow.add(definition.path, scope.start)
-        for path, use in find_definition_uses(solver, definition, guesses=self.guesses):
+        for path, use in find_definition_uses(solver, definition, guesses=self.guesses, filtered=self.thorough):
             form = solver.form(path)
             if isinstance(form.expression(use), ignored):
                 continue
