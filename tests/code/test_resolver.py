@@ -56,6 +56,22 @@ def test_each_caller_says_how_sure_it_is() -> None:
     ] == Project(PENS).callers("m.Quill.write")
 
 
+def test_a_file_that_imports_a_namesake_keeps_its_other_uses() -> None:
+    user = """from other import root
+import m
+def plain(): root()
+def dotted(): m.root()
+def shadowed():
+    from m import root
+    root()
+"""
+    project = Project("def root(): pass", {"other.py": "def root(): pass", "b.py": user})
+
+    assert ["b.dotted certain call", "b.shadowed certain call"] == project.callers("m.root")
+    assert ["b.plain certain call"] == project.callers("other.root")
+    assert "b.shadowed certain import" in project.sources(project.resolver.references(project.units["m.root"]))
+
+
 def test_callees_include_overriders_namesakes_and_outside_names() -> None:
     project = Project(PENS)
 

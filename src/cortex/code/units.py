@@ -70,5 +70,5 @@ def hash_body(text: bytes, indentation: bytes = b"") -> str:
     Line ends, blank lines, trailing spaces and the unit's own indentation do not count, so the hash survives a rename
     and a move to another file or nesting depth.
     """
-    lines = text.replace(b"\n" + indentation, b"\n").splitlines()
+    lines = (text.replace(b"\n" + indentation, b"\n") if indentation else text).splitlines()
     return hashlib.blake2b(b"\n".join(filter(None, map(bytes.rstrip, lines))), digest_size=8).hexdigest()

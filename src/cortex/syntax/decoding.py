@@ -38,6 +38,8 @@ def is_binary(data: bytes) -> bool:
 def decode_source(data: bytes) -> str:
     """The text of a file, without byte order mark and with LF line ends. Never fails."""
     text = data.decode(detect_encoding(data), "replace").removeprefix("\ufeff")
+    if "\r" not in text:
+        return text
     # A lone CR ends a line only in a file without LF, so that line numbers agree with git's.
     return text.replace("\r\n", "\n") if "\n" in text else text.replace("\r", "\n")
 

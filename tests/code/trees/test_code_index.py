@@ -15,7 +15,7 @@ from tests.code.trees.observer import Observer, define
 from tests.repositories import Repository
 
 from cortex.code.index import garbage, indexer
-from cortex.code.index.parsers import ParserPool
+from cortex.code.index.parsers import LARGE_FILE_BYTES, MEDIUM_FILE_BYTES, ParserPool
 from cortex.code.storage import hold_lock
 from cortex.code.units import UnitId
 from cortex.code.workspaces import background, open_trees
@@ -56,6 +56,15 @@ def test_indexing_resumes_after_a_kill(repository: Repository) -> None:
     status = repository.ask(IndexCode())
 
     assert (20, 30) == (status.parsed, status.units)
+
+
+def test_files_of_all_sizes_are_parsed_in_one_run(repository: Repository) -> None:
+    sizes = {"large": LARGE_FILE_BYTES, "medium": MEDIUM_FILE_BYTES}
+    repository.write(MODULES | {f"{name}.py": define(name) + "#" * size for name, size in sizes.items()})
+
+    status = repository.ask(IndexCode())
+
+    assert (32, 32) == (status.parsed, status.units)
 
 
 def test_two_processes_parse_each_file_once(repository: Repository) -> None:

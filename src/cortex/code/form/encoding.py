@@ -19,6 +19,8 @@ from cortex.code.form.scopes import FormBlock, FormScope, FormUnit
 
 # A link packs an operand and the distance to an expression that uses it into one number, so that links sort by operand.
 LINK_SHIFT = 32
+# `operand * LINK_FACTOR + consumer` gives that number.
+LINK_FACTOR = (1 << LINK_SHIFT) - 1
 _SCOPE_BYTES = 1000
 _BINDING_BYTES = 300
 _FORM_OVERHEAD_BYTES = 3000

@@ -8,7 +8,7 @@ from tree_sitter import Node
 
 from cortex.code.form import expressions as ex
 from cortex.code.form import keys
-from cortex.code.form.encoding import LINK_SHIFT
+from cortex.code.form.encoding import LINK_FACTOR
 from cortex.code.form.expressions import OPAQUE
 from cortex.code.form.scopes import FormScope
 
@@ -28,13 +28,16 @@ class ExpressionBuilder:
         self._links: list[int] = []
         self._constants: dict[tuple[str, str | int | None], int] = {}
         self._unlinked = {OPAQUE}
+        self._spreads: set[int] = set()
 
-    def _add(self, expression: ex.Expression, *operands: int) -> int:
+    def _add(self, expression: ex.Expression, operand: int = OPAQUE, more_operands: Sequence[int] = ()) -> int:
         index = len(self.expressions)
         self.expressions.append(expression)
-        for operand in operands:
-            if operand not in self._unlinked:
-                self._links.append((operand << LINK_SHIFT) + index - operand)
+        if operand not in self._unlinked:
+            self._links.append(operand * LINK_FACTOR + index)
+        for other in more_operands:
+            if other not in self._unlinked:
+                self._links.append(other * LINK_FACTOR + index)
         return index
 
     def constant(self, type_name: str, value: str | int | None = None) -> int:
@@ -102,8 +105,8 @@ class ExpressionBuilder:
         """
         call = ex.CallExpr(callee, self.scope_index, node.start_point[0] + 1, tuple(arguments), tuple(keywords), kind)
         if keywords:
-            return self._add(call, callee, *arguments, *[value for _, value in keywords])
-        return self._add(call, callee, *arguments)
+            return self._add(call, callee, [*arguments, *[value for _, value in keywords]])
+        return self._add(call, callee, arguments)
 
     def subscript(self, owner: int, key: int = OPAQUE) -> int:
         """`owner[key]`; without a key, any item of a sequence or any value of a mapping."""
@@ -115,12 +118,12 @@ class ExpressionBuilder:
 
     def sequence(self, type_name: str, items: Sequence[int]) -> int:
         """A list or tuple with these items, also a function's several results."""
-        ordered = not any(isinstance(self.expressions[item], ex.SpreadExpr) for item in items)
-        return self._add(ex.SequenceExpr(type_name, tuple(items), ordered), *items)
+        ordered = self._spreads.isdisjoint(items)
+        return self._add(ex.SequenceExpr(type_name, tuple(items), ordered), more_operands=items)
 
     def mapping(self, type_name: str, pairs: Sequence[tuple[int | None, int]]) -> int:
         """A dictionary or object with these keys and values. The key None spreads another mapping."""
-        return self._add(ex.MappingExpr(type_name, tuple(pairs)), *[value for _, value in pairs])
+        return self._add(ex.MappingExpr(type_name, tuple(pairs)), more_operands=[value for _, value in pairs])
 
     def collection(self, type_name: str, element: int, key: int | None = None) -> int:
         """A library container of any number of `element`: `List<Cart>` is `collection("List", instance(Cart))`."""
@@ -128,7 +131,7 @@ class ExpressionBuilder:
 
     def union(self, options: Sequence[int]) -> int:
         """Any of several values or types."""
-        return options[0] if len(options) == 1 else self._add(ex.UnionExpr(tuple(options)), *options)
+        return options[0] if len(options) == 1 else self._add(ex.UnionExpr(tuple(options)), more_operands=options)
 
     def element(self, owner: int, position: int | None = None) -> int:
         """What a loop over `owner` gives (of a mapping, the keys), or what unpacking it gives at `position`."""
@@ -136,6 +139,7 @@ class ExpressionBuilder:
 
     def spread(self, owner: int) -> int:
         """`*owner` among arguments or items."""
+        self._spreads.add(len(self.expressions))
         return self._add(ex.SpreadExpr(owner), owner)
 
     def instance(self, type_expression: int, arguments: Sequence[int] = ()) -> int:

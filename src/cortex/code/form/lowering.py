@@ -31,6 +31,8 @@ class Lowering:
     def __init__(self, source: bytes) -> None:
         self.source = source
         self.builder = FormBuilder(source)
+        # Every node reads these, and attributes of an instance are found faster than those of its class.
+        self._handlers_by_type, self._branch_types = self._handlers, self.branches
         self._depth = 0
         self._postponed: deque[tuple[Node, int, int]] = deque()
         self._skipped_lines: list[int] = []
@@ -53,17 +55,21 @@ class Lowering:
             self._postponed.append((node, self.builder.scope_index, self.builder.block_index))
             return OPAQUE
         node_type = node.type
-        if node_type in self.branches:
+        if node_type in self._branch_types:
             self.builder.count_branch()
         self._depth += 1
         try:
-            return self._handlers.get(node_type, Lowering.lower_children)(self, node) or OPAQUE
+            handler = self._handlers_by_type.get(node_type)
+            if handler is not None:
+                return handler(self, node) or OPAQUE
+            for child in node.named_children:
+                self.lower(child)
         except RecursionError:
             # Handlers recurse by themselves through patterns and types. The line is reported as a syntax error.
             self._skipped_lines.append(node.start_point[0] + 1)
-            return OPAQUE
         finally:
             self._depth -= 1
+        return OPAQUE
 
     def lower_field(self, node: Node, field: str) -> int:
         """Lower the child in a field, which may be missing."""
@@ -81,8 +87,10 @@ class Lowering:
 
     def lower_last(self, node: Node) -> int:
         """The value of the last child: a handler for parentheses, `await` and the like."""
-        values = self.lower_each(node)
-        return values[-1] if values else OPAQUE
+        value = OPAQUE
+        for child in code_children(node):
+            value = self.lower(child)
+        return value
 
     def lower_name(self, node: Node) -> int:
         """A handler for identifiers."""

@@ -11,7 +11,7 @@ from cortex.code.index import blob_rows, names
 from cortex.code.index.blob_data import BlobKey, BlobSummary, DerivedBlob, skip_blob
 from cortex.code.index.blob_rows import BlobRow
 from cortex.code.index.index_file import IndexFile
-from cortex.code.index.parsers import PARSERS, PARSERS_MAX
+from cortex.code.index.parsers import LARGE_FILE_BYTES, MEDIUM_FILE_BYTES, PARSERS, PARSERS_MAX
 from cortex.code.storage import LockBusy, hold_lock, transaction
 from cortex.code.trees.blobs import CONTENT_BYTES_MAX
 from cortex.code.trees.disk_tree import ChangedMeanwhile
@@ -22,7 +22,7 @@ from cortex.progress import Progress
 from cortex.syntax.detection import detect_language, needs_head
 
 _COMMIT_SECONDS = 0.25
-_QUEUED_FILES_MAX = 64
+_QUEUED_FILES_MAX = 128
 _QUEUED_BYTES_MAX = 2 << 20
 # From this many files on, a second parser process is worth its start.
 _PARALLEL_FILES_MIN = 12
@@ -103,10 +103,13 @@ class BlobIndexer:
         self, missing: Mapping[BlobKey, str], read: Callable[[str], bytes], deadline: float | None
     ) -> Generator[tuple[BlobKey, DerivedBlob], None, None]:
         queue: deque[_QueuedFile] = deque()
-        # The extra thread keeps the parsers busy while another waits for its turn with a larger file.
-        threads = ThreadPoolExecutor(PARSERS_MAX + 1 if len(missing) >= _PARALLEL_FILES_MIN else 1, "cortex-parse")
+        is_parallel = len(missing) >= _PARALLEL_FILES_MIN
+        small_files = ThreadPoolExecutor(PARSERS_MAX if is_parallel else 1, "cortex-parse")
+        # Larger files are parsed one at a time. In a queue of their own, they do not hold up the small ones.
+        larger_files = ThreadPoolExecutor(1, "cortex-parse") if is_parallel else small_files
         try:
-            for key, path, content in _read_all(missing, read):
+            for key, path, content in _read_large_last(missing, read):
+                threads = larger_files if len(content or b"") > MEDIUM_FILE_BYTES else small_files
                 future = self._unfinished.pop(key, None) or threads.submit(self._derive, path, content)
                 queue.append(_QueuedFile(key, len(content or b""), future))
                 while len(queue) > _QUEUED_FILES_MAX or sum(file.size for file in queue) > _QUEUED_BYTES_MAX:
@@ -117,7 +120,8 @@ class BlobIndexer:
         except TimeoutError:
             self._unfinished = {file.key: file.future for file in queue if not file.future.cancel()}
         finally:
-            threads.shutdown(wait=False, cancel_futures=True)
+            for threads in (small_files, larger_files):
+                threads.shutdown(wait=False, cancel_futures=True)
 
     def _derive(self, path: str, content: bytes | None) -> DerivedBlob:
         language = detect_language(path, content or b"")
@@ -129,6 +133,19 @@ class BlobIndexer:
     def _skip_if_too_large(self, language: str, size: int) -> DerivedBlob | None:
         cap = min(self.source_bytes_max, CONTENT_BYTES_MAX)
         return skip_blob(language, size, "too_large", f"over {cap >> 10:,} KB") if size > cap else None
+
+
+def _read_large_last(
+    missing: Mapping[BlobKey, str], read: Callable[[str], bytes]
+) -> Iterator[tuple[BlobKey, str, bytes | None]]:
+    """Like `_read_all`. A large file ends the running parsers to have room, so it waits until they are done."""
+    large = {}
+    for key, path, content in _read_all(missing, read):
+        if content and len(content) > LARGE_FILE_BYTES:
+            large[key] = path
+        else:
+            yield key, path, content
+    yield from _read_all(large, read)
 
 
 def _read_all(

@@ -23,8 +23,8 @@ IDLE_SECONDS_MAX = 300
 
 # A syntax tree takes up to a hundred times the bytes of its source. So large files are parsed alone and medium ones
 # only beside small ones, and a process that could not give the memory back is replaced.
-_MEDIUM_FILE_BYTES = 100 << 10
-_LARGE_FILE_BYTES = 256 << 10
+MEDIUM_FILE_BYTES = 100 << 10
+LARGE_FILE_BYTES = 256 << 10
 _BUSY_PARSER_MB_MAX = 44
 _IDLE_PARSER_MB_MAX = 34
 _MAIN_MODULE = "cortex.code.index.parser_process"
@@ -68,10 +68,10 @@ class ParserPool:
 
     def derive(self, content: bytes, language: str) -> DerivedBlob:
         """Parse one file within the limits. A crash counts against the file only if a new process crashes too."""
-        is_large = len(content) > _LARGE_FILE_BYTES
+        is_large = len(content) > LARGE_FILE_BYTES
         request = msgspec.msgpack.encode((content, language))
         detail = "the parser crashed or ran out of memory"
-        with self._medium_slot if len(content) > _MEDIUM_FILE_BYTES else nullcontext(), self._reserve(alone=is_large):
+        with self._medium_slot if len(content) > MEDIUM_FILE_BYTES else nullcontext(), self._reserve(alone=is_large):
             for get_parser in (self._take, self._start):
                 parser = get_parser()
                 if answer := parser.exchange(request):

@@ -1,37 +1,20 @@
 """The languages that code memory reads, and the one entry point for parsing a file."""
 
+import importlib
 from collections.abc import Callable
-from functools import partial
-from typing import NamedTuple
+from functools import cache, partial
+from typing import NamedTuple, cast
 
 from msgspec.structs import replace
 from tree_sitter import Tree
 
 from cortex.code.form.lowering import Lowering
-from cortex.code.languages.go.lowering import GoLowering
-from cortex.code.languages.go.rules import GoRules
-from cortex.code.languages.javascript.lowering import JavaScriptLowering
 from cortex.code.languages.javascript.parsing import parse_javascript
-from cortex.code.languages.javascript.rules import JavaScriptRules
 from cortex.code.languages.outlines.markdown import read_markdown
 from cortex.code.languages.outlines.outline import OutlineFormat, outline_file
 from cortex.code.languages.outlines.sql import read_sql
 from cortex.code.languages.outlines.syntax_trees import read_css, read_html, read_keys, read_shell
-from cortex.code.languages.php.lowering import PhpLowering
-from cortex.code.languages.php.rules import PhpRules
-from cortex.code.languages.python.lowering import PythonLowering
-from cortex.code.languages.python.rules import PythonRules
-from cortex.code.languages.ruby.lowering import RubyLowering
-from cortex.code.languages.ruby.rules import RubyRules
-from cortex.code.languages.typed.c import CLowering
-from cortex.code.languages.typed.cpp import CppLowering
-from cortex.code.languages.typed.csharp import CSharpLowering
-from cortex.code.languages.typed.java import JavaLowering
-from cortex.code.languages.typed.kotlin import KotlinLowering
 from cortex.code.languages.typed.reparsing import has_unmatched_brackets, parse_c, parse_csharp, parse_kotlin
-from cortex.code.languages.typed.rules import CppRules, CRules, CSharpRules, JvmRules, KotlinRules
-from cortex.code.languages.typed.rust import RustLowering
-from cortex.code.languages.typed.rust_rules import RustRules
 from cortex.code.resolve.rules import LanguageRules
 from cortex.code.units import ParsedFile
 from cortex.errors import ParseError
@@ -50,27 +33,41 @@ _MULTILINE_STRINGS = ("java", "rust", "ruby", "php")
 
 
 class LanguageSupport(NamedTuple):
-    """A language with edges. `parse` may mend the source first, provided that every offset stays the same."""
+    """A language with edges. `parse` may mend the source first, provided that every offset stays the same.
 
-    lowering: type[Lowering]
-    rules: type[LanguageRules]
+    Its classes are named as `module:Class` below this package, so that a process loads only the languages it meets.
+    """
+
+    lowering_name: str
+    rules_name: str
     parse: Callable[[bytes, str], Tree] = parse_source
 
+    @property
+    def lowering(self) -> type[Lowering]:
+        return cast("type[Lowering]", _load_class(self.lowering_name))
 
+    @property
+    def rules(self) -> type[LanguageRules]:
+        return cast("type[LanguageRules]", _load_class(self.rules_name))
+
+
+_JAVASCRIPT = LanguageSupport(
+    "javascript.lowering:JavaScriptLowering", "javascript.rules:JavaScriptRules", parse_javascript
+)
 WITH_EDGES: dict[str, LanguageSupport] = {
-    "python": LanguageSupport(PythonLowering, PythonRules),
-    "javascript": LanguageSupport(JavaScriptLowering, JavaScriptRules, parse_javascript),
-    "typescript": LanguageSupport(JavaScriptLowering, JavaScriptRules, parse_javascript),
-    "tsx": LanguageSupport(JavaScriptLowering, JavaScriptRules, parse_javascript),
-    "go": LanguageSupport(GoLowering, GoRules),
-    "ruby": LanguageSupport(RubyLowering, RubyRules),
-    "php": LanguageSupport(PhpLowering, PhpRules),
-    "java": LanguageSupport(JavaLowering, JvmRules),
-    "kotlin": LanguageSupport(KotlinLowering, KotlinRules, parse_kotlin),
-    "csharp": LanguageSupport(CSharpLowering, CSharpRules, parse_csharp),
-    "rust": LanguageSupport(RustLowering, RustRules),
-    "c": LanguageSupport(CLowering, CRules, parse_c),
-    "cpp": LanguageSupport(CppLowering, CppRules, parse_c),
+    "python": LanguageSupport("python.lowering:PythonLowering", "python.rules:PythonRules"),
+    "javascript": _JAVASCRIPT,
+    "typescript": _JAVASCRIPT,
+    "tsx": _JAVASCRIPT,
+    "go": LanguageSupport("go.lowering:GoLowering", "go.rules:GoRules"),
+    "ruby": LanguageSupport("ruby.lowering:RubyLowering", "ruby.rules:RubyRules"),
+    "php": LanguageSupport("php.lowering:PhpLowering", "php.rules:PhpRules"),
+    "java": LanguageSupport("typed.java:JavaLowering", "typed.rules:JvmRules"),
+    "kotlin": LanguageSupport("typed.kotlin:KotlinLowering", "typed.rules:KotlinRules", parse_kotlin),
+    "csharp": LanguageSupport("typed.csharp:CSharpLowering", "typed.rules:CSharpRules", parse_csharp),
+    "rust": LanguageSupport("typed.rust:RustLowering", "typed.rust_rules:RustRules"),
+    "c": LanguageSupport("typed.c:CLowering", "typed.rules:CRules", parse_c),
+    "cpp": LanguageSupport("typed.cpp:CppLowering", "typed.rules:CppRules", parse_c),
 }
 
 UNITS_ONLY = {
@@ -112,3 +109,9 @@ def rules_for(path: str, head: bytes = b"") -> type[LanguageRules] | None:
     """The rules of a file's language; None if it has no edges. A script without a suffix needs its `head`."""
     support = WITH_EDGES.get(detect_language(path, head) or "")
     return support.rules if support else None
+
+
+@cache
+def _load_class(name: str) -> object:
+    module, _, attribute = name.partition(":")
+    return getattr(importlib.import_module(f"cortex.code.languages.{module}"), attribute)

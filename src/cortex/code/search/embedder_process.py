@@ -5,6 +5,7 @@ import pickle  # nosec B403
 import sys
 from functools import cache
 
+from cortex import limits
 from cortex.code.jobs import JobCaller
 from cortex.code.search.embedding import TreeEmbedder, is_worker_running
 from cortex.code.search.jobs import ExchangeVectors, TextBatch
@@ -14,6 +15,7 @@ from cortex.embed.choose import open_embedder
 from cortex.embed.embedder import embed_texts
 from cortex.errors import CortexError, Unavailable
 from cortex.settings import Settings
+from cortex.system import process_memory
 
 _NICENESS = 10
 
@@ -29,10 +31,14 @@ def embed_tree(settings: Settings, caller: JobCaller, job: ExchangeVectors) -> N
         # The client would start a new worker, also after `cortex code stop`.
         if not is_worker_running(files):
             raise Unavailable("the code worker has ended")
+        process_memory.trim()
         return client.run(job, caller)
 
     if is_worker_running(files):
-        TreeEmbedder(job, exchange, lambda texts: embed_texts(load_embedder(), texts)).embed_unless_busy(files)
+        # Given several texts, the local model uses a second thread, which takes 9 MB more.
+        texts_per_call = 1 if settings.embedder_kind == "local" else limits.EMBED_BATCH
+        embedder = TreeEmbedder(job, exchange, lambda texts: embed_texts(load_embedder(), texts), texts_per_call)
+        embedder.embed_unless_busy(files)
 
 
 if __name__ == "__main__":

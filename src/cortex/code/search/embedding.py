@@ -37,6 +37,7 @@ class TreeEmbedder:
     job: ExchangeVectors
     exchange: Callable[[ExchangeVectors], TextBatch]
     embed: Callable[[Sequence[str]], "Vectors"]
+    texts_per_call: int = limits.EMBED_BATCH
 
     def embed_urgent(self, search: SearchCode) -> TextBatch:
         """Embed the units that a search needs most, which are all that are missing if they are few."""
@@ -60,7 +61,7 @@ class TreeEmbedder:
                 self.embed_all()
 
     def _embed_batch(self, batch: TextBatch) -> dict[int, bytes]:
-        texts, size = list(batch.texts.values()), limits.EMBED_BATCH
+        texts, size = list(batch.texts.values()), self.texts_per_call
         parts = (self.embed(texts[start : start + size]) for start in range(0, len(texts), size))
         return dict(zip(batch.texts, (quantize_vector(vector) for part in parts for vector in part), strict=True))
 

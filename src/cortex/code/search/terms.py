@@ -17,6 +17,8 @@ SHAPE_TERMS = 4
 # Nearly all longer words are compounds, which are many and are searched for as they are spelled.
 _STEMMED_CHARS_MAX = 15
 _CACHED_IDENTIFIERS_MAX = 16_384
+# Longer numbers seldom repeat, and a table of them would push the words out of the cache.
+_CACHED_DIGITS_MAX = 2
 _IDENTIFIER_BYTES = f"{string.ascii_letters}{string.digits}_".encode() + bytes(range(128, 256))
 _PUNCTUATION_TO_SPACES = bytes(byte if byte in _IDENTIFIER_BYTES else ord(" ") for byte in range(256))
 _NOT_PUNCTUATION = _IDENTIFIER_BYTES + b" \t"
@@ -65,6 +67,8 @@ def list_shape_terms(code: bytes) -> list[str]:
 
 
 def _cache_identifier(identifier: bytes) -> tuple[str, ...]:
+    if identifier.isdigit() and _CACHED_DIGITS_MAX < len(identifier) <= IDENTIFIER_BYTES_MAX:
+        return (identifier.decode(),)
     if len(_terms_by_identifier) >= _CACHED_IDENTIFIERS_MAX:
         _terms_by_identifier.clear()
     terms = _split_identifier(identifier)
@@ -80,6 +84,8 @@ def _split_identifier(identifier: bytes) -> tuple[str, ...]:
         return (*pairs, *list_terms(" ".join(unspaced.others([text])).encode()))
     if len(identifier) > IDENTIFIER_BYTES_MAX:
         return ()
+    if identifier.isalpha() and identifier[1:].islower():
+        return (_stem_word(text.lower()),)
     words = split_words(text)
     stems, whole = tuple(map(_stem_word, words)), "".join(words)
     return (*stems, _stem_word(whole) if len(whole) <= _STEMMED_CHARS_MAX else whole) if len(words) > 1 else stems

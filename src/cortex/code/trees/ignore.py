@@ -10,7 +10,6 @@ from cortex.code.trees.blobs import stamp_file
 from cortex.code.trees.git import Git
 from cortex.code.trees.git_layout import read_text
 from cortex.errors import CortexError
-from cortex.importers.sources.ignore_rules import IgnoreFile, inherit_ignore_files, is_ignored, read_ignore_files
 
 
 class GitRules:
@@ -72,8 +71,11 @@ class FolderRules:
     """The `.gitignore` files of a folder that git does not manage."""
 
     def __init__(self, root: Path) -> None:
+        from cortex.importers.sources import ignore_rules  # loads the importers: 2 MB that a repository does not need
+
+        self._ignore = ignore_rules
         self._root = root
-        self._files: dict[str, list[IgnoreFile]] = {}
+        self._files: dict[str, list[ignore_rules.IgnoreFile]] = {}
 
     def is_tracked(self, path: str) -> bool:
         """Without git nothing is tracked."""
@@ -84,12 +86,13 @@ class FolderRules:
         return {
             path
             for path, is_folder in untracked.items()
-            if (rules := self._files[paths.parent(path)]) and is_ignored(self._root / path, rules, is_folder=is_folder)
+            if (rules := self._files[paths.parent(path)])
+            and self._ignore.is_ignored(self._root / path, rules, is_folder=is_folder)
         }
 
     def enter(self, folder: str) -> None:
         """Read the rules of a folder. Its parent has been entered before."""
         self._files[folder] = list(self._files[paths.parent(folder)]) if folder else []
         with suppress(CortexError, OSError):  # in git, too, an unreadable file ignores nothing
-            self._files[folder] += [] if folder else inherit_ignore_files(self._root)
-            self._files[folder] += read_ignore_files(self._root / folder)
+            self._files[folder] += [] if folder else self._ignore.inherit_ignore_files(self._root)
+            self._files[folder] += self._ignore.read_ignore_files(self._root / folder)

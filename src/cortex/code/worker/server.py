@@ -41,7 +41,7 @@ def main(handlers: Iterable[Handler] = HANDLERS) -> NoReturn:
     """Serve the code folder that the first argument names."""
     logging.basicConfig(level=logging.WARNING, format="%(asctime)s process %(process)d: %(message)s")
     logger.setLevel(logging.INFO)
-    machine.save_memory()
+    machine.save_memory(small=True)  # each job has a new thread, which should reuse what the last one freed
     gc.freeze()
     gc.set_threshold(GC_THRESHOLD)
     files = WorkerFiles(Path(sys.argv[1]))

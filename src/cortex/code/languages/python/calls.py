@@ -36,7 +36,9 @@ class PythonCalls(PythonExpressions):
         arguments, keywords = [], []
         for child in node.named_children:
             child_type = child.type
-            if child_type == "keyword_argument":
+            if child_type == "identifier":
+                arguments.append(self.lower_name(child))
+            elif child_type == "keyword_argument":
                 keywords.append((self.field_text(child, "name"), self.lower_field(child, "value")))
             elif child_type == "dictionary_splat":
                 keywords.append(("", self.lower_last(child)))

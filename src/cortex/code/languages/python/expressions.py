@@ -288,5 +288,7 @@ class PythonExpressions(Lowering):
             self.defined_names.add(name)
         if variable in self.outer_scopes:
             self.builder.bind_in(self.outer_scopes[variable], name, value)
+        elif variable in self.declared_types:
+            self.builder.bind(name, self.builder.declared(self.declared_types[variable], value), visibility)
         else:
-            self.builder.bind(name, self.builder.declared(self.declared_types.get(variable, OPAQUE), value), visibility)
+            self.builder.bind(name, value, visibility)

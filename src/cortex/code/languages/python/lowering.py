@@ -149,9 +149,10 @@ class PythonLowering(PythonStatements):
     def _lower_body(self, node: Node, decorators: Sequence[_Decorator]) -> None:
         unit, body = self.builder.unit, node.child_by_field_name("body")
         unit.docstring, unit.exported = self._read_docstring(body), is_public(unit.name)
-        unit.decorators = tuple(
-            " ".join(self.text(one.node.named_child(0)).split())[:SIGNATURE_LENGTH_MAX] for one in decorators
-        )
+        if decorators:
+            unit.decorators = tuple(
+                " ".join(self.text(one.node.named_child(0)).split())[:SIGNATURE_LENGTH_MAX] for one in decorators
+            )
         if node.has_error:
             for child in node.named_children:
                 if child.is_error:
@@ -197,6 +198,9 @@ class PythonLowering(PythonStatements):
         builder = self.builder
         plain_kind: ParameterKind = "positional"
         for position, (node, default) in enumerate(parameters):
+            if node.type == "identifier":
+                builder.parameter(self.text(node), "receiver" if has_receiver and not position else plain_kind)
+                continue
             pattern = (node.named_child(0) or node) if node.type.endswith("parameter") else node
             kind = _STAR_KINDS.get(pattern.type, "receiver" if has_receiver and not position else plain_kind)
             if kind == "rest" or node.type == "keyword_separator":

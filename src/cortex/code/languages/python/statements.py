@@ -24,6 +24,7 @@ class PythonStatements(PythonCalls):
     """The statements other than `def` and `class`."""
 
     on_else_clause = on_except_clause = Lowering.lower_block
+    on_assert_statement = PythonCalls.on_if_clause
     on_future_import_statement = Lowering.skip
 
     def __init__(self, source: bytes) -> None:
@@ -38,6 +39,10 @@ class PythonStatements(PythonCalls):
             targets.append(right.child_by_field_name("left"))
             right = right.child_by_field_name("right")
         annotation, value = node.child_by_field_name("type"), self.lower(right)
+        if annotation is None and self.builder.scope.kind == "function":
+            for target in targets:
+                self.assign_target(target, value)
+            return
         if (
             self.builder.scope.kind == "module"
             and right is not None
@@ -125,9 +130,6 @@ class PythonStatements(PythonCalls):
         for value in self.lower_each(node):
             if not isinstance(self.builder.expressions[value], ex.CallExpr):
                 self.builder.call(value, (), node, kind="raise")
-
-    def on_assert_statement(self, node: Node) -> None:
-        self.on_if_clause(node)
 
     def on_global_statement(self, node: Node) -> None:
         if self.builder.scope_index:
