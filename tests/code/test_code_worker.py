@@ -54,6 +54,13 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[CodeHome]:
         yield home
 
 
+def test_a_background_client_starts_no_worker(home: CodeHome) -> None:
+    with pytest.raises(Unavailable, match="has ended"):
+        CodeClient(home.settings, may_start=False).run(Inspect(), CALLER)
+
+    assert [] == launch.stop_workers(home.settings.code_folder)
+
+
 def test_clients_that_start_together_share_one_private_worker_that_has_nothing_of_theirs(
     home: CodeHome, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

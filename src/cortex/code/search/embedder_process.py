@@ -13,7 +13,7 @@ from cortex.code.worker.client import CodeClient
 from cortex.code.worker.files import WorkerFiles
 from cortex.embed.choose import open_embedder
 from cortex.embed.embedder import embed_texts
-from cortex.errors import CortexError, Unavailable
+from cortex.errors import CortexError
 from cortex.settings import Settings
 from cortex.system import process_memory
 
@@ -24,13 +24,10 @@ def embed_tree(settings: Settings, caller: JobCaller, job: ExchangeVectors) -> N
     """Embed the job's tree at a low priority."""
     if sys.platform != "win32":
         os.nice(_NICENESS)
-    files, client = WorkerFiles(settings.code_folder), CodeClient(settings)
+    files, client = WorkerFiles(settings.code_folder), CodeClient(settings, may_start=False)
     load_embedder = cache(lambda: open_embedder(settings))
 
     def exchange(job: ExchangeVectors) -> TextBatch:
-        # The client would start a new worker, also after `cortex code stop`.
-        if not is_worker_running(files):
-            raise Unavailable("the code worker has ended")
         process_memory.trim()
         return client.run(job, caller)
 

@@ -28,13 +28,15 @@ FALLBACK_SECONDS = 60
 
 
 class CodeClient:
-    """Runs jobs for any number of threads."""
+    """Runs jobs for any number of threads. Without `may_start`, a job fails where it would start a worker."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: Settings, *, may_start: bool = True) -> None:
         fields = {name: getattr(settings, f"code_{name}") for name in CodeSettings.__struct_fields__}
         self._settings = CodeSettings(**fields)
         self._files = WorkerFiles(settings.code_folder)
-        self._launcher = launch.WorkerLauncher(self._files) if settings.code_worker == "on" else None
+        self._launcher = (
+            launch.WorkerLauncher(self._files, may_start=may_start) if settings.code_worker == "on" else None
+        )
         self._fallback_until = 0.0
         self._lock = threading.Lock()
         self._runner: JobRunner | None = None

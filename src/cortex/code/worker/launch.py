@@ -14,7 +14,7 @@ from cortex.code.trees.git_program import list_program_folders, read_neutral_env
 from cortex.code.worker import endpoint, messages
 from cortex.code.worker.files import PACKAGE, WorkerFiles, identify_build
 from cortex.code.worker.messages import Greeting, StopOrder
-from cortex.errors import TimedOut
+from cortex.errors import TimedOut, Unavailable
 from cortex.system import file_lock
 
 ANSWER_SECONDS = 60
@@ -31,7 +31,8 @@ WaitCheck = Callable[[], None]
 class WorkerLauncher:
     """Connects to the worker of a folder."""
 
-    def __init__(self, files: WorkerFiles) -> None:
+    def __init__(self, files: WorkerFiles, *, may_start: bool = True) -> None:
+        self._may_start = may_start
         self._files = files
         self._build = identify_build()
 
@@ -39,6 +40,8 @@ class WorkerLauncher:
         """A connection that is ready for a job. Raises OSError where no worker can be had, TimedOut."""
         check = _limit_wait(self._files, check_cancelled)
         while (connection := self._connect_to_current(check)) is None:
+            if not self._may_start:
+                raise Unavailable("the code worker has ended")
             with self._files.open_file(self._files.starting_lock) as handle, file_lock.try_lock(handle) as ours:
                 if ours:
                     return self._connect_to_current(check) or self._start(check)
