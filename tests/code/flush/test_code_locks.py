@@ -16,7 +16,7 @@ from cortex.code.locks import clock
 from cortex.code.worker.client import CodeClient
 from cortex.errors import Forbidden, Invalid, LockConflict, NotFound, TimedOut
 from cortex.ops.code.declare import describe_caller, open_client
-from cortex.requests import DropTree, ListLocks, PreviewFlush, ReleaseLock, RunFlush, TakeLock
+from cortex.requests import DropTree, ListLocks, MoveFiles, PreviewFlush, ReleaseLock, RunFlush, TakeLock
 
 SetClock = Callable[[str, float, float], None]
 
@@ -151,3 +151,15 @@ def test_an_agent_that_edits_with_its_own_tools_is_shown_the_lock(shop: Reposito
     assert warning == other.write({"notes.txt": "by a shell"}).ask(DescribeEdit(paths=[]), actor="ada").lines
     assert [] == other.write({"old.txt": "two"}).ask(DescribeEdit(paths=["old.txt"])).lines
     assert [] == shop.write({"notes.txt": "two"}).ask(DescribeEdit(paths=["notes.txt"]), actor="ada").lines
+
+
+@pytest.mark.parametrize(("before", "after"), [("src", "lib"), ("src/pay.py:charge", "lib/pay.py:charge")])
+def test_a_lock_follows_a_rename_once_that_is_in_the_main_checkout(shop: Repository, before: str, after: str) -> None:
+    shop.ask(
+        MoveFiles(tree="draft", path="src", to="lib", lock_tokens=(take(shop, before, tree="draft"),)), actor="ada"
+    )
+    assert [before] == list_targets(shop)
+
+    shop.ask(RunFlush(tree="draft"), actor="ada")
+
+    assert [after] == list_targets(shop)

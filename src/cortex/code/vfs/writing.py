@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from cortex import times
 from cortex.code.flush import journal, targets
 from cortex.code.locks.fencing import check_locks
+from cortex.code.locks.moves import move_locks
 from cortex.code.sessions.guards import guard_write
 from cortex.code.storage import hold_lock, transaction
 from cortex.code.trees import paths
@@ -145,6 +146,7 @@ def _record_steps(
     store = workspace.store
     replaced = [store.read_latest(row, file.path) for file in batch.files]
     _check_batch(workspace, tree, batch, replaced)
+    move_locks(workspace, tree, batch)
     written = [
         old if old.entry == step.new.entry else store.add_version(row, old, step.new, step.content)
         for step, old in zip(steps, replaced, strict=True)
