@@ -130,3 +130,11 @@ def test_git_can_apply_a_diff(repository, tmp_path):
     repository.git("apply", "--reverse", str(tmp_path / "patch"))
 
     assert "" == repository.git("status", "--porcelain")
+
+
+def test_a_fork_leaves_out_a_secrets_file_whose_content_is_kept_under_another_name(repository):
+    repository.write({".env": "A=1", ".env.example": "A=1"}).ask(jobs.ForkTree(name="draft"))
+
+    assert "A=1" == repository.ask(jobs.ReadFile(path=".env.example", tree="draft")).content
+    with pytest.raises(errors.NotFound):
+        repository.ask(jobs.ReadFile(path=".env", tree="draft"))

@@ -161,7 +161,7 @@ class TreeStore:
 
     def _keep_file(self, tree: Tree, path: str) -> bool:
         if work_file.has_content(self.db, tree.files[path].blob):
-            return True
+            return not is_secret_file(path)
         try:
             content = tree.read(path)
         except (TooLarge, NotFound):
