@@ -1,0 +1,42 @@
+#!/usr/bin/env python3
+"""Create the Secret `cortex-cluster` with a random value, unless it exists. Runs before each node's container."""
+
+import http.client
+import json
+import os
+import secrets
+import ssl
+import sys
+from contextlib import closing
+from http import HTTPStatus
+from pathlib import Path
+
+TIMEOUT_SECONDS = 20
+
+
+def create_secret(account: Path) -> None:
+    """Ask the API server as the service account whose token, authority and namespace are in the folder `account`."""
+    secret = {
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": {"name": "cortex-cluster", "labels": {"app.kubernetes.io/name": "cortex"}},
+        "stringData": {"secret": secrets.token_hex(32)},
+    }
+    token, namespace = ((account / name).read_text().strip() for name in ("token", "namespace"))
+    headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
+    tls = ssl.create_default_context(cafile=account / "ca.crt")
+    tls.verify_flags &= ~ssl.VERIFY_X509_STRICT  # older clusters' authorities lack extensions that Python 3.13 asks for
+    host, port = os.environ["KUBERNETES_SERVICE_HOST"], int(os.environ["KUBERNETES_SERVICE_PORT"])
+    with closing(http.client.HTTPSConnection(host, port, timeout=TIMEOUT_SECONDS, context=tls)) as connection:
+        connection.request("POST", f"/api/v1/namespaces/{namespace}/secrets", json.dumps(secret), headers)
+        response = connection.getresponse()
+        # A conflict means that another pod was first.
+        if response.status not in {HTTPStatus.CREATED, HTTPStatus.CONFLICT}:
+            raise OSError(f"{response.status} {response.read().decode()}")
+
+
+if __name__ == "__main__" and not os.environ.get("CORTEX_CLUSTER_SECRET"):
+    try:
+        create_secret(Path(sys.argv[1]))
+    except OSError as error:
+        sys.exit(f"cannot create the Secret cortex-cluster ({error}); docs/kubernetes.md shows how to do it by hand")

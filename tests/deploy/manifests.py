@@ -1,0 +1,39 @@
+"""The manifests as kubectl renders them, and the commands that the docs show."""
+
+import re
+import shlex
+import subprocess
+from functools import cache
+from typing import Any
+
+import pytest
+import yaml
+from containers import ROOT
+
+MANIFESTS = ROOT / "deploy" / "kubernetes"
+KUBECTL = ROOT / ".venv" / "kubernetes" / "bin" / "kubectl"
+COMPOSE = KUBECTL.with_name("docker-compose")
+# The kustomizations with a workload; `monitoring` is the only other one.
+WORKLOADS = (".", "backup", "upgrade", "restore", "edge")
+
+needs_clients = pytest.mark.skipif(not KUBECTL.exists(), reason="needs kubectl and Compose: `make kubernetes`")
+
+
+@cache
+def render(folder: str) -> str:
+    return subprocess.check_output([KUBECTL, "kustomize", MANIFESTS / folder], env={}, text=True)
+
+
+def find_objects(folder: str, *kinds: str) -> list[Any]:
+    return [found for found in yaml.safe_load_all(render(folder)) if found["kind"] in kinds]
+
+
+def read_pod_template(folder: str) -> Any:
+    [workload] = find_objects(folder, "StatefulSet", "Deployment", "Job", "CronJob")
+    return workload["spec"].get("jobTemplate", workload)["spec"]["template"]
+
+
+def read_commands(page: str, heading: str) -> list[list[str]]:
+    """The first block of commands under a heading of the docs."""
+    block = re.search(rf"(?s)\n## {heading}\n.*?```sh\n(.*?)```", (ROOT / "docs" / page).read_text())
+    return [shlex.split(line) for line in block[1].splitlines()]
