@@ -1,10 +1,14 @@
 """The entry point of `cortex`, `cortex-memory` and `python -m cortex`."""
 
 import gc
+import os
 import sys
 from typing import NoReturn
 
 from cortex._version import __version__
+
+# What a command still needs once Python has started, with the pages of its libraries.
+COMMAND_MEMORY_MB = 38
 
 
 def main() -> int:
@@ -16,6 +20,8 @@ def main() -> int:
             return 0
         if sys.argv[1:2] == ["hook"] and sys.argv[2:] and not {"-h", "--help"} & {*sys.argv}:
             _hook(sys.argv[2:])
+        if os.environ.get("CORTEX_EDGE_MODE") == "on":
+            _require_memory()
         from cortex.cli.main import main as run
 
         return run(sys.argv[1:])
@@ -26,6 +32,17 @@ def main() -> int:
 
         abandon()
         return 141
+
+
+def _require_memory() -> None:
+    """Exit as `unavailable` where loading the command line would stall the node in the same container."""
+    from cortex.system.process_memory import container_room_mb  # only a device waits for this import
+
+    room = container_room_mb()
+    if room is not None and room < COMMAND_MEMORY_MB:
+        problem = f"this container has {room} MB of memory left, and a command needs {COMMAND_MEMORY_MB}"
+        print(f"error: {problem}; run it in another container on the same volume, or with --url", file=sys.stderr)
+        sys.exit(3)
 
 
 def _hook(words: list[str]) -> NoReturn:

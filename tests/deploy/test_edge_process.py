@@ -17,6 +17,7 @@ from cortex.ops.node.api_keys import CreateKey, RevokeKey
 from cortex.ops.sync import hub_file
 from cortex.ops.sync.hub import apply_hub_settings
 from cortex.ops.verification import facts_log, run
+from cortex.system.process_memory import container_room_mb
 from nodes import Node, running
 
 
@@ -68,6 +69,20 @@ def test_a_device_verifies_in_the_background_without_a_second_process(
         task = run.transactions_task(app.context, incremental=False, nice=10)
 
         assert asyncio.run(run.verify_transactions(app.context, task)).ok
+
+
+@pytest.mark.parametrize(
+    ("file", "limit", "room"),
+    [("memory.max", 128 << 20, 28), ("memory.max", "max", None), ("memory/memory.limit_in_bytes", 128 << 20, 38)],
+)
+def test_the_room_in_a_container_leaves_out_cached_files(
+    tmp_path: Path, file: str, limit: object, room: int | None
+) -> None:
+    (tmp_path / "memory").mkdir()
+    (tmp_path / file).write_text(f"{limit}\n")
+    (tmp_path / file).with_name("memory.stat").write_text(f"file {20 << 20}\nanon {100 << 20}\ntotal_rss {90 << 20}\n")
+
+    assert room == container_room_mb(tmp_path)
 
 
 def test_a_hub_without_a_key_is_refused(tmp_path: Path, shared_node: Node) -> None:

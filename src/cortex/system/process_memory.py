@@ -4,6 +4,7 @@ import ctypes
 import gc
 import os
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 
@@ -14,6 +15,15 @@ def resident_mb(pid: int | None = None) -> float | None:
     except (OSError, ValueError, IndexError):
         return None
     return pages * os.sysconf("SC_PAGE_SIZE") / (1 << 20)
+
+
+def container_room_mb(cgroup: Path = Path("/sys/fs/cgroup")) -> int | None:
+    """What the processes of this container leave of its memory limit, in MiB; None where there is no limit to read."""
+    for limit, used in ((cgroup / "memory.max", "anon"), (cgroup / "memory" / "memory.limit_in_bytes", "total_rss")):
+        with suppress(OSError, ValueError):  # the other version of cgroups, or the limit "max"
+            figures = limit.with_name("memory.stat").read_text().split()
+            return (int(limit.read_text()) - int(figures[figures.index(used) + 1])) >> 20
+    return None
 
 
 def trim() -> None:
