@@ -1,5 +1,6 @@
 """Both images, run with a read-only root, no writable /tmp and no capabilities."""
 
+import os
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -79,7 +80,8 @@ def test_a_device_with_tls_and_no_network_is_healthy_and_has_its_model(
     podman.run_tool(
         "openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=node", "-keyout", pem, "-out", pem
     )
-    pem.chmod(0o644)
+    pem.chmod(0o600)
+    os.chown(pem, 10001, 10001)
     # The image's own address, in a network namespace that has loopback alone.
     settings = {
         "CORTEX_SERVE_HOST": "0.0.0.0",
@@ -89,7 +91,7 @@ def test_a_device_with_tls_and_no_network_is_healthy_and_has_its_model(
 
     with podman.create(edge_image, "--network=none", f"--volume={pem}:/node.pem:ro", **settings) as device:
         podman("start", device.name)
-        wait_for("its URL", lambda: f":{device.port}" in podman.read_log(device.name), WAIT_SECONDS)
+        assert "API key" in wait_for("its log", lambda: podman.read_log(device.name), WAIT_SECONDS)
         device.cortex("store", "Invoices are sent on Mondays")
 
         device.check_health()
