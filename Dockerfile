@@ -41,11 +41,12 @@ RUN python3 -m pip install --no-compile --no-deps --no-warn-script-location --ro
 # Any of english, multilingual and reranker, or none. The default model is pulled without its name, as older versions need.
 ARG MODELS=english
 ARG HF_ENDPOINT
+# Builds share this cache. `*` leaves out the hidden folders of their unfinished downloads.
 RUN --mount=type=cache,target=/models \
     export PYTHONPATH="$(echo /package/opt/cortex/lib/python3*/site-packages)" HF_HUB_DISABLE_XET=1 \
     && for model in $MODELS; do \
         CORTEX_EMBEDDER_FOLDER=/models/$model /package/opt/cortex/bin/cortex model pull ${model#english} \
-        && cp -r /models/$model/. /package/opt/cortex/models || exit 1; \
+        && mkdir -p /package/opt/cortex/models && cp -r /models/$model/* /package/opt/cortex/models || exit 1; \
     done \
     && chmod -R a+rX /package
 
