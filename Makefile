@@ -98,5 +98,9 @@ environment: .venv/ready
 	$(BIN)/python -m pip install --quiet --editable . --group test --group check
 	touch .venv/ready
 
+# $(call conda_create,FOLDER,PACKAGES), tried twice.
+conda_create = for try in 1 2; do rm -rf $(1) && \
+	micromamba create --quiet --yes --prefix "$(CURDIR)/$(1)" --channel conda-forge $(2) && exit; done; exit 1
+
 # What the tests of deployment need, a file for each subject.
 include $(wildcard make/*.mk)

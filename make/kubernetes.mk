@@ -5,13 +5,12 @@ test soak: kubernetes
 soak: kubernetes-server
 
 kubernetes kubernetes-server: environment
-	@$(MAKE) --silent .venv/$@/ready >/dev/null 2>&1 || $(MAKE) --silent .venv/$@/ready >/dev/null || \
+	@$(MAKE) --silent .venv/$@/ready >/dev/null || \
 		echo "going on without .venv/$@: install micromamba to test Kubernetes and Compose" >&2
 
 .venv/kubernetes/ready: CONDA_PACKAGES = kubernetes-client=1.34 docker-compose=5
 .venv/kubernetes-server/ready: CONDA_PACKAGES = kubernetes-server=1.34
 
 .venv/kubernetes/ready .venv/kubernetes-server/ready: make/kubernetes.mk
-	rm -rf $(@D)
-	micromamba create --yes --quiet --prefix "$(CURDIR)/$(@D)" --channel conda-forge $(CONDA_PACKAGES)
+	$(call conda_create,$(@D),$(CONDA_PACKAGES))
 	touch $@

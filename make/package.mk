@@ -4,9 +4,6 @@
 test soak: actionlint arm
 soak: pythons model
 
-# $(call conda_create,FOLDER,PACKAGE), tried twice.
-conda_create = for try in 1 2; do micromamba create --quiet --yes --prefix $(abspath $(1)) --channel conda-forge $(2) && exit; done; exit 1
-
 actionlint: environment
 	@command -v actionlint >/dev/null || $(MAKE) --silent .venv/actionlint/bin/actionlint >/dev/null 2>&1 || \
 		echo "going on without actionlint: install it or micromamba to check the release workflow" >&2
@@ -23,7 +20,8 @@ pythons: environment
 	$(call conda_create,.venv/pythons/$*,python=$*)
 
 arm: environment
-	@$(MAKE) --silent .venv/arm64/ready || echo "going on without ARM: its test needs Debian's packages" >&2
+	@$(MAKE) --silent .venv/arm64/ready 2>/dev/null || $(MAKE) --silent .venv/arm64/ready || \
+		echo "going on without ARM: its test needs Debian's packages" >&2
 
 .venv/arm64/ready: scripts/unpack_arm64.sh
 	scripts/unpack_arm64.sh $(@D)

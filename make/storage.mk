@@ -4,10 +4,9 @@
 test soak: seaweedfs
 
 seaweedfs: environment
-	@{ $(MAKE) --silent $(BIN)/weed || $(MAKE) --silent $(BIN)/weed; } >/dev/null 2>&1 || \
+	@$(MAKE) --silent $(BIN)/weed >/dev/null 2>&1 || \
 		echo "going on without SeaweedFS: install micromamba to test backups in S3 storage" >&2
 
 $(BIN)/weed:
-	rm -rf .venv/seaweedfs
-	micromamba create --quiet --yes --prefix "$(CURDIR)/.venv/seaweedfs" --channel conda-forge seaweedfs=4.18
+	$(call conda_create,.venv/seaweedfs,seaweedfs=4.18)
 	ln -sf ../seaweedfs/bin/weed $@

@@ -1,6 +1,5 @@
 """Podman and the two images, which are built once for all test processes."""
 
-
 import pytest
 from containers import Podman, find_obstacle
 from image_builds import build_image

@@ -46,7 +46,7 @@ _CONFIGURATION = {
         runtime = "runc"
         tmp_dir = "{STATE}/libpod"
         conmon_path = ["{TOOLS}/bin/conmon"]
-        helper_binaries_dir = ["{TOOLS}/bin"]
+        helper_binaries_dir = ["{TOOLS}/bin", "{TOOLS}/lib/podman"]
         runtimes = {{ runc = ["{TOOLS}/sbin/runc", "{TOOLS}/bin/runc"] }}
     """,
     "storage.conf": f'[storage]\ndriver = "vfs"\ngraphroot = "{CACHE}/storage"\nrunroot = "{STATE}/storage"',
@@ -68,7 +68,9 @@ def find_obstacle() -> str | None:
     """Why containers cannot be tested on this machine."""
     if not (TOOLS.parent / "ready").exists():
         return "podman and buildah are missing: `make containers` unpacks them on Debian"
-    return "debootstrap and podman need root" if os.geteuid() else None
+    if os.geteuid() or subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False).returncode:
+        return "debootstrap and podman need root with the right to mount, which most containers lack"
+    return None
 
 
 class Podman:
@@ -93,6 +95,7 @@ class Podman:
             "CONTAINERS_REGISTRIES_CONF": str(folder / "registries.conf"),
             "DEBOOTSTRAP_DIR": str(TOOLS / "share" / "debootstrap"),
             "DISABLE_HC_SYSTEMD": "true",
+            "PODMAN_IGNORE_CGROUPSV1_WARNING": "1",  # `read_log` would return it
         }
 
     def __call__(self, *arguments: str | Path, stdin: str = "") -> str:

@@ -2,7 +2,6 @@
 
 import atexit
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -82,11 +81,6 @@ def read_step(job: str, step_id: str) -> list[str]:
     """A step of the release workflow, as the command that GitHub runs."""
     steps = yaml.safe_load(WORKFLOW.read_text())["jobs"][job]["steps"]
     return ["bash", "-eo", "pipefail", "-c", next(step["run"] for step in steps if step.get("id") == step_id)]
-
-
-def read_commands(page: str, heading: str) -> str:
-    """The first shell block under a heading of the docs."""
-    return re.search(rf"## {heading}\n.*?```sh\n(.*?)```", (ROOT / "docs" / page).read_text(), re.DOTALL)[1]
 
 
 @cache

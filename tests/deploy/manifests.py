@@ -33,7 +33,10 @@ def read_pod_template(folder: str) -> Any:
     return workload["spec"].get("jobTemplate", workload)["spec"]["template"]
 
 
+def read_script(page: str, heading: str) -> str:
+    """The first shell block under a heading of the docs."""
+    return re.search(rf"(?s)\n## {heading}\n.*?```sh\n(.*?)```", (ROOT / "docs" / page).read_text())[1]
+
+
 def read_commands(page: str, heading: str) -> list[list[str]]:
-    """The first block of commands under a heading of the docs."""
-    block = re.search(rf"(?s)\n## {heading}\n.*?```sh\n(.*?)```", (ROOT / "docs" / page).read_text())
-    return [shlex.split(line) for line in block[1].splitlines()]
+    return [shlex.split(line) for line in read_script(page, heading).splitlines()]

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import httpx2
 import pytest
-from containers import Podman
+from containers import CommandFailed, Podman, make_name
 from manifests import needs_clients, read_commands
 from pods import PodRunner
 from tests.faults.namespaces import private_network
@@ -39,10 +39,26 @@ def start_alone(pods: PodRunner) -> LocalNode:
     return node
 
 
+def execute_with_retries(pods: PodRunner, name: str, command: list[str]) -> str:
+    """On a busy disk etcd misses the deadline of a write, and the command exits as `unavailable`."""
+
+    def attempt() -> str:
+        try:
+            return pods.execute(name, *command)
+        except CommandFailed as error:
+            if "exited with 3:" not in str(error):
+                raise
+            if "--name" in command:  # an attempt with an unknown outcome may have taken the key's name
+                command[command.index("--name") + 1] = make_name()
+            raise Unavailable(str(error)) from error
+
+    return wait_for(" ".join(command), attempt)
+
+
 def store_first_fact(pods: PodRunner) -> None:
     """Run the `kubectl exec` lines of the docs."""
     commands = [words[words.index("exec") + 1 :] for words in read_commands("kubernetes.md", "Install")[2:]]
-    created, _ = [pods.execute(name, *command) for name, _, *command in commands]
+    created, _ = [execute_with_retries(pods, name, command) for name, _, *command in commands]
     pods.key = created.split()[0]
     for node in pods.nodes.values():
         node.key = pods.key
