@@ -21,6 +21,10 @@ _CLAIMS: dict[str, tuple[str, Callable[[MergeNode], bytes | None]]] = {
     **dict.fromkeys(_CASES, ("case", lambda node: node.read_field("pattern", "value"))),
     "export_specifier": ("export", lambda node: node.read_field("alias", "name")),
     **dict.fromkeys(("annotation", "marker_annotation"), ("annotation", read_name)),
+    "requires_module_directive": ("required module", lambda node: node.read_field("module")),
+    "exports_module_directive": ("exported package", lambda node: node.read_field("package")),
+    "opens_module_directive": ("opened package", lambda node: node.read_field("package")),
+    "provides_module_directive": ("provided service", lambda node: node.read_field("provided")),
     # In TypeScript the decorators of different methods are siblings.
     "decorator": ("decorator", lambda node: node.text if node.language == "python" else None),
 }
@@ -92,6 +96,9 @@ def _list_contradictions(node: MergeNode) -> Iterator[_Clash]:
         yield _Clash(f"an assignment to the constant {quote_code(name)}", name)
     for trait in list_twice_implemented(node):
         yield _Clash(f"{quote_code(trait)} both derived and implemented", trait)
+    if node.kind == "delegation_specifiers":
+        classes = [_name_supertype(child) for child in node.children if child.find_child("constructor_invocation")]
+        yield from (_Clash(f"{quote_code(name)} as a second base class", name) for name in classes[1:])
     if node.kind == "modifiers" and node.find_child("abstract") and node.find_child("final"):
         yield _Clash("`abstract` together with `final`", b"final")
 
@@ -107,10 +114,17 @@ def _list_claims(node: MergeNode, parent: MergeNode) -> Iterator[tuple[str, byte
         yield "label", label.text
     elif node.language == "css" and node.kind == "declaration":
         yield "property", node.children[0].text
+    elif parent.kind in {"type_list", "delegation_specifiers"} and node.is_code:
+        yield "supertype", _name_supertype(node)
     elif parent.kind in _PARAMETER_LISTS:
         yield "parameter", read_name(node.find_field("pattern", "left") or node) or b""
     elif node.language == "java" and (overload := read_overload(node)):
         yield "signature", node.read_field("name") + _erase_type_arguments(overload)
+
+
+def _name_supertype(node: MergeNode) -> bytes:
+    """Java and Kotlin allow a supertype only once, whatever its arguments."""
+    return re.split(rb"[<(]|\sby\s", node.text)[0]
 
 
 def _is_definition(node: MergeNode, parent: MergeNode) -> bool:

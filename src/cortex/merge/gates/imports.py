@@ -62,6 +62,9 @@ def _read_php(node: MergeNode) -> _Bindings:
     for child in node.children:
         if child.kind == "namespace_use_clause":
             yield from _read_path(child)
+        elif child.kind == "namespace_use_group":
+            prefix = strip_layout(node.text.partition(b"{")[0])
+            yield from ((name, prefix + target) for name, target in _read_php(child))
 
 
 def _read_rust(node: MergeNode, prefix: bytes = b"") -> _Bindings:

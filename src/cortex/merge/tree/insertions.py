@@ -14,7 +14,6 @@ from cortex.merge.tree.records import belongs_last, is_positional_field, is_requ
 
 _RUN_IN_ORDER = kinds.SCRIPT_LANGUAGES | {"python"}
 _CATCH_ALL_TYPE = re.compile(rb"\b(any|unknown|object)\b")
-_STYLE_SHEET_IMPORT = re.compile(rb"import\s*[\"'].*(css|\.sass|\.less|styl)")
 _REQUIRE = re.compile(rb"var \w+ = require\(|require(_relative)? [\"']")
 
 
@@ -104,12 +103,12 @@ def _needs_declaration(users: KeyedElements, definers: KeyedElements) -> bool:
 
 
 def _is_order_significant(element: ListElement) -> bool:
-    """Whether its order among others of its kind matters: an initializer, a style sheet, a positional field."""
+    """Whether its order among others of its kind matters: an initializer, a bare import, a positional field."""
     node = element.main
     if node.parent and node.parent.kind in kinds.SUPERTYPE_LISTS:  # Whether it may be the base class.
         return element.gap is None or node.find_child("constructor_invocation") is not None
-    is_style_sheet = node.kind == "import_statement" and bool(_STYLE_SHEET_IMPORT.match(node.text))
-    return is_style_sheet or node.kind in kinds.INITIALIZERS or is_positional_field(node) or is_file_header(node)
+    is_bare_import = node.kind == "import_statement" and node.children[1].field == "source"
+    return is_bare_import or node.kind in kinds.INITIALIZERS or is_positional_field(node) or is_file_header(node)
 
 
 def _shadows_overload(first: KeyedElements, second: KeyedElements) -> bool:

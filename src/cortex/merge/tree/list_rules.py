@@ -58,6 +58,16 @@ def _choose_for_python_list(node: MergeNode) -> ListRule:
     return _COMMA_SET if is_exports else _COMMA_LIST
 
 
+def _choose_for_ruby_arguments(node: MergeNode) -> ListRule:
+    """`**options` overrides the keys before it, and is overridden by those behind it."""
+    return _COMMA_LIST if node.find_child("hash_splat_argument") else _ARGUMENTS
+
+
+def _choose_for_kotlin_supertypes(node: MergeNode) -> ListRule | None:
+    """In `class A : B by b { }` the grammar takes the body of the class for a part of the last supertype."""
+    return None if node.text.endswith(b"}") else _COMMA_SET
+
+
 def _choose_for_token_tree(node: MergeNode) -> ListRule | None:
     is_derive = node.parent and node.parent.kind == "attribute" and node.parent.children[0].text == b"derive"
     return _COMMA_SET if is_derive else None
@@ -158,7 +168,8 @@ _TABLES: dict[str, _Table] = {
         _DECLARATIONS: "source_file",
         _MEMBERS: "class_body",
         _MODIFIERS: "modifiers",
-        _COMMA_SET: "enum_class_body delegation_specifiers",
+        _COMMA_SET: "enum_class_body",
+        _choose_for_kotlin_supertypes: "delegation_specifiers",
         _STATEMENTS: "block",
         _ARGUMENTS: "value_arguments",
         _COMMA_LIST: "function_value_parameters",
@@ -167,7 +178,7 @@ _TABLES: dict[str, _Table] = {
         _DECLARATIONS: "program",
         _choose_for_body: "body_statement",
         _choose_for_literal: "hash",
-        _ARGUMENTS: "argument_list",
+        _choose_for_ruby_arguments: "argument_list",
         _COMMA_LIST: "method_parameters array",
     },
     "json": {_COMMA_SET: "object", _COMMA_LIST: "array"},

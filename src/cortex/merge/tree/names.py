@@ -156,6 +156,8 @@ def _name_assignment(statement: MergeNode) -> bytes | None:
 
 def _name_entry(node: MergeNode) -> bytes:
     key = node.read_field("key", "name", "designator", "field") or node.children[0].text
+    if node.language == "ruby":  # `:a => 1` and `a: 1` have the same key.
+        key = key.removeprefix(b":")
     return _normalize_toml_key(key) if node.language == "toml" else key.strip(b"\"'")
 
 

@@ -1,5 +1,7 @@
 """A line merge that ignores indentation: one side put `if` or `try` around code, the other edited inside it."""
 
+import re
+from collections import Counter
 from collections.abc import Iterator
 
 from cortex.merge.deadline import check_deadline
@@ -13,6 +15,12 @@ Lines = list[bytes]
 # These may open a string of several lines, in which indentation is content.
 _MULTILINE_QUOTES = (b'"""', b"'''", b"`", b"<<", b'@"', b'r#"', b'R"')
 _EDIT_SIMILARITY_MIN = 0.5
+# What these do depends on the loop or function around them.
+_JUMP = re.compile(rb"\b(?:return|break|continue|yield|await)\b|^next\b")
+_LOOP_OR_FUNCTION = re.compile(
+    rb"\b(?:for|foreach|while|until|loop|do|switch|def|fn|fun|func|function)\b"
+    rb"|[-=]>\s*\{|\| \{|\{ \|"  # the start of a lambda or closure
+)
 _OTHER_SIDE: dict[Side, Side] = {"ours": "theirs", "theirs": "ours"}
 
 
@@ -62,11 +70,33 @@ def _mixes_tabs_and_spaces(lines: Lines) -> bool:
 
 def _merge(lines: Three[Lines]) -> Lines | None:
     stripped = lines.map(lambda version: [line.strip() for line in version])
+    if any(_breaks_edit(stripped, wrapper) for wrapper in _OTHER_SIDE):
+        return None
     try:
         chunks = [part for chunk in diff_three(stripped) for part in _separate_wrapper(chunk, stripped)]
         return [line for place in range(len(chunks)) for line in _merge_chunk(chunks, place, lines)]
     except _Ambiguous:
         return None
+
+
+def _breaks_edit(stripped: Three[Lines], wrapper: Side) -> bool:
+    """Whether a side copied a line that the other edited, or added a loop or function while the other added a jump."""
+    editor = _OTHER_SIDE[wrapper]
+    counts = stripped.map(Counter)
+    copied_and_edited = (counts.get(wrapper) - counts.base) & (counts.base - counts.get(editor))
+    return any(re.search(rb"\w", line) for line in copied_and_edited) or (
+        _adds_match(counts, wrapper, _LOOP_OR_FUNCTION) and _adds_match(counts, editor, _JUMP)
+    )
+
+
+def _adds_match(counts: Three[Counter[bytes]], side: Side, pattern: re.Pattern[bytes]) -> bool:
+    """Whether the lines that only this side added have a match that the lines which it removed lack."""
+    own, other = counts.get(side), counts.get(_OTHER_SIDE[side])
+    added, removed = (
+        Counter(match for line in lines.elements() for match in pattern.findall(line))
+        for lines in (own - (counts.base | other), counts.base - own)
+    )
+    return bool(added - removed)
 
 
 def _separate_wrapper(chunk: DiffChunk, stripped: Three[Lines]) -> list[DiffChunk]:
@@ -92,7 +122,9 @@ def _separate_wrapper(chunk: DiffChunk, stripped: Three[Lines]) -> list[DiffChun
 
 
 def _is_edit(old: bytes, new: bytes) -> bool:
-    return old == new or measure_similarity(old, new) >= _EDIT_SIMILARITY_MIN
+    """A line that became a `return` is no mere edit: it would skip what the other side put below it."""
+    is_similar = old == new or measure_similarity(old, new) >= _EDIT_SIMILARITY_MIN
+    return is_similar and _JUMP.findall(old) == _JUMP.findall(new)
 
 
 def _merge_chunk(chunks: list[DiffChunk], place: int, lines: Three[Lines]) -> Lines:
