@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from textwrap import indent
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from tests.mcp.client import spawned
@@ -230,6 +231,18 @@ def test_a_store_builds_no_index(memory: SyncCortex, monkeypatch: pytest.MonkeyP
 
     assert ["fresh"] == [one.state for one in memory.store("Retried", at=["billing.py:charge"]).anchors]
     assert ["add_tax"] == [one.name for one in memory.store("cart.py:add_tax doubles").anchors]
+
+
+def test_a_store_says_when_code_memory_was_too_slow(memory: SyncCortex, monkeypatch: pytest.MonkeyPatch) -> None:
+    memory.store("Retried", at=["billing.py:charge"])
+    with monkeypatch.context() as patch:
+        patch.setattr("cortex.ops.anchors.code_jobs.run_job", AsyncMock(side_effect=TimeoutError))
+        late = memory.store("cart.py:add_tax doubles")
+        batch = memory.store_batch([{"content": "Plain words"}, {"content": "cart.py:add_tax rounds"}])
+
+    assert "No anchors were added: code memory did not answer in time" in late.notes[0]
+    assert [[], late.notes] == [one.notes for one in batch.facts]
+    assert ["add_tax"] == [one.name for one in memory.revise(late.id, confirm=True).anchors]
 
 
 def test_a_wrong_name_stores_nothing(shop: Repository, memory: SyncCortex) -> None:

@@ -24,7 +24,7 @@ STARTING_SECONDS = 3
 
 
 class AnchorJobs:
-    """Runs them for one caller. Only what the caller asked for by name can fail; the rest says what it left undone."""
+    """Runs them for one caller. Checking and selecting never fail, so that facts can be read without code memory."""
 
     def __init__(self, ctx: Context) -> None:
         self._ctx = ctx
@@ -34,14 +34,12 @@ class AnchorJobs:
         found = await run_job(self._ctx, jobs.CiteUnits(names=names))
         return list(dict.fromkeys(record for name in names for record in found.records[name]))
 
-    async def cite_mentions(self, names: list[str]) -> list[AnchorRecord]:
-        """The records of the names that fit one unit each; none while the workspace cannot answer."""
-        try:
-            if not await asyncio.to_thread(self._is_in_workspace):
-                return []
-            found = await self._run_briefly(jobs.CiteMentions(names=names))
-        except CortexError:
+    async def cite_mentions(self, names: list[str], *, wait: bool = False) -> list[AnchorRecord]:
+        """The records of the names that fit one unit each. Without `wait`, a slow answer raises TimedOut."""
+        if not await asyncio.to_thread(self._is_in_workspace):
             return []
+        job = jobs.CiteMentions(names=names)
+        found = await (run_job(self._ctx, job) if wait else self._run_briefly(job))
         return list(dict.fromkeys(record for records in found.records.values() for record in records))
 
     async def check(self, records: list[AnchorRecord], *, wait: bool = False) -> jobs.CheckedAnchors:

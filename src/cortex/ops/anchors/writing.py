@@ -7,7 +7,7 @@ from msgspec import Meta, structs
 
 from cortex import limits
 from cortex.anchors import ANCHORS_MAX, AnchorRecord
-from cortex.errors import Invalid, TooLarge, Unavailable
+from cortex.errors import CortexError, Invalid, TooLarge, Unavailable
 from cortex.ids import short
 from cortex.memory import kept_sessions
 from cortex.memory.anchors import stored
@@ -28,18 +28,26 @@ At = Annotated[
 Confirm = Annotated[bool, Meta(description="It still holds: anchor it to the code as that is now.")]
 
 
-async def anchor_new(ctx: Context, command: FactsStored, named: list[list[str] | None]) -> FactsStored:
-    """The command with the anchors that were `named` for each fact. Except in a bulk load, the others get theirs."""
+async def anchor_new(
+    ctx: Context, command: FactsStored, named: list[list[str] | None]
+) -> tuple[FactsStored, dict[int, str]]:
+    """The command with the anchors that were `named` for each fact. Except in a bulk load, the others get theirs.
+
+    Also returns a note for each fact, by its position, that got none because code memory did not answer.
+    """
     detect = len(named) <= STORED_COMPARED_MAX and ctx.code.has_workspaces(ctx.settings)
     if not detect and not any(named):
-        return command
-    facts = list(command.facts)
+        return command, {}
+    facts, notes = list(command.facts), {}
     for number, (fact, at) in enumerate(zip(command.facts, named, strict=True)):
         if at:
             facts[number] = _add_records(fact, await _cite_named(ctx, at))
         elif detect and at is None and stored.META_KEY not in (fact.meta or ""):
-            facts[number] = _add_records(fact, await _cite_mentioned(ctx, fact))
-    return structs.replace(command, facts=tuple(facts))
+            try:
+                facts[number] = _add_records(fact, await _cite_mentioned(ctx, fact))
+            except CortexError as error:
+                notes[number] = f"No anchors were added: {error.message}. Revise it with `confirm` to add them."
+    return structs.replace(command, facts=tuple(facts)), notes
 
 
 async def describe_stored(ctx: Context, fact: StoredFact, wanted: RevisionContent) -> StoredFact:
@@ -67,7 +75,12 @@ async def anchor_revised(
         records = await _renew(ctx, records if after.content == before.content else kept, confirm=confirm)
     if (confirm or after.content != before.content) and all(record.inferred for record in records):
         cited = {record.address for record in records}
-        found = await _cite_mentioned(ctx, after) if ctx.code.has_workspaces(ctx.settings) else []
+        try:
+            found = await _cite_mentioned(ctx, after, wait=confirm) if ctx.code.has_workspaces(ctx.settings) else []
+        except CortexError:
+            if confirm:
+                raise
+            found = []  # Correcting a text must not depend on code memory.
         records = [*records, *(record for record in found if record.address not in cited)][:ANCHORS_MAX]
     return _add_records(after, records)
 
@@ -96,11 +109,11 @@ async def _cite_named(ctx: Context, names: list[str]) -> list[AnchorRecord]:
     return records
 
 
-async def _cite_mentioned(ctx: Context, fact: RevisionContent) -> list[AnchorRecord]:
+async def _cite_mentioned(ctx: Context, fact: RevisionContent, *, wait: bool = False) -> list[AnchorRecord]:
     """Episodes and turns of dialogues report the past, which no change of code makes untrue."""
     if fact.type == kept_sessions.TYPE or fact.thread is not None or not (names := find_mentions(fact.content)):
         return []
-    records = list(filter(_is_storable, await load_code_jobs(ctx).cite_mentions(names)))[:ANCHORS_MAX]
+    records = list(filter(_is_storable, await load_code_jobs(ctx).cite_mentions(names, wait=wait)))[:ANCHORS_MAX]
     size = len((fact.meta or "").encode()) + len(msgspec.json.encode({stored.META_KEY: records}))
     return records if size <= limits.META_BYTES_MAX else []
 

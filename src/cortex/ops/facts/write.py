@@ -106,11 +106,12 @@ async def store(ctx: Context, request: StoreFact) -> StoredFact:
         place = await preferences.place_preference(ctx, request.project, request.type, request.key)
         request, note = structs.replace(request, project=place.project, type=place.type), place.note
     command = await refuse_secrets.in_thread_if_long(request, _stored, ctx, [request], request.allow_secret)
-    command = await anchoring.anchor_new(ctx, command, [request.at])
+    command, anchor_notes = await anchoring.anchor_new(ctx, command, [request.at])
     compare = nearest.should_compare(ctx, command.facts[0], command.at) if request.compare is None else request.compare
     method = nearest.choose_method(ctx, request.content) if compare else None
-    if method or note:
-        command = structs.replace(command, compared_by=method, notes=(note,) if note else ())
+    if method or note or anchor_notes:
+        notes = tuple(filter(None, (note, *anchor_notes.values())))
+        command = structs.replace(command, compared_by=method, notes=notes)
     fact = (await ctx.journal.commit(command))[0]
     if fact.meta or fact.duplicate:
         fact = await anchoring.describe_stored(ctx, fact, command.facts[0])
@@ -168,8 +169,10 @@ class StoredFacts(Struct, frozen=True, kw_only=True):
 async def store_batch(ctx: Context, request: StoreFacts) -> StoredFacts:
     """Store several facts in one transaction: all of them, or none and the wrong one named."""
     command = await asyncio.to_thread(_stored, ctx, list(request.facts), request.allow_secret)
-    command = await anchoring.anchor_new(ctx, command, [fact.at for fact in request.facts])
+    command, anchor_notes = await anchoring.anchor_new(ctx, command, [fact.at for fact in request.facts])
     stored = await attach_to_all(ctx, await ctx.journal.commit(command))
+    for number, note in anchor_notes.items():
+        stored[number] = structs.replace(stored[number], notes=[note])
     if len(stored) == 1:
         stored = [structs.replace(stored[0], nearest=[], replaces=None)]  # as in a batch of any other size
     duplicates = sum(fact.duplicate for fact in stored)
