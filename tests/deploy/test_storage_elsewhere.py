@@ -140,9 +140,12 @@ def test_a_clock_that_jumps_changes_neither_the_newest_nor_what_is_kept(folder, 
     assert paths[2] == succeed(f"restore {folder}")["source"]
 
 
-def test_an_empty_replacement_neither_deletes_nor_hides_the_backups_of_a_lost_node(folder, monkeypatch):
+@pytest.mark.parametrize("home", ["new", "old"], ids=["with a new key", "with the old key"])
+def test_an_empty_replacement_neither_deletes_nor_hides_the_backups_of_a_lost_node(folder, home, monkeypatch):
     precious = succeed(f"backup {folder}")["path"]
-    monkeypatch.setenv("CORTEX_HOME", "new")
+    for suffix in ("", "-wal", "-shm"):
+        Path(f"old/cortex.db{suffix}").unlink(missing_ok=True)
+    monkeypatch.setenv("CORTEX_HOME", home)
     succeed("init")
 
     succeed(f"backup {folder} --keep 1")

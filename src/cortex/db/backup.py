@@ -9,7 +9,7 @@ from typing import BinaryIO
 
 import apsw
 
-from cortex.db.connect import Tx
+from cortex.db.connect import Tx, value
 from cortex.errors import Corrupt
 from cortex.system.files import new_file_at
 
@@ -19,6 +19,11 @@ _SINGLE_FILE = "PRAGMA journal_mode = DELETE"
 _JOURNAL_MODE_OFFSET, _ROLLBACK_JOURNAL = 18, b"\1\1"
 # The one table that only backups have: the work files of code memory, in parts.
 PACKED_WORK_FILES = "CREATE TABLE packed_work_file (workspace TEXT NOT NULL, data BLOB NOT NULL) STRICT"
+
+
+def read_memory_id(tx: Tx) -> str:
+    """What a memory file has in common with its backups, and with no other file. Empty before schema 8."""
+    return str(value(tx, "SELECT hex(name) FROM answer_lock")) if tx.table_exists("main", "answer_lock") else ""
 
 
 def copy_to(tx: Tx, target: Path, extend: Callable[[Tx], None] | None = None) -> None:

@@ -8,6 +8,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from cortex.app import open_app
+from cortex.db.backup import read_memory_id
 from cortex.errors import CortexError, Unavailable
 from cortex.ledger.node_key import NodeKey
 from cortex.maintenance.archive import encrypt_files
@@ -97,9 +98,10 @@ def _write_backup(
 
 
 def _identify_node(settings: Settings) -> str:
-    """Derived from the node's public key: a restored node continues its series, and a new empty one does not."""
-    with open_database(settings):  # a missing key is made here, but never beside another program's file
-        return hashlib.sha256(NodeKey(settings.node_key_path).vkey("cortex/backup").encode()).hexdigest()[:8]
+    """A restored node continues its series. A new empty database does not, even beside the old key."""
+    with open_database(settings) as tx:  # a missing key is made here, but never beside another program's file
+        identity = NodeKey(settings.node_key_path).vkey("cortex/backup") + read_memory_id(tx)
+    return hashlib.sha256(identity.encode()).hexdigest()[:8]
 
 
 def _require_mounted(settings: Settings, folder: FolderStorage, mount_points: dict[str, str]) -> str:

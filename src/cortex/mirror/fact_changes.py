@@ -46,11 +46,6 @@ class MemoryPosition(Struct, frozen=True):
         return self.logs[log][0] if log in self.logs else 0
 
 
-def read_memory_id(tx: Tx) -> str:
-    """What a memory file has in common with its backups, and with no other file."""
-    return str(value(tx, "SELECT hex(name) FROM answer_lock"))
-
-
 def read_position(tx: Tx) -> MemoryPosition:
     [(token, commits, epoch, last_vector)] = tx.execute(
         "SELECT commit_token, change_seq, epoch, (SELECT ifnull(max(id), 0) FROM vector) FROM file_state, vector_epoch"

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 import apsw
 
 from cortex import times
+from cortex.db.backup import read_memory_id
 from cortex.db.connect import Tx, connect
 from cortex.db.sqlite_errors import translate
 from cortex.errors import CortexError, Unavailable
@@ -93,7 +94,7 @@ def open_session(settings: Settings) -> Iterator[MirrorSession]:
             manifest = stack.enter_context(closing(MirrorManifest(settings.mirror_folder)))
             code = stack.enter_context(closing(CodeSource(settings, manifest)))
             connection = stack.enter_context(closing(make_connection(settings)))
-            writer = MirrorWriter(connection, manifest, fact_changes.read_memory_id(memory))
+            writer = MirrorWriter(connection, manifest, read_memory_id(memory))
             yield MirrorSession(settings, memory, code, manifest, connection, writer)
     except apsw.Error as error:
         raise translate(error, f"{settings.db} or {settings.mirror_folder / MANIFEST_NAME}") from error

@@ -6,6 +6,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from cortex import times
+from cortex.db.backup import read_memory_id
 from cortex.errors import CortexError
 from cortex.mirror import fact_changes
 from cortex.mirror.embedded import ENGINE_FOLDER
@@ -79,7 +80,7 @@ def _count_waiting_facts(session: MirrorSession) -> int:
 
 def _check_endpoint(session: MirrorSession, url: str) -> str:
     with closing(SurrealPool(replace(session.settings, surreal_url=(url,), surreal_retries=0))) as pool:
-        writer = MirrorWriter(pool, session.manifest, fact_changes.read_memory_id(session.memory))
+        writer = MirrorWriter(pool, session.manifest, read_memory_id(session.memory))
         try:
             return _OK if writer.matches_mirror() or writer.is_overtaken() else _UNFILLED
         except CortexError as error:
