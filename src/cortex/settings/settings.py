@@ -157,6 +157,8 @@ def _from_environment(
     for setting in wanted:
         variable, is_path = setting.environment, setting.kind is value_types.PATH
         if text := placeholders.read_variable(environ.get(variable, ""), environ, person, is_path=is_path):
+            if setting.secret:  # often a whole file, as with `kubectl create secret --from-file`
+                text = text.removeprefix("\ufeff").rstrip("\r\n")
             chosen[setting.name] = _value(setting, RawSetting(text, variable, here, person, text=True, environ=environ))
     return chosen
 

@@ -34,6 +34,8 @@ def stat_or_none(path: Path) -> os.stat_result | None:
 
 def is_url(location: str) -> bool:
     """Whether it begins with a scheme such as `s3://`. A single letter is a drive of Windows."""
+    if location.lower().startswith("s3:"):
+        return True  # also without its slashes: a backup meant for a bucket must not become a plain local file
     scheme, separator, _ = location.partition("://")
     return bool(separator) and len(scheme) > 1 and scheme.isalnum()
 

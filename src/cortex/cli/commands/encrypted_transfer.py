@@ -40,7 +40,7 @@ def export_encrypted(request: ExportFacts, given: Globals, passphrase_file: Bina
 def is_encrypted_source(source: str) -> bool:
     """Whether it is in a bucket, an encrypted file, or a folder with numbered exports and no plain files."""
     path = Path(source)
-    if source.startswith("s3://") or is_archive(path):
+    if source.lower().startswith("s3:") or is_archive(path):
         return True
     try:
         return any(path.glob("cortex-*.export")) and all(map(is_archive, filter(Path.is_file, path.glob("[!.]*"))))

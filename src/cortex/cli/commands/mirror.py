@@ -79,7 +79,7 @@ def query(ctx: click.Context, surrealql: str, param: tuple[str, ...], embed: tup
     from cortex.mirror.commands import embed_parameters, query_mirror
 
     try:
-        text = sys.stdin.read() if surrealql == "-" else surrealql
+        text = sys.stdin.read().removeprefix("\ufeff") if surrealql == "-" else surrealql
         "".join((text, *param, *embed)).encode()
     except UnicodeError:
         raise Invalid("the query or a parameter is not UTF-8", "convert it") from None

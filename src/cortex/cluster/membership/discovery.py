@@ -1,5 +1,6 @@
 """The nodes of the setting cluster.peers, and how they ask each other for their membership with the shared secret."""
 
+import codecs
 import hmac
 import secrets
 import ssl
@@ -116,7 +117,7 @@ def _read_secret(settings: Settings) -> bytes:
             with suppress(Conflict):  # another node that shares the folder was first
                 private_files.make(path, secrets.token_hex(32) + "\n")
         try:
-            secret = files.read_start(path, SECRET_BYTES_MAX).strip()
+            secret = files.read_start(path, SECRET_BYTES_MAX).removeprefix(codecs.BOM_UTF8).strip()
         except OSError as error:
             raise Unavailable(f"{path} cannot be read ({error.strerror})", "check who owns it") from None
     if len(secret) < SECRET_CHARS_MIN:

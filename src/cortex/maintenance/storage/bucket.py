@@ -96,6 +96,8 @@ def _make_client(settings: Settings) -> Minio:
     endpoint = settings.s3_endpoint or os.environ.get("AWS_ENDPOINT_URL_S3") or os.environ.get("AWS_ENDPOINT_URL")
     if not endpoint:
         raise Invalid("no S3 server is set", "set s3.endpoint or CORTEX_S3_ENDPOINT to its URL")
+    if not endpoint.lower().startswith(("http://", "https://")):  # else `minio:9000` would mean the host 9000
+        raise Invalid("the S3 endpoint does not begin with http:// or https://", "correct AWS_ENDPOINT_URL(_S3)")
     region = settings.s3_region or os.environ.get("AWS_REGION") or os.environ.get("AWS_DEFAULT_REGION")
     try:
         url = urlsplit(endpoint)
