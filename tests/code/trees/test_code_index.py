@@ -16,6 +16,7 @@ from tests.repositories import Repository
 
 from cortex.code.index import garbage, indexer
 from cortex.code.index.parsers import LARGE_FILE_BYTES, MEDIUM_FILE_BYTES, ParserPool
+from cortex.code.resolve.edges import CodeEdge
 from cortex.code.storage import hold_lock
 from cortex.code.units import UnitId
 from cortex.code.workspaces import background, open_trees
@@ -211,3 +212,49 @@ def test_after_an_edit_background_work_finds_the_recent_callers_again(
 
     ready = observer.ask(lambda view: view.resolver.callers(one, deadline=0))
     assert (False, ["b.py"]) == (ready.partial, [edge.source.path for edge in ready.edges])
+
+
+def test_a_new_view_takes_nothing_outdated_from_its_sibling(repository: Repository, observer: Observer) -> None:
+    files = {"a.py": define("old"), "b.py": define("same"), "broken.py": "x(\n", "tool": "#!/bin/sh\n"}
+    second = repository.write(files | {"gone.py": define("gone")}).commit().add_worktree("fix")
+    observer.names()
+    for worktree in (repository, second):
+        worktree.write({"a.py": define("new")})
+        (worktree.root / "gone.py").unlink()
+    observer.workspace.refresh(observer.workspace.tree())
+
+    found = observer.ask(lambda view: (view.unit_names(), list(view.syntax_errors), view.language("tool")), "fix")
+
+    assert (["new", "same"], ["broken.py"], "shell") == found
+
+
+def test_the_tree_in_use_keeps_its_answers_when_memory_is_short(repository: Repository, observer: Observer) -> None:
+    def find_callers() -> tuple[CodeEdge, ...]:
+        return observer.ask(lambda view: view.resolver.callers(UnitId("a.py", 1)).edges)
+
+    repository.write({"a.py": define("one") + "one()\n" * 1_000})
+    first = find_callers()
+
+    observer.workspace.trim_in_use()
+
+    assert find_callers() is first
+    repository.write({"a.py": define("one") + "one()\n"})
+    assert (1_000, 1) == (len(first), len(find_callers()))
+
+
+def test_references_to_a_constructor_include_the_super_calls_that_may_reach_it(
+    repository: Repository, observer: Observer
+) -> None:
+    body = "    def __init__(self):\n        super().__init__()\n"
+    repository.write(
+        {
+            "base.py": "class Base:\n    def __init__(self): pass\nclass Other:\n    def __init__(self): pass\n",
+            "child.py": f"from base import Base\nclass Child(Base):\n{body}",
+            "unrelated.py": f"from base import Other\nclass Unrelated(Other):\n{body}",
+            "mixin.py": f"from base import Base\nclass Mixin:\n{body}class Both(Mixin, Base): pass\n",
+        }
+    )
+
+    edges = observer.ask(lambda view: view.resolver.references(UnitId("base.py", 2)).edges)
+
+    assert {"child.py": "certain", "mixin.py": "possible"} == {edge.source.path: edge.certainty for edge in edges}

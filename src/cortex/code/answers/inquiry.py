@@ -6,6 +6,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import lru_cache, partial
+from itertools import islice
 from typing import Any, TypeVar
 
 from cortex.code.answers.results import CodeAnswer, EdgeCounts, UnitLocation, UnparsedFile
@@ -111,12 +112,13 @@ class Inquiry:
     def locate(self, unit: UnitId) -> UnitLocation:
         return locate_unit(unit.path, self.get_unit(unit))
 
-    def find_named(self, name: str) -> list[UnitId]:
-        """The units with exactly this name."""
+    def find_named(self, name: str, limit: int | None = None) -> list[UnitId]:
+        """The units with exactly this name, or the first `limit` of them."""
         files = ((path, self.view.units(path)) for path in self.view.files_defining(name))
-        return [
+        named = (
             UnitId(path, ordinal) for path, units in files for ordinal, unit in enumerate(units) if unit.name == name
-        ]
+        )
+        return list(islice(named, limit))
 
     def find_owner(self, source: UnitId, line: int) -> UnitId:
         """The named unit that code at this line of `source` belongs to: never a lambda, but maybe a variable."""

@@ -35,8 +35,9 @@ def note_mentions(inquiry: Inquiry, unit: UnitId) -> bool:
 def find_code_mentions(inquiry: Inquiry, unit: UnitId) -> Iterator[str]:
     """Each `path:line` of code that spells the unit's name, and neither defines nor certainly uses a namesake."""
     definition, spellings = inquiry.get_unit(unit), _list_spellings(inquiry, unit)
+    named = inquiry.find_named(definition.name, _NAMESAKES_MAX + 2)  # still too many after one is left out below
     # A function may replace itself with one that it defines, so the uses of the outer one explain nothing.
-    namesakes = [one for one in inquiry.find_named(definition.name) if one != UnitId(unit.path, definition.parent or 0)]
+    namesakes = [one for one in named if one != UnitId(unit.path, definition.parent or 0)]
     for path in inquiry.until_deadline(sorted(filter(inquiry.has_edges, _list_files_with_terms(inquiry, spellings)))):
         for number, line in _find_lines(inquiry, path, spellings):
             units = inquiry.view.units(path)

@@ -44,7 +44,7 @@ class IndexedTree:
         self.memo: dict[Hashable, Any] = {}
         self._workspace = workspace
         self._indexer = indexer
-        self._script_languages: dict[str, str] = {}
+        self.script_languages: dict[str, str] = {}
         self._skipped: dict[str, SkippedPath] = {}
         self._units: dict[int, list[Unit]] = {}
         self._cached_units = 0
@@ -83,14 +83,19 @@ class IndexedTree:
             notes=tree.list_notes() + ([f"not indexed: {name_some(left_out)}"] if left_out else []),
         )
 
-    def catch_up(self, progress: Progress, deadline: float | None) -> None:
-        """Index the paths that changed. Those that could not be indexed stay in `tree.unindexed`."""
+    def catch_up(self, progress: Progress, deadline: float | None, sibling: "IndexedTree | None" = None) -> None:
+        """Index the paths that changed. Those that could not be indexed stay in `tree.unindexed`.
+
+        Files that are the same in `sibling`, another view of this index, need not be looked up.
+        """
         if not self.tree.unindexed:
             return
         self.memo.clear()
         if self._resolver is not None:
             recent_units, self._resolver = self._resolver.recent_units, None
             self.resolver.recent_units = recent_units
+        if sibling is not None:
+            self._copy_links(sibling)
         if missing := self._link_indexed():
             if len(missing) >= _LARGE_RUN_FILES:  # make room for the parser processes
                 PROCESS_CACHE.clear()
@@ -104,9 +109,16 @@ class IndexedTree:
         self._units, self._cached_units = {}, 0
         self._resolver = self._folder_index = None
 
+    def keep_only_answers(self) -> None:
+        """Like `drop_caches`, but the resolver keeps its newest answers."""
+        resolver = self.resolver
+        self.drop_caches()
+        resolver.keep_only_answers()
+        self._resolver = resolver
+
     def language(self, path: str) -> str | None:
         """The language of a file."""
-        return self._script_languages.get(path) or detect_language(path)
+        return self.script_languages.get(path) or detect_language(path)
 
     def read(self, path: str) -> bytes:
         """The exact bytes of a file. Raises NotFound and TooLarge."""
@@ -191,10 +203,20 @@ class IndexedTree:
         return self._folder_index
 
     def _find_rules(self, path: str) -> type[LanguageRules] | None:
-        return rules_for(path, self.read(path) if path in self._script_languages and path in self.sources else b"")
+        return rules_for(path, self.read(path) if path in self.script_languages and path in self.sources else b"")
 
     def _list_paths(self, blobs: Iterable[int]) -> list[str]:
         return sorted([path for blob in blobs for path in self.paths_by_blob.get(blob, ())])
+
+    def _copy_links(self, sibling: "IndexedTree") -> None:
+        """Link the changed paths that `sibling` has with the same content, except scripts and files with errors."""
+        left_out = sibling.tree.unindexed.union(sibling.syntax_errors, sibling.script_languages)
+        for path, blob in sibling.sources.items():
+            if path in self.tree.unindexed and path not in left_out and self.files.get(path) == sibling.files[path]:
+                self._unlink(path)
+                self.sources[path] = blob
+                self.paths_by_blob.setdefault(blob, []).append(path)
+                self.tree.unindexed.remove(path)
 
     def _link_indexed(self) -> dict[BlobKey, str]:
         """Link the changed paths to the rows of their blobs. Returns the blobs that have no row yet."""
@@ -215,7 +237,7 @@ class IndexedTree:
         if summary.language is None:
             return
         if not key.path_language:
-            self._script_languages[path] = summary.language
+            self.script_languages[path] = summary.language
         if summary.skip_reason:
             self._skipped[path] = SkippedPath(path, summary.skip_reason, summary.skip_detail)
             return
@@ -225,7 +247,7 @@ class IndexedTree:
             self.syntax_errors[path] = summary.error_line
 
     def _unlink(self, path: str) -> None:
-        for table in (self._skipped, self._script_languages, self.syntax_errors):
+        for table in (self._skipped, self.script_languages, self.syntax_errors):
             table.pop(path, None)
         if (blob := self.sources.pop(path, None)) is not None:
             self.paths_by_blob[blob].remove(path)

@@ -104,12 +104,12 @@ class ResolverCache:
                     excess -= table.size_bytes
                     table.shrink(self.memo_bytes_max // 2 if table is current else 0)
 
-    def clear(self) -> None:
-        """Drop all forms and empty all memo tables."""
+    def clear(self, spared: MemoTable | None = None) -> None:
+        """Drop all forms and empty all memo tables, except for the newest answers in `spared`."""
         with self._lock:
             self.forms, self.form_bytes, self._counted_bytes = OrderedDict(), 0, {}
             for table in list(self._tables):
-                table.shrink(0)
+                table.shrink(self.memo_bytes_max // 2 if table is spared else 0)
 
 
 PROCESS_CACHE = ResolverCache()

@@ -129,6 +129,10 @@ class Resolver:
                 break
         return CallGraph({caller: sorted(set(calls[caller])) for caller in sorted(calls)}, counts, partial)
 
+    def keep_only_answers(self) -> None:
+        """Empty the cache that all resolvers share, except for this one's newest answers."""
+        self._solver.cache.clear(spared=self._solver.table)
+
     def _answer(
         self,
         find: Callable[..., Iterable[CodeEdge]],

@@ -43,9 +43,16 @@ def read_content(path: str, mode: int) -> bytes | None:
     """The bytes of a file or the target of a link; None if the file is too large. Raises OSError."""
     if mode == LINK:
         return os.fsencode(os.readlink(path))  # noqa: PTH115 (a Path would normalise the target)
-    with open_regular(path) as file:
-        size = os.fstat(file.fileno()).st_size
-        return file.read(size) if size <= CONTENT_BYTES_MAX else None
+    handle, size = _open_handle(path)  # a file object would double the system calls of a scan
+    try:
+        if size > CONTENT_BYTES_MAX:
+            return None
+        content = b""
+        while len(content) < size and (chunk := os.read(handle, size - len(content))):
+            content += chunk
+        return content
+    finally:
+        os.close(handle)
 
 
 def make_lfs_pointer(path: str) -> bytes:
@@ -84,8 +91,15 @@ def stamp_file(path: Path) -> object:
 
 def open_regular(path: str) -> BinaryIO:
     """Open a file that is no link, pipe or device. Raises OSError."""
+    handle, _ = _open_handle(path)
+    return os.fdopen(handle, "rb")
+
+
+def _open_handle(path: str) -> tuple[int, int]:
+    """The descriptor and the size of a regular file."""
     handle = os.open(path, _OPEN_FLAGS)
-    if not stat.S_ISREG(os.fstat(handle).st_mode):
+    status = os.fstat(handle)
+    if not stat.S_ISREG(status.st_mode):
         os.close(handle)
         raise OSError(errno.EINVAL, "not a regular file", path)
-    return os.fdopen(handle, "rb")
+    return handle, status.st_size

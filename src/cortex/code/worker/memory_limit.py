@@ -28,15 +28,15 @@ class MemoryLimit:
             may_trim = slot.trimmed_at < min(slot.used_at, now - TRIM_SECONDS)
             is_unused = slot is not slots[0] and now - slot.used_at > UNUSED_SECONDS
             if may_trim and (is_unused or self._exceeds(1)):
-                _trim(slot)
+                _trim(slot, in_use=slot is slots[0])
         return not self._exceeds(BACKGROUND_SHARE)
 
     def _exceeds(self, share: float) -> bool:
         return (self._measure_mb() or 0) > share * self.limit_mb
 
 
-def _trim(slot: ResidentSlot) -> None:
+def _trim(slot: ResidentSlot, *, in_use: bool) -> None:
     if not slot.users:
-        slot.visit(lambda resident: resident.trim())
+        slot.visit(lambda resident: resident.trim_in_use() if in_use else resident.trim())
         slot.trimmed_at = time.monotonic()
         process_memory.trim()

@@ -29,6 +29,10 @@ class Resident:
     def trim(self) -> None:
         """Drop caches, since memory is short."""
 
+    def trim_in_use(self) -> None:
+        """Like `trim`, for the resident that was used last. It may keep what is small and slow to compute."""
+        self.trim()
+
     def close(self) -> None:
         """Release files, threads and child processes. The next job opens a new resident."""
 

@@ -156,11 +156,12 @@ class Workspace(Resident):
 
     def view(self, tree: Tree, progress: Progress = silent, deadline: float | None = None) -> IndexedTree:
         """Refresh and index a tree. Past the deadline, a `time.monotonic()`, the view says that it is partial."""
+        sibling = None if tree in self._views else next(reversed(self._views.values()), None)
         view = self._views.pop(tree) if tree in self._views else IndexedTree(self.record.name, tree, self.indexer)
         self._views[tree] = view
         for _ in range(RETRIES_MAX):  # a file may change between being hashed and being parsed
             self.refresh(tree, progress)
-            view.catch_up(progress, deadline)
+            view.catch_up(progress, deadline, sibling)
             if not tree.unindexed or (deadline is not None and time.monotonic() > deadline):
                 break
         return view
@@ -240,6 +241,18 @@ class Workspace(Resident):
         for view in self._views.values():
             view.drop_caches()
         PROCESS_CACHE.clear()
+        self.index.db.release_memory()
+
+    def trim_in_use(self) -> None:
+        if not self._views:
+            self.trim()
+            return
+        self._chores = None
+        self._views = dict(list(self._views.items())[-WARM_TREES_MAX:])
+        *others, latest = self._views.values()
+        for view in others:
+            view.drop_caches()
+        latest.keep_only_answers()
         self.index.db.release_memory()
 
     def close(self) -> None:

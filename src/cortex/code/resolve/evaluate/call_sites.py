@@ -9,8 +9,10 @@ from cortex.code.form.encoding import Form
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.bindings import is_computed_variable, reads_top_level
 from cortex.code.resolve.evaluate.calls import names_own_class
-from cortex.code.resolve.evaluate.classes import find_owners, list_descendants, list_parts
+from cortex.code.resolve.evaluate.classes import find_owners, list_common_heirs, list_descendants, list_parts
 from cortex.code.resolve.evaluate.flow import ValueFlow
+from cortex.code.resolve.evaluate.functions import evaluate_bindings
+from cortex.code.resolve.evaluate.members import find_members
 from cortex.code.resolve.evaluate.modules import list_aliases
 from cortex.code.resolve.evaluate.solver import FOLLOWED_FILES_MAX, Site, Solver, structure_query
 from cortex.code.resolve.evaluate.targets import find_constructors
@@ -71,11 +73,13 @@ def find_uses(
     """The expressions of the tree that spell a name or one of its aliases, those of the file `path` first.
 
     Without `guesses`, other files' uses on an unknown receiver are left out, unless arguments can tell namesakes apart.
-    With `only_of`, so are the plain names that certainly mean another function.
+    With `only_of`, so are the plain names and the calls through `super` that certainly mean another function.
     """
     for alias in list_aliases(solver, path, name):
         for file in dict.fromkeys([path, *solver.files_mentioning(alias, path)]):
             solver.check_deadline()
+            if only_of and _means_other_constructor(solver, file, alias, only_of):
+                continue
             wants_all = guesses or file == path or solver.rules(path).overloads
             if only_of and _means_other_function(solver, file, alias, only_of):
                 uses: Sequence[int] = _list_remaining_uses(solver, file, alias, wants_all)
@@ -87,6 +91,35 @@ def find_uses(
 
 def _list_uses(solver: Solver, path: str, name: str, wants_all: bool) -> Sequence[int]:
     return solver.form(path).uses(name) if wants_all else _list_traceable_uses(solver, path, name)
+
+
+def _means_other_constructor(solver: Solver, path: str, name: str, definition: Definition) -> bool:
+    """Most subclasses spell `__init__`. This spares reading all their files again for each constructor."""
+    rules = solver.rules(path)
+    if name not in rules.constructors or rules.overloads or not isinstance(definition, v.FunctionValue):
+        return False
+    constructed = _list_constructed_classes(solver, definition)
+    uses = _list_super_uses(solver, path, name) if constructed else ()
+    # A class that derives from both may put the constructor next in line for `super`.
+    return bool(uses) and not any(
+        select_definition(members, definition) or list_common_heirs(solver, constructed[0], cls)
+        for cls, members in uses
+    )
+
+
+@structure_query
+def _list_super_uses(solver: Solver, path: str, name: str) -> tuple[tuple[v.ClassValue, Values], ...]:
+    """The class and the values of each `super().name` in a file; nothing if any use is unknown or of another kind."""
+    form, uses = solver.form(path), []
+    for use in map(form.expression, form.uses(name)):
+        owners = solver.evaluate(path, use.owner) if isinstance(use, ex.AttributeExpr) else v.NOTHING
+        if len(owners) != 1 or not isinstance(owner := next(iter(owners)), v.SuperValue):
+            return ()
+        members = evaluate_bindings(solver, find_members(solver, owners, name, path))
+        if not members.isdisjoint(v.UNKNOWNS):
+            return ()
+        uses.append((owner.type, members))
+    return tuple(uses)
 
 
 def _means_other_function(solver: Solver, path: str, name: str, definition: Definition) -> bool:
