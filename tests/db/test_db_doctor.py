@@ -20,9 +20,11 @@ from pathlib import Path
 sys.path.insert(0, sys.argv[1])
 from db_memories import memory
 from cortex.db import migrate
+from cortex.ops import catalog
 from cortex.ops.node.doctor import Diagnose
 
 known = migrate.load_migrations()  # read while this may be read
+catalog.load_memory_operations()
 if os.geteuid() == 0:
     os.setgroups([])
     os.setgid({NOBODY})
