@@ -31,6 +31,8 @@ HEADLINES = {
     "verify 10,000 votes with all signatures": "integrity and all signatures of 10,000 votes: CPU",
     "searches over HTTP on one core, asked before": "kept search, 32 clients: rate",
     "memory of the MCP server, with the model": "MCP server on 100,000 facts, with the embedder: memory",
+    "index a generated project of 1,500 files and answer": "1,500 files, first answer in a fresh clone",
+    "its callers after an edit": "1,500 files, edit to answer: p50",
 }
 
 # By the name of a row, then by the head of a column.
