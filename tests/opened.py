@@ -106,6 +106,10 @@ class Memory:
         """Store a fact."""
         return self.call(StoreFact(content=content, **fields))
 
+    def hold_background(self) -> None:
+        """Keep the thread that embeds and finds entities idle: it commits at times of its own, which ends kept answers."""
+        self.app.context.semantic_index.hindered = lambda: True
+
     def sql(self) -> apsw.Connection:
         """A connection of an outsider with write access to the file."""
         connection = apsw.Connection(str(self.path))

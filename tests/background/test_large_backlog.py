@@ -10,7 +10,7 @@ from cortex.ops.search.search import SearchFacts
 
 def open_with_backlog(opening, count):
     memory = opening(embedder=WordEmbedder(64))
-    memory.app.context.semantic_index.hindered = lambda: True
+    memory.hold_background()
     memory.call(StoreFacts(facts=[NewFact(content=f"box {n}") for n in range(count)]))
     return memory
 

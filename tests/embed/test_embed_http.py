@@ -217,7 +217,7 @@ def test_during_a_very_long_pause_embed_gives_up_and_search_goes_by_words(
     server.extra = {"Retry-After": "900"}
     server.reply = lambda body: (429, b"")
     memory = opening(embedder=opened(server, 60_000))
-    memory.app.context.semantic_index.hindered = lambda: True  # its request could leave before the first answer is in
+    memory.hold_background()  # its request could leave before the first answer is in
     memory.store("a red boat")
 
     with pytest.raises(Unavailable, match="again later"):

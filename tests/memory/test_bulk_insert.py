@@ -35,7 +35,7 @@ def make_fact(rng):
 
 
 def store_batches(memory, seed):
-    memory.app.context.semantic_index.hindered = lambda: True
+    memory.hold_background()
     rng = random.Random(seed)
     answers = [memory.call(StoreFacts(facts=[make_fact(rng) for _ in range(50)])) for _ in range(2)]
     shown = [

@@ -65,7 +65,7 @@ def test_a_loaded_model_names_more(opening: Opening) -> None:
 def test_meaning_is_used_once_the_model_is_loaded_and_only_for_its_language(opening: Opening) -> None:
     memory = opening(embedder_folder=MODELS)
     index = memory.app.context.semantic_index
-    index.hindered = lambda: True  # nothing is embedded in the background
+    memory.hold_background()
     first = memory.store("Logs are kept for 30 days")
     assert ("words", False) == (first.compared_by, index.embedder.loaded)
     index.embedder.vectors(["load the model"])

@@ -159,6 +159,7 @@ def test_another_process_sees_what_was_taken_in_despite_its_caches(opening: Open
 
 @pytest.mark.parametrize(("ahead", "visible"), [(400, 1), (86_400, 0)])
 def test_a_fast_clock_elsewhere_does_not_switch_kept_answers_off(memory: Memory, ahead: int, visible: int) -> None:
+    memory.hold_background()
     with Memory(memory.path.with_name("fast.db"), memory.home, Clock(Clock().advance(seconds=ahead))) as fast:
         fast.store("early kayak")
         sync(memory, fast)

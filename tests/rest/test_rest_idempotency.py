@@ -41,8 +41,7 @@ def test_a_request_sent_again_gets_the_same_answer(web: Web, path: str, body: di
 
 
 def test_a_name_costs_no_commit_of_its_own(web: Web) -> None:
-    # The thread that finds entities commits too, at times of its own.
-    web.memory.app.context.semantic_index.hindered = lambda: True
+    web.memory.hold_background()
 
     def written() -> int:
         return web.memory.sql().execute("SELECT change_seq FROM file_state").fetchone()[0]
