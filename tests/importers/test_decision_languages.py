@@ -5,7 +5,8 @@ from pathlib import Path
 import pytest
 from import_entries import items, read, skip, write
 
-from cortex.importers import Item
+from cortex import importers
+from cortex.importers import Item, Skip
 
 ENDED = {
     "superseded": [
@@ -61,3 +62,37 @@ def test_the_status_of_another_kind_of_note_is_a_property(tmp_path: Path) -> Non
     path = write(tmp_path, "---\ntitle: Grant\nstatus: rejected\n---\n")
 
     assert ["Grant: status: rejected"] == [item.content for item in items(path, "markdown")]
+
+
+@pytest.mark.parametrize("heading", ["Key decisions", "Decisions", "Decision log", "Entscheidungen", "关键决策"])
+@pytest.mark.parametrize(
+    "other",
+    [
+        "## Current state\n- Replaced the old parser",
+        "## Status\n- Deprecated: the v1 API",
+        "Superseded ADRs live in docs/old.",
+        "## Old API\nStatus: deprecated",
+    ],
+)
+def test_a_note_that_lists_decisions_is_no_record_of_one(tmp_path: Path, heading: str, other: str) -> None:
+    path = write(tmp_path, f"# Memory\n{other}\n## {heading}\n### Mongo\nStatus: rejected\n### SQLite\nOne file.\n")
+
+    first, rejected, last = (entry for entry in read(path, "markdown") if isinstance(entry, Item | Skip))
+
+    assert (Item, Item) == (type(first), type(last))
+    assert isinstance(rejected, Skip)
+    assert rejected.where.endswith("### Mongo)")
+
+
+def test_one_ended_decision_in_a_list_does_not_end_the_others(tmp_path: Path) -> None:
+    path = write(tmp_path, "# Decisions\n- Use Mongo\n  Status: superseded\n- Use SQLite\n  Status: accepted\n")
+
+    assert "Use SQLite" in items(path, "markdown")[0].content
+
+
+def test_the_rules_of_an_agent_are_no_record_of_a_decision_in_them(tmp_path: Path) -> None:
+    path = write(tmp_path, "# Rules\n## Status\n- Deprecated: the v1 API\n## Decision: SQLite\nOne file.\n")
+
+    found = importers.read(path, "markdown", name="api/AGENTS.md")
+
+    assert 2 == sum(isinstance(entry, Item) for entry in found)

@@ -4,6 +4,12 @@ DECISION = (
     r"\b(?:decisions?|entscheidung(?:en)?|beschluss|décisions?|decisión|decisiones|decisão|decisões|decision[ei]"
     r"|besluit(?:en)?|beslissing(?:en)?|beslut(?:ning)?|decyzj[ae]|решени[ея]|рішення|karar)\b|決定|决策|决定|決策|결정"
 )
+# Headings above several decisions, or about how to decide.
+DECISIONS = (
+    r"\b(?:decisions|entscheidungen|décisions|decisiones|decisões|decisioni|besluiten|beslissingen|decyzje|решения"
+    r"|decision[ -](?:log|records|history|making|tree|framework|matrix|guide|rules|process))\b"
+    r"|(?:关键|重要|主要|技术)な?(?:決定|决策|决定|決策)|決定事項"
+)
 STATUS = (
     r"(?:(?:adr|decision|current)[ _-])?(?:status|state)|statut|état|estado|estatus|situação|stato|zustand|stan|stav"
     r"|tila|durum|статус|состояние|ステータス|状態|状态|狀態|상태"

@@ -16,6 +16,8 @@ _RECORD_NAME = compile_lazily(rf"(?:^|[/:])(?:{FOLDER_NAMES}(?:/|\.md$)|(?i:adr)
 _RECORD_TITLE = compile_lazily(r"\bADR[-_ ]?\d")
 _ENDED_FOLDER = compile_lazily(rf"{FOLDER_NAMES}/({'|'.join(words.ENDED)})/")
 _DECISION = compile_lazily(words.DECISION)
+_DECISIONS = compile_lazily(words.DECISIONS)
+_AGENT_FILE = compile_lazily(r"(?:^|[/:])(?:AGENTS|CLAUDE|GEMINI|MEMORY)(?:\.local)?\.md$")
 _STATUS_HEADING = compile_lazily(rf"[\W\d]*+(?:{words.STATUS})(?:\W++(?:{words.STATUS}|history))?\W*+")
 _STATUS_LINE = compile_lazily(rf"(?:^\W*+|[|·] ?)(?:{words.STATUS}) ?[:：|=–—-](.*)")
 _DETAILS_HEADING = compile_lazily(r"(?i)meta ?(?:data)?|summary|details|info(?:rmation)?")
@@ -73,8 +75,10 @@ def find_ended(
     """The decisions that are not in force, by the path of their section. The empty path is the whole document.
 
     A document with a status of its own is one decision. Without one it is a log, with a status for each section.
+    In other notes with a heading such as "Key decisions", the text outside of it states no status of a decision.
     """
-    if not _is_record(name, properties, sections):
+    is_record = _is_record(name, properties, sections)
+    if not (is_record or any(_is_about_decisions(section.path[-1:]) for section in sections)):
         return {}
     if folder := _ENDED_FOLDER().search(name):
         return {(): EndedDecision(folder[1], 1)}
@@ -85,6 +89,8 @@ def find_ended(
     stated: dict[tuple[Heading, ...], list[tuple[int, str]]] = {(): list(_property_statuses(properties))}
     for section in sections:
         owner = _owner(section.path)
+        if not (is_record or _is_about_decisions(owner)):
+            continue
         found = _section_statuses(section, prose, is_top=section.path in {(), title})
         stated.setdefault(() if owner == title else owner, []).extend(found)
     if ended := _judge(stated[()]):
@@ -98,13 +104,18 @@ def find_ended(
 
 
 def _is_record(name: str, properties: Sequence[Property], sections: Sequence[NoteSection]) -> bool:
-    headings = (section.path[-1].text for section in sections if section.path)
+    headings = [] if _AGENT_FILE().search(name) else [section.path[-1].text for section in sections if section.path]
     kinds = (value_text(each.value).lower() for each in properties if each.name.lower() in {"type", "tags"})
     return (
         is_record_name(name)
-        or any(names_decision(text) or _RECORD_TITLE().search(text) for text in headings)
+        or any(map(_RECORD_TITLE().search, headings))
+        or any(names_decision(text) and not _DECISIONS().search(text.lower()) for text in headings)
         or any(names_decision(kind) or "adr" in kind.split(", ") for kind in kinds)
     )
+
+
+def _is_about_decisions(path: Sequence[Heading]) -> bool:
+    return any(names_decision(heading.text) or _RECORD_TITLE().search(heading.text) for heading in path)
 
 
 def _normalize(line: str) -> str:
@@ -143,8 +154,15 @@ def _section_statuses(section: NoteSection, prose: Sequence[str], *, is_top: boo
         yield section.line, labelled[1]
     elif is_top or _RECORD_TITLE().search(heading.upper()):
         yield from _title_statuses(section.line, heading)
-    all_status, after_label = _STATUS_HEADING().fullmatch(heading) is not None, False
+    all_status = _STATUS_HEADING().fullmatch(heading) is not None
     lines = [_normalize(line) for line in blank_comments(prose[section.start : section.end])]
+    # With several labels the section lists decisions, and the status of one does not end the others.
+    if all_status or sum(_STATUS_LINE().match(line) is not None for line in lines) <= 1:
+        yield from _line_statuses(section.start + 1, lines, all_status=all_status, is_top=is_top)
+
+
+def _line_statuses(first: int, lines: Sequence[str], *, all_status: bool, is_top: bool) -> Iterator[tuple[int, str]]:
+    after_label = False
     for index, line in enumerate(lines):
         if not line:
             continue
@@ -155,7 +173,7 @@ def _section_statuses(section: NoteSection, prose: Sequence[str], *, is_top: boo
             value = line
         after_label = _STATUS_HEADING().fullmatch(line) is not None
         if value:
-            yield section.start + index + 1, value
+            yield first + index, value
 
 
 def _is_banner(line: str) -> bool:
