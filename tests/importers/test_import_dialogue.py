@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 
 import pytest
-from import_entries import items, read, skip, write
+from import_entries import items, notices, read, skip, write
 
 from cortex import limits
 from cortex.importers import Item, Skip
@@ -125,3 +125,9 @@ def test_a_message_that_is_not_a_turn_is_skipped(tmp_path: Path, message: object
     path = write(tmp_path, json.dumps([message]))
 
     assert Skip("line 1, item 1", reason, loss="nothing" not in reason) == skip(path, "dialogue")
+
+
+def test_other_keys_of_a_message_are_named(tmp_path: Path) -> None:
+    path = write(tmp_path, json.dumps([{"id": 1, "role": "admin", "text": "Ann deploys", "room": "ops", "name": None}]))
+
+    assert "the key 'room' of a message is not imported" == notices(path, "dialogue")

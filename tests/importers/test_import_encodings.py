@@ -77,3 +77,9 @@ def test_a_file_in_two_encodings_is_not_garbled(tmp_path: Path) -> None:
 def test_an_impossible_option_is_refused(options: ReadOptions) -> None:
     with pytest.raises(Invalid):
         importers.check_options(options)
+
+
+def test_a_close_second_encoding_is_named_with_its_reading(tmp_path: Path) -> None:
+    path = write(tmp_path, "Spotkanie w środę".encode("cp1250"))
+
+    assert "windows-1250 ('środę')" in notices(path, "text")

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from import_entries import items, write
+from import_entries import items, read, write
 
 from cortex import importers
 from cortex.importers.items import Item, Passage, Skip
@@ -119,3 +119,13 @@ def test_no_word_of_a_note_vanishes_unreported(mark: str, front: list[str], body
     kept += str([line for line in passages if line.endswith(":")])  # properties without a value
     assert [] == [word for word in re.findall(r"w\d+x", text) if word not in kept], text
     assert len(facts) == len({item.key for item in facts})
+
+
+def test_an_embedded_image_is_left_out_and_reported(tmp_path: Path) -> None:
+    path = write(tmp_path, f"# Plan\n\nSee ![the flow](data:image/png;base64,{'iVBORw0K' * 20_000}==) first.\n")
+
+    image, text = read(path, "markdown")
+
+    assert Skip("line 3", "an embedded image or file", loss=False) == image
+    assert isinstance(text, Item)
+    assert "Plan: See ![the flow](data:image/png;base64,…) first." == text.content

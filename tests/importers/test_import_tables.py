@@ -145,3 +145,26 @@ def test_yaml_aliases_cannot_multiply_a_file(tmp_path: Path) -> None:
     (reason,) = summarize(write(tmp_path, text, "n.yaml"))
 
     assert "aliases repeat too much" in reason
+
+
+def test_a_title_is_left_out_only_where_the_text_begins_with_its_words(tmp_path: Path) -> None:
+    path = write(tmp_path, "name,note\nAnn,Annual leave in May\nAnn,Ann is away\n発表,発表は金曜日\n")
+
+    assert ["Ann: Annual leave in May", "Ann is away", "発表: 発表は金曜日"] == [
+        item.content for item in items(path, "csv")
+    ]
+
+
+@pytest.mark.parametrize("never", ["0", "FALSE", "0000-00-00 00:00:00", "0001-01-01T00:00:00Z"])
+def test_a_row_whose_time_of_deletion_is_zero_is_not_deleted(tmp_path: Path, never: str) -> None:
+    path = write(tmp_path, f"note,deleted_at\nkept,{never}\ngone,2026-01-02\n")
+
+    assert [Item, Skip] == [type(entry) for entry in read(path, "csv")]
+
+
+def test_rows_that_share_a_slot_are_reported(tmp_path: Path) -> None:
+    distinct = write(tmp_path, "slot,note\nmorning,Standup\nnoon,Lunch\n", "a")
+    shared = write(tmp_path, "slot,note\nmorning,Standup\nmorning,Check mail\n", "b")
+
+    assert "" == notices(distinct, "csv")
+    assert "several notes have the key 'morning'" in notices(shared, "csv")

@@ -17,6 +17,8 @@ _CHUNK_BYTES = 1 << 20
 _SAMPLE_BYTES = 8 << 10
 # By how many bits the best reading must beat the next one.
 _MARGIN_MIN = 3.0
+# Below this lead the report names the next one too.
+_MARGIN_SURE = 12.0
 # The mark of UTF-32 begins with that of UTF-16.
 _MARKS = {
     codecs.BOM_UTF8: UTF8,
@@ -114,7 +116,11 @@ def _guess_encoding(path: Path) -> FoundEncoding:
             f"{str(path)!r} is not UTF-8, and could be {' or '.join(readings)}",
             f"name the right one, as in --encoding {best.name}",
         )
-    return FoundEncoding(look_up_codec(best.name), f"read as {_describe(best, '')}; if that is wrong, give --encoding")
+    if len(fits) > 1 and fits[1].cost - best.cost < _MARGIN_SURE:
+        reading = f"{_describe(best, fits[1].words)}, not as {_describe(fits[1], best.words)}"
+    else:
+        reading = _describe(best, "")
+    return FoundEncoding(look_up_codec(best.name), f"read as {reading}; if that is wrong, give --encoding")
 
 
 def _sample_words(path: Path) -> list[bytes]:

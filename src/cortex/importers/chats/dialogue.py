@@ -16,7 +16,7 @@ from cortex.importers import files
 from cortex.importers.chats import turns
 from cortex.importers.chats.turns import ChatThread, ChatTurn, get_first
 from cortex.importers.dates import DateReader
-from cortex.importers.items import Entry, Notice, Passage, ReadOptions, Skip
+from cortex.importers.items import Entry, Notice, Passage, ReadOptions, Skip, place_name
 from cortex.importers.records import json_keys, json_records
 from cortex.importers.records.json_records import Record
 from cortex.transcripts.messages import list_objects
@@ -27,6 +27,7 @@ _TURN = re.compile(
     re.DOTALL,
 )
 _TIMES = ("timestamp", "created_at", "createdAt", "create_time", "date_unixtime", "date", "time", "ts")
+_KNOWN_KEYS = frozenset({"id", *json_keys.SPEAKERS, *json_keys.UTTERANCES, *_TIMES})
 _SHAREGPT_SPEAKERS = {"human": "user", "gpt": "assistant", "chatgpt": "assistant", "model": "assistant"}
 _TOOLS = frozenset({"tool", "function", "function_call", "observation"})
 
@@ -98,6 +99,9 @@ def _read_messages(messages: Iterable[tuple[str, Any]]) -> Iterator[ChatTurn | E
         parts = list_objects(get_first(value, *json_keys.UTTERANCES)) if isinstance(turn, ChatTurn) else []
         if any("text" not in part for part in parts):
             yield Notice("attachments and tool calls beside the text of a message are not imported")
+        for key in value if isinstance(turn, ChatTurn) else ():
+            if key not in _KNOWN_KEYS and value[key]:
+                yield Notice(f"the key {place_name(key)[:40]!r} of a message is not imported")
 
 
 def _read_message(where: str, value: Any) -> ChatTurn | Skip:

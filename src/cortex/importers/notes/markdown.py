@@ -29,6 +29,8 @@ FORMATS = frozenset({"markdown", "obsidian", "decisions"})
 _LINKS_PER_FACT = 48
 _SUFFIX_CHARS = 24
 _OWN_MARK = re.compile(r"\s*+<!--\s*+cortex: ?(begin|end)(?:\s|-->)")
+# The content of a `data:` URL. Google Docs writes every image so.
+_EMBEDDED = re.compile(r"(?<=;base64,)[A-Za-z0-9+/]{1000,}+={0,2}")
 _RULE_FILES = frozenset({"AGENTS", "CLAUDE", "GEMINI"})
 
 
@@ -87,7 +89,7 @@ class _Note:
         self._name, self._vault = name, vault
         self._lines = read_lines(path, options)
         front = front_matter.take(self._lines)
-        self._remarks: list[Entry] = [*front.remarks, *_take_own_lines(self._lines)]
+        self._remarks: list[Entry] = [*front.remarks, *_take_own_lines(self._lines), *_take_embedded(self._lines)]
         self._front = NoteProperties(front.properties)
         self._remarks += [Passage(f"line {each.line}") for each in self._front.empty]
         self._sections, self._code = sections.find_sections(self._lines)
@@ -222,6 +224,14 @@ def _take_own_lines(lines: list[str]) -> Iterator[Skip]:
             lines[start : number + 1] = [*[""] * (number - start), line.partition("-->")[2]]
             yield Skip(f"lines {start + 1} to {number + 1}", "Cortex wrote them itself", loss=False)
             start = None
+
+
+def _take_embedded(lines: list[str]) -> Iterator[Skip]:
+    """Cut out embedded files, which would each fill several facts with Base64."""
+    for number, line in enumerate(lines):
+        if ";base64," in line and _EMBEDDED.search(line):
+            lines[number] = _EMBEDDED.sub("…", line)
+            yield Skip(f"line {number + 1}", "an embedded image or file", loss=False)
 
 
 def _split_links(part: _Part) -> Iterator[_Part]:

@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
-from cortex import times
+from cortex import limits, times
 from cortex.errors import Invalid
 from cortex.importers.dates import AmbiguousDate, DateReader
 from cortex.importers.items import Entry, Item, Notice, ReadOptions, Skip, check_item, place_name
@@ -19,6 +19,9 @@ _ENDED_STATES = {"state": ("deleted", "trashed", "archived", "paused"), "status"
 _CLOCK = re.compile(r"\d\d?:\d\d(?::\d\d)?(?: ?[AaPp][Mm])?")
 # What databases and spreadsheets write for an empty cell.
 _NO_VALUE = ("NULL", "null", "\\N", "N/A", "n/a", "#N/A", "NaN", "None", "-")
+# What they write for a time that was never set.
+_NO_TIME = re.compile(r"(?i)0|false|no|0000-00-00.*|0001-01-01.*")
+_KEYS_COMPARED = 100_000
 
 RecordSource = Callable[[], Iterable[Record | Entry]]
 
@@ -60,13 +63,17 @@ def find_deletion(values: dict[str, Any]) -> str | None:
     """How a record is marked as deleted or archived, as the reason to skip it; None if it is not."""
     for key, value in values.items():
         name = columns.normalize_name(key)
-        if name in {"retiredat", "deletedat"} and value and value not in _NO_VALUE:
+        if name in {"retiredat", "deletedat"} and _is_time_set(value):
             return f"it was {name.removesuffix('at')} at {place_name(str(value)[:40])}"
         if name in _DELETED_FLAGS and str(value).lower() in {"true", "1", "yes"}:
             return "it is marked as deleted"
         if name in _ENDED_STATES and str(value).lower() in _ENDED_STATES[name]:
             return f"it is marked as {str(value).lower()}"
     return None
+
+
+def _is_time_set(value: object) -> bool:
+    return bool(value) and value not in _NO_VALUE and not _NO_TIME.fullmatch(str(value))
 
 
 def _convert(field: str, value: Any) -> Any:
@@ -95,6 +102,8 @@ class _ItemBuilder:
         self._in_meta: dict[str, None] = {}
         self._now = times.now()
         self._has_future = False
+        self._slots: set[tuple[str | None, str]] = set()
+        self._repeated_key: str | None = None
 
     def build(self, record: Record) -> Item | Skip:
         matched = columns.match_columns(tuple(record.value), self._columns)
@@ -112,6 +121,7 @@ class _ItemBuilder:
             return Skip(record.where, place_name(error.message))
         if "valid_from" not in fields and fields.get("valid_until", times.LAST) <= self._now:
             return Skip(record.where, f"it expired at {fields['valid_until']}", loss=False)
+        self._note_slot(fields.get("project"), None if exported else fields.get("key"))
         fields.setdefault("source", None if exported else self._file_name)
         if rest:
             fields["meta"] = self._add_to_meta(fields.get("meta", {}), rest)
@@ -129,7 +139,18 @@ class _ItemBuilder:
             yield Notice(f"kept in meta, which is not searched: {shown} (--column FIELD=NAME assigns a field)")
         if self._has_future:
             yield Notice("some notes are dated in the future, and are found only from that date on")
+        if self._repeated_key is not None:
+            yield Notice(
+                f"several notes have the key {place_name(self._repeated_key)[:40]!r}, and the latest supersedes the"
+                " others (--column tags=NAME makes the column a tag)"
+            )
         yield from self._dates.notices()
+
+    def _note_slot(self, project: str | None, key: str | None) -> None:
+        if (project, key) in self._slots:
+            self._repeated_key = self._repeated_key or key
+        elif key is not None and len(self._slots) < _KEYS_COMPARED:
+            self._slots.add((project, key[: limits.KEY_CHARS_MAX]))
 
     def _add_to_meta(self, meta: dict[str, Any], rest: dict[str, Any]) -> dict[str, Any]:
         if len(self._in_meta) <= _NAMES_SHOWN:
@@ -174,7 +195,8 @@ def _take_content(rest: dict[str, Any], matched: dict[str, list[str]]) -> str:
     if not text:
         spare = [name for name in rest if columns.find_field(name) == "content" and isinstance(rest[name], str)]
         text = rest.pop(spare[0]) if spare and "content" not in matched.get("content", ()) else ""
-    return text if text.startswith(title) else f"{title}: {text}" if text else title
+    repeats_title = not title or (text.startswith(title) and not text[len(title) : len(title) + 1].isalnum())
+    return text if repeats_title else f"{title}: {text}" if text else title
 
 
 def _take_fields(rest: dict[str, Any], matched: dict[str, list[str]], *, literal: bool) -> dict[str, Any]:
