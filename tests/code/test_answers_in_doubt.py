@@ -22,6 +22,9 @@ FILES = {
     "Shop.vue": "<script setup>price(round())</script>",
     "jobs.py": 'def nightly(): pass\ndef dead(): pass\n# dead\ndef f():\n    """Not dead."""\nRUN = "call nightly now"',
     "other.py": "def dead(): pass\ndead()\ndef banner(): pass",
+    "walker.py": 'class Walker:\n    def walk(self, kind):\n        getattr(self, f"_visit_{kind}")()',
+    "printer.py": "from walker import Walker\nclass Printer(Walker):\n    def _visit_list(self): pass",
+    "keys.js": "class Keyboard {\n press(key) { this[`on_${key}`]() }\n on_enter() {}\n}",
     "page.html": "<p>{{ banner() }}</p>",
     "types.ts": "type Blank = {}\ntype Keys = 'a'\ntype T = 1\nexport type Row<T = Blank> = { [K in Keys]: T }\n"
     "declare module 'web' {\n interface Variables {}\n}",
@@ -47,6 +50,8 @@ def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Repository]:
         ("round", "Shop.vue"),
         ("nightly", "jobs.py:6"),
         ("banner", "page.html:1"),
+        ("_visit_list", "walker.py:3"),
+        ("on_enter", "keys.js:2"),
     ],
 )
 def test_a_use_that_is_not_followed_is_named(shop: Repository, name: str, place: str) -> None:

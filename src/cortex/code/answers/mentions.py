@@ -19,6 +19,11 @@ _NOTED_PLACES_MAX = 3
 # The uses of more namesakes than this are not resolved, so each of their mentions stays unexplained.
 _NAMESAKES_MAX = 12
 _COMMENT = re.compile(r"\s*(//|/\*|\* |# )")
+# The constant start of a computed name: "visit_" + kind, f"on_{event}".
+_NAME_PREFIX = re.compile(r"""["'`](_*[^\W_]\w{0,40}_)(?:["'] ?\+|[$#]?\{|%s)""")
+# The functions that take such a name.
+_LOOKUP_FUNCTIONS = ("getattr", "globals", "send", "public_send")
+_LOOKUP = re.compile(rf"(?:{'|'.join(_LOOKUP_FUNCTIONS)})\(|this\[")
 
 
 def note_mentions(inquiry: Inquiry, unit: UnitId) -> bool:
@@ -26,10 +31,17 @@ def note_mentions(inquiry: Inquiry, unit: UnitId) -> bool:
     if unit.ordinal == MODULE_UNIT or not inquiry.has_edges(unit.path):
         return False
     mentions = chain(find_code_mentions(inquiry, unit), _find_unfollowed_mentions(inquiry, unit))
-    if places := list(islice(mentions, _NOTED_PLACES_MAX + 1)):
-        shown = ", ".join(places[:_NOTED_PLACES_MAX]) + " and elsewhere" * (len(places) > _NOTED_PLACES_MAX)
-        inquiry.notes.append(f"The name of {inquiry.locate(unit).address} occurs at {shown}: check for a use.")
-    return bool(places)
+    for verb, found in (("occurs", mentions), ("may be computed", _find_computed_mentions(inquiry, unit))):
+        if places := list(islice(found, _NOTED_PLACES_MAX + 1)):
+            shown = ", ".join(places[:_NOTED_PLACES_MAX]) + " and elsewhere" * (len(places) > _NOTED_PLACES_MAX)
+            inquiry.notes.append(f"The name of {inquiry.locate(unit).address} {verb} at {shown}: check for a use.")
+            return True
+    return False
+
+
+def find_name_prefixes(text: str) -> Iterator[re.Match[str]]:
+    """Where source that looks members up by name builds one. The first group is the name's constant start."""
+    return _NAME_PREFIX.finditer(text if _LOOKUP.search(text) else "")
 
 
 def find_code_mentions(inquiry: Inquiry, unit: UnitId) -> Iterator[str]:
@@ -54,6 +66,21 @@ def _find_unfollowed_mentions(inquiry: Inquiry, unit: UnitId) -> Iterator[str]:
     for path in inquiry.until_deadline(inquiry.list_paths(UNFOLLOWED_FILE)):
         if path in containing or path not in inquiry.view.sources:
             yield from (f"{path}:{number}" for number, _ in _find_lines(inquiry, path, spellings))
+
+
+def _find_computed_mentions(inquiry: Inquiry, unit: UnitId) -> Iterator[str]:
+    name = inquiry.get_unit(unit).name
+    first_word, underscore, _ = name.strip("_").partition("_")
+    if not underscore:
+        return
+    looking_up = {path for function in _LOOKUP_FUNCTIONS for path in inquiry.view.files_mentioning(function)}
+    others = looking_up and looking_up & _list_files_with_terms(inquiry, [first_word])
+    for path in inquiry.until_deadline(sorted({unit.path, *others})):
+        text = decode_source(inquiry.view.read_file(path) or b"")
+        for match in find_name_prefixes(text):
+            if name.startswith(match[1]):
+                number = text.count("\n", 0, match.start()) + 1
+                yield f"{path}:{number}"
 
 
 def _list_spellings(inquiry: Inquiry, unit: UnitId) -> list[str]:

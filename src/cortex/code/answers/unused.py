@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from cortex.code.answers.inquiry import Inquiry, is_anonymous
 from cortex.code.answers.lookup import find_code_files
-from cortex.code.answers.mentions import UNFOLLOWED_FILE, find_code_mentions
+from cortex.code.answers.mentions import UNFOLLOWED_FILE, find_code_mentions, find_name_prefixes
 from cortex.code.answers.questions import FindUnused
 from cortex.code.answers.results import UnusedReport
 from cortex.code.answers.testing import is_test_case, is_test_code
@@ -33,8 +33,6 @@ _WITHOUT_EXPORTS = {"python", "ruby"}
 _WORD = re.compile(r"\w+")
 # "charge", "billing.charge", "name = billing:charge" and Ruby's :charge; not a sentence.
 _QUOTED_NAME = re.compile(r"""["'](?:[\w-]+ ?= ?)?(?:\w+[.:#@/]+)*(\w+)["']|[ (\[]:(\w+)""")
-# The constant start of a computed name: "visit_" + kind, f"on_{event}".
-_NAME_PREFIX = re.compile(r"""["'`](_*[^\W_]\w{0,40}_)(?:["'] ?\+|[$#]?\{|%s)""")
 
 
 def find_unused(inquiry: Inquiry, question: FindUnused) -> UnusedReport:
@@ -174,7 +172,7 @@ def _scan_texts(inquiry: Inquiry) -> tuple[set[str], tuple[str, ...]]:
         text = decode_source(view.read_file(path) or b"")
         if is_code and path not in broken:
             named |= defined.intersection(map("".join, _QUOTED_NAME.findall(text)))
-            prefixes.update(_NAME_PREFIX.findall(text) if re.search(r"getattr\(|globals\(|send\(|this\[", text) else ())
+            prefixes.update(match[1] for match in find_name_prefixes(text))
         else:
             named |= defined.intersection(_WORD.findall(text))
     return named, tuple(prefixes)
