@@ -233,3 +233,11 @@ def test_a_root_that_is_a_package_may_be_imported_by_any_name() -> None:
     project = Project("def work(): pass", {"__init__.py": "", "user.py": "from shop.m import work\nwork()"})
 
     assert ["user possible call"] == project.callers("m.work")
+
+
+def test_a_definition_that_a_wildcard_import_puts_in_place_of_another_has_its_callers() -> None:
+    fallback = "def work(): pass\nfrom m import *\ndef run(): work()"
+
+    project = Project("def work(): pass", {"slow.py": fallback, "user.py": "from slow import work\nwork()"})
+
+    assert ["slow.run certain call", "user certain call"] == project.callers("m.work")

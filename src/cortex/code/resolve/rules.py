@@ -84,6 +84,8 @@ class LanguageRules:
     exports_wildcards: ClassVar[bool] = True
     # The variable that lists what `import_all` takes. From a module without it, names that start with _ are left out.
     export_list: ClassVar[str] = ""
+    # `import_all` replaces the names that were bound above it.
+    wildcards_rebind: ClassVar[bool] = False
     # `mapping.name` reads the item "name".
     items_are_attributes: ClassVar[bool] = False
     # The name of a module's default export. Its uses are only looked for in the files that import the module.

@@ -194,11 +194,16 @@ class PythonExpressions(Lowering):
         children = code_children(node)
         if len(children) != 3:
             return self.lower_last(node)
-        self.lower(children[1])
+        first, condition, second = children
+        # The grammar reads `x := a if b else c` as `(x := a) if b else c`.
+        target = first.child_by_field_name("name") if first.type == "named_expression" else None
+        self.lower(condition)
         with self.builder.block():
-            self.narrow(children[1])
-            chosen = self.lower(children[0])
-        return self.builder.union([chosen, self.lower(children[2])])
+            self.narrow(condition)
+            chosen = self.lower_field(first, "value") if target else self.lower(first)
+        value = self.builder.union([chosen, self.lower(second)])
+        self.assign_target(target, value)
+        return value
 
     def on_boolean_operator(self, node: Node) -> int:
         left = self.lower_field(node, "left")

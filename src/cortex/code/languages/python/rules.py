@@ -47,6 +47,7 @@ class PythonRules(LanguageRules):
     type_tests = frozenset({"isinstance", "issubclass", "super", "cast"})
     hoisting = False
     export_list = "__all__"
+    wildcards_rebind = True
     has_extensions = False
     protocols = {
         "call": ("__call__",),

@@ -1,6 +1,7 @@
 """Lowers Python's assignments, imports and control flow."""
 
 import re
+from itertools import pairwise
 
 from tree_sitter import Node
 
@@ -182,32 +183,37 @@ class PythonStatements(PythonCalls):
             else:
                 self.lower(child)
 
-    def on_as_pattern(self, node: Node) -> None:
-        """`except Error as name`; `with` and `case` read their own."""
+    def on_as_pattern(self, node: Node) -> int:
+        """`except Error as name`; `with` and `case` bind their own."""
         caught = self.lower(node.named_child(0))
+        if node.parent is not None and node.parent.type == "conditional_expression":
+            return caught
         several = self.builder.expressions[caught]
         classes = self.builder.union(several.items) if isinstance(several, ex.SequenceExpr) else caught
         self.assign_target(node.child_by_field_name("alias"), self.builder.instance(classes))
+        return OPAQUE
 
     def on_with_item(self, node: Node) -> None:
         item = node.child_by_field_name("value") or node
         if item.type == "parenthesized_expression":
             item = next(iter(code_children(item)), item)
-        target = item.child_by_field_name("alias")
-        context = self.lower(item.named_child(0) if target else item) if item != node else OPAQUE
-        self.assign_target(target, self.builder.call(context, (), node, kind="enter"))
+        context = self.lower(item.named_child(0) if item.type == "as_pattern" else item) if item != node else OPAQUE
+        # The grammar reads `a if b else c as x` as `a if b else (c as x)`.
+        while item.type == "conditional_expression":
+            item = code_children(item)[-1]
+        self.assign_target(item.child_by_field_name("alias"), self.builder.call(context, (), node, kind="enter"))
 
     def on_match_statement(self, node: Node) -> None:
         subjects = [self.lower(one) for one in node.children_by_field_name("subject")]
-        subject = subjects[0] if len(subjects) == 1 else OPAQUE
+        subject = subjects[0] if len(subjects) == 1 else self.builder.sequence("tuple", subjects)
         for clause in code_children(node.child_by_field_name("body")):
             self.builder.count_branch()
             with self.builder.block():
+                if (matched := self._lower_pattern(clause, subject)) != subject and subject:
+                    self._narrow_subject(subject, matched)
                 for child in clause.named_children:
                     if child.type != "case_pattern":
                         self.lower(child)
-                    elif (matched := self._lower_pattern(child, subject)) != subject and subject:
-                        self._narrow_subject(subject, matched)
 
     def _narrow_subject(self, subject: int, matched: int) -> None:
         variable = self.builder.expressions[subject]
@@ -229,9 +235,26 @@ class PythonStatements(PythonCalls):
                 self.assign_target(name, subject)
             case ("class_pattern", [name, *fields]):
                 return self._lower_class_pattern(name, fields)
-            case _:
-                for child in children:
-                    self._lower_pattern(child, builder.subscript(subject))
+            case ("case_clause" | "tuple_pattern" | "list_pattern", _):
+                return self._lower_sequence_pattern(pattern, subject)
+            case ("dict_pattern", _):
+                self._lower_mapping_pattern(pattern, subject)
+        return subject
+
+    def _lower_mapping_pattern(self, pattern: Node, subject: int) -> None:
+        for before, child in pairwise([pattern, *code_children(pattern)]):
+            key = self.lower(before) if before.type == "string" else OPAQUE
+            self._lower_pattern(child, self.builder.subscript(subject, key))
+
+    def _lower_sequence_pattern(self, pattern: Node, subject: int) -> int:
+        items = [child for child in pattern.named_children if child.type == "case_pattern"]
+        if len(items) == 1 and not any(child.type in (",", "[") for child in pattern.children):
+            return self._lower_pattern(items[0], subject)
+        offset = 0
+        for position, item in enumerate(items):
+            if self.source.startswith(b"*", item.start_byte):
+                offset = len(items)
+            self._lower_pattern(item, self.builder.element(subject, position - offset))
         return subject
 
     def _lower_class_pattern(self, name: Node, fields: list[Node]) -> int:

@@ -7,6 +7,7 @@ from itertools import takewhile
 from cortex.code.form import expressions as ex
 from cortex.code.form import keys
 from cortex.code.form.access_paths import last_name
+from cortex.code.form.scopes import END_OF_FILE
 from cortex.code.resolve.evaluate.bindings import assigned_expression, defined_flags, final_bindings
 from cortex.code.resolve.evaluate.solver import Site, Solver, structure_query, value_query
 from cortex.code.resolve.evaluate.values import (
@@ -28,18 +29,37 @@ _ALIASES_MAX = 64
 @value_query
 def find_module_member(solver: Solver, module: ModuleValue | ScopeValue, name: str) -> Values:
     """A module's own binding of a name, or one that it imports by wildcard, or its submodule."""
-    pending, seen = deque([module]), {module}
+    pending, seen, found = deque([module]), {module}, NOTHING
     while pending:
         current = pending.popleft()
-        if found := _find_own_member(solver, current, name):
-            return found
-        for exported in _find_wildcard_exports(solver, current):
+        if own := _find_own_member(solver, current, name):
+            found |= own
+            pending.clear()
+        for exported in list_rebinding_modules(solver, own) if own else _find_wildcard_exports(solver, current):
             if exported not in seen and not is_hidden_from_wildcard(solver, exported, name):
                 seen.add(exported)
                 pending.append(exported)
+    if found:
+        return found
     if isinstance(module, ModuleValue) and (submodule := module.rules.find_submodule(module.module, name)) is not None:
         return only(ModuleValue(module.rules, submodule))
     return find_unimported(solver, module.rules, module.module, name) if isinstance(module, ModuleValue) else NOTHING
+
+
+def list_rebinding_modules(solver: Solver, bindings: Values, position: int = END_OF_FILE) -> list[ModuleValue]:
+    """The modules that a file imports by wildcard between its bindings of a name and a position, the latest first.
+
+    They may replace the bindings. Both count, since such an import often stands in a `try`.
+    """
+    path, bound_at = min((one.path, one.expression) for one in bindings if isinstance(one, BindingValue))
+    wildcards = solver.form(path).scope(0).wildcards if solver.rules(path).wildcards_rebind else []
+    return [
+        value
+        for wildcard in reversed(wildcards)
+        if bound_at < wildcard < position
+        for value in solver.evaluate(path, wildcard)
+        if isinstance(value, ModuleValue)
+    ]
 
 
 def is_hidden_from_wildcard(solver: Solver, module: AbstractValue, name: str) -> bool:

@@ -14,6 +14,7 @@ from cortex.code.resolve.evaluate.modules import (
     find_namespace_member,
     find_unimported,
     is_hidden_from_wildcard,
+    list_rebinding_modules,
 )
 from cortex.code.resolve.evaluate.shared_variables import apply_call_order
 from cortex.code.resolve.evaluate.solver import Solver, value_query
@@ -94,6 +95,7 @@ def _look_up_name(solver: Solver, path: str, index: int, use: ex.NameExpr) -> Va
             reaching = _find_bound(solver, path, scope, use.name, position, block) if use.name in scope.bindings else []
             reaching = reaching and apply_call_order(form, scope_index, index, use, reaching)
             found = frozenset([v.BindingValue(path, binding) for binding in reaching])
+            found = _add_rebound(solver, found, use.name, position) if found and scope.wildcards else found
         if found and use.is_type and scope.kind not in ("module", "namespace"):
             found = frozenset(one for one in found if _may_be_type(solver, one))
         if not found and (scope.wildcards or scope.namespace is not None):
@@ -107,6 +109,13 @@ def _look_up_name(solver: Solver, path: str, index: int, use: ex.NameExpr) -> Va
             position = END_OF_FILE
         scope_index, block = scope.parent, scope.block
     return variables or _find_global(solver, path, use.name)
+
+
+def _add_rebound(solver: Solver, bindings: Values, name: str, position: int) -> Values:
+    modules = list_rebinding_modules(solver, bindings, position)
+    return bindings.union(
+        *[find_module_member(solver, one, name) for one in modules if not is_hidden_from_wildcard(solver, one, name)]
+    )
 
 
 def _may_be_type(solver: Solver, found: v.AbstractValue) -> bool:
