@@ -156,3 +156,10 @@ def test_a_function_with_two_names_is_one_unit() -> None:
     text = "res.set = res.header = function () {}; A.prototype.on = A.prototype.listen = function () {}"
 
     assert ["res.header", "A.listen"] == list(read_units(text, "javascript"))
+
+
+@pytest.mark.parametrize("call", ["!go<A>()", "void new A().go<A>()", "1 + -go<A>()", "!await go<A>()"])
+def test_a_call_with_type_arguments_is_found_after_an_operator(call: str) -> None:
+    text = "class A { go<T>() {} }; function go<T>() {}; async function f() { return " + call + " }"
+
+    assert [("a.f", "certain")] == list_callers({"a.ts": text}, "A.go" if "A()" in call else "go")

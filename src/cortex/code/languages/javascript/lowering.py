@@ -120,6 +120,10 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
 
     def on_call_expression(self, node: Node) -> int:
         function, listed = node.children[0], node.children[-1]
+        # The grammar reads `!f<T>()` as `(!f)<T>()`, and `a + f<T>()` as `(a + f)<T>()`.
+        while function.type in ("unary_expression", "binary_expression"):
+            self.lower_field(function, "left")
+            function = function.children[-1]
         arguments = code_children(listed) if listed.type == "arguments" else [listed]
         start = function.start_byte
         callee = self.source[start : min(function.end_byte, start + _CALLEE_BYTES_MAX)].decode(errors="replace")
