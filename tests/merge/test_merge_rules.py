@@ -85,3 +85,18 @@ def test_random_edits_merge_like_dictionaries_symmetrically_and_idempotently(pat
                 # A new member in the place of one that theirs deleted looks like a rename, which conflicts.
                 again = merge_file(texts[0], content, texts[2], path).content
                 assert again == content or (again is None and len(theirs) < len(base)), seed
+
+
+@pytest.mark.parametrize(
+    ("path", "case"),
+    [
+        ("a.toml", "[a]\nx = 1\n«¦[b]\n¦¦z = 1\n[b]\n»y = 1\n«¦¦z = 1\n¦»"),
+        ("a.yaml", "k: a\nx: 1\n«z: 1\n¦---\nk: b\nz: 1\n¦z: 1\nw: 1\n¦w: 1\n---\nk: b\nz: 1\n»"),
+    ],
+)
+def test_a_new_key_stays_above_a_table_or_document_that_the_other_side_began(path: str, case: str) -> None:
+    base, ours, theirs, merged = expand(case)
+
+    contents = [merge_file(base, *sides, path).content for sides in ((ours, theirs), (theirs, ours))]
+
+    assert [merged, merged] == contents

@@ -5,10 +5,15 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
-from cortex.merge.gates.contradictions import list_assigned_constants, list_twice_implemented
+from cortex.merge.gates.contradictions import (
+    list_assigned_constants,
+    list_exclusive_modifiers,
+    list_fields_named_like_methods,
+    list_twice_implemented,
+)
 from cortex.merge.gates.imports import map_imported_names
 from cortex.merge.tokens import quote_code
-from cortex.merge.tree.kinds import KEYED_ENTRIES, SCRIPT_LANGUAGES, parse_kinds
+from cortex.merge.tree.kinds import FUNCTIONS, KEYED_ENTRIES, SCRIPT_LANGUAGES, parse_kinds
 from cortex.merge.tree.names import read_name, read_overload, unwrap_declaration
 from cortex.merge.tree.nodes import MergeNode
 from cortex.merge.tree.records import list_enum_values, list_misplaced_fields
@@ -28,15 +33,25 @@ _CLAIMS: dict[str, tuple[str, Callable[[MergeNode], bytes | None]]] = {
     # In TypeScript the decorators of different methods are siblings.
     "decorator": ("decorator", lambda node: node.text if node.language == "python" else None),
 }
+_SCRIPT_DEFINITIONS = parse_kinds("""
+    function_declaration class_declaration lexical_declaration type_alias_declaration enum_declaration
+""")
 # A scope can have each name only once among these.
 _DEFINITIONS = {
-    **dict.fromkeys(SCRIPT_LANGUAGES, parse_kinds("function_declaration class_declaration lexical_declaration")),
+    **dict.fromkeys(SCRIPT_LANGUAGES, _SCRIPT_DEFINITIONS),
+    "rust": parse_kinds("function_item struct_item enum_item trait_item type_item const_item static_item"),
+    "java": parse_kinds("class_declaration interface_declaration enum_declaration record_declaration"),
     "python": parse_kinds("function_definition class_definition"),
     "go": parse_kinds("const_spec short_var_declaration var_declaration"),
     "c": parse_kinds("function_definition"),
     "csharp": parse_kinds("local_declaration_statement"),
     "kotlin": parse_kinds("property_declaration"),
     "shell": parse_kinds("function_definition"),
+}
+# What a whole document can have only once.
+_DOCUMENT_CLAIMS = {
+    "html": ("id", re.compile(rb"\sid=[\"']([\w-]+)[\"']")),
+    "yaml": ("anchor", re.compile(rb"[:-] +&([\w.-]+)")),
 }
 
 
@@ -71,7 +86,7 @@ def _count_clash(root: MergeNode, clash: _Clash) -> int:
     while pending:
         node = pending.pop()
         count += sum(found == clash for found in _list_clashes(node))
-        pending += [child for child in node.children if clash.subject in child.text]
+        pending += [child for child in node.children if clash.subject.lower() in child.text.lower()]
     return count
 
 
@@ -79,6 +94,9 @@ def _list_clashes(node: MergeNode) -> Iterator[_Clash]:
     claims = Counter(claim for child in node.children for claim in _list_claims(unwrap_declaration(child), node))
     if node.parent is None:
         claims.update(("name", name) for name in map_imported_names(node))
+    if node.kind == "document" and node.language in _DOCUMENT_CLAIMS:
+        what, pattern = _DOCUMENT_CLAIMS[node.language]
+        claims.update((what, name) for name in pattern.findall(node.text))
     for (what, text), count in claims.items():
         if count > 1 and text not in {b"", b"_"}:
             yield from [_Clash(f"the {what} {quote_code(text)} twice", text.partition(b"(")[0] or text)] * (count - 1)
@@ -99,8 +117,10 @@ def _list_contradictions(node: MergeNode) -> Iterator[_Clash]:
     if node.kind == "delegation_specifiers":
         classes = [_name_supertype(child) for child in node.children if child.find_child("constructor_invocation")]
         yield from (_Clash(f"{quote_code(name)} as a second base class", name) for name in classes[1:])
-    if node.kind == "modifiers" and node.find_child("abstract") and node.find_child("final"):
-        yield _Clash("`abstract` together with `final`", b"final")
+    for first, second in list_exclusive_modifiers(node):
+        yield _Clash(f"{quote_code(first)} together with {quote_code(second)}", second)
+    for name in list_fields_named_like_methods(node):
+        yield _Clash(f"{quote_code(name)} as a field and as a method", name)
 
 
 def _list_claims(node: MergeNode, parent: MergeNode) -> Iterator[tuple[str, bytes]]:
@@ -112,12 +132,21 @@ def _list_claims(node: MergeNode, parent: MergeNode) -> Iterator[tuple[str, byte
         yield what, read(node) or b""
     elif label := node.find_child("switch_label"):
         yield "label", label.text
-    elif node.language == "css" and node.kind == "declaration":
-        yield "property", node.children[0].text
     elif parent.kind in {"type_list", "delegation_specifiers"} and node.is_code:
         yield "supertype", _name_supertype(node)
     elif parent.kind in _PARAMETER_LISTS:
         yield "parameter", read_name(node.find_field("pattern", "left") or node) or b""
+    else:
+        yield from _list_claims_by_language(node)
+
+
+def _list_claims_by_language(node: MergeNode) -> Iterator[tuple[str, bytes]]:
+    if node.language == "css" and node.kind == "declaration":
+        yield "property", node.children[0].text
+    elif node.language == "php" and node.kind in FUNCTIONS:
+        yield "function", node.read_field("name").lower()
+    elif node.language in {"c", "cpp"}:
+        yield from (("enum member", name) for name in _list_unscoped_enumerators(node))
     elif node.language == "java" and (overload := read_overload(node)):
         yield "signature", node.read_field("name") + _erase_type_arguments(overload)
 
@@ -125,6 +154,14 @@ def _list_claims(node: MergeNode, parent: MergeNode) -> Iterator[tuple[str, byte
 def _name_supertype(node: MergeNode) -> bytes:
     """Java and Kotlin allow a supertype only once, whatever its arguments."""
     return re.split(rb"[<(]|\sby\s", node.text)[0]
+
+
+def _list_unscoped_enumerators(declaration: MergeNode) -> Iterator[bytes]:
+    """The members of a plain C enum are names of the scope around it."""
+    enum = declaration.find_child("enum_specifier") or declaration
+    body = enum.find_child("enumerator_list")
+    if body and not (enum.find_child("class") or enum.find_child("struct")):
+        yield from filter(None, map(read_name, body.children))
 
 
 def _is_definition(node: MergeNode, parent: MergeNode) -> bool:
@@ -138,6 +175,8 @@ def _is_definition(node: MergeNode, parent: MergeNode) -> bool:
 def _list_defined_names(node: MergeNode) -> list[bytes]:
     if node.kind == "short_var_declaration":
         return [node.read_field("left")]
+    if (assignment := node.find_child("assignment")) and (targets := assignment.find_child("pattern_list")):
+        return [target.text for target in targets.children if target.kind == "identifier"]
     if name := read_name(node) or read_name(node.find_child("variable_declaration")):
         declarator = node.find_child("variable_declarator")
         pattern = declarator and declarator.find_field("name")

@@ -23,6 +23,11 @@ _IMPORT_KIND = re.compile(r"import|use_declaration|using_directive|include")
 _TEXT_KIND = re.compile(r"comment|string|content|scalar")
 _BINDING_FIELDS = ("name", "left", "alias", "pattern", "declarator", "parameter")
 _BINDING_DEPTH_MAX = 4
+_SELF = frozenset({"self", "this", "cls", "Self", "static"})
+_QUALIFIER = re.compile(rb"(?<![\w.>])(\w+)(?:\??\.|->|::)$")
+_QUALIFIER_BYTES_MAX = 100
+_RECEIVER = re.compile(rb"\(\s*(\w+)")
+_EXPORTS = re.compile(rb"^__all__\b[^=\n]*= *[\[(][^\])]*", re.MULTILINE)
 
 _MEMBER_ACCESSES = parse_kinds("attribute member_expression field_expression selector_expression")
 # These have a `name` or `left` that is read, not bound.
@@ -51,12 +56,13 @@ def find_broken_references(roots: Three[MergeNode], package_names: Container[str
         return
     pattern = _YAML_ANCHOR if roots.base.language == "yaml" else _IDENTIFIER
     counts = roots.map(lambda root: Counter(pattern.findall(root.source)))
+    rules = (_is_left_unbound, _is_member_left_undefined)
     for remover, user in _SIDE_PAIRS:
         fewer, more = counts.get(remover), counts.get(user)
         for name, count in counts.base.items():
             if (
                 fewer[name] < count < more[name]
-                and _is_left_unbound(name, roots.base, roots.get(remover), roots.get(user))
+                and any(rule(name, roots.base, roots.get(remover), roots.get(user)) for rule in rules)
                 and name.decode() not in package_names
             ):
                 reason = f"{remover} removed the definition or import of {quote_code(name)}, and {user} has new uses"
@@ -153,6 +159,9 @@ def _list_roles(root: MergeNode, name: bytes) -> Iterator[Literal["binding", "us
         endings = (b'"' + name + b'"', b"/" + name + b'"')
         if any(node.text.endswith(endings) for node in list_imports(root)):
             yield "binding"
+    for exports in _EXPORTS.findall(root.source) if root.language == "python" else ():
+        if compile_word(name).search(exports):
+            yield "use"
     for node in find_identifiers(root, name):
         if is_binding(node):
             yield "binding"
@@ -167,3 +176,41 @@ def _is_member(node: Node, source: bytes) -> bool:
         return False
     is_own = source.startswith((b"Self::", b"self::", b"this."), parent.start_byte)
     return parent.type in _MEMBER_ACCESSES or (parent.type in _QUALIFIED_NAMES and not is_own)
+
+
+def _is_member_left_undefined(name: bytes, base: MergeNode, remover: MergeNode, user: MergeNode) -> bool:
+    """Whether a type lost a member and all uses of it, and got new uses on the other side."""
+    before, remaining, after = Three(base, remover, user).map(lambda root: _count_member_roles(root, name))
+    return not remaining and any(
+        role == "definition" and after[owner, role] <= count and after[owner, "use"] > before[owner, "use"]
+        for (owner, role), count in before.items()
+    )
+
+
+def _count_member_roles(root: MergeNode, name: bytes) -> Counter[tuple[str, str]]:
+    """Definitions and uses, each under the name of its type."""
+    units, roles = UnitFinder(root), Counter[tuple[str, str]]()
+    for node in find_identifiers(root, name):
+        function = units.find_function(node.start_byte)
+        *owners, unit = units.name_unit(node.start_byte).split(".")
+        owner = owners[-1].partition("<")[0] if owners else ""
+        match = _QUALIFIER.search(root.source[max(node.start_byte - _QUALIFIER_BYTES_MAX, 0) : node.start_byte])
+        if match is None:
+            if owner and unit == name.decode() and is_binding(node):
+                roles[owner, "definition"] += 1
+        elif match[1].decode() in _SELF or match[1] == _read_receiver(function):
+            roles[owner, "definition" if _creates_attribute(node, root.language) else "use"] += 1
+        elif match[1][:1].isupper():
+            roles[match[1].decode(), "use"] += 1
+    return roles
+
+
+def _read_receiver(function: MergeNode | None) -> bytes | None:
+    match = _RECEIVER.match(function.read_field("receiver")) if function else None
+    return match[1] if match else None
+
+
+def _creates_attribute(node: Node, language: str) -> bool:
+    access = node.parent
+    statement = access.parent if access and language in {"python", "javascript"} else None
+    return bool(statement and statement.type.startswith("assignment") and statement.children[0] == access)

@@ -3,17 +3,18 @@
 from collections import Counter
 from typing import NamedTuple
 
+from cortex.merge.deadline import check_deadline
 from cortex.merge.diff import diff_three
-from cortex.merge.tokens import quote_code, strip_layout
+from cortex.merge.tokens import count_tokens, measure_overlap, quote_code, strip_layout
 from cortex.merge.tree.context import MergeContext, refuse_node
-from cortex.merge.tree.kinds import parse_kinds
+from cortex.merge.tree.kinds import VISIBILITIES, parse_kinds
 from cortex.merge.tree.layout import merge_gaps, merge_layout
 from cortex.merge.tree.nodes import MergeNode
 from cortex.merge.tree.unions import unite_sets
 from cortex.merge.versions import Three, Unmergeable
 
 _OPERATORS = parse_kinds("&& || and or + - * / < > <= >= == != === !==")
-# Optional parts of a declaration in Java, TypeScript and Rust, in the order in which they are written.
+# Optional parts of a declaration in Java, TypeScript, C# and Rust, in the order in which they are written.
 _OPTIONAL_PARTS = (
     *("visibility_modifier", "function_modifiers", "accessibility_modifier", "static", "readonly", "async"),
     *("type_parameters", "superclass", "interfaces", "permits"),
@@ -39,6 +40,8 @@ def merge_children(context: MergeContext, nodes: Three[MergeNode], *, in_stateme
         raise refuse_node(nodes.base)
     if any(len(set(texts[slot]) - {None}) > 1 for slot in slots.base.keys() - order):
         raise Unmergeable("deleted_and_changed", "one side deleted a part that the other changed")
+    if any(_is_displaced(slot, slots) for slot, text in texts.items() if len(set(text) - {None}) == len(text)):
+        raise Unmergeable("both_changed", "one side changed a part that the other side moved or deleted")
     parts = [merge_layout(nodes.map(lambda node: node.source[node.start : node.children[0].start]))]
     for place, slot in enumerate(order):
         gap = merge_gaps(rows[slot].map(lambda child: child.gap if child else None))
@@ -62,6 +65,28 @@ def _order_slots(slots: Three[list[_Slot]]) -> list[_Slot] | None:
     return order
 
 
+def _is_displaced(slot: _Slot, slots: Three[dict[_Slot, _Child]]) -> bool:
+    """Whether a side has another child in this place than the base, as after deleting the first of two."""
+    if not any((slot[0], 2) in version for version in slots):
+        return False
+    check_deadline()
+    # Without the `---` that only the first document of a YAML file lacks.
+    base, *sides = slots.map(
+        lambda version: {
+            other: count_tokens(child.node.text.removeprefix(b"---"))
+            for other, child in version.items()
+            if other[0] == slot[0]
+        }
+    )
+    return any(
+        measure_overlap(one[slot], rival) >= measure_overlap(one[slot], other[slot])
+        for side in sides
+        for one, other in ((base, side), (side, base))
+        for place, rival in other.items()
+        if place != slot
+    )
+
+
 def _check_operators(nodes: Three[MergeNode]) -> None:
     if any(child.field == "operator" or child.kind in _OPERATORS for child in nodes.base.children):
         operators = nodes.map(lambda node: [child.text for child in node.children if not child.raw.is_named])
@@ -74,11 +99,19 @@ def _read_slots(node: MergeNode) -> dict[_Slot, _Child]:
     seen = Counter[str]()
     previous_end = node.children[0].start
     for child in node.children:
-        role = child.field or ("comment" if child.is_comment else child.kind)
+        role = _name_role(child)
         seen[role] += 1
         slots[role, seen[role]] = _Child(child, node.source[previous_end : child.start] if slots else None)
         previous_end = child.end
     return slots
+
+
+def _name_role(child: MergeNode) -> str:
+    if child.kind == "modifier" and child.text in VISIBILITIES:  # C# has one kind for all modifiers.
+        return "visibility_modifier"
+    if child.kind == "modifier" and child.text.decode() in _OPTIONAL_PARTS:
+        return child.text.decode()
+    return child.field or ("comment" if child.is_comment else child.kind)
 
 
 def _merge_slot(context: MergeContext, children: Three[MergeNode | None], *, in_statement: bool) -> bytes:

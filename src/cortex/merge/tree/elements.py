@@ -10,7 +10,7 @@ from cortex.merge.tree.kinds import TAGS
 from cortex.merge.tree.list_rules import ListRule
 from cortex.merge.tree.nodes import MergeNode
 
-_REMARK = re.compile(rb"((?:[ \t]*,)?)([ \t]*(?:#|//)[^\r\n]*)(\r?\n.*)", re.DOTALL)
+_REMARK = re.compile(rb"((?:[ \t]*,)?)([ \t]*(?:(?:#|//)[^\r\n]*|/\*[^\r\n]*\*/))(\r?\n.*)", re.DOTALL)
 _FILE_HEADER = re.compile(rb"^#!|coding[:=]|copyright|licen[cs]e|frozen_string_literal", re.IGNORECASE)
 # Nodes in which white space outside quotes is content.
 _SPACED_CONTENT = re.compile(r"heredoc|nowdoc|block_scalar|regex|text_block|multiline_string")
@@ -141,9 +141,9 @@ def _group_children(node: MergeNode, is_element: Callable[[MergeNode], bool]) ->
     elements: list[ListElement] = []
     leading: list[MergeNode] = []  # Comments and attributes that wait for their element.
     for child in node.children:
-        is_selected = is_element(child)
-        if child.is_comment and not is_selected:
-            continue
+        is_selected = is_element(child) or child.is_comment
+        if child.is_comment and not (elements or is_element(child)) and child.line_prefix.strip():
+            continue  # It is on the line of the list's head.
         if elements and not leading and _trails(elements[-1], child):
             elements[-1].nodes.append(child)
             continue
@@ -156,6 +156,12 @@ def _group_children(node: MergeNode, is_element: Callable[[MergeNode], bool]) ->
             elements.append(ListElement([*leading, child], child))
             leading = []
     return elements + [ListElement([loose], loose) for loose in leading]
+
+
+def read_comments_above(element: ListElement) -> bytes:
+    """The element's text before its code, if that is nothing but comments."""
+    leading = element.nodes[: element.nodes.index(element.main)]
+    return element.text[: element.main.start - element.start] if all(node.is_comment for node in leading) else b""
 
 
 def is_file_header(node: MergeNode) -> bool:

@@ -8,7 +8,7 @@ from cortex.merge.tree import kinds
 from cortex.merge.tree.elements import ListElement, is_file_header
 from cortex.merge.tree.list_rules import ListRule
 from cortex.merge.tree.matching import ElementKey, KeyedElements
-from cortex.merge.tree.names import is_keyword_argument, read_name, read_overload, unwrap_declaration
+from cortex.merge.tree.names import is_keyword_argument, is_prototype, read_name, read_overload, unwrap_declaration
 from cortex.merge.tree.nodes import MergeNode
 from cortex.merge.tree.records import belongs_last, is_positional_field, is_required_field
 
@@ -46,6 +46,11 @@ def _rank(node: MergeNode) -> int:
         return -1
     if node.kind == "future_import_statement":
         return 0
+    if node.kind == "namespace_definition" and not node.find_field("body"):  # PHP's, which holds all below it.
+        has_earlier = node.parent and node.parent.find_child(node.kind) is not node
+        return 3 if has_earlier else 0
+    if node.parent and node.parent.kind == "modifiers" and b"\n" in node.following_space:
+        return 1  # An annotation on its own line.
     is_import = (node.kind in kinds.IMPORTS and node.language != "rust") or _REQUIRE.match(node.text)
     is_toml_key = node.language == "toml" and node.kind == "pair"  # Below a new table it would belong to that table.
     if is_import or is_toml_key or is_required_field(node):
@@ -72,18 +77,13 @@ def _is_order_free(key: ElementKey, element: ListElement, rule: ListRule) -> boo
 
 
 def _mentions_value(users: KeyedElements, definers: KeyedElements) -> bool:
-    values = b"\n".join(element.text for element in users.values() if element.kind in kinds.VALUE_DECLARATIONS)
+    values = b"\n".join(each.main.text for each in users.values() if each.kind in kinds.VALUE_DECLARATIONS)
     for element in definers.values():
         check_deadline()
         name = read_name(element.main) if element.kind in kinds.VALUE_DECLARATIONS else None
-        if name and not _is_prototype(element.main) and compile_word(name).search(values):
+        if name and not is_prototype(element.main) and compile_word(name).search(values):
             return True
     return False
-
-
-def _is_prototype(node: MergeNode) -> bool:
-    inner = node.find_child("function_declarator") or node.find_field("declarator")
-    return inner is not None and (inner.kind == "function_declarator" or _is_prototype(inner))
 
 
 def _needs_declaration(users: KeyedElements, definers: KeyedElements) -> bool:

@@ -10,7 +10,9 @@ DATA_LANGUAGES = frozenset({"json", "yaml", "toml", "html"})
 LANGUAGES_WITHOUT_BINDINGS = DATA_LANGUAGES | {"markdown", "css", "sql"}
 LANGUAGES_WITH_OVERLOADS = frozenset({"java", "c", "cpp", "csharp", "kotlin", "typescript", "tsx"})
 
-COMMENTS = parse_kinds("comment line_comment block_comment multiline_comment html_comment")
+VISIBILITIES = (b"public", b"private", b"protected", b"internal")
+
+COMMENTS = parse_kinds("comment line_comment block_comment multiline_comment html_comment documentation_comment")
 TAGS = parse_kinds("start_tag self_closing_tag jsx_opening_element jsx_self_closing_element")
 
 IMPORTS = parse_kinds("""
@@ -67,7 +69,8 @@ ENUM_BODIES = parse_kinds("""
 
 OVERLOADABLE = parse_kinds("""
     method_declaration constructor_declaration function_definition function_declaration method_signature
-    function_signature field_declaration
+    function_signature field_declaration secondary_constructor indexer_declaration operator_declaration
+    conversion_operator_declaration
 """)
 
 FUNCTIONS = parse_kinds("""

@@ -10,13 +10,19 @@ from cortex.merge.tree.elements import ElementList, ListElement
 from cortex.merge.tree.kinds import TAGS
 from cortex.merge.versions import Three, Unmergeable
 
+_BROKEN_GAP = re.compile(rb"([,;]?)\n(?:[ \t]*\n)*([ \t]*)")
+
 
 class MergedElement(NamedTuple):
-    """An element of the result. Without a `gap` it gets the one that is usual in its list."""
+    """An element of the result. Without a `gap` it gets the one that is usual in its list.
+
+    `line_breaks` is their number in a gap that has any, and no comment.
+    """
 
     text: bytes
     gap: bytes | None
     remark: bytes = b""
+    line_breaks: int | None = None
 
 
 def copy_element(element: ListElement) -> MergedElement:
@@ -92,15 +98,20 @@ def _invent_gap(lists: Three[ElementList], head: bytes, separator: bytes) -> byt
 
 def _complete_gap(element: MergedElement, usual: bytes, separator: bytes) -> bytes:
     gap = usual if element.gap is None else element.gap
-    # In a Java enum the methods follow the last constant as one element, which starts with `;`.
-    if separator in gap or element.text.startswith(b";"):
-        return gap
-    return usual if separator in usual else separator + gap
+    # The methods of an enum have no comma before them.
+    if element.gap is None and separator not in gap and not element.text.startswith(b";"):
+        gap = separator + gap
+    parts = _BROKEN_GAP.fullmatch(gap)
+    if parts and element.line_breaks and element.line_breaks != gap.count(b"\n"):
+        return parts[1] + b"\n" * element.line_breaks + parts[2]
+    return gap
 
 
 def _terminate_member(member: MergedElement, gap: bytes, lists: Three[ElementList]) -> bytes:
-    """The last member of a TypeScript type needs no `;` or `,` until another follows it on its line."""
-    if b"\n" in gap or gap.strip() or member.text.endswith((b";", b",", b"*/")):
+    """The last member of a TypeScript type may lack the `;` or `,` that it needs once another follows it."""
+    is_usual = all(each.text.endswith((b";", b",")) for side in lists[1:] for each in side.elements[:-1])
+    may_omit = b"//" in member.text or not is_usual or all(len(side.elements) < 2 for side in lists[1:])
+    if (b"\n" in gap and may_omit) or gap.strip() or member.text.endswith((b";", b",", b"*/")):
         return gap
     return (b"," if any(each.node.find_child(",") for each in lists) else b";") + gap
 

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from cortex.merge.deadline import check_deadline
 from cortex.merge.tokens import count_tokens, measure_overlap, measure_similarity, strip_layout
 from cortex.merge.tree.elements import ElementList, ListElement
-from cortex.merge.tree.kinds import MATCHED_EXACTLY, SCRIPT_LANGUAGES, parse_kinds
+from cortex.merge.tree.kinds import MATCHED_EXACTLY, SCRIPT_LANGUAGES, VISIBILITIES, parse_kinds
 from cortex.merge.tree.list_rules import ListRule
 from cortex.merge.tree.names import read_name, read_overload, read_scalar, unwrap_declaration
 from cortex.merge.tree.nodes import MergeNode
@@ -18,7 +18,6 @@ _LEAD_OVER_RIVAL_MIN = 0.1
 _SIMILARITY_IN_PLACE_MIN = 0.3
 _CANDIDATE_PAIRS_MAX = 2_500
 
-_VISIBILITIES = (b"public", b"private", b"protected", b"internal")
 _CLASS_LANGUAGES = SCRIPT_LANGUAGES | {"java", "kotlin", "csharp", "php"}
 _PROPERTIES = parse_kinds("""
     pair method_definition shorthand_property_identifier pair_pattern shorthand_property_identifier_pattern
@@ -78,7 +77,7 @@ def _number_repetitions(pairs: list[tuple[ElementKey, ListElement]], repeated: s
 
 
 def _key_modifier(element: ListElement) -> ElementKey:
-    if element.main.text in _VISIBILITIES:
+    if element.main.text in VISIBILITIES:
         return ElementKey("visibility", b"")
     name = read_name(element.main) if "annotation" in element.kind else None
     return ElementKey("annotation", name) if name else ElementKey("unnamed", strip_layout(element.main.text))

@@ -14,7 +14,7 @@ from cortex.merge.tree.list_rules import ListRule, find_list_rule
 from cortex.merge.tree.names import is_keyword_argument, read_name, read_scalar, unwrap_declaration
 from cortex.merge.tree.nodes import MergeNode
 from cortex.merge.tree.ordered_lists import merge_ordered
-from cortex.merge.tree.unions import unite_alternatives
+from cortex.merge.tree.unions import unite_alternatives, unite_sets
 from cortex.merge.tree.unordered_lists import merge_unordered
 from cortex.merge.tree.wrapped_blocks import merge_wrapped
 from cortex.merge.versions import Three, Unmergeable, VersionName
@@ -136,6 +136,8 @@ class TreeMerger:
                 parts.append(self.merge_nodes(Three(*(version[key] for version in keyed))))
             elif all(version.get(key, node).text == node.text for version in keyed):
                 parts.append(node.text)
+            elif united := unite_sets(keyed.ours[key], keyed.theirs[key]):
+                parts.append(united)
             else:
                 raise Unmergeable("both_added", "both sides added the same attribute, differently")
             parts.append(node.source[node.end : following.start])

@@ -13,12 +13,14 @@ _IDENTIFIERS = kinds.parse_kinds("""
 """)
 _VARIABLE_DECLARATIONS = kinds.parse_kinds("""
     lexical_declaration variable_declaration var_declaration const_declaration type_declaration declaration
-    field_declaration public_field_definition property_declaration property_element
+    field_declaration public_field_definition property_declaration property_element event_field_declaration
 """)
 _DECLARATORS = kinds.parse_kinds("""
     variable_declarator var_spec const_spec type_spec type_alias variable_declaration property_element const_element
 """)
 _NAMED_BY_FIRST_CHILD = kinds.parse_kinds("variable_declaration property_element const_element")
+_NAMED_BY_IDENTIFIER = ("enum_entry", "shorthand_field_initializer")
+_NAMED_BY_TEXT = ("qualified_identifier", "template_function", "destructor_name", "operator_name")
 
 
 def read_name(node: MergeNode | None) -> bytes | None:
@@ -42,6 +44,12 @@ def is_keyword_argument(node: MergeNode) -> bool:
     return node.kind in {"keyword_argument", "pair", "argument", "value_argument"} and read_name(node) is not None
 
 
+def is_prototype(node: MergeNode) -> bool:
+    """Whether a declaration of C or C++ is that of a function."""
+    inner = node.find_child("function_declarator") or node.find_field("declarator")
+    return inner is not None and (inner.kind == "function_declarator" or is_prototype(inner))
+
+
 def read_scalar(entry: MergeNode) -> bytes | None:
     """The value of a key or a Python assignment, if it is as plain as a number or a string."""
     if entry.kind not in kinds.KEYED_ENTRIES and entry.kind != "assignment" and not is_keyword_argument(entry):
@@ -61,6 +69,8 @@ def read_overload(node: MergeNode) -> bytes:
         return b""
     if node.language == "java" and node.kind == "field_declaration":
         return b""  # A method may have the name of a field.
+    if (declarator := node.find_field("declarator")) and declarator.find_child("parenthesized_declarator"):
+        return b""  # A pointer to a function is a field.
     return b"(" + _read_parameter_types(node) + b")"
 
 
@@ -107,6 +117,8 @@ def _name_import(node: MergeNode) -> bytes | None:
         return b"from " + node.read_field("module_name")
     if node.find_child("scoped_use_list") or node.find_child("namespace_use_group"):
         return strip_layout(node.text.partition(b"{")[0])
+    if node.kind == "using_directive":
+        return node.read_field("name") or None  # Only an alias has one.
     if node.kind == "import_spec":
         return strip_layout(node.text)
     return b"import (" if node.find_child("import_spec_list") else None
@@ -127,6 +139,11 @@ def _name_requirement(string: MergeNode) -> bytes | None:
         return None
     requirement = re.fullmatch(rb".([\w.-]+(?:\[.*?\])?)[^;]*(;.*)?.", string.text)
     return b"".join(requirement.groups(b"")).lower() if requirement else None
+
+
+def _name_attribute(node: MergeNode) -> bytes:
+    name = node.children[0].text
+    return name.lower() if node.language == "html" else name
 
 
 def _name_export(node: MergeNode) -> bytes | None:
@@ -169,18 +186,27 @@ _READERS: dict[str, Callable[[MergeNode], bytes | None]] = {
     **dict.fromkeys(_VARIABLE_DECLARATIONS, _name_variable),
     **dict.fromkeys(kinds.IMPORTS, _name_import),
     **dict.fromkeys(kinds.KEYED_ENTRIES, _name_entry),
-    **dict.fromkeys(("attribute", "jsx_attribute"), lambda node: node.children[0].text),
+    **dict.fromkeys(("attribute", "jsx_attribute"), _name_attribute),
     **dict.fromkeys(("function_declaration", "singleton_method"), _name_function),
     **dict.fromkeys(("reference_declarator", "template_declaration"), lambda node: read_name(node.children[-1])),
     "array_element_initializer": lambda node: _name_entry(node) if node.find_child("=>") else None,
     "assignment": lambda node: node.children[0].text if node.children[0].kind == "constant" else None,
-    **dict.fromkeys(("qualified_identifier", "template_function"), lambda node: node.text),
+    **dict.fromkeys(_NAMED_BY_TEXT, lambda node: node.text),
+    **dict.fromkeys(_NAMED_BY_IDENTIFIER, lambda node: read_name(node.find_child("identifier"))),
+    "conversion_operator_declaration": lambda node: b"operator " + node.read_field("type"),
     "decorated_definition": lambda node: read_name(node.find_field("definition")),
     "export_statement": _name_export,
     "expression_statement": _name_assignment,
     "field_definition": lambda node: node.read_field("property"),
     "impl_item": _name_implementation,
+    "index_signature": lambda node: b"[" + node.read_field("index_type") + b"]",
+    "indexer_declaration": lambda _node: b"this",
     "method_declaration": _name_method,
+    "operator_cast": lambda node: b"operator " + node.read_field("type"),
+    "operator_declaration": lambda node: b"operator " + node.read_field("operator"),
+    "parenthesized_declarator": lambda node: read_name(node.children[1]),
+    "secondary_constructor": lambda _node: b"constructor",
     "table": lambda node: b"[" + _normalize_toml_key(node.children[1].text) + b"]",
+    "type_alias": lambda node: node.read_field("name", "type"),
     "value_argument": lambda node: node.children[0].text if node.find_child("=") else None,
 }

@@ -1,10 +1,13 @@
 """Merging a list whose order matters, such as statements or arguments: diff3 over its elements."""
 
 from cortex.merge.diff import ChunkKind, diff_three
-from cortex.merge.tokens import measure_similarity
+from cortex.merge.tokens import count_tokens, measure_similarity
 from cortex.merge.tree.context import MergeContext, refuse_node
 from cortex.merge.tree.elements import ElementList, ListElement
+from cortex.merge.tree.kinds import DATA_LANGUAGES, KEYED_ENTRIES
 from cortex.merge.tree.layout import MergedElement, copy_element, join_elements, merge_gaps, merge_layout
+from cortex.merge.tree.names import read_name
+from cortex.merge.tree.nodes import MergeNode
 from cortex.merge.versions import Three, Unmergeable
 
 _PAIR_SIMILARITY_MIN = 0.4
@@ -41,10 +44,24 @@ def _merge_pairs(context: MergeContext, rows: list[Three[ListElement]]) -> list[
     """Merge a conflicting stretch element by element. For more than one element that is only a proposal."""
     if not rows or (len(rows) > 1 and not context.is_proposal) or not all(map(_is_same_element, rows)):
         raise Unmergeable("both_changed", "both sides changed the same or adjacent lines")
+    if not context.is_proposal and not rows[0].map(lambda element: _read_identity(element.main)).are_equal():
+        raise Unmergeable("both_changed", "one side changed the `id` or `name` of an item that the other side edited")
     return [context.merge_elements(row, in_statement=True) for row in rows]
 
 
 def _is_same_element(row: Three[ListElement]) -> bool:
     base, *sides = row.map(lambda element: element.text)
-    is_similar = base in sides or all(measure_similarity(base, side) >= _PAIR_SIMILARITY_MIN for side in sides)
+    is_data = row.base.main.language in DATA_LANGUAGES
+    is_similar = base in sides or all(
+        measure_similarity(base, side) >= _PAIR_SIMILARITY_MIN or (is_data and count_tokens(base) <= count_tokens(side))
+        for side in sides
+    )
     return is_similar and row.map(lambda element: element.kind).are_equal()
+
+
+def _read_identity(item: MergeNode) -> set[bytes]:
+    """The entries `id` and `name` of an object in a list."""
+    while item.kind in {"block_sequence_item", "block_node", "flow_node"}:
+        item = item.children[-1]
+    entries = (child for child in item.children if child.kind in KEYED_ENTRIES)
+    return {entry.text for entry in entries if read_name(entry) in {b"id", b"name"}}

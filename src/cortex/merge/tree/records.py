@@ -58,9 +58,12 @@ def is_positional_field(member: MergeNode) -> bool:
 
 
 def belongs_last(member: MergeNode) -> bool:
-    """Whether it is a flexible array, or an enum member whose explicit value would renumber those behind it."""
-    is_enum_member = member.parent and member.parent.kind in ENUM_BODIES
-    return bool(is_enum_member and member.find_field("value")) or _is_flexible_array(member)
+    """Whether it is a flexible array, the methods of an enum, or an enum member whose value renumbers the next."""
+    if member.parent is None or member.parent.kind not in ENUM_BODIES:
+        return _is_flexible_array(member)
+    if member.language in {"java", "kotlin"}:
+        return member.kind not in {"enum_constant", "enum_entry"}
+    return member.find_field("value") is not None
 
 
 def _is_flexible_array(member: MergeNode) -> bool:

@@ -12,7 +12,7 @@ from cortex.merge.versions import Three
 # These have nothing to merge but the one list inside them.
 _WRAPPERS = parse_kinds("""
     super_interfaces extends_interfaces class_heritage import_statement import_clause import_declaration
-    use_declaration scoped_use_list namespace_use_declaration
+    use_declaration scoped_use_list namespace_use_declaration attribute_item attribute
 """)
 
 
@@ -51,11 +51,11 @@ def _unite_elements(ours: MergeNode, theirs: MergeNode, rule: ListRule) -> bytes
     ours_list = split_list(ours, rule)
     first, second = key_elements([ours_list, split_list(theirs, rule)], rule)
     united = (first | second | first).values()
-    is_annotated = any(each.kind.endswith("annotation") or each.remark or each.nodes[0].is_comment for each in united)
+    has_comments = any(each.remark or each.nodes[0].is_comment for each in united)
     disagree = any(first[key].read_content() != second[key].read_content() for key in first.keys() & second.keys())
-    if is_annotated or disagree or not first:
+    gap = ours.following_space if rule.mode == "modifiers" else None
+    if has_comments or disagree or not first or gap not in {None, theirs.following_space}:
         return None
-    gap = b" " if rule.mode == "modifiers" else None
     additions = [copy_element(element)._replace(gap=gap) for key, element in second.items() if key not in first]
     elements = [*map(copy_element, first.values()), *additions]
     return join_elements(elements, Three(ours_list, ours_list, ours_list), rule.separator)

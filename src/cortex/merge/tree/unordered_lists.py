@@ -1,7 +1,6 @@
 """Merging a list whose order does not matter, such as imports, members or keys."""
 
 from collections.abc import Iterator
-from itertools import pairwise
 
 from cortex.merge.deadline import check_deadline
 from cortex.merge.results import Side
@@ -9,18 +8,18 @@ from cortex.merge.tokens import quote_code, strip_layout
 from cortex.merge.tree.context import MergeContext
 from cortex.merge.tree.elements import ElementList, ListElement
 from cortex.merge.tree.insertions import can_insert_both, order_insertions
-from cortex.merge.tree.kinds import ENUM_BODIES, IMPORTS, SCRIPT_LANGUAGES
+from cortex.merge.tree.kinds import ENUM_BODIES, IMPORTS, SCRIPT_LANGUAGES, SUPERTYPE_LISTS
 from cortex.merge.tree.layout import MergedElement, copy_element, join_elements, merge_gaps, merge_layout
 from cortex.merge.tree.list_rules import ListRule
 from cortex.merge.tree.matching import ElementKey, KeyedElements, group_by_predecessor, match_elements
 from cortex.merge.tree.names import read_name
+from cortex.merge.tree.spacing import drop_repeated_headings, space_elements
 from cortex.merge.tree.unions import unite_sets
 from cortex.merge.versions import Three, Unmergeable, VersionName
 
 
 def merge_unordered(context: MergeContext, lists: Three[ElementList], rule: ListRule) -> bytes:
     keyed = match_elements(lists, rule)
-    _check_sections(keyed)
     merged = {
         key: element
         for key in keyed.base | keyed.ours | keyed.theirs
@@ -31,9 +30,8 @@ def merge_unordered(context: MergeContext, lists: Three[ElementList], rule: List
     if layout_side and rule.separator:
         merged |= {key: merged[key]._replace(gap=None) for key in merged.keys() - keyed.get(layout_side).keys()}
     order = list(_order_keys(context, keyed, set(merged), rule))
-    if lists.base.node.parent is None:
-        _close_import_gaps(order, keyed, merged)
-    return join_elements([merged[key] for key in order], lists, rule.separator, layout_side)
+    drop_repeated_headings(order, keyed, merged)
+    return join_elements(space_elements(order, keyed, merged), lists, rule.separator, layout_side)
 
 
 def _combine(
@@ -66,37 +64,6 @@ def _unite_imports(ours: ListElement, theirs: ListElement) -> bytes:
     if are_plain_imports and (united := unite_sets(ours.main, theirs.main)):
         return united
     raise Unmergeable("both_added", f"both sides added {_quote_element(ours)}, differently")
-
-
-def _close_import_gaps(
-    order: list[ElementKey], keyed: Three[KeyedElements], merged: dict[ElementKey, MergedElement]
-) -> None:
-    """An import that began its file follows another import without the blank lines that are usual between code."""
-    imports = {key for key, each in (keyed.ours | keyed.theirs).items() if each.kind in IMPORTS}
-    for previous, key in pairwise(order):
-        if merged[key].gap is None and {previous, key} <= imports:
-            merged[key] = merged[key]._replace(gap=b"\n")
-
-
-def _check_sections(keyed: Three[KeyedElements]) -> None:
-    """A new member follows its predecessor, and must not follow it from `public` to `private`."""
-    base, ours, theirs = keyed.map(_map_sections)
-    for mover, inserter in ((ours, theirs), (theirs, ours)):
-        for previous, key in pairwise(inserter):
-            is_moved = previous in mover and base.get(previous) == inserter[previous] != mover[previous]
-            if is_moved and key not in base and key not in mover:
-                raise Unmergeable(
-                    "order", "one side changed the visibility of the place where the other added a member"
-                )
-
-
-def _map_sections(elements: KeyedElements) -> dict[ElementKey, bytes]:
-    sections, section = {}, b""
-    for key, element in elements.items():
-        if element.main.language in {"cpp", "ruby"} and element.main.text in {b"public", b"protected", b"private"}:
-            section = element.main.text
-        sections[key] = section
-    return sections
 
 
 def _quote_element(element: ListElement) -> str:
@@ -137,7 +104,8 @@ def _settle_replacements(
         check_deadline()
         ours, theirs = (_find_replacements(key, keyed.base, side) for side in (keyed.ours, keyed.theirs))
         rivals = Three([key], [new for new in ours if new not in theirs], [new for new in theirs if new not in ours])
-        if rivals.ours and rivals.theirs:
+        may_be_base_class = element.main.parent and element.main.parent.kind in SUPERTYPE_LISTS and element.gap is None
+        if (rivals.ours and rivals.theirs) or (may_be_base_class and (rivals.ours or rivals.theirs)):
             refusal = Unmergeable("both_changed", f"both sides replaced {_quote_element(element)}, differently")
             winner = _settle_keys(context, refusal, keyed, rivals)
             for loser in {*rivals.ours, *rivals.theirs} - {*rivals.get(winner)}:
