@@ -9,6 +9,7 @@ from tests.code.trees.observer import define
 from tests.repositories import Repository
 
 from cortex.code.compression import compress
+from cortex.code.trees import blobs
 from cortex.code.trees.blobs import hash_blob
 from cortex.code.workspaces import work_file
 from cortex.code.workspaces.jobs import (
@@ -20,6 +21,7 @@ from cortex.code.workspaces.jobs import (
     ShowWorkspace,
     VerifyWorkspace,
 )
+from cortex.code.workspaces.open_trees import OpenTrees
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, Unavailable
 from cortex.memory.project_access import ProjectAccess
 from cortex.ops.permissions import Permissions
@@ -45,6 +47,26 @@ def test_worktrees_are_found_as_they_come_move_and_go(repository: Repository) ->
     assert ["shop", "moved2", "dragged2"] == [tree.name for tree in repository.ask(ShowWorkspace()).worktrees]
     assert "moved" == repository.ask(IndexCode(tree="../moved2")).tree.branch
     assert ["shop"] == list_names(repository)
+
+
+def test_only_the_worktrees_that_changed_are_read_again(
+    repository: Repository, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    repository.commit()
+    _, switched, removed = (repository.add_worktree(name) for name in ("same", "switched", "removed"))
+    repository.add_worktree("linked", tmp_path / "before/linked")
+    monkeypatch.setattr(blobs, "is_settled", lambda _status: True)
+    trees = OpenTrees(repository.root, tmp_path / "code", lambda _blob: None, watch=False)
+    before = trees.list_worktrees(())
+
+    switched.git("switch", "-q", "-c", "another-branch")
+    shutil.rmtree(removed.root)
+    (tmp_path / "before").rename(tmp_path / "after")
+    (tmp_path / "before").symlink_to("after")
+    after = trees.list_worktrees(())
+
+    assert OpenTrees(repository.root, tmp_path / "code", lambda _blob: None, watch=False).list_worktrees(()) == after
+    assert ["same"] == [one.name for one in after if any(one is earlier for earlier in before)]
 
 
 def test_a_bare_repository_and_its_worktrees_are_one_workspace(repository: Repository, tmp_path: Path) -> None:

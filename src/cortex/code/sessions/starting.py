@@ -211,7 +211,8 @@ def _undo_worktree(git: Git, folder: Path, branch: str) -> None:
 
 
 def _insert_with_base(workspace: Workspace, draft: CodeSession, base: Tree) -> CodeSession:
-    with transaction(workspace.work_db) as tx:
+    """Git does not sync a new checkout either, and a sync here would wait for the file system to record all of it."""
+    with (unsynced_transaction if draft.kind == "folder" else transaction)(workspace.work_db) as tx:
         session = rows.insert_session(tx, draft)
         sides.save_snapshot(workspace, session, "base", base)
     return session

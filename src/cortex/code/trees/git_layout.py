@@ -100,10 +100,18 @@ def repository_root(root: Path, folders: GitFolders) -> Path:
     return common
 
 
-def list_linked_roots(common: Path) -> list[Path]:
-    """Where git believes the linked worktrees are. They may have been removed or moved since."""
-    pointers = ((file.parent, read_text(file)) for file in sorted(common.glob("worktrees/*/gitdir")))
-    return [real_path(private / target).parent for private, target in pointers if target]
+def list_linked_names(common: Path) -> list[str]:
+    """The names of the linked worktrees' private folders, which are in `worktrees`."""
+    try:
+        return sorted(os.listdir(common / "worktrees"))  # noqa: PTH208 (there may be thousands)
+    except OSError:
+        return []
+
+
+def read_linked_root(private: Path) -> Path | None:
+    """Where git believes a linked worktree is. It may have been removed or moved since."""
+    target = read_text(private / "gitdir")
+    return real_path(private / target).parent if target else None
 
 
 def _read_option(common: Path, name: str) -> str:

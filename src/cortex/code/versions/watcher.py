@@ -131,11 +131,11 @@ class WorktreeWatcher:
             return
         started = time.thread_time()
         listed = {Path(worktree.root): worktree for worktree in trees.list_worktrees(())}
-        unfinished = set(filter(_is_being_added, listed))
         for root, worktree in list(self._worktrees.items()):
             if root not in listed or worktree.identity != _identify_worktree(root):
                 self._close(self._worktrees.pop(root))
                 self._idle_feed.unwatch(root)
+        unfinished = set(filter(_is_being_added, listed.keys() - self._worktrees.keys()))
         for root in listed.keys() - unfinished:
             active_at = trees.read_git_activity(listed[root])
             worktree = self._worktrees.get(root) or self._add_worktree(root, active_at)

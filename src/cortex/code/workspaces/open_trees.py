@@ -3,9 +3,12 @@
 import os
 from collections.abc import Container, Iterable, Sequence
 from contextlib import suppress
+from functools import cache
 from pathlib import Path
+from typing import NamedTuple
 
 from cortex.code.trees import git_layout, paths
+from cortex.code.trees.blobs import stamp_file
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.git import Git, GitHead
 from cortex.code.trees.git_layout import MAIN_TREE_ID, GitFolders, find_git_folders
@@ -16,6 +19,18 @@ from cortex.errors import Invalid, NotFound, Unavailable
 
 OPEN_TREES_MAX = 24
 OPEN_FILES_MAX = 100_000
+
+
+class _LinkedWorktree(NamedTuple):
+    """A linked worktree with the stamps of the files that it was read from."""
+
+    worktree: Worktree
+    root: Path
+    parent: str
+    stamps: dict[Path, object]
+
+    def is_unchanged(self) -> bool:
+        return all(stamp_file(file) == stamp for file, stamp in self.stamps.items()) and not self.root.is_symlink()
 
 
 class OpenTrees:
@@ -31,6 +46,7 @@ class OpenTrees:
         self._own_folder = git_layout.real_path(own_folder)
         self._read_kept = read_kept
         self._watch = watch
+        self._linked: dict[str, _LinkedWorktree] = {}
 
     def read_blob(self, blob: str) -> bytes | None:
         """The content of a blob from the work file or from git; None if neither has it."""
@@ -40,24 +56,21 @@ class OpenTrees:
         except Unavailable:  # git is not installed, as every answer says
             return None
 
-    def list_worktrees(self, seen_roots: Iterable[Path]) -> list[Worktree]:
+    def list_worktrees(self, seen_roots: Iterable[str]) -> list[Worktree]:
         """The folders of the workspace that exist now. `seen_roots` adds those that were moved behind git's back."""
         if self.git_folders is None:
             return [Worktree(MAIN_TREE_ID, self.root.name, str(self.root))]
-        common, worktrees = self.git_folders.common, []
-        for root in dict.fromkeys([self.root, *git_layout.list_linked_roots(common), *seen_roots]):
-            folders = find_git_folders(root)
-            if folders and folders.common == common and _is_worktree(root, folders):
-                name = git_layout.name_worktree(root, folders)
-                worktrees.append(Worktree(folders.tree_id, name, str(root), git_layout.read_branch(folders)))
-        return worktrees
+        listed = filter(None, [self._read_worktree(self.root), *self._list_linked(self.git_folders.common)])
+        by_root = {worktree.root: worktree for worktree in listed}
+        moved = (self._read_worktree(Path(root)) for root in seen_roots if root not in by_root)
+        return [*by_root.values(), *filter(None, moved)]
 
     def read_git_activity(self, worktree: Worktree) -> float:
         """When git last wrote a worktree's index, in seconds since the epoch; 0 if that is unknown."""
         if self.git_folders:
             with suppress(OSError):
-                private = self.git_folders.common / ("" if worktree.id == MAIN_TREE_ID else worktree.id)
-                return (private / "index").stat().st_mtime
+                index = f"{self.git_folders.common}/{'.' if worktree.id == MAIN_TREE_ID else worktree.id}/index"
+                return os.stat(index).st_mtime  # noqa: PTH116 (a Path would take longer than the system call)
         return 0
 
     def open_root(self, root: Path) -> Tree:
@@ -131,7 +144,8 @@ class OpenTrees:
     def make_room(self, spared: Container[Tree], dispensable: Iterable[Path | str]) -> None:
         """Within a job, get back under the limits: close trees that it has not used, then the `dispensable` ones."""
         unused = [key for key, tree in self.by_key.items() if key not in self._used_by_job and tree not in spared]
-        for key in [*unused, *dispensable]:
+        # Each job takes the siblings in the same order, so the least recently used one is needed next.
+        for key in [*reversed(unused), *dispensable]:
             if self.is_full():
                 self.close_tree(key)
 
@@ -144,6 +158,37 @@ class OpenTrees:
                 self.close_tree(key)
         if self.git:
             self.git.close()
+
+    def _list_linked(self, common: Path) -> list[Worktree]:
+        """There may be thousands, so only those whose files have changed are read again."""
+        known, self._linked = self._linked, {}
+        is_real = cache(lambda folder: git_layout.real_path(Path(folder)) == Path(folder))
+        for name in git_layout.list_linked_names(common):
+            linked = known.get(name)
+            if not (linked and linked.is_unchanged() and is_real(linked.parent)):
+                linked = self._read_linked(common / "worktrees" / name)
+            if linked:
+                self._linked[name] = linked
+        return [linked.worktree for linked in self._linked.values()]
+
+    def _read_linked(self, private: Path) -> _LinkedWorktree | None:
+        stamps = {file: stamp_file(file) for file in (private / "gitdir", private / "HEAD")}
+        if (root := git_layout.read_linked_root(private)) is None:
+            return None
+        stamps[root / ".git"] = stamp_file(root / ".git")
+        worktree = self._read_worktree(root)
+        if worktree is None:
+            return None
+        if worktree.id != f"worktrees/{private.name}":  # another one was moved there, whose files these are not
+            stamps[private] = object()
+        return _LinkedWorktree(worktree, root, str(root.parent), stamps)
+
+    def _read_worktree(self, root: Path) -> Worktree | None:
+        folders, own = find_git_folders(root), self.git_folders
+        if not (folders and own and folders.common == own.common and _is_worktree(root, folders)):
+            return None
+        name = git_layout.name_worktree(root, folders)
+        return Worktree(folders.tree_id, name, str(root), git_layout.read_branch(folders))
 
 
 def _is_worktree(root: Path, folders: GitFolders) -> bool:

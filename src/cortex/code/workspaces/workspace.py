@@ -128,7 +128,7 @@ class Workspace(Resident):
 
     def worktrees(self) -> list[Worktree]:
         """The folders of the workspace, the main one first."""
-        return self.trees.list_worktrees(sorted(Path(row.root) for row in tree_rows.list_trees(self.index.db)))
+        return self.trees.list_worktrees(sorted(row.root for row in tree_rows.list_trees(self.index.db)))
 
     def tree(self, name: str | None = None, start: Path | None = None) -> Tree:
         """A virtual tree, session, worktree or revision by name; else the worktree at `start`, or the main one."""
@@ -169,7 +169,7 @@ class Workspace(Resident):
     def siblings(self, tree: Tree, progress: Progress = silent) -> Iterator[Tree]:
         """The other worktrees, refreshed, the most recently active first. Each stays open until the next is taken."""
         seen_at = {row.root: row.seen_at for row in tree_rows.list_trees(self.index.db)}
-        others = [worktree for worktree in self.worktrees() if Path(worktree.root) != tree.root]
+        others = [worktree for worktree in self.worktrees() if worktree.root != str(tree.root)]
         others.sort(key=lambda other: -max(seen_at.get(other.root, 0), self.trees.read_git_activity(other)))
         warm = self._list_warm_trees()
         for worktree in others:
