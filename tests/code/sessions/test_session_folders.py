@@ -9,6 +9,7 @@ from tests.repositories import Repository
 
 from cortex import errors
 from cortex.code.flush.jobs import SetCommand
+from cortex.code.locks.jobs import ListLocks, TakeLock
 from cortex.code.sessions import jobs
 from cortex.code.trees.blobs import CONTENT_BYTES_MAX
 
@@ -136,6 +137,39 @@ def test_a_session_outlives_the_move_and_the_removal_of_its_folder(shop: Reposit
     assert (True, "a") == (merge(shop).merged, read(shop, "a.txt"))
 
 
+def test_a_removal_that_was_seen_halfway_deletes_nothing_in_the_target(shop: Repository) -> None:
+    task = start(shop).write({"billing.py": "RATE = 3\n", "cart.py": CART, ".gitignore": None})
+    task.ask(jobs.DiffSession())
+    task.write({"billing.py": None, "cart.py": None, "notes.txt": None}).ask(jobs.DiffSession())
+    shop.git("worktree", "remove", "--force", str(task.root))
+
+    report = merge(shop)
+
+    changes = [(".gitignore", "deleted"), ("billing.py", "modified"), ("cart.py", "added")]
+    assert changes == [(file.path, file.change) for file in report.files]
+    assert ("RATE = 3\n", NOTES) == (read(shop, "billing.py"), read(shop, "notes.txt"))
+    assert "billing.py, cart.py, notes.txt" in report.notes[1]
+
+
+def test_a_committed_deletion_outlives_the_removal_of_the_folder(shop: Repository) -> None:
+    task = start(shop)
+    task.ask(jobs.DiffSession())
+    task.write({"notes.txt": None}).commit().ask(jobs.DiffSession())
+    shop.git("worktree", "remove", str(task.root))
+
+    assert [("notes.txt", "deleted")] == [(file.path, file.change) for file in merge(shop).files]
+
+
+def test_the_locks_of_a_removed_folder_let_its_merge_pass_and_end_with_it(shop: Repository) -> None:
+    task, namesake = start(shop).write({"notes.txt": "new"}), shop.add_worktree("other", shop.root.parent / "x/task")
+    task.ask(TakeLock(target="notes.txt"))
+    namesake.ask(TakeLock(target="billing.py"))
+    shop.git("worktree", "remove", "--force", str(task.root))
+
+    assert merge(shop).merged
+    assert ["billing.py"] == [lock.target for lock in shop.ask(ListLocks()).locks]
+
+
 def test_a_target_on_another_branch_has_to_be_named(shop: Repository) -> None:
     start_virtual(shop, "task", {"a.txt": "a"})
     shop.git("checkout", "-q", "-b", "release")
@@ -143,6 +177,15 @@ def test_a_target_on_another_branch_has_to_be_named(shop: Repository) -> None:
     with pytest.raises(errors.Conflict, match="no longer on main"):
         merge(shop)
     assert merge(shop, into="release").merged
+
+
+def test_a_target_that_was_a_session_and_has_ended_has_to_be_replaced(shop: Repository) -> None:
+    start_virtual(shop, "outer", {})
+    shop.ask(jobs.StartSession(name="inner", virtual=True, tree="outer"))
+    merge(shop, "outer")
+
+    with pytest.raises(errors.Conflict, match="name another with into"):
+        shop.ask(jobs.PreviewMerge(session="inner"))
 
 
 def test_a_merge_never_replaces_an_ignored_file(shop: Repository) -> None:

@@ -5,6 +5,8 @@ import shutil
 import pytest
 
 from cortex.code.vfs import jobs
+from cortex.code.workspaces.jobs import CreateWorkspace
+from cortex.errors import Forbidden
 
 LOOK = jobs.ShowFileHistory()
 
@@ -44,6 +46,35 @@ def test_an_agent_whose_worktree_was_wiped_and_removed_gets_its_work_back(reposi
     task.ask(jobs.RestoreFiles(source=removed))
 
     assert {"a": "edited", "b": "old", "new": "added"} == read_files(repository)
+
+
+def test_a_removal_that_was_seen_halfway_loses_no_file(repository, task):
+    task.write({"a": "edited", "b": "edited", "new": "added"}).ask(LOOK)
+    task.write({"a": None, "new": None}).ask(LOOK)
+    shutil.rmtree(task.root)
+
+    repository.ask(jobs.RestoreFiles(source="task"))
+
+    assert {"a": "edited", "b": "edited", "new": "added"} == read_files(repository)
+
+
+def test_a_write_from_a_removed_worktree_does_not_land_in_another_workspace(repository, task, tmp_path):
+    repository.ask(CreateWorkspace(name="other", root_path=str(tmp_path / "other")))
+    shutil.rmtree(task.root)
+
+    with pytest.raises(Forbidden, match="read-only"):
+        task.ask(jobs.WriteFile(path="late", content="text"))
+
+    assert not (tmp_path / "other").exists()
+
+
+def test_restoring_a_snapshot_leaves_the_ignored_files_that_it_could_not_hold(task):
+    task.write({".gitignore": "output"}).ask(jobs.WriteFile(path="output", content="ignored"))
+    task.ask(jobs.SnapshotTree(name="before"))
+
+    task.write({"new": "added"}).ask(jobs.RestoreFiles(source="before"))
+
+    assert {"a": "old", "b": "old", "output": "ignored"} == read_files(task)
 
 
 def test_what_a_worktree_merged_from_main_does_not_replace_newer_files(repository, task):

@@ -116,6 +116,11 @@ def move_lease(tx: Tx, lease: Lease, path: str) -> None:
     tx.execute("UPDATE lease SET path = ? WHERE token = ?", (path, lease.token))
 
 
+def pass_leases(tx: Tx, tree_id: str, successor_id: str) -> None:
+    """Let the leases that were taken in one tree count as taken in another."""
+    tx.execute("UPDATE lease SET tree_id = ? WHERE tree_id = ?", (successor_id, tree_id))
+
+
 def get_own_lease(held: Iterable[Lease], token: int, agent: str) -> Lease:
     """The lease with a token. Raises LockConflict if it has ended or is another agent's."""
     lease = next((lease for lease in held if lease.token == token), None)

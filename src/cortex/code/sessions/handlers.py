@@ -133,8 +133,7 @@ def _describe_status(
         notes.append(f"Outside its write globs, so they will not merge: {name_some(outside)}.")
     if session and (submodules := find_changed_submodules(trees)):
         notes.append(f"Submodules at another commit, which will not merge: {name_some(list(submodules))}.")
-    if session and session.folder and tree.root is None:
-        notes.append("Its folder is gone. These are the files that Cortex last saw there.")
+    notes += sides.describe_removal(workspace, session, tree) if session else []
     return replace(status, collisions=collisions[:limit], omitted=status.omitted + len(collisions[limit:]), notes=notes)
 
 

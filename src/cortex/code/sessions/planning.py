@@ -49,9 +49,12 @@ def plan_merge(
     target = into or require_target(session, opened.target)
     if target is tree:
         raise Invalid("a session cannot be merged into itself", "name another tree")
+    if (owner := rows.find_by_tree(workspace.work_db, target)) and owner.ended_at:
+        raise Conflict(f"the target {owner.name} is a session that was {owner.state}", "name another with into")
     for side in filter(has_unfinished_merge, (tree, target)):
         raise Conflict(f"a merge or rebase of git is unfinished in {side.root}", "finish or abort it first")
     changes, notes = _select_changes(session, opened, sides.list_changes(workspace, base, tree), decisions)
+    notes += sides.describe_removal(workspace, session, tree)
     _check_submodules(opened, decisions)
     incoming = sides.list_changes(workspace, base, target)
     ours, theirs = sides.build_side(base, target, incoming), sides.build_side(base, tree, changes)

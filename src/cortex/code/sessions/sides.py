@@ -7,12 +7,14 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Literal, NamedTuple
 
+from cortex.code.locks import leases
 from cortex.code.merging.drafts import DraftTree, read_available
 from cortex.code.sessions import rows
 from cortex.code.sessions.results import CodeSession
+from cortex.code.storage import transaction
 from cortex.code.trees.git import Git, GitHead
 from cortex.code.trees.git_layout import find_git_folders
-from cortex.code.trees.model import PathChange, compare_files
+from cortex.code.trees.model import FileEntry, PathChange, compare_files, name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.versions import rows as tree_rows
 from cortex.code.versions.model import StoredTree
@@ -77,8 +79,18 @@ def open_own_tree(workspace: Workspace, session: CodeSession) -> Tree:
     elif tree := open_worktree(workspace, Path(session.folder)) or _follow_moved_folder(workspace, session):
         return tree
     else:
-        row = tree_rows.find_tree(workspace.work_db, session.folder) or get_base_row(workspace, session)
+        return _open_removed_folder(workspace, session)
     return workspace.store.open_tree(row)
+
+
+def describe_removal(workspace: Workspace, session: CodeSession, tree: Tree) -> list[str]:
+    """What to say about a session's own tree if its folder is gone."""
+    if not session.folder or tree.root:
+        return []
+    notes = ["Its folder is gone. These are the files that Cortex last saw there."]
+    if taken := sorted(_select_taken_by_removal(workspace, session)):
+        notes.append(f"Deleted last, perhaps by the folder's removal, and so kept: {name_some(taken)}.")
+    return notes
 
 
 def name_target(workspace: Workspace, tree: Tree) -> str:
@@ -149,6 +161,43 @@ def _follow_moved_folder(workspace: Workspace, session: CodeSession) -> Tree | N
             rows.update_session(workspace.work_db, session, folder=worktree.root)
             return open_worktree(workspace, Path(worktree.root))
     return None
+
+
+def _open_removed_folder(workspace: Workspace, session: CodeSession) -> Tree:
+    """What its removal may have deleted is put back, or a merge would delete it in the target."""
+    db, store = workspace.work_db, workspace.store
+    tree = store.open_tree(tree_rows.find_tree(db, str(session.folder)) or get_base_row(workspace, session))
+    if taken := _select_taken_by_removal(workspace, session):
+        whole, name = Tree("", tree.name, "virtual", tree.read_blob), name_snapshot(session, "last")
+        whole.head = tree.head
+        whole.copy_files(tree)
+        whole.apply([PathChange(path, None, entry) for path, entry in taken.items()])
+        with transaction(db):
+            if (last := tree_rows.find_tree(db, name)) is None or last.origin_revision != whole.revision:
+                save_snapshot(workspace, session, "last", whole)
+        tree = store.open_tree(get_stored_tree(workspace, name))
+    _take_over_locks(workspace, session, tree)
+    return tree
+
+
+def _select_taken_by_removal(workspace: Workspace, session: CodeSession) -> dict[str, FileEntry | None]:
+    """Without the committed files that were already missing when the session started."""
+    store, row = workspace.store, tree_rows.find_tree(workspace.work_db, str(session.folder))
+    taken = store.select_taken_by_removal(row) if row else {}
+    started = store.read_listing(get_base_row(workspace, session).base)
+    return {path: version.entry for path, version in taken.items() if path in started or version.cause != "base"}
+
+
+def _take_over_locks(workspace: Workspace, session: CodeSession, tree: Tree) -> None:
+    """The locks of a removed folder pass to its last files, so that a merge carries them and the end releases them."""
+    folder = Path(str(session.folder)).as_posix()
+    named = {
+        lease.holder.tree_id
+        for lease in leases.list_leases(workspace.work_db)
+        if lease.holder.tree_id.startswith("worktrees/") and folder.endswith(f"/{lease.tree_name}")
+    }
+    for tree_id in named - {worktree.id for worktree in workspace.worktrees()}:
+        leases.pass_leases(workspace.work_db, tree_id, tree.id)
 
 
 def _follow_history(workspace: Workspace, base: Tree, tree: Tree, target: Tree) -> Tree:

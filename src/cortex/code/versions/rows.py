@@ -72,6 +72,16 @@ def list_latest(db: Tx, tree: int, path: str = "", at: str | None = None) -> lis
     return [FileVersion(*row[1:]) for row in found]
 
 
+def list_last_deletions(db: Tx, tree: int) -> list[FileVersion]:
+    """The deletions without an author that were seen after all other changes of a tree."""
+    found = db.execute(
+        f"SELECT {_COLUMNS} FROM version WHERE tree = ?1 AND at >"
+        " (SELECT coalesce(max(at), '') FROM version WHERE tree = ?1 AND (oid NOT NULL OR cause != 'seen'))",
+        (tree,),
+    )
+    return [FileVersion(*row) for row in found]
+
+
 def list_versions(
     db: Tx, tree: int, path: str, limit: int = -1, *, at: str | None = None, author: str | None = None
 ) -> list[FileVersion]:

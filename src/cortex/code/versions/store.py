@@ -116,6 +116,25 @@ class TreeStore:
         """The current version of a path."""
         return rows.find_version(self.db, row.id, path) or self.read_base_version(row, path)
 
+    def select_taken_by_removal(self, row: StoredTree) -> dict[str, FileVersion]:
+        """The last content of the files that a removed worktree may have lost to its removal.
+
+        A removal that takes a while, as with a large ignored folder, is first seen as deletions of files. Only a
+        deletion that has an author or was committed is known to be meant.
+        """
+        git, deletions = self.trees.git, rows.list_last_deletions(self.db, row.id)
+        if git and deletions:
+            with suppress(Unavailable):  # git has collected the commit
+                tip = git.find_commit(f"refs/heads/{row.branch}") if row.branch else None
+                committed = self.trees.open_commit(tip or row.commit).files
+                meant = self.read_listing(row.base).keys() - committed.keys()
+                deletions = [each for each in deletions if each.path not in meant]
+        previous = (
+            rows.find_version(self.db, row.id, each.path, each.version - 1) or self.read_base_version(row, each.path)
+            for each in deletions
+        )
+        return {each.path: each for each in previous if each.blob}
+
     def add_version(self, row: StoredTree, latest: FileVersion, new: FileVersion, content: bytes | None) -> FileVersion:
         """Number, date and store the version that follows `latest`. The caller holds a transaction."""
         new = replace(new, version=latest.version + 1, at=max(new.at or times.now(), latest.at))

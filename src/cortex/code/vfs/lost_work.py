@@ -7,7 +7,7 @@ from cortex import times
 from cortex.code.trees.model import FileEntry
 from cortex.code.versions import rows
 from cortex.code.versions.model import FileVersion
-from cortex.code.vfs.opening import VersionedTree
+from cortex.code.vfs.opening import VersionedTree, is_at_or_below
 from cortex.errors import Unavailable
 
 # Losses this close to a folder's last one count as one act, such as `git reset --hard; git clean -fd`.
@@ -46,6 +46,12 @@ def select_wiped(source: VersionedTree, path: str) -> dict[str, FileVersion]:
         return {}
     names = lost.keys() & {each.path for each in _list_latest(source, path)}
     return {name: lost[name] for name in names if lost[name].entry != base.get(name)}
+
+
+def select_taken_by_removal(source: VersionedTree, path: str) -> dict[str, FileVersion]:
+    """The files at or below a path that went first when a worktree was removed."""
+    taken = source.store.select_taken_by_removal(source.row) if source.row else {}
+    return {name: version for name, version in taken.items() if is_at_or_below(name, path)}
 
 
 def select_own_work(

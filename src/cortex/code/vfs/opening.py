@@ -98,9 +98,8 @@ class VersionedTree:
         if version is not None:
             chosen = [each for each in self.list_history(path) if each.version == version]
             if not chosen:
-                raise NotFound(
-                    f"{path or 'the root'} has no version {version}", "a folder is chosen by time, with `at`"
-                )
+                hint = "`cortex vfs history` lists those of a file; a folder is chosen by time, with `at`"
+                raise NotFound(f"{path or 'the root'} has no version {version}", hint)
         elif at is None and (latest := self.find_latest(path)).blob:
             chosen = [latest]
         else:

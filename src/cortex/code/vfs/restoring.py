@@ -85,14 +85,16 @@ def _choose_versions(
         return _choose_undo(source, path, job)
     files = source.select(path, at=job.at)
     if source.is_removed and job.at is None:
-        files |= lost_work.select_wiped(source, path)
+        files |= lost_work.select_taken_by_removal(source, path) | lost_work.select_wiped(source, path)
     if not files and path:
         return source.require(path, at=job.at) if job.at else _choose_undo(source, path, job)
     if job.to or job.folder or path in files:
         return files
     if source is not target and source.row and source.row.kind == "disk":
         return lost_work.select_own_work(source, target, files)
-    added = () if job.keep_new else target.select(path).keys() - files.keys()
+    added = set() if job.keep_new else target.select(path).keys() - files.keys()
+    if source is not target:  # an ignored file that was written through Cortex has versions, but is in no snapshot
+        added &= target.tree.files.keys()
     return files | {name: FileVersion(name, 0) for name in added}
 
 

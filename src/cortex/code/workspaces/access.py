@@ -152,13 +152,13 @@ def _find_or_adopt(
 ) -> WorkspaceRecord:
     root, record = location.tree_root, next(filter(location.belongs_to, records), None)
     if record is None and ctx.caller.may_register:
+        if not os.access(root, os.F_OK):  # as after its worktree was removed: no other workspace is meant
+            raise NotFound(f"the folder {root} does not exist", "change to a folder that exists")
         created = [other for other in records if not other.adopted and ctx.caller.reaches(other.project)]
         if created and not is_named and (is_too_wide(root) or not (location.git_folder or may_hold_source(root))):
             return created[-1]
         if is_too_wide(root):
             raise Invalid(f"{root} is too wide to be indexed unasked", f"go to a project's folder, or {_CREATE_HINT}")
-        if not os.access(root, os.F_OK):
-            raise NotFound(f"the folder {root} does not exist", "change to a folder that exists")
         home = project_detection.user_home() or Path(root.anchor)
         project = project_detection.detect(root, home=home) if is_named else ctx.caller.project
         record = registry.adopt_workspace(ctx.settings.folder, location, project)
