@@ -96,3 +96,15 @@ def test_the_rules_of_an_agent_are_no_record_of_a_decision_in_them(tmp_path: Pat
     found = importers.read(path, "markdown", name="api/AGENTS.md")
 
     assert 2 == sum(isinstance(entry, Item) for entry in found)
+
+
+@pytest.mark.parametrize(
+    ("name", "ended"),
+    [("docs/adr/README.md", False), ("decisions/index.md", False), ("docs/adr/0003-queue/README.md", True)],
+)
+def test_the_index_of_the_records_has_no_status_of_its_own(tmp_path: Path, name: str, ended: bool) -> None:
+    path = write(tmp_path, "# Records\nOne file each.\n## Status\n- Accepted\n- Deprecated\n- Superseded\n")
+
+    found = importers.read(path, "markdown", name=name)
+
+    assert ended != any(isinstance(entry, Item) for entry in found)

@@ -13,6 +13,7 @@ FOLDER_NAMES = r"(?i:\.?adrs?|(?:[a-z]+[-_ ])?decisions|(?:[a-z]+[-_ ])?decision
 
 _LINE_CHARS_MAX = 400
 _RECORD_NAME = compile_lazily(rf"(?:^|[/:])(?:{FOLDER_NAMES}(?:/|\.md$)|(?i:adr)[-_ ]?\d|0\d{{3}}-[^/]+$)")
+_INDEX_NAME = compile_lazily(rf"(?:^|[/:]){FOLDER_NAMES}/(?i:readme|_?index)\.md$")
 _RECORD_TITLE = compile_lazily(r"\bADR[-_ ]?\d")
 _ENDED_FOLDER = compile_lazily(rf"{FOLDER_NAMES}/({'|'.join(words.ENDED)})/")
 _DECISION = compile_lazily(words.DECISION)
@@ -93,6 +94,8 @@ def find_ended(
             continue
         found = _section_statuses(section, prose, is_top=section.path in {(), title})
         stated.setdefault(() if owner == title else owner, []).extend(found)
+    if _INDEX_NAME().search(name):
+        stated[()] = []  # it explains the statuses that the records beside it can have
     if ended := _judge(stated[()]):
         return {(): ended}
     return {
