@@ -1,8 +1,10 @@
 """Podman and the two images, which are built once for all test processes."""
 
+from collections.abc import Iterator
+
 import pytest
 from containers import Podman, find_obstacle
-from image_builds import build_image
+from image_builds import build_image, open_store
 
 # The first test that needs an image builds it.
 BUILD_SECONDS = 1800
@@ -14,10 +16,11 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 
 @pytest.fixture(scope="session")
-def podman(tmp_path_factory: pytest.TempPathFactory) -> Podman:
+def podman(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Podman]:
     if obstacle := find_obstacle():
         pytest.skip(obstacle)
-    return Podman(tmp_path_factory.mktemp("podman"))
+    with open_store(tmp_path_factory.mktemp("podman")) as podman:
+        yield podman
 
 
 @pytest.fixture(scope="session")

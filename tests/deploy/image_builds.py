@@ -13,10 +13,9 @@ import ssl
 import subprocess
 import sys
 import tempfile
-import time
 import tomllib
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
@@ -24,12 +23,28 @@ from containers import CACHE, ROOT, TOOLS, CommandFailed, Podman, find_obstacle
 
 # As the Dockerfiles' default base.
 SUITE = "trixie"
-# Of each stage, so many images stay, and those that a running test may still need.
+# Of each stage, so many of the most recently used images stay.
 IMAGES_KEPT = 2
-IN_USE_SECONDS = 600
 
 _BUNDLE = "/etc/build-certificates.pem"
 _DOWNLOAD_VARIABLES = ("PIP_INDEX_URL", "PIP_DEFAULT_TIMEOUT", "HF_ENDPOINT", "HF_HUB_")
+
+
+@contextmanager
+def open_store(home: Path) -> Iterator[Podman]:
+    """Podman on the shared store. Old images are removed only while no other process has the store open.
+
+    Another run may need any of them, and a removal can fail podman's and buildah's commands on other images too.
+    """
+    import fcntl  # Windows has none, and imports this module before it skips the tests
+
+    podman = Podman(home)
+    with (CACHE / "store.lock").open("w") as lock:
+        with suppress(BlockingIOError):
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            _remove_old_images(podman)
+        fcntl.flock(lock, fcntl.LOCK_SH)
+        yield podman
 
 
 def build_base(podman: Podman) -> str:
@@ -110,7 +125,7 @@ def _bootstrap(podman: Podman, bundle: Path, variables: list[str], tag: str) -> 
 
 def _build_once(podman: Podman, name: str, inputs: list[str], build: Callable[[str], None]) -> str:
     """Build an image unless it is there; other processes that need it wait. A marker file records its last use."""
-    import fcntl  # Windows has none, and imports this module before it skips the tests
+    import fcntl
 
     marker = CACHE / "stages" / name / hashlib.sha256(repr(inputs).encode()).hexdigest()[:16]
     marker.parent.mkdir(parents=True, exist_ok=True)
@@ -123,7 +138,6 @@ def _build_once(podman: Podman, name: str, inputs: list[str], build: Callable[[s
             except CommandFailed:  # a download may fail once
                 build(tag)
         marker.touch()
-    _remove_stale(podman, marker.parent)
     return tag
 
 
@@ -131,11 +145,10 @@ def _tag_of(marker: Path) -> str:
     return f"localhost/cortex-{marker.parent.name}:{marker.name}"
 
 
-def _remove_stale(podman: Podman, markers: Path) -> None:
-    # Another process may be removing them too, or have a container of one.
-    with suppress(FileNotFoundError, CommandFailed):
-        for used, marker in sorted((marker.stat().st_mtime, marker) for marker in markers.iterdir())[:-IMAGES_KEPT]:
-            if used < time.time() - IN_USE_SECONDS:
+def _remove_old_images(podman: Podman) -> None:
+    for stage in CACHE.glob("stages/*"):
+        for marker in sorted(stage.iterdir(), key=os.path.getmtime)[:-IMAGES_KEPT]:
+            with suppress(CommandFailed):  # a killed run may have left a container of it
                 podman("rmi", "--ignore", _tag_of(marker))
                 marker.unlink()
 
@@ -143,6 +156,6 @@ def _remove_stale(podman: Podman, markers: Path) -> None:
 if __name__ == "__main__":
     if obstacle := find_obstacle():
         sys.exit(obstacle)
-    with tempfile.TemporaryDirectory() as home:
+    with tempfile.TemporaryDirectory() as home, open_store(Path(home)) as podman:
         for file in ("Dockerfile", "Dockerfile.edge"):
-            print(build_image(Podman(Path(home)), file))
+            print(build_image(podman, file))

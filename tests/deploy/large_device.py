@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from containers import Container, Podman
-from image_builds import build_image
+from image_builds import build_image, open_store
 
 from cortex.bench import corpus, fixture
 from cortex.bench.node import node_files
@@ -99,4 +99,5 @@ def report_start_times(podman: Podman, data: Path) -> None:
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as home, tempfile.TemporaryDirectory() as facts:
         make_data(Path(facts))
-        report_start_times(Podman(Path(home)), Path(facts))
+        with open_store(Path(home)) as podman:
+            report_start_times(podman, Path(facts))

@@ -109,6 +109,7 @@ class PodRunner:
             [source] = [one for one in self._config_maps if one["metadata"]["name"] == volume["configMap"]["name"]]
             for name, text in source["data"].items():
                 (path / name).write_text(text)
+                (path / name).chmod(0o644)
         return path
 
     def _resolve_variables(self, container: Any, name: str) -> None:
