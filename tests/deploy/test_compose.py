@@ -2,6 +2,7 @@
 
 import json
 import os
+import shlex
 import subprocess
 import tempfile
 import time
@@ -66,6 +67,16 @@ class ComposeProject:
                 self._podman("healthcheck", "run", f"{self.name}-{node.name}-1")
 
 
+def relax_health_check(podman: Podman, image: str) -> str:
+    """The image's health check as a Compose entry, with limits that a loaded machine cannot miss.
+
+    Podman 4.3 ignores an entry that has no command. A minute after the start, one slow check would then fail `--wait`.
+    """
+    _, *command = json.loads(podman("image", "inspect", "--format={{json .HealthCheck.Test}}", image))
+    script = shlex.join(command).replace("$", "$$")
+    return json.dumps({"test": ["CMD-SHELL", script], "timeout": f"{COMMAND_SECONDS}s", "retries": 1000})
+
+
 @pytest.fixture
 def compose(podman: Podman, node_image: str, tmp_path: Path) -> Iterator[ComposeProject]:
     with private_network(4) as network, ExitStack() as stack:
@@ -76,6 +87,7 @@ def compose(podman: Podman, node_image: str, tmp_path: Path) -> Iterator[Compose
         for node in project.nodes.values():
             network.attach(node)
         hosts = [f"{node.name}:{node.host}" for node in project.nodes.values()]
+        health_check = relax_health_check(podman, node_image)
         services = [
             f"""
             {node.name}:
@@ -83,6 +95,7 @@ def compose(podman: Podman, node_image: str, tmp_path: Path) -> Iterator[Compose
               pull_policy: never
               build: !reset null
               ports: !reset []
+              healthcheck: {health_check}
               network_mode: ns:/run/netns/{node.launcher[-1]}
               extra_hosts: {hosts}"""
             for node in project.nodes.values()

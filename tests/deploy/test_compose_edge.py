@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from containers import LIFE_SECONDS, ROOT, WAIT_SECONDS, CommandFailed, Podman
 from manifests import needs_clients, read_commands
-from test_compose import ComposeProject
+from test_compose import ComposeProject, relax_health_check
 
 from cortex.bench.cluster.local_node import wait_for
 
@@ -21,7 +21,7 @@ services:
     build: !reset null
     ports: !reset []
     network_mode: none
-    healthcheck: {{retries: 1000}}
+    healthcheck: {health_check}
 """
 
 
@@ -42,7 +42,8 @@ def test_three_commands_store_a_first_fact_on_a_device(podman: Podman, edge_imag
         stack.callback(stack.enter_context(subprocess.Popen(command, env=podman.environment)).kill)
         wait_for("podman's socket", socket.exists, WAIT_SECONDS)
         compose = DeviceProject(podman, socket, tmp_path)
-        compose.override.write_text(OVERRIDE.format(image=edge_image))
+        health_check = relax_health_check(podman, edge_image)
+        compose.override.write_text(OVERRIDE.format(image=edge_image, health_check=health_check))
         files = ["--env-file=/dev/null", f"--file={ROOT}/docker-compose.edge.yml", f"--file={compose.override}"]
         stack.callback(compose, *files, "down", "--volumes")
 
