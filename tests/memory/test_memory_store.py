@@ -355,6 +355,8 @@ def test_meta_may_be_nested_up_to_its_limit(memory: Memory) -> None:
     for depth in (limits.META_DEPTH_MAX + 1, 2_000, 100_000):
         with pytest.raises(Invalid):
             memory.store("y", meta=nested(depth))
+    with pytest.raises(Invalid, match="nested"):
+        memory.store("y", meta={"a": (deepest,)})
 
 
 @pytest.mark.parametrize(

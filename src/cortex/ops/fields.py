@@ -217,6 +217,6 @@ def as_stored(given: Any) -> dict[str, Any]:
 def _check_depth(found: object, left: int) -> None:
     if left == 0:
         raise Invalid(f"meta is nested more than {limits.META_DEPTH_MAX} deep", "flatten it")
-    inner = found.values() if isinstance(found, dict) else found if isinstance(found, list) else ()
+    inner = found.values() if isinstance(found, dict) else found if isinstance(found, list | tuple) else ()
     for part in inner:
         _check_depth(part, left - 1)
