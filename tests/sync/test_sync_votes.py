@@ -1,5 +1,6 @@
 """Votes cast on a device are counted by its hub, once, and the hub's verdicts show on the device."""
 
+import asyncio
 import shutil
 from typing import Any
 
@@ -25,6 +26,7 @@ from cortex.requests import (
     StoreFact,
     UnsetHub,
 )
+from cortex.trust import checkpoint_signing
 
 VOTES = "SELECT event_id FROM vote_ledger WHERE kind = 'vote' ORDER BY id"
 
@@ -151,3 +153,13 @@ def test_an_objection_that_arrives_before_its_fact_is_fetched_again(hub: Site, l
     laptop.sync()
 
     assert "outdated" == laptop.call(ShowFact(id=late[0])).objection.reason
+
+
+def test_a_problem_of_the_hub_is_not_reported_as_the_devices_own(hub: Site, laptop: Site) -> None:
+    fact = laptop.store("a fact")
+    hub.call(CastVote(id=hub.store("begins the votes log").id, vote=1))
+    asyncio.run(hub.app.context.database.write(lambda tx: checkpoint_signing.mark_restored(tx, restored=True)))
+
+    assert laptop.call(CastVote(id=fact.id, vote=1)).queued
+
+    assert laptop.call(ReadHubStatus()).last_error.startswith("hub reports: this file ")

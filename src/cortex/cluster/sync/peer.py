@@ -113,7 +113,11 @@ class PeerConnection:
             problem = f"{self.peer.name} cannot be reached (its proxy answers with status {response.status_code})"
             raise Unavailable(problem, "changes wait here and are sent when it answers again")
         if not response.is_success:
-            raise http.error_of(body, self.peer.name)
+            refusal = http.error_of(body, self.peer.name)
+            # A full disk or a stopped votes log would otherwise read as this node's own.
+            if response.is_server_error and not refusal.message.startswith(f"{self.peer.name} "):
+                refusal.message = f"{self.peer.name} reports: {refusal.message}"
+            raise refusal
         return body
 
 
