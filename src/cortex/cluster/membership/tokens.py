@@ -42,7 +42,7 @@ def issue_token(path: Path, issuer: RosterEntry, *, uses: int, now: str, expires
     with private_files.exclusive(path):
         issued = {digest: token for digest, token in _read(path).items() if token.expires_at > now}
         if len(issued) >= TOKENS_MAX:
-            raise TooLarge(f"{TOKENS_MAX} tokens have not expired yet", f"use one, or delete {path} to withdraw all")
+            raise TooLarge(f"{TOKENS_MAX} tokens have not expired yet", f"delete {path} to withdraw them all")
         issued[hashlib.sha256(secret).hexdigest()] = _Issued(expires_at, uses)
         private_files.replace(path, msgspec.json.encode(issued).decode())
     packed = _HEAD.pack(bytes.fromhex(issuer.id), secret, issuer.port, len(host)) + host
