@@ -2,8 +2,7 @@
 
     CortexError
     ├── Invalid          the request is wrong; says what was found and what is accepted
-    │   ├── ParseError        a source file that cannot be parsed within the limits
-    │   ├── ParseError        source code or a syntax pattern that cannot be parsed
+    │   ├── ParseError        source code or a syntax pattern that cannot be parsed within the limits
     │   └── Sensitive         a secret, or personal data where that is refused
     ├── Unauthenticated  no valid credentials
     │   └── BadSignature      a signature that does not fit what it signs

@@ -10,7 +10,7 @@ from cortex.errors import Invalid
 
 R = TypeVar("R", bound=Struct)
 
-# What a command does with the database file: makes it where there is none, needs it to be there, or never opens it.
+# What a command does with the database file: creates it if it is missing, requires it, or never opens it.
 # "beside" does not open it either, but uses the files next to it, so the request goes to a node if one is named.
 FileUse = Literal["made", "needed", "unused", "beside"]
 

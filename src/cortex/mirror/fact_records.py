@@ -9,7 +9,7 @@ from cortex.memory import lookup
 from cortex.memory.tally_sql import select_tally
 from cortex.mirror.records import MirrorRecord, RecordKey, decode_key, make_edge
 
-# When the next fact with the same key takes the place of a revision (aliased `r`).
+# When a revision (aliased `r`) is superseded by the next fact with the same key.
 SUPERSEDED_AT = (
     "(SELECT later.valid_from FROM revision AS later WHERE later.project_id = r.project_id AND later.key = r.key"
     " AND later.retired_at IS NULL AND later.valid_from >= r.valid_from"

@@ -1,4 +1,4 @@
-"""How a node of cluster.peers becomes a member unattended: it joins the cluster that there is, or founds the first."""
+"""How a node of cluster.peers becomes a member unattended: it joins the existing cluster, or founds a new one."""
 
 import asyncio
 from dataclasses import dataclass, field

@@ -42,7 +42,7 @@ class HookQuestions:
         )
 
     def draw_map(self, late_map: Path) -> str | None:
-        """The map, empty where there is none. None if it takes too long.
+        """The map, or an empty text without one. None if it takes too long.
 
         A command then writes it to `late_map`. That is not done while the worker builds a large index, which is when
         memory is shortest: a later hook asks again.
