@@ -196,13 +196,21 @@ def _count_member_roles(root: MergeNode, name: bytes) -> Counter[tuple[str, str]
         owner = owners[-1].partition("<")[0] if owners else ""
         match = _QUALIFIER.search(root.source[max(node.start_byte - _QUALIFIER_BYTES_MAX, 0) : node.start_byte])
         if match is None:
-            if owner and unit == name.decode() and is_binding(node):
+            if owner and ((unit == name.decode() and is_binding(node)) or _is_parameter_property(node)):
                 roles[owner, "definition"] += 1
         elif match[1].decode() in _SELF or match[1] == _read_receiver(function):
             roles[owner, "definition" if _creates_attribute(node, root.language) else "use"] += 1
         elif match[1][:1].isupper():
             roles[match[1].decode(), "use"] += 1
     return roles
+
+
+def _is_parameter_property(node: Node) -> bool:
+    """As in TypeScript's `constructor(private a: A)`."""
+    parameter = node.parent
+    if parameter is None or parameter.child_by_field_name("pattern") != node:
+        return False
+    return any(child.type in {"accessibility_modifier", "readonly"} for child in parameter.children)
 
 
 def _read_receiver(function: MergeNode | None) -> bytes | None:

@@ -83,7 +83,7 @@ def _is_displaced(slot: _Slot, slots: Three[dict[_Slot, _Child]]) -> bool:
         for side in sides
         for one, other in ((base, side), (side, base))
         for place, rival in other.items()
-        if place != slot
+        if place != slot and one.get(place) != rival
     )
 
 

@@ -44,7 +44,8 @@ def _merge_pairs(context: MergeContext, rows: list[Three[ListElement]]) -> list[
     """Merge a conflicting stretch element by element. For more than one element that is only a proposal."""
     if not rows or (len(rows) > 1 and not context.is_proposal) or not all(map(_is_same_element, rows)):
         raise Unmergeable("both_changed", "both sides changed the same or adjacent lines")
-    if not context.is_proposal and not rows[0].map(lambda element: _read_identity(element.main)).are_equal():
+    base, *sides = rows[0].map(lambda element: _read_identity(element.main))
+    if not context.is_proposal and not all(base <= side for side in sides):
         raise Unmergeable("both_changed", "one side changed the `id` or `name` of an item that the other side edited")
     return [context.merge_elements(row, in_statement=True) for row in rows]
 
