@@ -108,3 +108,9 @@ def test_the_index_of_the_records_has_no_status_of_its_own(tmp_path: Path, name:
     found = importers.read(path, "markdown", name=name)
 
     assert ended != any(isinstance(entry, Item) for entry in found)
+
+
+def test_status_lines_that_follow_each_other_are_the_history_of_one_decision(tmp_path: Path) -> None:
+    path = write(tmp_path, "# Use Mongo\nStatus: accepted\n\nStatus: superseded by 9\n## Decision\nWe use Mongo.\n")
+
+    assert not any(isinstance(entry, Item) for entry in read(path, "markdown"))

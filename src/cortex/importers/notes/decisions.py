@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import groupby
 from typing import NamedTuple
 
 from cortex.importers.notes import decision_languages as words
@@ -159,8 +160,9 @@ def _section_statuses(section: NoteSection, prose: Sequence[str], *, is_top: boo
         yield from _title_statuses(section.line, heading)
     all_status = _STATUS_HEADING().fullmatch(heading) is not None
     lines = [_normalize(line) for line in blank_comments(prose[section.start : section.end])]
-    # With several labels the section lists decisions, and the status of one does not end the others.
-    if all_status or sum(_STATUS_LINE().match(line) is not None for line in lines) <= 1:
+    # With text between its labels the section lists decisions, and the status of one does not end the others.
+    runs = groupby(_STATUS_LINE().match(line) is not None for line in lines if line)
+    if all_status or sum(is_label for is_label, _ in runs) <= 1:
         yield from _line_statuses(section.start + 1, lines, all_status=all_status, is_top=is_top)
 
 
