@@ -24,8 +24,8 @@ from cortex.errors import Unavailable
 _UNFINISHED_GIT_WORK = ("MERGE_HEAD", "CHERRY_PICK_HEAD", "REVERT_HEAD", "rebase-merge", "rebase-apply")
 _CACHE_FOLDERS = {"__pycache__", ".pytest_cache", ".mypy_cache", ".ruff_cache"}
 _UNKEPT_FILES_MAX = 3
-# The repository's hooks do not run.
-_GIT_OPTIONS = ("-c", f"core.hooksPath={os.devnull}")
+# The repository's hooks do not run. Large trees are checked out on all cores.
+_GIT_OPTIONS = ("-c", f"core.hooksPath={os.devnull}", "-c", "checkout.workers=0")
 
 
 def add_worktree(git: Git, folder: Path, branch: str, commit: str) -> None:
