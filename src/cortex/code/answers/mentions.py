@@ -24,6 +24,9 @@ _NAME_PREFIX = re.compile(r"""["'`](_*[^\W_]\w{0,40}_)(?:["'] ?\+|[$#]?\{|%s)"""
 # The functions that take such a name.
 _LOOKUP_FUNCTIONS = ("getattr", "globals", "send", "public_send")
 _LOOKUP = re.compile(rf"(?:{'|'.join(_LOOKUP_FUNCTIONS)})\(|this\[")
+_PREFIX_BLOBS_MAX = 20_000
+
+_prefixes_by_blob: dict[str, tuple[tuple[str, int], ...]] = {}
 
 
 def note_mentions(inquiry: Inquiry, unit: UnitId) -> bool:
@@ -70,17 +73,26 @@ def _find_unfollowed_mentions(inquiry: Inquiry, unit: UnitId) -> Iterator[str]:
 
 def _find_computed_mentions(inquiry: Inquiry, unit: UnitId) -> Iterator[str]:
     name = inquiry.get_unit(unit).name
-    first_word, underscore, _ = name.strip("_").partition("_")
-    if not underscore:
+    if "_" not in name.strip("_"):
         return
     looking_up = {path for function in _LOOKUP_FUNCTIONS for path in inquiry.view.files_mentioning(function)}
-    others = looking_up and looking_up & _list_files_with_terms(inquiry, [first_word])
-    for path in inquiry.until_deadline(sorted({unit.path, *others})):
-        text = decode_source(inquiry.view.read_file(path) or b"")
-        for match in find_name_prefixes(text):
-            if name.startswith(match[1]):
-                number = text.count("\n", 0, match.start()) + 1
-                yield f"{path}:{number}"
+    for path in inquiry.until_deadline(sorted({unit.path, *looking_up})):
+        yield from (f"{path}:{line}" for prefix, line in _read_prefixes(inquiry, path) if name.startswith(prefix))
+
+
+def _read_prefixes(inquiry: Inquiry, path: str) -> tuple[tuple[str, int], ...]:
+    """A file's prefixes with their lines. They are kept, since every question about an uncalled unit needs them all."""
+    entry = inquiry.view.tree.files.get(path)
+    if entry is None:
+        return ()
+    prefixes = _prefixes_by_blob.get(entry.blob)
+    if prefixes is None and (content := inquiry.view.read_file(path)):
+        text = decode_source(content)
+        prefixes = tuple((match[1], text.count("\n", 0, match.start()) + 1) for match in find_name_prefixes(text))
+        if len(_prefixes_by_blob) >= _PREFIX_BLOBS_MAX:
+            _prefixes_by_blob.clear()
+        _prefixes_by_blob[entry.blob] = prefixes
+    return prefixes or ()
 
 
 def _list_spellings(inquiry: Inquiry, unit: UnitId) -> list[str]:
