@@ -68,6 +68,8 @@ def answer_as_described(
             case.body |= {name: value.format(folder) for name, value in _MACHINE_FIELDS[case.path].items()}
         elif isinstance(case.body, dict) and case.body.get("folder"):
             case.body["folder"] = str(folder)
+        elif case.path == "/v1/locks" and isinstance(case.body, dict) and case.body.get("wait_seconds"):
+            case.body["wait_seconds"] = 0.1  # a taken lock would be waited for longer than the client waits
         answer = case.call(base_url=node.url, headers={"Authorization": f"Bearer {node.key}"})
         assert 500 != answer.status_code, answer.text
         case.validate_response(answer, checks=CHECKS)
