@@ -1,0 +1,1 @@
+-- Expiry and attribution of API keys, a hub's devices, and users' decisions about imported text.
