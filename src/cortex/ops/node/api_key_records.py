@@ -8,8 +8,12 @@ from cortex.db.connect import Tx
 from cortex.ops.permissions import Scope
 
 
-class ApiKeyRecord(Struct, frozen=True, forbid_unknown_fields=True):
-    """A row of `api_key` without the time of its last use, which each node keeps for itself."""
+class ApiKeyRecord(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
+    """A row of `api_key` without the time of its last use, which each node keeps for itself.
+
+    `expires_at` is left out unless set. So a member that is too old to enforce it reads every other key, and stops at
+    this one with UPGRADE_NEEDED instead of accepting it for ever.
+    """
 
     id: str
     name: str
@@ -21,11 +25,12 @@ class ApiKeyRecord(Struct, frozen=True, forbid_unknown_fields=True):
     created_at: str
     created_by: str
     revoked_at: str | None
+    expires_at: str | None = None
 
 
 _COLUMNS = ", ".join(ApiKeyRecord.__struct_fields__)
 _MERGE = (
-    f"INSERT INTO api_key ({_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO UPDATE"
+    f"INSERT INTO api_key ({_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO UPDATE"
     " SET revoked_at = excluded.revoked_at WHERE revoked_at IS NULL OR excluded.revoked_at < revoked_at"
 )
 
