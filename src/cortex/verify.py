@@ -1404,4 +1404,5 @@ def main(argv: list[str] | None = None) -> int:
 
 
 if __name__ == "__main__":
+    os.environ["PYTHONSAFEPATH"] = "1"  # the processes for signatures must not import from the working directory
     sys.exit(main())

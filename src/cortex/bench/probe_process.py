@@ -5,13 +5,13 @@ import os
 import signal
 import site
 import subprocess
-import sys
 from pathlib import Path
 
 import msgspec
 
 from cortex import settings
 from cortex.bench.task import Answer, Task
+from cortex.system.python_command import build_python_command
 
 _HOMES = ("HOME", "USERPROFILE", "XDG_CACHE_HOME", "LOCALAPPDATA")
 _REASON_CHARS = 200
@@ -29,7 +29,7 @@ def measure(task: Task) -> Answer:
     try:
         with complaints.open("wb") as errors:
             process = subprocess.Popen(  # noqa: S603 - our own worker
-                [sys.executable, "-m", "cortex.bench.worker", msgspec.json.encode(task).decode()],
+                build_python_command("-m", "cortex.bench.worker", msgspec.json.encode(task).decode()),
                 stdin=reading,
                 stdout=subprocess.PIPE,
                 stderr=errors,

@@ -10,7 +10,6 @@ import re
 import shutil
 import signal
 import subprocess
-import sys
 import tempfile
 import threading
 import time
@@ -27,6 +26,7 @@ from cortex.embed.model_install import DownloadedModel
 from cortex.errors import Corrupt, CortexError, Unavailable
 from cortex.progress import Progress, silent
 from cortex.system import files
+from cortex.system.python_command import build_python_command
 
 # Or twice the published weights, where that is more.
 MODEL_DOWNLOAD_BYTES_MAX = 256 << 20
@@ -79,7 +79,7 @@ def _hub_source(model: LocalModel) -> Source:
     wanted = [part for file in (model.published, model.tokenizer) for part in (file.name, file.sha256)]
     return Source(
         f"{model.repository} on Hugging Face",
-        lambda folder: [sys.executable, "-c", _FROM_HUB, model.repository, str(folder), *wanted],
+        lambda folder: build_python_command("-c", _FROM_HUB, model.repository, str(folder), *wanted),
     )
 
 

@@ -18,19 +18,19 @@ from pathlib import Path
 
 from cortex.errors import Unavailable
 from cortex.system import file_lock
+from cortex.system.python_command import build_python_command
 
 COPY_FOLDER = "program"
 _DIGEST_FILE = "packages.sha256"
 _COPY_SECONDS_MAX = 300
 # Poetry's environments are in a cache folder too, but they are not removed.
 _TOOL_CACHE = re.compile(r"/(archive|builds|environments)-v\d+/|/(\.cache|Caches|Cache)/pipx/|/pipx/(\.cache|Cache)/")
-# `-P` keeps the working directory, which is somebody's project, off the module path.
-_ARGUMENTS = ("-P", "-m", "cortex")
 
 
 def find_command(home: Path) -> tuple[str, ...]:
     """The command, with an absolute path: graphical programs lack the shell's PATH. `copy_if_cached` makes it work."""
-    return str(_python_in(home / COPY_FOLDER)) if _runs_from_cache() else sys.executable, *_ARGUMENTS
+    interpreter = str(_python_in(home / COPY_FOLDER)) if _runs_from_cache() else None
+    return tuple(build_python_command("-m", "cortex", interpreter=interpreter))
 
 
 def copy_if_cached(home: Path) -> Path | None:
@@ -76,7 +76,7 @@ def _update_copy(packages: Path, target: Path) -> None:
         new = Path(scratch, "new")
         venv.create(new, symlinks=os.name != "nt")
         shutil.copytree(packages, sysconfig.get_path("purelib", "venv", {"base": str(new)}), dirs_exist_ok=True)
-        command = [str(_python_in(new)), *_ARGUMENTS, "--help"]
+        command = build_python_command("-m", "cortex", "--help", interpreter=str(_python_in(new)))
         subprocess.run(command, check=True, capture_output=True, timeout=_COPY_SECONDS_MAX)  # noqa: S603
         (new / _DIGEST_FILE).write_bytes(digest)
         if target.exists():

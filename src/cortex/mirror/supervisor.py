@@ -4,13 +4,13 @@ import asyncio
 import logging
 import pickle  # nosec B403
 import subprocess
-import sys
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 
 from cortex.errors import CortexError
 from cortex.mirror.requirements import require_mirror
 from cortex.settings import Settings
+from cortex.system.python_command import build_python_command
 
 RESTART_SECONDS = 10
 DERIVE_SECONDS = 2
@@ -55,7 +55,7 @@ async def _keep_running(settings: Settings) -> None:
 
 async def _run_follower(settings: Settings) -> int:
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-P", "-m", "cortex.mirror"),
+        *build_python_command("-m", "cortex.mirror"),
         stdin=subprocess.PIPE,
         stdout=subprocess.DEVNULL,
         stderr=subprocess.PIPE,

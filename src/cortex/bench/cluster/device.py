@@ -1,7 +1,6 @@
 """A device that was offline while both it and its hub stored facts: how long until they are in step."""
 
 import subprocess
-import sys
 import time
 from pathlib import Path
 
@@ -13,6 +12,7 @@ from cortex.errors import Unavailable
 from cortex.ops.node.api_keys import CreateKey
 from cortex.ops.node.database_file import ReadStatus
 from cortex.ops.sync.hub import ReadHubStatus, SetHub
+from cortex.system.python_command import build_python_command
 
 FACTS = 5_000
 QUICK_FACTS = 50
@@ -30,7 +30,7 @@ def probe(task: Task) -> list[Figure]:
         url = process.stdout.readline().decode().strip()
         fixture.run(device, lambda app: app.call(SetHub(url=url, key=key)))
         started = time.perf_counter()
-        command = [sys.executable, "-m", "cortex", "--db", str(device), "hub", "sync"]
+        command = build_python_command("-m", "cortex", "--db", str(device), "hub", "sync")
         done = subprocess.run(command, capture_output=True, text=True, check=False)  # noqa: S603 - our own command
         seconds = time.perf_counter() - started
         in_step = fixture.run(device, lambda app: app.call(ReadHubStatus())).in_step

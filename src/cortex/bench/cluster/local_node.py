@@ -8,7 +8,6 @@ import random
 import signal
 import socket
 import subprocess
-import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -16,6 +15,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from cortex.errors import BY_KIND, CortexError, Unavailable
+from cortex.system.python_command import build_python_command
 
 WAIT_SECONDS = 120
 REQUEST_SECONDS = 20
@@ -182,7 +182,7 @@ class LocalNode:
         inherited = {k: v for k, v in os.environ.items() if not k.startswith("CORTEX_") or k == "CORTEX_ETCD_BIN"}
         own = {"HOME": str(self.folder), "CORTEX_PROJECT": "cluster", "CORTEX_EMBEDDER_KIND": "none"}
         return subprocess.Popen(  # noqa: S603 - our own command
-            [*self.launcher, sys.executable, "-m", "cortex", "--db", str(self.db), *command],
+            [*self.launcher, *build_python_command("-m", "cortex", "--db", str(self.db), *command)],
             stdin=subprocess.DEVNULL,
             cwd=self.folder,
             env={**inherited, **own, **self.environment},

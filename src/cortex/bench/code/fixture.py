@@ -7,7 +7,6 @@ import os
 import random
 import shutil
 import subprocess
-import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import chdir, contextmanager
@@ -24,8 +23,9 @@ from cortex.bench.task import Task
 from cortex.code.languages.registry import WITH_EDGES, lower_file
 from cortex.errors import Unavailable
 from cortex.syntax.detection import detect_language
+from cortex.system.python_command import build_python_command
 
-CORTEX = (sys.executable, "-P", "-m", "cortex")
+CORTEX = build_python_command("-m", "cortex")
 
 _SAMPLE_SIZE, _SAMPLE_SIZE_QUICK = 100, 4
 _SAMPLED_FILE_BYTES_MAX = 256 << 10

@@ -13,6 +13,7 @@ from cortex.bench.task import Task
 from cortex.db.connect import integer
 from cortex.ops.facts.write import StoreFact
 from cortex.ops.ledger.ledger import VerifyLedger
+from cortex.system.python_command import build_python_command
 
 PROCESSES = 8
 _FILE = "processes.db"
@@ -69,7 +70,7 @@ def _race(task: Task) -> float:
 def _writer(task: Task, number: int) -> subprocess.Popen[bytes]:
     told = Task(probe="write", folder=task.folder, quick=task.quick, size=number)
     return subprocess.Popen(  # noqa: S603 - our own worker
-        [sys.executable, "-m", "cortex.bench.worker", msgspec.json.encode(told).decode()],
+        build_python_command("-m", "cortex.bench.worker", msgspec.json.encode(told).decode()),
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
     )

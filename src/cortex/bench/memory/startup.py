@@ -4,7 +4,6 @@ import asyncio
 import json
 import os
 import subprocess
-import sys
 import time
 from asyncio.subprocess import DEVNULL, PIPE
 from typing import Any
@@ -16,6 +15,7 @@ from cortex.bench.mcp_client import HANDSHAKE, LINE_BYTES_MAX, send_message, sen
 from cortex.bench.task import Task
 from cortex.errors import Unavailable
 from cortex.integrations.hooks import error_log
+from cortex.system.python_command import build_python_command
 
 _PASTED_LINES = 500
 _ANSWER_SECONDS = 20
@@ -34,7 +34,7 @@ def version(task: Task) -> list[Figure]:
     walls = []
     for _ in range(1 if task.quick else 10):
         with Lap() as lap:
-            subprocess.run([sys.executable, "-m", "cortex", "--version"], check=True, capture_output=True)
+            subprocess.run(build_python_command("-m", "cortex", "--version"), check=True, capture_output=True)  # noqa: S603
         walls.append(lap.wall_ms)
     return [figures.measured("cortex --version: wall", "ms", walls, figures.below(150))]
 
@@ -68,7 +68,7 @@ def _time_hook(task: Task, name: str, event: str, prompts: list[str], *, answers
     """Run a hook once for each prompt, each in a new session. Hooks fail silently, so their log is checked."""
     name = f"{name}, {task.size:,} facts"
     home = task.path / name
-    words = [sys.executable, "-P", "-m", "cortex", "hook", "claude-code", event, "--project=project-0"]
+    words = build_python_command("-m", "cortex", "hook", "claude-code", event, "--project=project-0")
     words += [f"--db={fixture.facts_file(task.path, task.size)}", f"--home={home}"]
     walls, output = [], b""
     for number, prompt in enumerate(prompts):
@@ -118,7 +118,7 @@ async def _session(task: Task, *, embedding: bool) -> tuple[float, float, float 
     """One spawn: ms to the first answer, ms to the list of tools, MiB after some calls."""
     started = time.perf_counter()
     process = await asyncio.create_subprocess_exec(
-        sys.executable, "-m", "cortex", "mcp", "start", "--project", "project-0", "--db",
+        *build_python_command("-m", "cortex"), "mcp", "start", "--project", "project-0", "--db",
         str(fixture.facts_file(task.path, task.size)), stdin=PIPE, stdout=PIPE, stderr=DEVNULL, limit=LINE_BYTES_MAX,
         env=dict(os.environ) | ({} if embedding else {"CORTEX_EMBEDDER_KIND": "none"}),
     )  # fmt: skip

@@ -2,7 +2,6 @@
 
 import os
 import subprocess
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -14,6 +13,7 @@ from cortex.bench import clock
 from cortex.bench.node import http_load, node_files
 from cortex.bench.node.http_load import LoadReply
 from cortex.errors import Unavailable
+from cortex.system.python_command import build_python_command
 
 
 @dataclass(frozen=True)
@@ -63,7 +63,7 @@ def started(path: Path, *command: str, embedding: bool) -> Iterator["subprocess.
     # Its log is written to the disk, as where people run one, and gone with the folder.
     with path.with_name(f"{path.name}.log").open("wb") as log, _apart() as settled:
         process = subprocess.Popen(  # noqa: S603 - our own command
-            [sys.executable, "-m", "cortex", *command],
+            build_python_command("-m", "cortex", *command),
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=log,

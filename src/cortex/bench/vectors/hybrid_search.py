@@ -2,7 +2,6 @@
 
 import asyncio
 import subprocess
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -18,6 +17,7 @@ from cortex.errors import Unavailable
 from cortex.ops.facts.write import StoreFacts
 from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.search import SearchFacts, SearchResult
+from cortex.system.python_command import build_python_command
 
 _BATCH = 100
 
@@ -101,7 +101,7 @@ def _answered(path: Path) -> tuple[float, float]:
     """One process: ms until its answer, and ms of these that loading the model took."""
     with Lap() as lap:
         process = subprocess.Popen(  # noqa: S603 - our own process
-            [sys.executable, "-m", "cortex.bench.memory.first_answer", str(path)], stdout=subprocess.PIPE
+            build_python_command("-m", "cortex.bench.memory.first_answer", str(path)), stdout=subprocess.PIPE
         )
         assert process.stdout is not None
         line = process.stdout.readline()

@@ -7,7 +7,6 @@ import asyncio
 import json
 import re
 import subprocess
-import sys
 import tempfile
 import textwrap
 import time
@@ -43,6 +42,7 @@ from cortex.ops.search.search import SearchFacts
 from cortex.ops.transfer.import_files import FileImported, ImportFiles
 from cortex.plurals import counted
 from cortex.settings import Settings
+from cortex.system.python_command import build_python_command
 
 MODEL_QUICKSTART_SECONDS = 60
 
@@ -194,7 +194,7 @@ class _Tour:
         proof, trust = self._folder / "proof.json", self._folder / "trust.txt"
         await app.call(ProveFact(id=fact.id, output=str(proof)))
         trust.write_text(f"log {head.vkey}\n", encoding="utf-8")
-        command = [sys.executable, "-I", str(offline.__file__), str(proof), "--trust", str(trust), "--json"]
+        command = build_python_command("-I", str(offline.__file__), str(proof), "--trust", str(trust), "--json")
         checked = await asyncio.to_thread(subprocess.run, command, capture_output=True, check=False, timeout=60)
         report = json.loads(checked.stdout or b"{}")
         if checked.returncode != 0:

@@ -1,20 +1,19 @@
 """Starting a child process that answers frames, and asking it."""
 
 import subprocess
-import sys
 from contextlib import suppress
 from pathlib import Path
 
 from cortex.code.index.frames import read_frame, write_frame
 from cortex.errors import Unavailable
+from cortex.system.python_command import build_python_command
 
 
 def start_child(module: str, *arguments: str) -> subprocess.Popen[bytes]:
     """Run a module of Cortex with pipes to and from it."""
     try:
-        # -P and the working folder keep modules of the user's repository off the import path.
         return subprocess.Popen(  # noqa: S603
-            [sys.executable, "-P", "-m", module, *arguments],
+            build_python_command("-m", module, *arguments),
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,

@@ -2,7 +2,6 @@
 
 import pickle  # nosec B403
 import subprocess
-import sys
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
@@ -18,6 +17,7 @@ from cortex.code.worker.launch import spawn_detached
 from cortex.progress import Progress, silent
 from cortex.settings import Settings
 from cortex.system.file_lock import try_lock
+from cortex.system.python_command import build_python_command
 
 if TYPE_CHECKING:
     from cortex.embed.embedder import Vectors
@@ -71,7 +71,7 @@ def start_embedder_process(settings: Settings, caller: JobCaller, job: ExchangeV
     files = WorkerFiles(settings.code_folder)
     if settings.code_worker == "off" or not is_worker_running(files):
         return False
-    command = (sys.executable, "-P", "-m", "cortex.code.search.embedder_process")
+    command = build_python_command("-m", "cortex.code.search.embedder_process")
     pipe = spawn_detached(files, command, subprocess.PIPE).stdin
     assert pipe is not None
     with pipe:  # not arguments, which other users can read: the settings may hold the key of an embedder

@@ -16,13 +16,13 @@ from cortex.code.worker.files import PACKAGE, WorkerFiles, identify_build
 from cortex.code.worker.messages import Greeting, StopOrder
 from cortex.errors import TimedOut, Unavailable
 from cortex.system import file_lock
+from cortex.system.python_command import build_python_command
 
 ANSWER_SECONDS = 60
 POLL_SECONDS = 0.02
 STARTS_MAX = 3
 
-# -P: no module of the working directory may stand in for one of ours.
-COMMAND = (sys.executable, "-P", "-m", "cortex.code.worker")
+COMMAND = build_python_command("-m", "cortex.code.worker")
 
 # Called during every wait; ends it by raising.
 WaitCheck = Callable[[], None]

@@ -4,6 +4,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+from cortex.system.python_command import build_python_command
+
 
 def save(home: Path) -> None:
     """Start the one that saves what waits."""
@@ -12,8 +14,7 @@ def save(home: Path) -> None:
 
 def start_command(folder: Path, *arguments: str, output: int = subprocess.DEVNULL) -> None:
     """Start `cortex` with these arguments in a folder."""
-    # -P: a module in the working directory, which is somebody's project, must not stand in for one of ours.
-    words = [sys.executable, "-P", "-m", "cortex", *arguments]
+    words = build_python_command("-m", "cortex", *arguments)
     nowhere, flags = subprocess.DEVNULL, 0
     if sys.platform == "win32":  # it has no sessions
         flags = subprocess.DETACHED_PROCESS | subprocess.CREATE_NEW_PROCESS_GROUP

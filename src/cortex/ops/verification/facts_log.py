@@ -27,6 +27,7 @@ from cortex.memory import change_order
 from cortex.memory.checks import fact_texts
 from cortex.plurals import counted
 from cortex.progress import Progress
+from cortex.system.python_command import build_python_command
 
 INTEGRITY_CHECKS_MAX = 10_000
 # When to try again after somebody ended the process that verified.
@@ -300,7 +301,7 @@ async def verify_in_worker(task: VerificationTask, progress: Progress) -> Verifi
 async def in_worker(module: str, task: LedgerTask, result: type[R], progress: Progress) -> R:
     """What `run_worker` gives in a process of its own that runs `module`."""
     process = await asyncio.create_subprocess_exec(
-        sys.executable, "-m", module, stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE,
+        *build_python_command("-m", module), stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE,
         limit=_LINE_BYTES_MAX,
     )  # fmt: skip
     assert process.stdin is not None

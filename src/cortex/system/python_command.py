@@ -1,0 +1,11 @@
+"""The command line of every Python process that Cortex starts."""
+
+import sys
+
+
+def build_python_command(*arguments: str, interpreter: str | None = None) -> list[str]:
+    """Run Python with these arguments, such as `"-m", module`. The default interpreter is this process's own.
+
+    `-P` keeps the working directory off the module path. Otherwise a `secrets.py` in the user's folder would run.
+    """
+    return [interpreter or sys.executable, "-P", *arguments]
