@@ -911,17 +911,18 @@ class Methods:
         projects: list[str] | None = None,
         agent: str | None = None,
         per_minute: int | None = None,
+        expires: str | None = None,
     ) -> NewApiKey:
         """Make an API key and show it, once.
 
-        Only its SHA-256 is kept, so nobody can look it up later. It is refused from the moment it is revoked.
+        Only its SHA-256 is kept, so nobody can look it up later. It is refused once it expires or is revoked.
         """
         return await self.call(CreateKey(**_given(locals())))
 
     async def keys(
         self, *, revoked: bool | None = None, consistency: Literal["local", "linearizable"] | None = None
     ) -> ApiKeys:
-        """List API keys: what each may do, and when it was last used."""
+        """List API keys: what each may do, when it expires, and when it was last used."""
         return await self.call(ListKeys(**_given(locals())))
 
     async def revoke_key(self, *, id: str) -> ApiKey:

@@ -47,4 +47,5 @@ def _wanted(request: PageRequest) -> CreateKey:
         projects=[form["projects"]] if form.get("projects") else [],
         agent=form.get("agent") or None,
         per_minute=None if rate is None else int(rate),
+        expires=form.get("expires") or None,
     )

@@ -22,7 +22,7 @@ class Login:
         self._attempts = LoginAttempts()
 
     def admit(self, request: HttpRequest) -> ApiKeyAccess | None:
-        """Whom a request comes from; None where nobody is signed in, or the key was revoked. Raises RateLimited."""
+        """Whom a request comes from; None where nobody is signed in, or the key has ended. Raises RateLimited."""
         cookie = request.cookies.get(_name(request), "")
         # Pages that refresh themselves say so.
         key = self._sessions.key(cookie, present="cortex-refresh" not in request.headers)
@@ -48,7 +48,7 @@ class Login:
             self._authenticator.admit({"authorization": f"Bearer {secret}"})
         except Unauthenticated:
             self._attempts.failed(address)
-            return self._page(request, wanted, "This key is not valid. It may have been revoked.", 401)
+            return self._page(request, wanted, "This key is not valid. It may have been revoked or have expired.", 401)
         except RateLimited as error:
             return self._page(request, wanted, str(error), 429)
         self._sessions.end(request.cookies.get(_name(request), ""))

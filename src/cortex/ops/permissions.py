@@ -25,6 +25,8 @@ class Permissions:
     agent: str | None = None
     key: str | None = None
     taken: frozenset[str] = frozenset()
+    # When the API key expires; None if it does not.
+    expires_at: str | None = None
 
     def allows(self, scope: Scope) -> bool:
         """Whether what needs `scope` may be done."""

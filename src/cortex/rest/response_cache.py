@@ -112,6 +112,7 @@ class ResponseCache:
         self._bytes += size
         # Now and then the key is looked at again, which writes down that it is in use.
         until = min(until, times.later(self._context.now(), seconds=limits.KEY_USED_SECONDS))
+        until = min(until, admitted.grant.expires_at or times.LAST)
         series = metrics.OPERATIONS.labels(route.operation.name, "rest", "ok")
         lacking = self._context.semantic_index.embedder.unavailable_reason()
         self._held[question] = _Sent(reply, until, lacking, route.path, admitted.grant.key, series.inc)

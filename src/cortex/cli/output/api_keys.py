@@ -42,6 +42,8 @@ def _line(key: ApiKey) -> str:
         told.append(f"as {key.agent}")
     if key.per_minute is not None:
         told.append(f"{key.per_minute} a minute")
+    if key.expires_at is not None:
+        told.append(f"{'expired' if key.expired else 'expires'} {key.expires_at[:19]}Z")
     if key.revoked_at is not None:
         told.append(f"revoked {key.revoked_at}")
     elif key.last_used_at is not None:

@@ -132,7 +132,7 @@ class ApiKeyAuthenticator:
             # Looked up for each call: names that were free when a conversation began may be those of keys by now.
             admitted = self._authenticator.known(headers)
             if admitted is None:
-                raise Unauthenticated("the API key was revoked", "ask for another")
+                raise Unauthenticated("the API key was revoked or has expired", "ask for another")
             caller = self._authenticator.caller(admitted, headers, "mcp")
             project = None if PROJECT in headers else await resolver.project(calling)
             if last is None or last[0] is not caller or last[1] != project:

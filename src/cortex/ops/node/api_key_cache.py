@@ -10,6 +10,7 @@ from cortex.db.database import Database
 from cortex.errors import CortexError, RateLimited, Unauthenticated, Unavailable
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.ops.node import api_keys
+from cortex.ops.node.api_key_expiry import has_expired
 from cortex.ops.permissions import Permissions
 
 
@@ -25,7 +26,8 @@ class ApiKeyAccess:
 class ApiKeyCache:
     """Who may call a node. What it remembers of a key holds until the next commit of any process.
 
-    So a key that is revoked is refused from that commit on. To be used on one event loop.
+    So a key that is revoked is refused from that commit on. Expiry needs no commit: every look-up reads the clock.
+    To be used on one event loop.
     """
 
     def __init__(self, database: Database) -> None:
@@ -38,7 +40,7 @@ class ApiKeyCache:
         self._noting: set[asyncio.Task[None]] = set()
 
     def admit(self, secret: str) -> ApiKeyAccess:
-        """Raises Unauthenticated for a key that is none or was revoked, RateLimited where it has no requests left."""
+        """Raises Unauthenticated for an unknown, revoked or expired key, RateLimited if it has no requests left."""
         return self.readmit(api_keys.digest(secret))
 
     def readmit(self, hashed: bytes) -> ApiKeyAccess:
@@ -48,6 +50,11 @@ class ApiKeyCache:
             raise Unauthenticated(
                 "the API key is not valid", "`cortex key create --name N` makes one; revoked ones stay so"
             )
+        if has_expired(found.grant.expires_at, times.now()):
+            raise Unauthenticated(
+                f"the API key expired at {str(found.grant.expires_at)[:19]}Z",
+                "ask for a new one; an admin creates it with `cortex key create --name N`",
+            )
         assert found.grant.key is not None
         if found.per_minute is not None:
             self._take(found.grant.key, found.per_minute)
@@ -56,8 +63,9 @@ class ApiKeyCache:
         return found
 
     def known(self, secret: str) -> ApiKeyAccess | None:
-        """Whom a key stands for now, without taking one of its requests; None where it is none. Raises Unavailable."""
-        return self._look(api_keys.digest(secret))
+        """Whom a key stands for now, without taking one of its requests; None if not valid. Raises Unavailable."""
+        found = self._look(api_keys.digest(secret))
+        return None if found is None or has_expired(found.grant.expires_at, times.now()) else found
 
     async def settle(self) -> None:
         """Let what is being written down of keys in use be finished, before the file is closed."""
@@ -117,5 +125,7 @@ def _read(tx: Tx, hashed: bytes) -> list[ApiKeyAccess]:
     key = api_keys.of_row(row)
     reach = EVERYWHERE if key.projects is None else ProjectAccess(tuple(key.projects))
     taken = api_keys.agents(tx) if key.agent is None else frozenset[str]()
-    grant = Permissions(scope=key.scopes[-1], reach=reach, agent=key.agent, key=key.id, taken=taken)
+    grant = Permissions(
+        scope=key.scopes[-1], reach=reach, agent=key.agent, key=key.id, taken=taken, expires_at=key.expires_at
+    )
     return [ApiKeyAccess(key.name, grant, key.per_minute)]

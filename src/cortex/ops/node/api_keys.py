@@ -7,13 +7,14 @@ from typing import Annotated, Any, TypeVar
 import msgspec
 from msgspec import Meta, Struct, structs
 
-from cortex import limits
+from cortex import limits, times
 from cortex.db.connect import Tx, integer
 from cortex.errors import Conflict, Invalid, NotFound
 from cortex.ops import fields
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.journal import Proposal
+from cortex.ops.node.api_key_expiry import has_expired, parse_expiry
 from cortex.ops.node.api_key_records import ApiKeyRecord, KeysChanged, read_records
 from cortex.ops.operation import Cli, Request, operation
 from cortex.ops.permissions import SCOPES, Scope
@@ -24,6 +25,9 @@ KEY_RATE_MAX = 10_000_000
 
 _GROUP = "Node"
 _PREFIX = "ctx_"
+
+# The SQL condition for a key that is accepted. Its parameter is the current time.
+VALID = "revoked_at IS NULL AND (expires_at IS NULL OR expires_at > ?)"
 
 _decode_patterns = msgspec.json.Decoder(tuple[str, ...]).decode
 
@@ -41,6 +45,8 @@ class ApiKey(Struct, frozen=True, kw_only=True):
     created_by: str
     revoked_at: str | None
     last_used_at: Annotated[str | None, Meta(description="To within a minute.")]
+    expires_at: Annotated[str | None, Meta(description="The key is refused from this time on; null for never.")] = None
+    expired: bool = False
     confirmed: Annotated[
         dict[str, bool], Meta(description="When a key is made or revoked in a cluster: which members know of that.")
     ] = {}
@@ -80,6 +86,15 @@ class CreateKey(Request[NewApiKey], frozen=True, kw_only=True):
         Annotated[int, Meta(description="Most requests in a minute; no limit unless given.", ge=1, le=KEY_RATE_MAX)]
         | None
     ) = None
+    expires: (
+        Annotated[
+            str,
+            Meta(
+                description="When it expires: a duration (90d, 12h), a date or a time. Default: never.", max_length=64
+            ),
+        ]
+        | None
+    ) = None
 
     def check(self) -> None:
         """Raise Invalid for a scope there is not, or a pattern that no project can fit."""
@@ -107,7 +122,7 @@ class CreateKey(Request[NewApiKey], frozen=True, kw_only=True):
 async def create(ctx: Context, request: CreateKey) -> NewApiKey:
     """Make an API key and show it, once.
 
-    Only its SHA-256 is kept, so nobody can look it up later. It is refused from the moment it is revoked.
+    Only its SHA-256 is kept, so nobody can look it up later. It is refused once it expires or is revoked.
     """
     key, hashed = new_key(ctx, request)
     await ctx.journal.commit_events(lambda tx: Proposal(decide_creation(tx, key, hashed), lambda tx, applied: key))
@@ -138,6 +153,7 @@ def new_key(ctx: Context, request: CreateKey) -> tuple[NewApiKey, bytes]:
     """A new key, and the digest that is kept of it."""
     secret = _PREFIX + secrets.token_urlsafe(32)
     highest = max(map(SCOPES.index, _apart(request.scopes)), default=0)
+    now = ctx.now()
     key = NewApiKey(
         id=ctx.new_id(),
         name=request.name,
@@ -145,10 +161,11 @@ def new_key(ctx: Context, request: CreateKey) -> tuple[NewApiKey, bytes]:
         projects=_apart(request.projects) or None,
         agent=request.agent,
         per_minute=request.per_minute,
-        created_at=ctx.now(),
+        created_at=now,
         created_by=ctx.caller.actor,
         revoked_at=None,
         last_used_at=None,
+        expires_at=None if request.expires is None else parse_expiry(request.expires, now),
         secret=secret,
     )
     return key, digest(secret)
@@ -160,25 +177,30 @@ def digest(secret: str) -> bytes:
 
 
 def agents(tx: Tx) -> frozenset[str]:
-    """The agents that valid keys stand for, in small letters: names that differ in their case alone look alike."""
+    """The agents that keys stand for, in lower case: names that differ in their case alone look alike.
+
+    An expired key keeps its agent's name reserved until it is revoked.
+    """
     found = tx.execute("SELECT lower(agent) FROM api_key WHERE agent IS NOT NULL AND revoked_at IS NULL").fetchall()
     return frozenset(str(agent) for (agent,) in found)
 
 
 def any_valid(tx: Tx) -> bool:
     """Whether anybody has a key that is valid."""
-    return bool(integer(tx, "SELECT EXISTS (SELECT 1 FROM api_key WHERE revoked_at IS NULL)"))
+    return bool(integer(tx, f"SELECT EXISTS (SELECT 1 FROM api_key WHERE {VALID})", (times.now(),)))
 
 
 def decide_creation(tx: Tx, key: ApiKey, hashed: bytes) -> KeysChanged:
-    """The command that keeps a new key. Raises Conflict for a name that another valid key has."""
+    """The command that stores a new key and revokes an expired one of its name. Raises Conflict for a valid one."""
     if integer(tx, "SELECT count(*) FROM api_key WHERE revoked_at IS NULL") >= KEYS_MAX:
         raise Conflict(f"there are {KEYS_MAX} keys already", "revoke some that are not needed")
-    if integer(tx, "SELECT count(*) FROM api_key WHERE name = ? AND revoked_at IS NULL", (key.name,)):
+    same_name = [old for old in read_records(tx, key.name) if old.name == key.name and old.revoked_at is None]
+    if not all(has_expired(old.expires_at, key.created_at) for old in same_name):
         raise Conflict(f"there is a key {key.name!r} already", "revoke it first, or choose another name")
     projects = None if key.projects is None else msgspec.json.encode(key.projects).decode()
     grant = (key.scopes[-1], projects, key.agent, key.per_minute)
-    return KeysChanged((ApiKeyRecord(key.id, key.name, hashed, *grant, key.created_at, key.created_by, None),))
+    record = ApiKeyRecord(key.id, key.name, hashed, *grant, key.created_at, key.created_by, None, key.expires_at)
+    return KeysChanged((*(structs.replace(old, revoked_at=key.created_at) for old in same_name), record))
 
 
 class ApiKeys(Struct, frozen=True, kw_only=True):
@@ -204,12 +226,12 @@ class ListKeys(Request[ApiKeys], frozen=True, kw_only=True):
     scope="admin",
 )
 async def list_keys(ctx: Context, request: ListKeys) -> ApiKeys:
-    """List API keys: what each may do, and when it was last used."""
+    """List API keys: what each may do, when it expires, and when it was last used."""
 
     def read(tx: Tx) -> ApiKeys:
         which = "1" if request.revoked else "revoked_at IS NULL"
         rows = tx.execute(f"SELECT {COLUMNS} FROM api_key WHERE {which} ORDER BY id DESC LIMIT {KEYS_MAX}")
-        return ApiKeys(keys=[of_row(row) for row in rows])
+        return ApiKeys(keys=[of_row(row, ctx.now()) for row in rows])
 
     return await ctx.database.read(read)
 
@@ -242,18 +264,18 @@ async def revoke(ctx: Context, request: RevokeKey) -> ApiKey:
         # Files that formed a cluster may each have brought a key of this name: all of them end.
         revoked = tuple(structs.replace(key, revoked_at=at) for key in named if key.revoked_at is None)
         query, shown = f"SELECT {COLUMNS} FROM api_key WHERE id = ?", (revoked or named)[-1].id
-        return Proposal(KeysChanged(revoked), lambda tx, applied: of_row(tx.execute(query, (shown,)).fetchone()))
+        return Proposal(KeysChanged(revoked), lambda tx, applied: of_row(tx.execute(query, (shown,)).fetchone(), at))
 
     return await _with_confirmations(ctx, await ctx.journal.commit_events(decide))
 
 
-COLUMNS = "id, name, scope, projects, agent, per_minute, created_at, created_by, revoked_at, last_used_at"
+COLUMNS = "id, name, scope, projects, agent, per_minute, created_at, created_by, revoked_at, last_used_at, expires_at"
 
 
-def of_row(row: Any) -> ApiKey:
-    """A row of COLUMNS as a key."""
+def of_row(row: Any, now: str | None = None) -> ApiKey:
+    """A row of COLUMNS as a key, at `now` or else by the wall clock."""
     found, name, scope, projects, agent, per_minute, *rest = row
-    created_at, created_by, revoked_at, last_used_at = rest
+    created_at, created_by, revoked_at, last_used_at, expires_at = rest
     return ApiKey(
         id=found,
         name=name,
@@ -265,6 +287,8 @@ def of_row(row: Any) -> ApiKey:
         created_by=created_by,
         revoked_at=revoked_at,
         last_used_at=last_used_at,
+        expires_at=expires_at,
+        expired=has_expired(expires_at, now or times.now()),
     )
 
 

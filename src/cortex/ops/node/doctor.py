@@ -4,6 +4,7 @@ import asyncio
 import shutil
 import stat
 import sys
+from contextlib import suppress
 from datetime import timedelta
 from itertools import pairwise
 from pathlib import Path
@@ -26,6 +27,7 @@ from cortex.ops.cluster.status import read_status
 from cortex.ops.context import Context
 from cortex.ops.facts.erase import scrub
 from cortex.ops.node import code_files, model_advice
+from cortex.ops.node.api_key_expiry import diagnose_expiry
 from cortex.ops.node.backup_status import advise_on_backups, read_backup_status
 from cortex.ops.operation import Cli, Request, operation
 from cortex.ops.sync.hub import diagnose_hub
@@ -91,6 +93,9 @@ async def doctor(ctx: Context, request: Diagnose) -> Diagnosis:
             checks.append(await check(ctx, name))
         except CortexError as error:
             checks.append(_bad(name, error.message, error.hint))
+    with suppress(CortexError):  # the check of the structure has reported a file that cannot be read
+        if expiry := await ctx.database.read(lambda tx: diagnose_expiry(tx, ctx.now())):
+            checks.append(Check(name="API keys", ok=not expiry[1], found=expiry[0], hint=expiry[1]))
     if stat_or_none(ctx.settings.hub_file) is not None:
         found, hint = await diagnose_hub(ctx)
         checks.append(Check(name="hub", ok=not hint, found=found, hint=hint))

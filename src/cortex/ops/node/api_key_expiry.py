@@ -1,0 +1,59 @@
+"""When API keys expire: parsing `expires`, and the doctor's warning."""
+
+import re
+from typing import Any
+
+from cortex import times
+from cortex.db.connect import Tx
+from cortex.errors import Invalid
+from cortex.plurals import counted
+
+WARNING_DAYS = 14
+NAMED_KEYS_MAX = 5
+
+_DAY_SECONDS = 86_400
+_UNIT_SECONDS = {"s": 1, "m": 60, "h": 3_600, "d": _DAY_SECONDS, "w": 7 * _DAY_SECONDS, "y": 365 * _DAY_SECONDS}
+_DURATION = re.compile(r"(\d{1,9})([smhdwy])", re.ASCII)
+_DATE = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
+_HINT = "pass a duration (90d, 12h; units s, m, h, d, w, y), a date (2030-01-31) or an RFC 3339 time"
+
+
+def parse_expiry(text: str, now: str) -> str:
+    """Convert a duration, a date (its start in UTC) or a time to a stored time. Raises Invalid unless it is ahead."""
+    text = text.strip()
+    if duration := _DURATION.fullmatch(text):
+        expires_at = times.later(now, seconds=int(duration[1]) * _UNIT_SECONDS[duration[2]])
+    else:
+        try:
+            expires_at = times.canonical(f"{text}T00:00:00Z" if _DATE.fullmatch(text) else text)
+        except Invalid:
+            raise Invalid(f"invalid expiry {text[:40]!r}", _HINT) from None
+    if expires_at <= now:
+        raise Invalid(f"the expiry {text!r} is not in the future", _HINT)
+    return expires_at
+
+
+def has_expired(expires_at: str | None, now: str) -> bool:
+    """Whether a key with this expiry is refused at `now`."""
+    return expires_at is not None and expires_at <= now
+
+
+def expires_soon(expires_at: str | None, now: str) -> bool:
+    """Whether a key has at most WARNING_DAYS left."""
+    return has_expired(expires_at, times.later(now, seconds=WARNING_DAYS * _DAY_SECONDS))
+
+
+def diagnose_expiry(tx: Tx, now: str) -> tuple[str, str] | None:
+    """Return the doctor's finding, and a hint if a key expires soon. None if no key has an expiry."""
+    keys: list[Any] = tx.execute(
+        "SELECT name, expires_at FROM api_key WHERE revoked_at IS NULL AND expires_at IS NOT NULL ORDER BY expires_at"
+    ).fetchall()
+    if not keys:
+        return None
+    expired = [f"{name!r} expired at {at[:19]}Z" for name, at in reversed(keys) if has_expired(at, now)]
+    soon = [f"{name!r} expires at {at[:19]}Z" for name, at in keys[len(expired) :] if expires_soon(at, now)]
+    found = [*(soon or [f"none expires within {WARNING_DAYS} days"]), *expired]
+    if len(found) > NAMED_KEYS_MAX:
+        found[NAMED_KEYS_MAX:] = [f"`cortex key list` shows {counted(len(found) - NAMED_KEYS_MAX, 'other')}"]
+    hint = "create a replacement with `cortex key create`, then run `cortex key revoke NAME`"
+    return "; ".join(found), hint if soon else ""
