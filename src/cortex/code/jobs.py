@@ -29,6 +29,8 @@ class Job(Request[R], frozen=True, kw_only=True):
 
     # Whether it changes more than derived data. It then needs the scope `write`, and is never sent a second time.
     writes: ClassVar[bool] = False
+    # The fields whose text is stored and shown to others. A secret in one is refused.
+    free_text: ClassVar[tuple[str, ...]] = ()
 
 
 class WorkspaceJob(Job[R], frozen=True, kw_only=True):
@@ -54,6 +56,10 @@ class JobCaller(Struct, frozen=True, kw_only=True):
     may_register: bool = False
     # Patterns of the projects that it may see; None for all.
     projects: tuple[str, ...] | None = None
+    # The id of its API key, and the agent that the key is bound to. Unlike `actor`, the caller cannot choose them.
+    api_key: str | None = None
+    key_agent: str | None = None
+    is_admin: bool = False
 
     @property
     def may_read_secrets(self) -> bool:

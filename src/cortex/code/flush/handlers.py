@@ -21,6 +21,8 @@ from cortex.code.worker.context import JobContext
 from cortex.code.workspaces.access import JobTarget, find_target, open_workspace, use_workspace
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, Forbidden, NotFound, SyncConflict
+from cortex.sensitive import credentials
+from cortex.sensitive.match import redact
 
 
 def preview_flush(ctx: JobContext, job: jobs.PreviewFlush) -> FlushReport:
@@ -59,8 +61,12 @@ def unset_command(ctx: JobContext, job: jobs.UnsetCommand) -> WorkspaceCommands:
 
 
 def list_commands(ctx: JobContext, job: jobs.ListCommands) -> WorkspaceCommands:
+    """Secrets in commands are masked for callers who may not read secrets files."""
     with open_workspace(ctx, job) as workspace:
-        return WorkspaceCommands(commands.list_commands(workspace.work_db))
+        stored = commands.list_commands(workspace.work_db)
+    if not ctx.caller.may_read_secrets:
+        stored = [replace(one, command=redact(one.command, credentials.find(one.command))) for one in stored]
+    return WorkspaceCommands(stored)
 
 
 def run_command(ctx: JobContext, job: jobs.RunCommand) -> CommandRun:

@@ -44,6 +44,7 @@ class RunFlush(FlushJob[FlushReport], frozen=True, kw_only=True):
     """
 
     writes: ClassVar[bool] = True
+    free_text: ClassVar[tuple[str, ...]] = ("message", "branch")
 
     message: Annotated[_Text, Meta(description="Message of the commit on a branch.")] | None = None
     checks: Annotated[
@@ -70,6 +71,7 @@ class SetCommand(WorkspaceJob[WorkspaceCommands], frozen=True, kw_only=True):
     """Set a shell command of the workspace, such as its build or tests. It runs only on request."""
 
     writes: ClassVar[bool] = True
+    free_text: ClassVar[tuple[str, ...]] = ("name", "command")
 
     name: _CommandName
     command: Annotated[_Text, Meta(description="What the shell runs in the root of a tree.")]
@@ -78,6 +80,7 @@ class SetCommand(WorkspaceJob[WorkspaceCommands], frozen=True, kw_only=True):
         bool, Meta(description="Let keys with the scope write run it, and so any code that they write to a tree.")
     ] = False
     search_path: Annotated[_Text, Meta(description="Its PATH; the current one unless given.")] | None = None
+    allow_secret: Annotated[bool, Meta(description="Store it even if it holds what looks like a secret.")] = False
 
 
 class UnsetCommand(WorkspaceJob[WorkspaceCommands], frozen=True, kw_only=True):

@@ -66,6 +66,7 @@ class TakeLock(TreeJob[TakenLock], frozen=True, kw_only=True):
     """
 
     writes: ClassVar[bool] = True
+    free_text: ClassVar[tuple[str, ...]] = ("reason",)
 
     target: _Target
     shared: Annotated[bool, Meta(description="Let others take shared locks there too.")] = False

@@ -12,7 +12,19 @@ from cortex.code.flush import commands, scratch
 from cortex.code.locks.fencing import check_locks
 from cortex.code.merging.decisions import MergeDecisions
 from cortex.code.merging.model import ConflictResolution
-from cortex.code.sessions import ending, flushed, following, guards, opening, planning, reports, rows, scripts, sides
+from cortex.code.sessions import (
+    ending,
+    flushed,
+    following,
+    guards,
+    opening,
+    owners,
+    planning,
+    reports,
+    rows,
+    scripts,
+    sides,
+)
 from cortex.code.sessions.jobs import MergeJob, MergeSession
 from cortex.code.sessions.local_files import bring_local_files, find_local_files
 from cortex.code.sessions.planning import MergePlan
@@ -103,6 +115,8 @@ def _attempt_merge(
     if job.preview:
         return plan, report
     is_ready = report.ok and (check is not None or job.check_with is None)
+    if report.ok:
+        _check_owner(ctx, workspace, plan, job)
     if is_ready:
         batch = _make_batch(ctx, plan, job)._replace(record=partial(_record_merge, ctx, workspace, plan, job))
         write_files(workspace, plan.target, batch)
@@ -116,6 +130,14 @@ def _attempt_merge(
         collisions=collisions[: job.limit],
         notes=report.notes + notes,
     )
+
+
+def _check_owner(ctx: JobContext, workspace: Workspace, plan: MergePlan, job: MergeSession) -> None:
+    """Any writer may merge a session. A merge that keeps its work from its target is as final as abandoning it."""
+    if any(decision.choice in {"ours", "base"} for decision in plan.decisions.applied):
+        owners.require_session_owner(workspace.work_db, ctx.caller, plan.session, "leave some of its changes out")
+    if sides.name_target(workspace, plan.target) != plan.session.target and not job.keep_open:
+        owners.require_session_owner(workspace.work_db, ctx.caller, plan.session, "end it in another target")
 
 
 def _check_expected_revisions(plan: MergePlan, job: MergeSession) -> None:

@@ -5,8 +5,9 @@ from pathlib import Path
 from typing import Literal
 
 from cortex import times
+from cortex.code.jobs import JobCaller
 from cortex.code.locks import leases
-from cortex.code.sessions import folders, guards, opening, rows, sides
+from cortex.code.sessions import folders, guards, opening, owners, rows, sides
 from cortex.code.sessions.jobs import AbandonSession, CleanSessions
 from cortex.code.sessions.results import CodeSession, SessionCleanup, SessionDetails
 from cortex.code.sessions.scripts import run_folder_script
@@ -27,6 +28,7 @@ def abandon_session(ctx: JobContext, job: AbandonSession) -> SessionDetails:
     """End a session and keep its files."""
     with opening.open_session(ctx, job) as (workspace, chosen):
         guards.require_open(chosen)
+        owners.require_session_owner(workspace.work_db, ctx.caller, chosen, "abandon it")
         session, record = _abandon(workspace, chosen), workspace.record
     notes = release_folder(ctx, record, session)
     tree = sides.name_snapshot(session, "last") if session.folder else session.name
@@ -43,6 +45,8 @@ def clean_sessions(ctx: JobContext, job: CleanSessions) -> SessionCleanup:
     with opening.lock_sessions(ctx, record) as workspace:
         expired = rows.list_sessions(workspace.work_db, "expired") if job.expired else []
         ended = rows.list_sessions(workspace.work_db, "ended")
+        refused = [one.name for one in expired if not owners.may_end(workspace.work_db, ctx.caller, one)]
+    expired = [session for session in expired if session.name not in refused]
     left = [session for session in ended if _has_own_folder(session)]
     candidates = [str(session.folder) for session in (*expired, *left) if _has_own_folder(session)]
     for listed in expired:  # one at a time, so that other jobs go on and open trees are closed
@@ -57,10 +61,13 @@ def clean_sessions(ctx: JobContext, job: CleanSessions) -> SessionCleanup:
     removed, deleted = sorted({one for one in candidates if not os.path.lexists(one)}), 0
     if job.older_than_days is not None:
         with opening.lock_sessions(ctx, record) as workspace, transaction(workspace.work_db) as tx:
-            deleted, kept = _delete_old_sessions(tx, job.older_than_days, force=job.force)
-        if kept:
-            notes.append(f"Kept, since they may hold work that was not merged: {name_some(kept)}.")
-    return SessionCleanup(removed=removed, notes=notes, deleted_sessions=deleted)
+            deleted, kept = _delete_old_sessions(tx, ctx.caller, job.older_than_days, force=job.force)
+            refused += [one.name for one in kept if job.force and not owners.may_end(tx, ctx.caller, one)]
+        if names := [session.name for session in kept if session.name not in refused]:
+            notes.append(f"Kept, since they may hold work that was not merged: {name_some(names)}.")
+    if refused:
+        notes.append(f"Skipped, since only their own API key or an admin may end them: {name_some(refused)}.")
+    return SessionCleanup(removed=removed, notes=notes, deleted_sessions=deleted, refused=refused)
 
 
 def end_session(
@@ -89,26 +96,21 @@ def _abandon(workspace: Workspace, session: CodeSession) -> CodeSession:
         return end_session(workspace, session, trees, "abandoned")
 
 
-def _delete_old_sessions(tx: Tx, days: int, *, force: bool) -> tuple[int, list[str]]:
-    """Delete ended sessions with their stored trees. Returns their number, and the names of the old ones that stay."""
+def _delete_old_sessions(tx: Tx, caller: JobCaller, days: int, *, force: bool) -> tuple[int, list[CodeSession]]:
+    """Delete ended sessions with their stored trees. Returns their number, and the old ones that stay."""
     latest_end, deleted, kept = times.later(times.now(), seconds=-days * 86_400), 0, []
     for session in rows.list_sessions(tx, "ended"):
         if str(session.ended_at) > latest_end:
             continue
-        if _has_own_folder(session) or not (force or _was_merged_whole(tx, session)):
-            kept.append(session.name)
+        may_delete = owners.may_end(tx, caller, session) if force else owners.was_merged_completely(tx, session)
+        if _has_own_folder(session) or not may_delete:
+            kept.append(session)
             continue
         rows.delete_session(tx, session)
         delete_tree(tx, sides.name_snapshot(session, "base"))
         delete_tree(tx, session.name if session.kind == "virtual" else sides.name_snapshot(session, "last"))
         deleted += 1
     return deleted, kept
-
-
-def _was_merged_whole(db: Tx, session: CodeSession) -> bool:
-    """A decision on a conflict may have dropped lines that only the session has."""
-    merges = rows.list_merges(db, session)
-    return session.state == "merged" and not any(merge.decisions or merge.overwritten for merge in merges)
 
 
 def _has_own_folder(session: CodeSession) -> bool:

@@ -56,6 +56,7 @@ class StartSession(TreeJob[results.SessionDetails], frozen=True, kw_only=True):
     """
 
     writes: ClassVar[bool] = True
+    free_text: ClassVar[tuple[str, ...]] = ("name", "purpose", "write", "read")
 
     name: Annotated[_Name, Meta(description="Its name; made up unless given.")] | None = None
     purpose: PurposeField = ""
@@ -143,6 +144,7 @@ class MergeSession(MergeJob[results.SessionMerge], frozen=True, kw_only=True):
     """Merge all of a session into the files of its target, or nothing. It makes no commit."""
 
     writes: ClassVar[bool] = True
+    free_text: ClassVar[tuple[str, ...]] = ("lessons",)
 
     preview: Annotated[bool, Meta(description="Change nothing; a check is still run.")] = False
     check_with: CheckField | None = None
@@ -171,6 +173,7 @@ class AbandonSession(SessionJob[results.SessionDetails], frozen=True, kw_only=Tr
     """End a session without merging it. Its files stay readable, and its commits stay on their branch."""
 
     writes: ClassVar[bool] = True
+    free_text: ClassVar[tuple[str, ...]] = ("lessons",)
 
     session: Annotated[_Line, Meta(description="The session.")]
     lessons: LessonsField = []

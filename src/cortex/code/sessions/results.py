@@ -145,11 +145,20 @@ class SessionResolved(SessionMerge, frozen=True, kw_only=True):
 
 
 class SessionCleanup(Struct, frozen=True, kw_only=True):
-    """The folders that were removed, and how many sessions were deleted. `notes` say why others stay."""
+    """The folders that were removed, and how many sessions were deleted. `notes` say why others stay.
+
+    `refused` are the sessions that the request covered, but that the caller's API key may not end.
+    """
 
     removed: list[str]
     notes: list[str]
     deleted_sessions: int = 0
+    refused: list[str] = []
+
+    @property
+    def exit_code(self) -> int:
+        """The command fails if it had to skip sessions."""
+        return int(bool(self.refused))
 
 
 class SessionStep(Struct, frozen=True, kw_only=True, omit_defaults=True):

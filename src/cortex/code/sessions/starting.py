@@ -10,7 +10,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from cortex import times
-from cortex.code.sessions import folders, guards, opening, rows, sides
+from cortex.code.sessions import folders, guards, opening, owners, rows, sides
 from cortex.code.sessions.jobs import StartSession
 from cortex.code.sessions.local_files import bring_local_files, find_local_files
 from cortex.code.sessions.results import CodeSession, SessionDetails
@@ -116,7 +116,9 @@ def _start_virtual(ctx: JobContext, workspace: Workspace, job: StartSession, ori
     target = _choose_target(ctx, workspace, job, origin)
     with unsynced_transaction(workspace.work_db) as tx:  # it holds no work yet, and its first write syncs it
         session = _draft_session(ctx, workspace, job, _choose_name(workspace, job.name), target)
-        return rows.insert_session(tx, session, workspace.store.fork_tree(origin, session.name, session.agent).id)
+        session = rows.insert_session(tx, session, workspace.store.fork_tree(origin, session.name, session.agent).id)
+        owners.save_session_owner(tx, ctx.caller, session)
+    return session
 
 
 def _adopt_worktree(ctx: JobContext, workspace: Workspace, job: StartSession, tree: Tree) -> CodeSession:
@@ -133,7 +135,7 @@ def _adopt_worktree(ctx: JobContext, workspace: Workspace, job: StartSession, tr
     name = _choose_name(workspace, job.name, re.sub(r"[^A-Za-z0-9_]+", "-", tree.name).strip("-_")[:64])
     draft = _draft_session(ctx, workspace, job, name, target)
     return _insert_with_base(
-        workspace, replace(draft, kind="adopted", folder=str(tree.root), branch=tree.head.branch), base
+        ctx, workspace, replace(draft, kind="adopted", folder=str(tree.root), branch=tree.head.branch), base
     )
 
 
@@ -161,7 +163,8 @@ def _start_with_folder(
             raise Unavailable(f"uncommitted files cannot be copied to {folder} ({error})", "try again") from None
         notes = bring_local_files(local, folder) if local else []
         draft = _draft_session(ctx, workspace, job, name, target)
-        session = _insert_with_base(workspace, replace(draft, kind="folder", folder=str(folder), branch=branch), origin)
+        draft = replace(draft, kind="folder", folder=str(folder), branch=branch)
+        session = _insert_with_base(ctx, workspace, draft, origin)
         on_failure.pop_all()
     return session, notes + ["Its submodules are not checked out."] * bool(git.submodules)
 
@@ -210,9 +213,10 @@ def _undo_worktree(git: Git, folder: Path, branch: str) -> None:
     folders.delete_spare_branch(git, branch)
 
 
-def _insert_with_base(workspace: Workspace, draft: CodeSession, base: Tree) -> CodeSession:
+def _insert_with_base(ctx: JobContext, workspace: Workspace, draft: CodeSession, base: Tree) -> CodeSession:
     """Git does not sync a new checkout either, and a sync here would wait for the file system to record all of it."""
     with (unsynced_transaction if draft.kind == "folder" else transaction)(workspace.work_db) as tx:
         session = rows.insert_session(tx, draft)
+        owners.save_session_owner(tx, ctx.caller, session)
         sides.save_snapshot(workspace, session, "base", base)
     return session

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from cortex.code.flush.marks import select_unflushed
 from cortex.code.locks.leases import release_tree
+from cortex.code.sessions import owners
 from cortex.code.sessions.rows import find_by_tree
 from cortex.code.storage import transaction
 from cortex.code.trees.blobs import CONTENT_BYTES_MAX
@@ -71,6 +72,10 @@ def drop_tree(ctx: JobContext, job: jobs.DropTree) -> results.DroppedTree:
             raise NotFound(f"there is no snapshot, fork or source {job.name}", "`cortex vfs status` lists them")
         if (session := find_by_tree(tx, workspace.store.open_tree(row))) and not session.ended_at:
             raise Conflict(f"{row.name} is an open session", "merge or abandon it first")
+        if session:
+            owners.require_session_owner(tx, ctx.caller, session, "drop its files")
+        else:
+            owners.require_tree_owner(tx, ctx.caller, row)
         if not job.force and (changes := select_unflushed(tx, row.id, workspace.store.list_changes(row))):
             raise Conflict(f"{row.name} has {counted(len(changes), 'changed file')}", "add --force to lose them")
         release_tree(tx, workspace.store.open_tree(row).id)
@@ -111,6 +116,9 @@ def _copy_opened(opened: VersionedTree, name: str, kind: StoredKind) -> results.
 def _copy_tree(ctx: JobContext, workspace: Workspace, origin: Tree, name: str, kind: StoredKind) -> results.CopiedTree:
     if _is_taken(workspace, name):
         raise Conflict(f"{name} names a tree, branch or folder already", "choose another name")
-    copy = workspace.store.open_tree(workspace.store.fork_tree(origin, name, ctx.caller.actor, kind))
+    with transaction(workspace.work_db) as tx:
+        row = workspace.store.fork_tree(origin, name, ctx.caller.actor, kind)
+        owners.save_tree_owner(tx, ctx.caller, row)
+    copy = workspace.store.open_tree(row)
     left_out = [change.path for change in compare_files(origin.files, copy.files)]
     return results.CopiedTree(name=name, tree=VersionedTree(ctx, workspace, copy).info, left_out=left_out)

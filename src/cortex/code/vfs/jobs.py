@@ -190,6 +190,7 @@ class SnapshotTree(TreeJob[results.CopiedTree], frozen=True, kw_only=True):
     """Keep a tree as it is now under a name; a snapshot is never pruned."""
 
     writes: ClassVar[bool] = True
+    free_text: ClassVar[tuple[str, ...]] = ("name",)
 
     name: _TreeName | None = None
 
@@ -198,6 +199,7 @@ class ForkTree(TreeJob[results.CopiedTree], frozen=True, kw_only=True):
     """Make a virtual copy of a tree, which can be changed without touching the disk."""
 
     writes: ClassVar[bool] = True
+    free_text: ClassVar[tuple[str, ...]] = ("name",)
 
     name: _TreeName
 
@@ -206,6 +208,7 @@ class ImportSource(WorkspaceJob[results.CopiedTree], frozen=True, kw_only=True):
     """Copy a folder into a workspace as a read-only source; importing it again updates it."""
 
     writes: ClassVar[bool] = True
+    free_text: ClassVar[tuple[str, ...]] = ("name",)
 
     folder: Annotated[_Text, Meta(description="The folder to copy.")]
     name: _TreeName | None = None

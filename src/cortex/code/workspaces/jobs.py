@@ -50,6 +50,7 @@ class CreateWorkspace(Job[WorkspaceDetails], frozen=True, kw_only=True):
     """
 
     writes: ClassVar[bool] = True
+    free_text: ClassVar[tuple[str, ...]] = ("name",)
 
     name: Annotated[str, _NAME]
     root_path: Annotated[str, _ROOT] | None = None

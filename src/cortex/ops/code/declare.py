@@ -56,6 +56,8 @@ def declare(
 
 async def run_job(ctx: Context, job: Job[R]) -> R:
     """Run a job for the context's caller. Cancelling the task cancels the job."""
+    if job.free_text and not getattr(job, "allow_secret", False):
+        _refuse_secrets(job)
     result: R = await run_jobs(ctx, lambda run: run(job))
     return result
 
@@ -96,4 +98,17 @@ def describe_caller(caller: Caller) -> JobCaller:
         folder=folder,
         may_register=caller.grant.reaches_machine,
         projects=caller.grant.reach.patterns,
+        api_key=caller.grant.key,
+        key_agent=caller.grant.agent,
+        is_admin=caller.grant.allows("admin"),
     )
+
+
+def _refuse_secrets(job: Job[Any]) -> None:
+    from cortex.ops.refuse_secrets import TO_ALLOW, refuse_secret  # most jobs need no scanner, which is slow to load
+
+    hint = "leave it out and say where it is kept instead" + TO_ALLOW * hasattr(job, "allow_secret")
+    for field in job.free_text:
+        value = getattr(job, field) or ()
+        for text in [value] if isinstance(value, str) else value:
+            refuse_secret(f"field {field}", text, hint)

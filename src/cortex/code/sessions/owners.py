@@ -1,0 +1,52 @@
+"""Who may end a session or drop a named tree. The API key decides, since a caller can choose any agent name."""
+
+from cortex.code.jobs import JobCaller
+from cortex.code.sessions import rows
+from cortex.code.sessions.results import CodeSession
+from cortex.code.versions.model import StoredTree
+from cortex.db.connect import Tx
+from cortex.errors import Forbidden
+
+_HINT = "use the API key that created it, or one with the scope admin"
+
+
+def save_session_owner(tx: Tx, caller: JobCaller, session: CodeSession) -> None:
+    """Record the API key that started a session."""
+    if caller.api_key:
+        tx.execute("INSERT INTO session_owner VALUES (?, ?)", (session.id, caller.api_key))
+
+
+def save_tree_owner(tx: Tx, caller: JobCaller, tree: StoredTree) -> None:
+    """Record the API key that made a snapshot, fork or source."""
+    if caller.api_key:
+        tx.execute("INSERT INTO tree_owner VALUES (?, ?)", (tree.id, caller.api_key))
+
+
+def may_end(db: Tx, caller: JobCaller, session: CodeSession) -> bool:
+    """Whether the caller may abandon or delete a session."""
+    api_key = db.execute("SELECT api_key FROM session_owner WHERE session = ?", (session.id,)).get
+    return _is_owner_or_admin(caller, api_key, session.agent) or was_merged_completely(db, session)
+
+
+def require_session_owner(db: Tx, caller: JobCaller, session: CodeSession, action: str) -> None:
+    """Raise Forbidden unless the caller may end a session. `action` completes "cannot ..."."""
+    if not may_end(db, caller, session):
+        raise Forbidden(f"cannot {action}: the session {session.name} does not belong to this API key", _HINT)
+
+
+def require_tree_owner(db: Tx, caller: JobCaller, tree: StoredTree) -> None:
+    """Raise Forbidden unless the caller may drop a snapshot, fork or source."""
+    api_key = db.execute("SELECT api_key FROM tree_owner WHERE tree = ?", (tree.id,)).get
+    if not _is_owner_or_admin(caller, api_key, tree.author):
+        raise Forbidden(f"cannot drop {tree.name}: it does not belong to this API key", _HINT)
+
+
+def was_merged_completely(db: Tx, session: CodeSession) -> bool:
+    """A decision on a conflict may have dropped lines that only the session has."""
+    merges = rows.list_merges(db, session)
+    return session.state == "merged" and not any(merge.decisions or merge.overwritten for merge in merges)
+
+
+def _is_owner_or_admin(caller: JobCaller, api_key: str | None, agent: str | None) -> bool:
+    """A key that an admin bound to an agent owns that agent's work, so that keys can be rotated."""
+    return caller.is_admin or api_key == caller.api_key or (agent is not None and agent == caller.key_agent)

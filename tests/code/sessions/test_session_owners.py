@@ -1,0 +1,98 @@
+"""Which API key may end sessions and drop trees, and which texts are refused for holding a secret."""
+
+from typing import Any
+
+import pytest
+from tests.code.sessions.shop import merge, read
+from tests.repositories import Repository
+
+from cortex import errors, requests, times
+from cortex.ops.permissions import Permissions
+
+PASSWORD = "use postgres://shop:Xk29vLq81mZp@db.internal/shop"
+TOKEN = "ghp_" + "a1B2c3D4e5F6g7H8i9J0k1L2m3N4o5P6q7R8"
+
+
+def as_key(key: str, scope: Any = "write", agent: str | None = None) -> dict[str, Any]:
+    """Every key calls itself alice."""
+    return {"grant": Permissions(scope, agent=agent, key=key), "folder": None, "actor": "alice"}
+
+
+OWNER, OTHER = as_key("first"), as_key("second")
+
+
+@pytest.fixture
+def served(shop: Repository) -> Repository:
+    """A workspace in which the key `first` has a session, a snapshot and a fork."""
+    shop.ask(requests.CreateWorkspace(name="shop"))
+    for job in (requests.StartSession(name="task"), requests.SnapshotTree(name="kept"), requests.ForkTree(name="fork")):
+        shop.ask(job, **OWNER)
+    shop.ask(requests.WriteFile(tree="task", path="a.txt", content="work"), **OWNER)
+    return shop
+
+
+@pytest.mark.parametrize("allowed", [OWNER, as_key("third", "admin"), as_key("rotated", agent="alice"), {}])
+def test_only_the_owner_or_an_admin_ends_unmerged_work(served: Repository, allowed: dict[str, Any]) -> None:
+    drops = [requests.DropTree(name=name, force=True) for name in ("task", "kept", "fork")]
+    for job in (requests.AbandonSession(session="task"), *drops):
+        with pytest.raises(errors.Forbidden, match="does not belong to this API key"):
+            served.ask(job, **OTHER)
+        served.ask(job, **allowed)
+
+
+def test_a_write_key_does_not_own_the_local_users_work(served: Repository) -> None:
+    served.ask(requests.StartSession(name="local", virtual=True), actor="alice")
+
+    with pytest.raises(errors.Forbidden):
+        served.ask(requests.AbandonSession(session="local"), **OWNER)
+
+
+def test_clean_skips_the_sessions_of_other_keys(served: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
+    next_week, clean = times.later(times.now(), seconds=7 * 86_400), requests.CleanSessions
+    monkeypatch.setattr(times, "now", lambda: next_week)
+
+    expiry = served.ask(clean(expired=True), **OTHER)
+    served.ask(clean(expired=True), **OWNER)
+    deletion = served.ask(clean(older_than_days=0, force=True), **OTHER)
+
+    assert [(["task"], 1)] * 2 == [(one.refused, one.exit_code) for one in (expiry, deletion)]
+    assert "work" == read(served, "a.txt", "task")
+    assert 1 == served.ask(clean(older_than_days=0, force=True), **OWNER).deleted_sessions
+
+
+def test_another_key_may_merge_and_delete_a_session_but_not_discard_its_work(served: Repository) -> None:
+    served.write({"a.txt": "other"})
+    for options in ({"strategy": "ours"}, {"into": "fork"}):
+        with pytest.raises(errors.Forbidden):
+            served.ask(requests.MergeSession(session="task", **options), **OTHER)
+    served.write({"a.txt": None})
+
+    assert served.ask(requests.MergeSession(session="task"), **OTHER).merged
+    assert 1 == served.ask(requests.CleanSessions(older_than_days=0), **OTHER).deleted_sessions
+
+
+def test_stored_texts_may_not_hold_a_secret(served: Repository) -> None:
+    for job in (
+        requests.StartSession(purpose=PASSWORD),
+        requests.StartSession(name=TOKEN),
+        requests.UseSession(action="start", purpose=PASSWORD),
+        requests.MergeSession(session="task", lessons=["fine", PASSWORD]),
+        requests.AbandonSession(session="task", lessons=[PASSWORD]),
+        requests.SnapshotTree(name=TOKEN),
+        requests.ForkTree(name=TOKEN),
+        requests.CreateWorkspace(name=TOKEN),
+        requests.TakeLock(target="notes.txt", reason=PASSWORD),
+        requests.RunFlush(tree="task", branch="new", message=PASSWORD),
+        requests.SetCommand(name="test", command=PASSWORD),
+    ):
+        with pytest.raises(errors.Sensitive) as refusal:
+            served.ask(job)
+        assert "Xk29" not in str(refusal.value)
+    assert merge(served).merged
+
+
+def test_a_secret_that_was_allowed_in_a_command_is_masked_for_other_keys(served: Repository) -> None:
+    served.ask(requests.SetCommand(name="test", command=PASSWORD, allow_secret=True))
+
+    assert PASSWORD == served.ask(requests.ListCommands()).commands[0].command
+    assert "Xk29" not in str(served.ask(requests.ListCommands(), **OTHER))
