@@ -1902,6 +1902,7 @@ class Methods:
         timeout_seconds: int | None = None,
         allow_remote: bool | None = None,
         search_path: str | None = None,
+        allow_secret: bool | None = None,
     ) -> "WorkspaceCommands":
         """Set a shell command of the workspace, such as its build or tests. It runs only on request."""
         return await self.call(_make_request("command.set", locals()))
