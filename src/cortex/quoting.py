@@ -8,6 +8,11 @@ _PLAIN = re.compile(r"[\w./@:+-]{1,128}")
 _UNSEEN = re.compile("[\u0000-\u001f\u007f-\u009f\u00ad\u034f\u061c\u115f\u1160\u17b4\u17b5\u180b-\u180f\u200b-\u200f"
                      "\u2028-\u202e\u2060-\u206f\u2800\u3164\ufe00-\ufe0f\ufeff\uffa0\ufff9-\ufffb\U0001d173-\U0001d17a"
                      "\U000e0000-\U000e0fff]")  # fmt: skip
+# A `<` that could open or close a tag. Comparisons (`a < b`) and type arguments (`List<int>`) stay as they are.
+_TAG_START = (
+    r"[<\uff1c\ufe64](?=\W{0,8}?/|\W*(?:system|assistant|human)|[!?|]|\s*[^\W\d_]+[-_:][\w:-]+(?:\s[^<>]{0,200})?>)"
+    r"|(?<!\w)[<\uff1c\ufe64](?=[^\W\d]|\s+[^\W\d][\w:-]*\s*>)|[<\uff1c\ufe64](?=\s*/)"
+)
 # How far a cut moves back so as not to split a word.
 _WORD_CHARS_MAX = 16
 
@@ -37,3 +42,10 @@ def abridge(text: str, chars: int) -> str:
         return text
     blank = text.rfind(" ", max(1, chars - _WORD_CHARS_MAX), chars)
     return text[: blank if blank > 0 else max(0, chars - 1)] + "…"
+
+
+def escape_tags(text: str) -> str:
+    """Text in which no tag can close or imitate the markup that a client puts around it."""
+    if text.isascii() and "<" not in text:
+        return text
+    return re.sub(_TAG_START, "&lt;", text, flags=re.IGNORECASE)

@@ -3,10 +3,12 @@
 import msgspec
 
 from cortex.integrations.hooks.events import Event, action_for
+from cortex.quoting import escape_tags
 
 
 def format_reply(event: Event, text: str) -> str:
     """What to print so that `text` reaches the model, at the start of a session, with a prompt or after a tool."""
+    text = escape_tags(text)  # here, so that it covers every field of every hook
     if event.host == "codex" and action_for(event.name) != "edit":
         return text  # some of its versions refuse the JSON that others take
     if event.host == "cursor":
