@@ -384,7 +384,7 @@ class Methods:
         return (await self.call(ListFacts(**_given(locals())))).facts
 
     async def history(self, id: str) -> FactHistory:
-        """Show every revision of a fact, and what its slot held."""
+        """Show every revision of a fact, who made it with which API key, and what its slot held."""
         return await self.call(ReadHistory(**_given(locals())))
 
     async def revise(

@@ -31,6 +31,7 @@ CODES = {
     "ROLLBACK": "the log is shorter than it was when it was last verified, or gone",
     "FACT_CHANGED": "a fact is not what its entry recorded",
     "FACT_MISSING": "a fact that was recorded is gone without having been erased",
+    "KEY_RECORD": "a record of which API key made a change was added, changed or removed",
     "WEIGHT_MIRROR": "vote_weight, which is for people, is not weight_e6 in units",
     "WEIGHT_POLICY": "a vote's weight is not what the rules give at its place",
     "STATE_POLICY": "a tally, agent or key is not what the votes come to",

@@ -38,6 +38,8 @@ class VerifiedLog(Struct, frozen=True, kw_only=True):
     text_size: _Size = 0
     # When it was last verified from its beginning and with every pass.
     whole_at: str = ""
+    # The file's API key records (attribution.py) at that time: their number and the hash of their chain.
+    key_records: tuple[_Size, str] = (0, "")
 
     def __post_init__(self) -> None:
         # One root of a complete subtree for each bit of the size.

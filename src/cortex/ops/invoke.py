@@ -11,7 +11,7 @@ from cortex.errors import CortexError, Forbidden, Invalid
 from cortex.ops import consistency, validation_errors
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation, Request, decode_custom, encode_custom
-from cortex.ops.permissions import Permissions
+from cortex.ops.permissions import ACTING_KEY, Permissions
 
 
 async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded: bool = False) -> Struct:
@@ -20,6 +20,7 @@ async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded
     One that was `decoded` just now, by this operation's type, is of the right types: only its values are looked at.
     """
     result = "internal"
+    acting = ACTING_KEY.set(ctx.caller.grant.key)
     try:
         permit(ctx.caller.grant, operation)
         if ctx.resource_guard is not None:
@@ -35,6 +36,7 @@ async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded
         result = error.kind
         raise
     finally:
+        ACTING_KEY.reset(acting)
         metrics.OPERATIONS.labels(operation.name, ctx.caller.face, result).inc()
 
 

@@ -10,12 +10,13 @@ from msgspec import Struct
 from cortex.db.connect import Tx, value
 from cortex.db.database import Database
 from cortex.errors import Unavailable
-from cortex.ledger import chain, checkpoint_signing
+from cortex.ledger import attribution, chain, checkpoint_signing
 from cortex.ledger.node_key import NodeKey
 from cortex.memory import change_versions
 from cortex.ops import clock_check
 from cortex.ops.node.api_key_records import KeysChanged
 from cortex.ops.operation import Order
+from cortex.ops.permissions import ACTING_KEY
 from cortex.settings import Settings
 from cortex.trust import apply
 from cortex.trust import checkpoint_signing as votes_signing
@@ -164,7 +165,8 @@ class LocalJournal:
 
     async def commit(self, command: Command[R]) -> R:
         """Apply `command` in the writer's next transaction."""
-        result: R = await self._database.write_in_scope(self._logging, lambda end: end.apply(command))
+        key_id = ACTING_KEY.get()
+        result: R = await self._database.write_in_scope(self._logging, lambda end: end.apply(command, key_id))
         self._committed()
         return result
 
@@ -247,9 +249,10 @@ class _End:
         # The projects that got facts, and those in which something changed.
         self._added: set[str] = set()
         self._altered: set[str] = set()
+        self._spans: list[attribution.KeySpan] = []
 
-    def apply(self, command: Command[R]) -> R:
-        """Make the change and append its entries."""
+    def apply(self, command: Command[R], key_id: str | None) -> R:
+        """Make the change and append its entries. `key_id` is the caller's API key, if it has one."""
         log = self._log
         if log is None:
             state = checkpoint_signing.ensure_log(self._tx, self._key, at=command.at, actor=command.actor)
@@ -257,6 +260,10 @@ class _End:
         log.begin(command.at, command.actor)
         result = command.apply(self._tx, log)
         log.end()
+        if key_id is not None and log.entries:
+            first, last = log.entries[0].placed.idx, log.entries[-1].placed.idx
+            api_key = attribution.read_key(self._tx, key_id)
+            self._spans.append(attribution.KeySpan(log.opened.origin, first, last, api_key))
         for entry in log.entries:
             if entry.project is not None:
                 (self._added if entry.kind == "fact" else self._altered).add(entry.project)
@@ -269,6 +276,7 @@ class _End:
         change_versions.mark_changed(self._tx, self._altered)
         change_versions.mark_added(self._tx, self._added - self._altered)
         state = self._log.flush(self._tx)
+        attribution.append(self._tx, self._spans, self._key)
         if state.seen is not None:
             from cortex.memory.replication.settle import settle_own_entries  # a single node never needs it
 

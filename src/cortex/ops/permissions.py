@@ -1,5 +1,6 @@
 """What a caller is granted: scopes, the projects in its reach, and for how many requests a minute."""
 
+from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Literal
 
@@ -60,3 +61,7 @@ class Permissions:
 
 # What whoever can open the file may do: the file's mode is the lock.
 EVERYTHING = Permissions()
+
+# The id of the API key whose operation is running. `invoke` sets it and the journal records it, so that no operation
+# has to pass it on.
+ACTING_KEY: ContextVar[str | None] = ContextVar("acting_key", default=None)

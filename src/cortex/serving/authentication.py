@@ -32,7 +32,7 @@ class Authenticator:
     def __init__(self, app: App) -> None:
         self.own_secret = secrets.token_urlsafe(32)
         self._app = app
-        self._keys = ApiKeyCache(app.context.database)
+        self._keys = ApiKeyCache(app.context.database, app.context.now)
         # By what a key and two headers say: the same few callers come again and again.
         self._contexts = lru_cache(CALLERS_MAX)(self._made)
         self._own_project = app.context.caller.project

@@ -155,6 +155,12 @@ def page(found: FactPage, screen: Screen) -> Iterator[str]:
 
 def history(found: FactHistory, screen: Screen) -> Iterator[str]:
     yield from _revisions(found.revisions, screen)
+    if any(change.api_key for change in found.changes):
+        yield "changes:"
+        for change in found.changes:
+            what = change.kind if change.revision is None else f"r{change.revision}"
+            api_key = "" if change.api_key is None else f", {change.api_key.describe()} ({short(change.api_key.id)})"
+            yield f"  {what:<7}  {change.at[:19]}Z  {one_line(change.actor + api_key)}"
     if found.slot:
         yield "values of the slot:"
         yield from _slot(found.slot, screen)

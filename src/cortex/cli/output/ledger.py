@@ -108,7 +108,8 @@ def history(found: LedgerHistory, screen: Screen) -> Iterator[str]:
         ago = age(entry.at, screen.now)
         # A retraction with a digest settles a conflict; the fact stays believed.
         kind = "settle" if entry.kind == "retract" and entry.digest else entry.kind
-        yield f"{entry.idx:>8}  {kind:<7}  {entry.at}  {one_line(entry.actor)} ({ago})  {entry.hash[:16]}…"
+        author = entry.actor if entry.api_key is None else f"{entry.actor}, {entry.api_key.describe()}"
+        yield f"{entry.idx:>8}  {kind:<7}  {entry.at}  {one_line(author)} ({ago})  {entry.hash[:16]}…"
 
 
 def external(report: ExternalReport, screen: Screen) -> Iterator[str]:

@@ -2,3 +2,18 @@
 
 -- An API key is refused from this time on. NULL: it does not expire.
 ALTER TABLE api_key ADD COLUMN expires_at TEXT;
+
+-- Which API key made the entries first to last of an origin; see ledger/attribution.py. entry_hash is that of the last.
+CREATE TABLE attribution (
+    seq        INTEGER PRIMARY KEY,
+    origin     TEXT NOT NULL,
+    first      INTEGER NOT NULL,
+    last       INTEGER NOT NULL,
+    entry_hash BLOB NOT NULL,
+    key_id     TEXT NOT NULL,
+    key_name   TEXT NOT NULL,
+    synced     INTEGER NOT NULL
+) STRICT;
+CREATE INDEX attribution_entry ON attribution (origin, last);
+-- A signed note with the number of these records and the hash of their chain.
+ALTER TABLE file_state ADD COLUMN attribution_head TEXT;

@@ -60,11 +60,21 @@ class WireReason(NamedTuple):
     salt: str
 
 
+class WireKey(NamedTuple):
+    """The API key of the entries with the indexes `first` to `last`."""
+
+    first: int
+    last: int
+    id: Name
+    name: Name
+    synced: bool
+
+
 class LogRange(Struct, frozen=True, kw_only=True, rename={"start": "from"}):
     """Consecutive entries of one origin, which follow the hash `before` and end at the hash `head`.
 
     `texts` and `gone` (when the sender forgot the text) are keyed by position in `leaves`. `note` is a checkpoint that
-    the origin signed.
+    the origin signed. `keys` is the sender's word, and is ignored from a caller that has an API key itself.
     """
 
     origin: Name
@@ -76,6 +86,7 @@ class LogRange(Struct, frozen=True, kw_only=True, rename={"start": "from"}):
     leaves: Annotated[list[WireLeaf], Meta(max_length=ENTRIES_MAX)]
     texts: dict[int, WireText] = {}
     gone: dict[int, str] = {}
+    keys: Annotated[list[WireKey], Meta(max_length=ENTRIES_MAX)] = []
 
 
 class Probe(Struct, frozen=True, kw_only=True):

@@ -50,6 +50,11 @@ def render(response: Struct, now: datetime) -> str:
             lines = _page(response, now)
         case FactHistory():
             lines = [INTRODUCTION, *_history(response.revisions, response.slot, now)]
+            lines += [
+                f"{change.kind} at {change.at[:19]}Z by {label(change.actor)}, API key {label(change.api_key.name)}"
+                for change in response.changes
+                if change.api_key is not None
+            ]
         case StoredFact():
             lines = [_stored(response)]
         case ChangedFact():

@@ -5,7 +5,7 @@ from typing import Any
 from cortex import limits
 from cortex.db.connect import Tx, value
 from cortex.ids import plain
-from cortex.ledger import chain, checkpoint_signing
+from cortex.ledger import attribution, chain, checkpoint_signing
 from cortex.ledger.node_key import NodeKey
 from cortex.memory import change_versions, projects
 from cortex.memory.changes import derived_data
@@ -40,7 +40,7 @@ def has_orphans(tx: Tx) -> bool:
     return value(tx, "SELECT 1 FROM awaited_erase") is not None
 
 
-def adopt_orphans(tx: Tx, key: NodeKey, *, at: str, actor: str) -> int:
+def adopt_orphans(tx: Tx, key: NodeKey, *, at: str, actor: str, api_key: str | None = None) -> int:
     """Write the missing `erase` entries, up to one batch, once a peer has nothing more to send. Returns how many.
 
     The node that forgot these facts may have been restored from a backup; it would then keep the texts for good.
@@ -57,6 +57,10 @@ def adopt_orphans(tx: Tx, key: NodeKey, *, at: str, actor: str) -> int:
         log.begin(at, actor)
         log.add("erase", subject=fact_id, project=project)
         log.end()
-    checkpoint_signing.seal(tx, log.flush(tx), key)
+    state = log.flush(tx)
+    checkpoint_signing.seal(tx, state, key)
+    if api_key is not None:
+        used = attribution.read_key(tx, api_key, synced=True)
+        attribution.append(tx, [attribution.KeySpan(state.origin, log.opened.size, state.size - 1, used)], key)
     settle.settle_facts(tx, [fact_id for fact_id, _ in rows], rule.Renames(tx))
     return len(rows)

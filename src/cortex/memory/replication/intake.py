@@ -10,7 +10,8 @@ from msgspec import Struct
 from cortex import limits, times
 from cortex.db.connect import Tx, integer, value
 from cortex.errors import Corrupt, Invalid
-from cortex.ledger import chain, checkpoint_signing
+from cortex.ledger import attribution, chain, checkpoint_signing
+from cortex.ledger.attribution import KeySpan, UsedKey
 from cortex.ledger.exchange import foreign_log
 from cortex.ledger.exchange.foreign_log import CheckedRange, HashedLeaf, require
 from cortex.ledger.exchange.messages import LogRange, WireText
@@ -46,14 +47,16 @@ def take_slice(
     *,
     at: str,
     actor: str,
+    api_key: str | None = None,
     seconds: float = SLICE_SECONDS,
 ) -> SliceResult:
     """Append what is new in `ranges` and settle the facts that it touches. A range after a gap is dropped.
 
-    `at` is the wall clock. `key` and `actor` are needed if this file must begin a new origin.
+    `at` is the wall clock. `key` and `actor` are needed if this file must begin a new origin. `api_key` is the id of
+    the key with which a device brings the ranges.
     """
     deadline = time.monotonic() + seconds
-    writer = _SliceWriter(tx, at)
+    writer = _SliceWriter(tx, at, None if api_key is None else attribution.read_key(tx, api_key, synced=True))
     for number, given in enumerate(ranges):
         state = writer.admit(given)
         if state is not None and state.active and given.end > state.size:
@@ -64,6 +67,9 @@ def take_slice(
         if not finished or time.monotonic() >= deadline:
             writer.result.rest = list(ranges[number + finished :])
             break
+    if writer.spans:
+        checkpoint_signing.ensure_log(tx, key, at=at, actor=actor)
+        attribution.append(tx, writer.spans, key)
     return writer.finish()
 
 
@@ -83,8 +89,10 @@ def _split_chunks(given: CheckedRange, start: int) -> Iterator[list[HashedLeaf]]
 class _SliceWriter:
     """The work of one transaction."""
 
-    def __init__(self, tx: Tx, at: str) -> None:
+    def __init__(self, tx: Tx, at: str, api_key: UsedKey | None) -> None:
         self.result = SliceResult()
+        self.spans: list[KeySpan] = []
+        self._api_key = api_key
         self._tx = tx
         self._clock_bound = times.later(at, seconds=limits.CLOCK_STEP_SECONDS)
         self._seen = _EPOCH
@@ -125,15 +133,26 @@ class _SliceWriter:
 
     def append_range(self, state: chain.LogState, given: CheckedRange, deadline: float) -> bool:
         """Append chunks until the deadline, at least one in a slice. Returns whether the range is done."""
+        first = state.size
         for chunk in _split_chunks(given, state.size):
             if self.result.entries and time.monotonic() + len(chunk) * ENTRY_SECONDS >= deadline:
                 break
             state = foreign_log.append_entries(self._tx, state, chunk)
             self._apply_chunk(state.id, given.sent, chunk)
+        self._attribute(given.sent, first, state.size - 1)
         foreign_log.keep_note(self._tx, state, given)
         if state.ts > self._clock_bound:
             self.result.clocks_ahead.append(state.origin)
         return state.size >= given.end
+
+    def _attribute(self, sent: LogRange, first: int, last: int) -> None:
+        """Note the API keys of new entries: the sender's own, or those that a member or a hub reports."""
+        reported = [(one.first, one.last, UsedKey(one.id, one.name, one.synced)) for one in sent.keys]
+        first = max(first, 1)  # the first entry of a log changes no fact
+        for start, end, api_key in reported if self._api_key is None else [(first, last, self._api_key)]:
+            if max(start, first) <= min(end, last):
+                self.spans.append(KeySpan(sent.origin, max(start, first), min(end, last), api_key))
+                first = end + 1
 
     def _apply_chunk(self, log: int, sent: LogRange, chunk: list[HashedLeaf]) -> None:
         leaves = [entry.leaf for entry in chunk]

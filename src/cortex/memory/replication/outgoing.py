@@ -7,8 +7,8 @@ from typing import Any
 import msgspec
 
 from cortex.db.connect import Tx, value
-from cortex.ledger import chain, checkpoint_signing
-from cortex.ledger.exchange.messages import SEND_BYTES, SEND_ENTRIES, LogRange, WireLeaf, WireText
+from cortex.ledger import attribution, chain, checkpoint_signing
+from cortex.ledger.exchange.messages import SEND_BYTES, SEND_ENTRIES, LogRange, WireKey, WireLeaf, WireText
 from cortex.ledger.node_key import NodeKey
 from cortex.memory import lookup
 
@@ -85,6 +85,7 @@ def _make_range(tx: Tx, state: chain.LogState, rows: list[Any]) -> LogRange:
         "SELECT note FROM ledger_checkpoint WHERE log = ? AND tree_size <= ? ORDER BY seq DESC LIMIT 1",
         (state.id, indexes[-1] + 1),
     )
+    spans = attribution.list_spans(tx, state.origin, indexes[0], indexes[-1])
     return LogRange(
         origin=state.origin,
         vkey=state.vkey,
@@ -95,4 +96,5 @@ def _make_range(tx: Tx, state: chain.LogState, rows: list[Any]) -> LogRange:
         leaves=list(leaves),
         texts={place: text for place, text in enumerate(texts) if text.salt},
         gone={place: at for place, at in enumerate(erased) if at is not None},
+        keys=[WireKey(span.first, span.last, *span.key) for span in spans],
     )

@@ -8,7 +8,7 @@ from msgspec import structs
 from cortex import times
 from cortex.db.connect import Tx, integer, value
 from cortex.errors import Conflict
-from cortex.ledger import chain, checkpoint_signing, merkle
+from cortex.ledger import attribution, chain, checkpoint_signing, merkle
 from cortex.ledger.node_key import NodeKey
 from cortex.memory.replication import placement, rule, settle
 
@@ -28,6 +28,7 @@ def rejoin_log(tx: Tx, origin: str, common: int, key: NodeKey, *, at: str, actor
     # The forked log, or one that names its dropped end as its predecessor, may be the active one.
     own = checkpoint_signing.begin_origin(tx, chain.active_log(tx), key, at=at, actor=actor)
     copy = _record_again(tx, forked.id, common, chain.new_origin(chain.node_name(own.origin)), key, actor)
+    _copy_api_keys(tx, forked, max(common, 1), copy, key)
     _truncate(tx, forked, common)
     checkpoint_signing.begin_origin(tx, own, key, at=at, actor=actor)
     tx.execute("UPDATE member SET seen = coalesce(seen, ?)", (times.later(at, seconds=-1),))
@@ -67,6 +68,14 @@ def _record_again(tx: Tx, forked: int, common: int, origin: str, key: NodeKey, a
         _copy_entry(tx, log, row, new_revs)
     checkpoint_signing.seal(tx, log.flush(tx), key)
     return log.opened.id
+
+
+def _copy_api_keys(tx: Tx, forked: chain.LogState, first: int, copy: int, key: NodeKey) -> None:
+    """Give the copies, which start at index 1, the API keys of their originals."""
+    origin = str(value(tx, "SELECT origin FROM ledger_log WHERE id = ?", (copy,)))
+    spans = attribution.list_spans(tx, forked.origin, first, forked.size - 1)
+    moved = [attribution.KeySpan(origin, one.first - first + 1, one.last - first + 1, one.key) for one in spans]
+    attribution.append(tx, moved, key)
 
 
 def _copy_entry(tx: Tx, log: chain.LogAppender, row: tuple[Any, ...], new_revs: dict[str, str]) -> None:

@@ -10,7 +10,7 @@ from msgspec import Meta, Struct, structs
 
 from cortex import limits, times
 from cortex.db.connect import Tx, value
-from cortex.errors import Invalid
+from cortex.errors import Invalid, NotFound
 from cortex.ledger import chain
 from cortex.memory import change_order, lookup, pages, slots
 from cortex.memory.anchors import stored
@@ -22,6 +22,7 @@ from cortex.ops import fields
 from cortex.ops.anchors.reading import attach_anchors, attach_to_all
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
+from cortex.ops.facts.authors import FactChange, list_changes
 from cortex.ops.operation import Cli, Request, Tool, operation
 from cortex.ops.votes.fact_votes import ShownVote, to_shown_vote
 from cortex.ops.votes.last_resolution import AdminResolution, last_resolution
@@ -136,10 +137,11 @@ def _entry(tx: Tx, fact: Fact) -> Entry:
 
 
 class FactHistory(Struct, frozen=True, kw_only=True):
-    """Every revision of a fact, oldest first, and the values of its slot if it has a key."""
+    """Every revision of a fact, oldest first, the values of its slot if it has a key, and who made each change."""
 
     revisions: list[Fact]
     slot: list[SlotValue]
+    changes: list[FactChange] = []
 
 
 class ReadHistory(Request[FactHistory], frozen=True, kw_only=True):
@@ -159,16 +161,30 @@ class ReadHistory(Request[FactHistory], frozen=True, kw_only=True):
     confined=True,
 )
 async def history(ctx: Context, request: ReadHistory) -> FactHistory:
-    """Show every revision of a fact, and what its slot held."""
+    """Show every revision of a fact, who made it with which API key, and what its slot held."""
 
     def read(tx: Tx) -> FactHistory:
-        revisions = lookup.history(tx, lookup.resolve(tx, request.id, ctx.reach))
+        fact_id = _resolve_or_name_eraser(tx, ctx, request.id)
+        revisions = lookup.history(tx, fact_id)
         newest = revisions[-1]
         slot = slots.values(tx, newest.project, newest.key) if newest.key else []
-        return FactHistory(revisions=revisions, slot=slot)
+        return FactHistory(revisions=revisions, slot=slot, changes=list_changes(tx, fact_id))
 
     found = await ctx.database.read(read)
     return structs.replace(found, revisions=await attach_to_all(ctx, found.revisions))
+
+
+def _resolve_or_name_eraser(tx: Tx, ctx: Context, name: str) -> str:
+    """The fact's id. For a forgotten fact, the error says who erased it."""
+    try:
+        return lookup.resolve(tx, name, ctx.reach)
+    except NotFound as error:
+        fact_id = lookup.resolve(tx, name, ctx.reach, forgotten=True)
+        erasure = next((change for change in list_changes(tx, fact_id) if change.kind == "erase"), None)
+        if erasure is None:
+            raise
+        author = erasure.actor if erasure.api_key is None else f"{erasure.actor}, {erasure.api_key.describe()}"
+        raise NotFound(f"{error.message} by {author}", f"`cortex ledger history {fact_id}` lists its changes") from None
 
 
 class FactPage(Struct, frozen=True, kw_only=True):

@@ -16,6 +16,7 @@ from cortex.ledger.node_key import NodeKey
 from cortex.memory import lookup
 from cortex.ops import fields, write_json
 from cortex.ops.context import Context
+from cortex.ops.facts.authors import AuthorKey, find_author_key
 from cortex.ops.ledger import offline_verifier
 from cortex.ops.operation import Cli, Request, Tool, operation
 from cortex.ops.verification import run, witnesses
@@ -329,6 +330,7 @@ class LedgerEntry(Struct, frozen=True, kw_only=True):
     parent: str | None
     digest: str | None
     hash: str
+    api_key: AuthorKey | None = None
 
 
 class LedgerHistory(Struct, frozen=True, kw_only=True):
@@ -367,8 +369,8 @@ async def ledger_history(ctx: Context, request: ReadLedgerHistory) -> LedgerHist
         )
         names = ("origin", "idx", "kind", "project", "actor", "at", "rev", "parent", "digest", "hash")
         entries: list[Any] = [dict(zip(names, row, strict=True)) for row in rows]
-        return LedgerHistory(
-            fact=fact_id, entries=[LedgerEntry(**{**entry, "digest": entry["digest"] or None}) for entry in entries]
-        )
+        for entry in entries:
+            entry.update(digest=entry["digest"] or None, api_key=find_author_key(tx, entry["origin"], entry["idx"]))
+        return LedgerHistory(fact=fact_id, entries=[LedgerEntry(**entry) for entry in entries])
 
     return await ctx.database.read(read)

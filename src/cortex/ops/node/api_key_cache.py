@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from cortex import limits, times
@@ -30,7 +31,8 @@ class ApiKeyCache:
     To be used on one event loop.
     """
 
-    def __init__(self, database: Database) -> None:
+    def __init__(self, database: Database, clock: Callable[[], str] = times.now) -> None:
+        self._clock = clock
         self._database = database
         self._version: int | None = None
         self._known: dict[bytes, ApiKeyAccess] = {}
@@ -50,7 +52,7 @@ class ApiKeyCache:
             raise Unauthenticated(
                 "the API key is not valid", "`cortex key create --name N` makes one; revoked ones stay so"
             )
-        if has_expired(found.grant.expires_at, times.now()):
+        if has_expired(found.grant.expires_at, self._clock()):
             raise Unauthenticated(
                 f"the API key expired at {str(found.grant.expires_at)[:19]}Z",
                 "ask for a new one; an admin creates it with `cortex key create --name N`",
@@ -65,7 +67,7 @@ class ApiKeyCache:
     def known(self, secret: str) -> ApiKeyAccess | None:
         """Whom a key stands for now, without taking one of its requests; None if not valid. Raises Unavailable."""
         found = self._look(api_keys.digest(secret))
-        return None if found is None or has_expired(found.grant.expires_at, times.now()) else found
+        return None if found is None or has_expired(found.grant.expires_at, self._clock()) else found
 
     async def settle(self) -> None:
         """Let what is being written down of keys in use be finished, before the file is closed."""

@@ -89,9 +89,7 @@ class CreateKey(Request[NewApiKey], frozen=True, kw_only=True):
     expires: (
         Annotated[
             str,
-            Meta(
-                description="When it expires: a duration (90d, 12h), a date or a time. Default: never.", max_length=64
-            ),
+            Meta(description="A lifetime (90d, 12h), or a date or time to expire at. Default: never.", max_length=64),
         ]
         | None
     ) = None

@@ -65,6 +65,7 @@ class ExchangeSide:
         self._missing = ctx.sync.missing_reasons.setdefault(peer, reasons.MissingReasons()) if member else None
         # The actor of entries that the exchange itself writes.
         self.actor = ctx.caller.actor
+        self._api_key = None if member else ctx.caller.grant.key
         self.result = RoundResult()
         # Origins that this side did not accept, with the cause.
         self.refused: dict[str, str] = {}
@@ -97,7 +98,9 @@ class ExchangeSide:
         if has_orphans:
             at = self._ctx.now()
             self.adopted += await database.write(
-                lambda tx: erasures.adopt_orphans(tx, self._ctx.node_key, at=at, actor=self.actor)
+                lambda tx: erasures.adopt_orphans(
+                    tx, self._ctx.node_key, at=at, actor=self.actor, api_key=self._api_key
+                )
             )
             lag = (await database.read(inspect))[0]
         await scrubbing.scrub_leftovers(self._ctx, leftovers)
@@ -143,7 +146,9 @@ class ExchangeSide:
         rest, invalid = await asyncio.to_thread(validation.check_ranges, ranges)
         self.refuse(invalid)
         while rest:
-            take = partial(intake.take_slice, ranges=rest, key=ctx.node_key, at=ctx.now(), actor=self.actor)
+            take = partial(
+                intake.take_slice, ranges=rest, key=ctx.node_key, at=ctx.now(), actor=self.actor, api_key=self._api_key
+            )
             taken = await ctx.database.write(take)
             rest = taken.rest
             forks += taken.forks

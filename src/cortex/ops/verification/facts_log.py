@@ -18,7 +18,7 @@ from cortex.db import index_check, migrate, schema_check
 from cortex.db.connect import Tx, connect, value
 from cortex.db.sqlite_errors import caller_error
 from cortex.errors import BY_KIND, CortexError, Internal, Invalid, Unavailable
-from cortex.ledger import chain, merkle, verification, verified_state
+from cortex.ledger import attribution, chain, merkle, verification, verified_state
 from cortex.ledger.findings import Finding, Findings, LogChecked, Verification, unforeseen
 from cortex.ledger.node_key import NodeKey
 from cortex.ledger.witnesses import compare
@@ -44,6 +44,7 @@ PASSES = frozenset({"schema", "integrity", "checkpoints", "text"})
 # The tables that the passes read, and so their indexes.
 _TABLES = (
     "transactions", "ledger_log", "ledger_node", "ledger_checkpoint", "project", "fact", "revision", "import_run",
+    "attribution",
 )  # fmt: skip
 
 # What is remembered of a file that was never verified.
@@ -94,7 +95,8 @@ def _longer(one: verified_state.VerifiedLog, other: verified_state.VerifiedLog |
     if other is None:
         return one
     chosen = one if (one.size, one.text_size) >= (other.size, other.text_size) else other
-    return structs.replace(chosen, whole_at=max(one.whole_at, other.whole_at))
+    key_records = max(one.key_records, other.key_records)
+    return structs.replace(chosen, whole_at=max(one.whole_at, other.whole_at), key_records=key_records)
 
 
 def examine(
@@ -120,6 +122,10 @@ def examine(
             states = chain.logs(tx)
             checked, remember = _check_logs(tx, states, kept, key, findings, incremental, progress)
             compare.compare(tx, states, notes, findings)
+        with unforeseen(findings, "the API key records", "KEY_RECORD"):
+            known = attribution.ChainHead(*max((log.key_records for log in kept.logs), default=(0, "")))
+            size, hashed = attribution.check(tx, findings, known, incremental=incremental)
+            remember = [structs.replace(log, key_records=(size, hashed)) for log in remember]
         passes += ["integrity", "checkpoints"]
     if text and readable:
         since = {state.id: _texts_checked(kept, state) for state in states if incremental}

@@ -1,0 +1,155 @@
+"""Side records that say which API key made which ledger entries.
+
+Each record covers consecutive entries of one origin and names the hash of the last. The records of a file form a hash
+chain, and this node signs the chain's length and hash. The signed head replaces the previous one, so the file holds no
+signature for a shorter chain.
+"""
+
+import hashlib
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any, NamedTuple
+
+import msgspec
+
+from cortex.db.connect import Tx, integer, value
+from cortex.errors import Corrupt, Invalid
+from cortex.ledger import chain, checkpoint
+from cortex.ledger.findings import Findings
+from cortex.ledger.node_key import NodeKey
+
+_HEADER = "cortex-attribution/v1"
+_CODE = "KEY_RECORD"
+_COLUMNS = "seq, origin, first, last, entry_hash, key_id, key_name, synced"
+# A record lapses if `cluster rejoin` has replaced its entries.
+_COVERING = """
+SELECT a.first, a.last, a.key_id, a.key_name, a.synced FROM attribution AS a
+WHERE a.origin = ?1 AND a.last >= ?2 AND a.entry_hash = (
+    SELECT t.hash FROM ledger_log AS l JOIN transactions AS t ON t.log = l.id WHERE l.origin = ?1 AND t.idx = a.last)
+ORDER BY a.last"""
+
+
+class UsedKey(NamedTuple):
+    """An API key. `synced`: a device brought the entries with it, rather than making them through this node."""
+
+    id: str
+    name: str
+    synced: bool = False
+
+
+class KeySpan(NamedTuple):
+    """The entries `first` to `last` of an origin, and their API key."""
+
+    origin: str
+    first: int
+    last: int
+    key: UsedKey
+
+
+class ChainHead(NamedTuple):
+    """The number of records, and the hash of their chain in hex."""
+
+    size: int = 0
+    hash: str = ""
+
+
+def read_key(tx: Tx, key_id: str, *, synced: bool = False) -> UsedKey:
+    """Look up the name of an API key."""
+    return UsedKey(key_id, str(value(tx, "SELECT name FROM api_key WHERE id = ?", (key_id,)) or key_id), synced)
+
+
+def append(tx: Tx, spans: Sequence[KeySpan], node_key: NodeKey) -> None:
+    """Record spans of stored entries and sign the new head. The active log must belong to `node_key`."""
+    if not spans:
+        return
+    try:
+        size, hashed = _read_head(tx)
+    except (Corrupt, Invalid):
+        # Writes go on, but the new signature must not cover up the edit: this chain will never verify.
+        size, hashed = 0, "broken"
+    size = max(size, integer(tx, "SELECT ifnull(max(seq), 0) FROM attribution"))
+    for span in _merge_adjacent(spans):
+        entry_hash = value(
+            tx,
+            "SELECT t.hash FROM ledger_log AS l JOIN transactions AS t ON t.log = l.id WHERE l.origin = ? AND idx = ?",
+            (span.origin, span.last),
+        )
+        size += 1
+        row = (size, span.origin, span.first, span.last, entry_hash, span.key.id, span.key.name, int(span.key.synced))
+        tx.execute(f"INSERT INTO attribution ({_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?, ?, ?)", row)
+        hashed = _extend(hashed, row)
+    signer = node_key.signer(str(value(tx, "SELECT origin FROM ledger_log WHERE active = 1")))
+    note = checkpoint.sign_text(f"{_HEADER} {size} {hashed}\n", signer)
+    tx.execute("UPDATE file_state SET attribution_head = ?", (note,))
+
+
+def list_spans(tx: Tx, origin: str, first: int, last: int) -> Iterator[KeySpan]:
+    """The spans within the entries `first` to `last`, cut to them."""
+    rows: Any = tx.execute(_COVERING, (origin, first))
+    for start, end, key_id, name, synced in rows:
+        if start <= last:
+            yield KeySpan(origin, max(start, first), min(end, last), UsedKey(key_id, name, bool(synced)))
+        if end >= last:
+            return
+
+
+def find_key(tx: Tx, origin: str, idx: int) -> UsedKey | None:
+    """The API key of an entry; None if it was made on the file itself, or before keys were recorded."""
+    return next((span.key for span in list(list_spans(tx, origin, idx, idx))), None)
+
+
+def check(tx: Tx, findings: Findings, remembered: ChainHead, *, incremental: bool) -> ChainHead:
+    """Compare the records with their signed head and with the last verification. Returns the head that they give."""
+    size, hashed = remembered if incremental else ChainHead()
+    is_continued = size == remembered.size
+    for row in tx.execute(f"SELECT {_COLUMNS} FROM attribution WHERE ?1 = 0 OR seq > ?1 ORDER BY seq", (size,)):
+        size, hashed = size + 1, _extend(hashed, row)
+        is_continued = is_continued or (size, hashed) == remembered
+    try:
+        signed = _read_head(tx)
+    except (Corrupt, Invalid) as error:
+        findings.add(_CODE, f"the head of the API key records is not signed by this file's log: {error.message}")
+        return ChainHead(size, hashed)
+    if signed.size != size:
+        findings.add(_CODE, f"the file has {size} API key records, but {signed.size} were signed")
+    elif signed.hash != hashed:
+        findings.add(_CODE, "an API key record differs from the one that was signed")
+    elif not is_continued:
+        findings.add(_CODE, f"the {remembered.size} API key records of the last verification were changed or removed")
+    return ChainHead(size, hashed)
+
+
+def _extend(hashed: str, row: tuple[object, ...]) -> str:
+    return hashlib.sha256(hashed.encode() + msgspec.json.encode(row)).hexdigest()
+
+
+def _merge_adjacent(spans: Iterable[KeySpan]) -> list[KeySpan]:
+    merged: list[KeySpan] = []
+    for span in spans:
+        if merged and (merged[-1].origin, merged[-1].last + 1, merged[-1].key) == (span.origin, span.first, span.key):
+            merged[-1] = merged[-1]._replace(last=span.last)
+        else:
+            merged.append(span)
+    return merged
+
+
+def _read_head(tx: Tx) -> ChainHead:
+    """The signed head. Raises Corrupt unless the active log, or one that it continues, signed it."""
+    note = value(tx, "SELECT attribution_head FROM file_state")
+    if note is None:
+        return ChainHead()
+    signers = {line.name for line in checkpoint.split_note(str(note))[1]}
+    vkey = next((log.vkey for log in _list_own_logs(tx) if log.origin in signers), None)
+    match checkpoint.verify_text(str(note), [vkey] if vkey else []).split():
+        case [header, size, hashed] if header == _HEADER and size.isdecimal():
+            return ChainHead(int(size), hashed)
+    raise Corrupt("the signed text is not a head", chain.EDITED)
+
+
+def _list_own_logs(tx: Tx) -> Iterator[chain.LogState]:
+    """The active log, then its predecessors. The other logs belong to other nodes, which must not sign here."""
+    log, seen = chain.active_log(tx), set[int]()
+    while log is not None and log.id not in seen:
+        yield log
+        seen.add(log.id)
+        parent = value(tx, "SELECT parent FROM transactions WHERE log = ? AND idx = 0", (log.id,))
+        log = None if parent is None else chain.find_log(tx, str(parent).partition(" ")[0])

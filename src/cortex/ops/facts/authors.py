@@ -1,0 +1,52 @@
+"""Who changed a fact: the name that the caller gave, and the API key that it used."""
+
+from typing import Annotated, Any
+
+from msgspec import Meta, Struct
+
+from cortex import limits
+from cortex.db.connect import Tx
+from cortex.ledger import attribution
+
+
+class AuthorKey(Struct, frozen=True, kw_only=True):
+    """The API key with which a change reached this memory."""
+
+    id: str
+    name: str
+    synced: Annotated[bool, Meta(description="Whether a device brought the change through sync.")]
+
+    def describe(self) -> str:
+        """The key in words, to follow the author's name."""
+        return f"{'synced with' if self.synced else 'with'} API key {self.name}"
+
+
+class FactChange(Struct, frozen=True, kw_only=True):
+    """One change of a fact. `actor` is the name that the caller gave."""
+
+    kind: Annotated[str, Meta(description="fact, revise, retract, settle or erase.")]
+    revision: Annotated[int | None, Meta(description="The revision that it wrote, if any.")]
+    actor: str
+    at: str
+    api_key: Annotated[AuthorKey | None, Meta(description="Null if no API key is on record.")]
+
+
+def find_author_key(tx: Tx, origin: str, idx: int) -> AuthorKey | None:
+    """The API key of a ledger entry, if one is on record."""
+    key = attribution.find_key(tx, origin, idx)
+    return None if key is None else AuthorKey(id=key.id, name=key.name, synced=key.synced)
+
+
+def list_changes(tx: Tx, fact_id: str) -> list[FactChange]:
+    """The changes of a fact, oldest first."""
+    rows: list[Any] = tx.execute(
+        "SELECT iif(t.kind = 'retract' AND t.digest IS NOT NULL, 'settle', t.kind), r.number, t.actor, t.ts, l.origin,"
+        " t.idx FROM transactions AS t JOIN ledger_log AS l ON l.id = t.log"
+        " LEFT JOIN revision AS r ON r.log = t.log AND r.idx = t.idx WHERE t.subject = ?"
+        " AND t.kind IN ('fact', 'revise', 'retract', 'erase') ORDER BY t.ts, l.origin, t.idx LIMIT ?",
+        (fact_id, limits.LEDGER_BATCH_MAX),
+    ).fetchall()
+    return [
+        FactChange(kind=kind, revision=number, actor=actor, at=at, api_key=find_author_key(tx, origin, idx))
+        for kind, number, actor, at, origin, idx in rows
+    ]
