@@ -19,7 +19,7 @@ from cortex.dashboard.app import Dashboard
 from cortex.db.connect import value
 from cortex.errors import Invalid
 from cortex.mcp.transports.lazy_asgi import Mcp
-from cortex.ops.node import api_keys
+from cortex.ops.node import api_keys, disk_reserve
 from cortex.ops.sync.hub import apply_hub_settings
 from cortex.rest.app import Rest
 from cortex.rest.docs_pages import DocsApp
@@ -94,9 +94,7 @@ async def _run(
 
             watch.left = await stack.enter_async_context(run_member(app, url))
         await _start_mirror(app, stack)
-        # For people alone: programs read the log where it is JSON.
-        if settings.log_format == "text" and not await app.context.database.read(api_keys.any_valid):
-            note("Nobody has an API key yet. This makes one: cortex key create --name me --scopes admin")
+        await _prepare_api_keys(app)
         stack.enter_context(_schedule_backups(settings, mcp_alone=mcp_alone))
         authenticator, access = Authenticator(app), AccessLog()
         mcp = Mcp(app, authenticator)
@@ -166,6 +164,15 @@ async def _start_mirror(app: App, stack: AsyncExitStack) -> None:
         from cortex.mirror.supervisor import supervise_follower  # a node without a mirror never imports it
 
         await stack.enter_async_context(supervise_follower(context.settings, context.semantic_index.left_pending))
+
+
+async def _prepare_api_keys(app: App) -> None:
+    """Set disk space aside for revoking keys, or say how to create the first."""
+    settings = app.context.settings
+    if await app.context.database.read(api_keys.any_valid):
+        disk_reserve.fill_reserve(settings.db)
+    elif settings.log_format == "text":  # for people alone: programs read the log where it is JSON
+        note("Nobody has an API key yet. This makes one: cortex key create --name me --scopes admin")
 
 
 async def _is_member(app: App) -> bool:

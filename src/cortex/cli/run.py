@@ -98,6 +98,10 @@ def _dispatch(settings: Settings, operation: Operation, request: Request[Any], s
     """Run a request on the node that the settings name, on the node that serves the file, or on the file."""
     if request.opens(operation.file) == "unused":
         return _run_here(settings, operation, request, stream)
+    if operation.name == "key.revoke" and settings.url is None:
+        from cortex.ops.node import disk_reserve  # no other command needs it
+
+        disk_reserve.release_reserve(settings.db)  # even opening the file takes space
     if settings.url is not None:
         return _run_there(local_node.add_member_secret(settings, request), operation, request, stream)
     node = local_node.find_node_settings(settings)

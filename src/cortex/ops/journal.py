@@ -15,6 +15,7 @@ from cortex.ledger.node_key import NodeKey
 from cortex.memory import change_versions
 from cortex.ops import clock_check
 from cortex.ops.node.api_key_records import KeysChanged
+from cortex.ops.node.removed_member import MemberRemoved, is_removed
 from cortex.ops.operation import Order
 from cortex.ops.permissions import ACTING_KEY
 from cortex.settings import Settings
@@ -205,6 +206,8 @@ class LocalJournal:
     def _order(self, tx: Tx, decide: Callable[[Tx], Proposal[R]]) -> R:
         # Read inside the transaction: this process may have opened the file before it joined a cluster.
         ordering = read_ordering(tx)
+        if is_removed(tx):
+            raise MemberRemoved
         if ordering == "cluster":
             raise NeedsClusterOrder
         proposal = decide(tx)
@@ -255,6 +258,8 @@ class _End:
         """Make the change and append its entries. `key_id` is the caller's API key, if it has one."""
         log = self._log
         if log is None:
+            if is_removed(self._tx):
+                raise MemberRemoved
             state = checkpoint_signing.ensure_log(self._tx, self._key, at=command.at, actor=command.actor)
             log = self._log = chain.LogAppender(state)
         log.begin(command.at, command.actor)

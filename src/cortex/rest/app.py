@@ -34,6 +34,8 @@ if TYPE_CHECKING:
     from cortex.rest.sync import SyncRoute
 
 SYNC_PATH = "/v1/sync"
+# The one route that a removed member still answers, since it is how monitoring learns of the removal.
+_CLUSTER_STATUS_PATH = "/v1/cluster/status"
 
 logger = logging.getLogger("cortex.rest.rest")
 
@@ -110,7 +112,7 @@ class Rest:
         method, seen = scope["method"], request_info(scope)
         if method == "OPTIONS":
             return _options(self._match_path(scope)[0])
-        admitted = self._authenticator.admit(headers)
+        admitted = self._authenticator.admit(headers, allow_stale=scope["path"] == _CLUSTER_STATUS_PATH)
         seen.key = admitted.grant.key
         if scope["path"] == SYNC_PATH and method == "POST":
             seen.route = SYNC_PATH

@@ -37,10 +37,10 @@ class Authenticator:
         self._contexts = lru_cache(CALLERS_MAX)(self._made)
         self._own_project = app.context.caller.project
 
-    def admit(self, headers: Headers) -> ApiKeyAccess:
+    def admit(self, headers: Headers, *, allow_stale: bool = False) -> ApiKeyAccess:
         """Who the key in `Authorization: Bearer` stands for. Raises Unauthenticated, RateLimited."""
         secret = _secret(headers)
-        return _OWNER if self._is_own(secret) else self._keys.admit(secret)
+        return _OWNER if self._is_own(secret) else self._keys.admit(secret, allow_stale=allow_stale)
 
     def known(self, headers: Headers) -> ApiKeyAccess | None:
         """Whom the key stands for now, None where it lets in no more; it takes none of its requests.

@@ -20,5 +20,5 @@ def render_removed(result: ForgottenFacts | RetractedFacts, screen: Screen) -> I
         yield f"{counted(result.facts, 'fact')} retracted"
     elif isinstance(result, ForgottenFacts) and result.state != "preview":
         yield f"{counted(result.facts, 'fact')} forgotten ({result.state})"
-    if isinstance(result, ForgottenFacts) and result.note:
+    if result.note:
         yield one_line(result.note)

@@ -61,6 +61,7 @@ class ClusterMember:
         self._etcd_status: members.EtcdStatus | None = None
         self._ordering_started = False
         self._caught_up = False
+        self._marked_removed = False
         self._recorded: object = None
         self.stopped = False
         self.left = asyncio.Event()
@@ -139,6 +140,7 @@ class ClusterMember:
 
     async def spread_heartbeat(self) -> None:
         """Exchange heartbeats with all members, waiting briefly for the answers."""
+        await self._mark_if_removed()
         heartbeat = await self.make_heartbeat()
         others = self.peers.list_others()
         for member in others:
@@ -160,6 +162,12 @@ class ClusterMember:
         answer = await self.peers.send_heartbeat(member, heartbeat)
         if answer is not None:
             self.receive_heartbeat(member, answer)
+        await self._mark_if_removed()
+
+    async def _mark_if_removed(self) -> None:
+        if self.peers.own.removed and not self._marked_removed:
+            await self.context.database.write(tables.mark_removed)
+            self._marked_removed = True
 
     def _connect_etcd(self, ctx: Context) -> EtcdClient:
         if endpoints := joining.choose_endpoints(ctx.settings, self.peers.roster):
@@ -207,6 +215,7 @@ class ClusterMember:
         """Order votes from when the cluster has formed until this member is removed."""
         if self.peers.own.removed:
             self._journal.waiting_for = "this node was removed from the cluster"
+            await self._mark_if_removed()
             if self._ordering_started:
                 self._ordering_started = False
                 await self._journal.stop()

@@ -21,7 +21,7 @@ def read_cluster_id(tx: Tx) -> str | None:
 
 def record_membership(tx: Tx, roster: Roster, own: RosterEntry) -> None:
     """Make this a member's file. The first member is `alone`: it orders votes itself until its file is copied."""
-    tx.execute("UPDATE member SET cluster = ?, node = ?", (roster.cluster, own.node))
+    tx.execute("UPDATE member SET cluster = ?, node = ?, removed = 0", (roster.cluster, own.node))
     tx.execute("DELETE FROM cluster_nodes")
     role = "alone" if own.id == roster.first else "waiting"
     rows = [(member.node, role, member.region) for member in roster.members]
@@ -33,9 +33,14 @@ def end_local_ordering(tx: Tx) -> None:
     tx.execute("UPDATE cluster_nodes SET role = 'waiting' WHERE role = 'alone'")
 
 
+def mark_removed(tx: Tx) -> None:
+    """Make every process that uses this file refuse writes and API keys."""
+    tx.execute("UPDATE member SET removed = 1 WHERE cluster IS NOT NULL")
+
+
 def clear_membership(tx: Tx) -> None:
     """Make this the file of a single node."""
-    tx.execute("UPDATE member SET cluster = NULL, node = NULL, url = NULL")
+    tx.execute("UPDATE member SET cluster = NULL, node = NULL, url = NULL, removed = 0")
     tx.execute("DELETE FROM cluster_nodes")
 
 

@@ -17,3 +17,6 @@ CREATE TABLE attribution (
 CREATE INDEX attribution_entry ON attribution (origin, last);
 -- A signed note with the number of these records and the hash of their chain.
 ALTER TABLE file_state ADD COLUMN attribution_head TEXT;
+
+-- 1 from when this member learns that its cluster removed it, until it leaves.
+ALTER TABLE member ADD COLUMN removed INTEGER NOT NULL DEFAULT 0;

@@ -105,11 +105,12 @@ async def delete_project(ctx: Context, request: DeleteProject) -> ForgottenFacts
 
 
 async def _forget(ctx: Context, request: FactSelector) -> ForgottenFacts:
-    ids, digest, newest = await select_facts(ctx, request)
+    ids, digest, newest, elsewhere = await select_facts(ctx, request)
     kept_code = ""
     if request.whole_project:
         kept_code = await asyncio.to_thread(describe_kept_code, ctx.settings, fields.project_name(ctx, request.project))
-    preview = ForgottenFacts(state="preview", facts=len(ids), digest=digest, newest=newest, note=kept_code)
+    note = f"{elsewhere} {kept_code}".strip()
+    preview = ForgottenFacts(state="preview", facts=len(ids), digest=digest, newest=newest, note=note)
     if not request.yes:
         return preview
     if not ids:

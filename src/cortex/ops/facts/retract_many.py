@@ -37,6 +37,7 @@ class RetractedFacts(Struct, frozen=True, kw_only=True):
     facts: int
     digest: str
     newest: list[Fact] = []
+    note: str = ""
 
 
 class RetractFacts(FactSelector, Request[RetractedFacts], frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -54,10 +55,12 @@ async def retract_many(ctx: Context, request: RetractFacts) -> RetractedFacts:
 
     Shows them first. Their history stays.
     """
-    ids, digest, newest = await select_facts(ctx, request, believed_only=True)
+    ids, digest, newest, note = await select_facts(ctx, request, believed_only=True)
     if request.yes:
         for start in range(0, len(ids), RETRACT_BATCH_FACTS):
             batch = tuple(ids[start : start + RETRACT_BATCH_FACTS])
             await ctx.journal.commit(FactsRetracted(actor=ctx.caller.actor, at=ctx.now(), fact_ids=batch))
             ctx.progress(start + len(batch), len(ids), "retracting")
-    return RetractedFacts(state="retracted" if request.yes else "preview", facts=len(ids), digest=digest, newest=newest)
+    return RetractedFacts(
+        state="retracted" if request.yes else "preview", facts=len(ids), digest=digest, newest=newest, note=note
+    )

@@ -17,6 +17,7 @@ from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts.write import resolve_id
 from cortex.ops.operation import operation
+from cortex.ops.sync.bulk_rules import check_bulk_removal
 
 PREVIEW_FACTS = 10
 # Fields of `FactSelector` that have another name on the command line.
@@ -63,11 +64,12 @@ class FactSelector(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
 
 
 class SelectedFacts(NamedTuple):
-    """The ids, newest first; a digest of them; and the first few facts in full."""
+    """The ids, newest first; a digest of them; the first few facts in full; and a note on other nodes."""
 
     ids: list[str]
     digest: str
     newest: list[Fact]
+    note: str = ""
 
 
 async def select_facts(ctx: Context, selector: FactSelector, *, believed_only: bool = False) -> SelectedFacts:
@@ -84,4 +86,6 @@ async def select_facts(ctx: Context, selector: FactSelector, *, believed_only: b
     selected = await ctx.database.read(read)
     if selector.if_digest not in (None, selected.digest):
         raise Conflict("the facts have changed since the preview; nothing was done", "look at a new preview")
-    return selected
+    if not selected.ids:
+        return selected
+    return selected._replace(note=await check_bulk_removal(ctx, confirmed=selector.yes))

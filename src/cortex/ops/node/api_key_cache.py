@@ -12,6 +12,7 @@ from cortex.errors import CortexError, RateLimited, Unauthenticated, Unavailable
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.ops.node import api_keys
 from cortex.ops.node.api_key_expiry import has_expired
+from cortex.ops.node.removed_member import MemberRemoved, is_removed
 from cortex.ops.permissions import Permissions
 
 
@@ -22,6 +23,8 @@ class ApiKeyAccess:
     name: str
     grant: Permissions
     per_minute: int | None
+    # Read on a member that its cluster has removed, so the key may have been revoked since.
+    is_stale: bool = False
 
 
 class ApiKeyCache:
@@ -41,17 +44,19 @@ class ApiKeyCache:
         self._noted: dict[str, float] = {}
         self._noting: set[asyncio.Task[None]] = set()
 
-    def admit(self, secret: str) -> ApiKeyAccess:
+    def admit(self, secret: str, *, allow_stale: bool = False) -> ApiKeyAccess:
         """Raises Unauthenticated for an unknown, revoked or expired key, RateLimited if it has no requests left."""
-        return self.readmit(api_keys.digest(secret))
+        return self.readmit(api_keys.digest(secret), allow_stale=allow_stale)
 
-    def readmit(self, hashed: bytes) -> ApiKeyAccess:
+    def readmit(self, hashed: bytes, *, allow_stale: bool = False) -> ApiKeyAccess:
         """The same for a key of which only the digest is known, as of one that somebody signed in with."""
         found = self._look(hashed)
         if found is None:
             raise Unauthenticated(
                 "the API key is not valid", "`cortex key create --name N` makes one; revoked ones stay so"
             )
+        if found.is_stale and not allow_stale:
+            raise MemberRemoved
         if has_expired(found.grant.expires_at, self._clock()):
             raise Unauthenticated(
                 f"the API key expired at {str(found.grant.expires_at)[:19]}Z",
@@ -67,7 +72,7 @@ class ApiKeyCache:
     def known(self, secret: str) -> ApiKeyAccess | None:
         """Whom a key stands for now, without taking one of its requests; None if not valid. Raises Unavailable."""
         found = self._look(api_keys.digest(secret))
-        return None if found is None or has_expired(found.grant.expires_at, self._clock()) else found
+        return None if found is None or found.is_stale or has_expired(found.grant.expires_at, self._clock()) else found
 
     async def settle(self) -> None:
         """Let what is being written down of keys in use be finished, before the file is closed."""
@@ -130,4 +135,4 @@ def _read(tx: Tx, hashed: bytes) -> list[ApiKeyAccess]:
     grant = Permissions(
         scope=key.scopes[-1], reach=reach, agent=key.agent, key=key.id, taken=taken, expires_at=key.expires_at
     )
-    return [ApiKeyAccess(key.name, grant, key.per_minute)]
+    return [ApiKeyAccess(key.name, grant, key.per_minute, is_removed(tx))]

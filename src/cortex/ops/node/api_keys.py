@@ -1,5 +1,6 @@
 """Operations on API keys: what lets somebody reach this memory through a node."""
 
+import asyncio
 import hashlib
 import secrets
 from typing import Annotated, Any, TypeVar
@@ -14,6 +15,7 @@ from cortex.ops import fields
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.journal import Proposal
+from cortex.ops.node import disk_reserve
 from cortex.ops.node.api_key_expiry import has_expired, parse_expiry
 from cortex.ops.node.api_key_records import ApiKeyRecord, KeysChanged, read_records
 from cortex.ops.operation import Cli, Request, operation
@@ -124,6 +126,7 @@ async def create(ctx: Context, request: CreateKey) -> NewApiKey:
     """
     key, hashed = new_key(ctx, request)
     await ctx.journal.commit_events(lambda tx: Proposal(decide_creation(tx, key, hashed), lambda tx, applied: key))
+    await asyncio.to_thread(disk_reserve.fill_reserve, ctx.database.path)
     return await _with_confirmations(ctx, key)
 
 
@@ -264,7 +267,12 @@ async def revoke(ctx: Context, request: RevokeKey) -> ApiKey:
         query, shown = f"SELECT {COLUMNS} FROM api_key WHERE id = ?", (revoked or named)[-1].id
         return Proposal(KeysChanged(revoked), lambda tx, applied: of_row(tx.execute(query, (shown,)).fetchone(), at))
 
-    return await _with_confirmations(ctx, await ctx.journal.commit_events(decide))
+    await asyncio.to_thread(disk_reserve.release_reserve, ctx.database.path)
+    try:
+        key = await ctx.journal.commit_events(decide)
+    finally:
+        await asyncio.to_thread(disk_reserve.fill_reserve, ctx.database.path)
+    return await _with_confirmations(ctx, key)
 
 
 COLUMNS = "id, name, scope, projects, agent, per_minute, created_at, created_by, revoked_at, last_used_at, expires_at"

@@ -7,6 +7,7 @@ from msgspec import Meta, Struct
 from cortex import limits, metrics
 from cortex.db.connect import Tx, integer
 from cortex.ops.context import Context
+from cortex.ops.node.removed_member import is_removed
 from cortex.ops.operation import Cli, Request, operation
 from cortex.ops.verification import run_history
 from cortex.ops.verification.run_history import LastRun
@@ -114,12 +115,14 @@ def _embeddings(ctx: Context) -> HealthCheck:
 
 
 def _cluster(ctx: Context) -> HealthCheck:
-    """Never `failed`: facts work in any partition. Load balancers look for the words "no majority"."""
-    if ctx.cluster is None:
+    """`failed` only once removed: facts work in any partition. Load balancers look for the words "no majority"."""
+    state = None if ctx.cluster is None else ctx.cluster.get_status().state
+    if state == "removed" or ctx.database.try_read_now(is_removed):
+        return _check("cluster", "failed", "removed from the cluster: writes and API keys are refused")
+    if state is None:
         if ctx.settings.roster_path.exists():
             return _check("cluster", "ok", "this process does not run the member: `cortex cluster status` asks it")
         return _check("cluster", "ok", "one machine")
-    state = ctx.cluster.get_status().state
     if state == "ok":
         return _check("cluster", "ok", "all members answer")
     if state == "degraded":

@@ -9,6 +9,7 @@ from cortex.ledger import checkpoint
 from cortex.ledger.exchange.messages import LogRange, WireLeaf, WireText
 from cortex.ops.context import Context
 from cortex.ops.permissions import Permissions
+from cortex.ops.sync import bulk_rules
 from cortex.sensitive import personal
 
 _WITH_ADMIN = "sync once with an admin key"
@@ -51,7 +52,12 @@ def _find_causes(tx: Tx, ctx: Context, key_name: str, part: LogRange) -> Iterato
     first_new = max(0, size - part.start)
     if size and part.leaves[first_new:] and not _may_extend(tx, key_name, part):
         yield f"these entries are not signed by their origin, which another key brought; {_WITH_ADMIN}"
+    # A hub that was restored from a backup takes its own entries back.
+    is_trusted = grant.allows("admin") or _is_signed_by_this_node(ctx, part)
+    removals = {} if is_trusted else bulk_rules.find_bulk_removals(tx, key_name, part, first_new)
     for position, leaf in enumerate(part.leaves[first_new:], first_new):
+        if position in removals:
+            yield f"{removals[position]}; {_WITH_ADMIN}"
         # The first entry of a log changes no fact, and its actor is the user who created the file.
         if leaf.kind != "origin":
             try:
@@ -71,7 +77,17 @@ def _may_extend(tx: Tx, key_name: str, part: LogRange) -> bool:
     """
     if value(tx, "SELECT key_name FROM sync_origin WHERE origin = ?", (part.origin,)) == key_name:
         return True
-    vkey = str(value(tx, "SELECT vkey FROM ledger_log WHERE origin = ?", (part.origin,)))
+    return _is_signed(part, str(value(tx, "SELECT vkey FROM ledger_log WHERE origin = ?", (part.origin,))))
+
+
+def _is_signed_by_this_node(ctx: Context, part: LogRange) -> bool:
+    try:
+        return ctx.node_key.exists() and _is_signed(part, ctx.node_key.signer(part.origin).vkey)
+    except Invalid:
+        return False  # not the name of an origin, which the intake reports
+
+
+def _is_signed(part: LogRange, vkey: str) -> bool:
     try:
         return checkpoint.verify(part.note or "", [vkey], origin=part.origin).size == part.start + len(part.leaves)
     except (Corrupt, Invalid):

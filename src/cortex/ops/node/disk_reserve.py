@@ -1,0 +1,30 @@
+"""Disk space set aside next to the database, so that an API key can be revoked when the disk is full."""
+
+import os
+from contextlib import suppress
+from pathlib import Path
+
+from cortex.runtime.resource_guard import disk_is_full
+
+# Enough for SQLite's shared memory file and a few dozen small commits.
+RESERVE_BYTES = 1 << 20
+
+
+def _path_of(database: Path) -> Path:
+    return database.with_name(f"{database.name}.reserve")
+
+
+def fill_reserve(database: Path) -> None:
+    """Set the space aside, or as much of it as is free."""
+    with suppress(OSError):  # the reserve is a precaution: without it everything else still works
+        flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND | getattr(os, "O_NOFOLLOW", 0)
+        with os.fdopen(os.open(_path_of(database), flags, 0o600), "ab", buffering=0) as file:
+            # Random bytes, since some file systems compress zeros away.
+            file.write(os.urandom(max(0, RESERVE_BYTES - os.fstat(file.fileno()).st_size)))
+
+
+def release_reserve(database: Path) -> None:
+    """Free the space if the disk is nearly full."""
+    if disk_is_full(database.parent):
+        with suppress(OSError):  # the write that follows reports a disk that is still full
+            _path_of(database).unlink()

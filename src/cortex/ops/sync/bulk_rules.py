@@ -1,0 +1,72 @@
+"""Erasing or retracting many facts at once needs the scope `admin`, also through a device.
+
+The hub decides, since a device may be of any version. The device checks first, so that it does not block its own log.
+"""
+
+import itertools
+import json
+from collections.abc import Iterable
+
+from cortex.db.connect import Tx, value
+from cortex.errors import Forbidden
+from cortex.ledger.exchange.messages import LogRange, WireLeaf
+from cortex.memory.episodes.model import PATTERN
+from cortex.ops.context import Context
+from cortex.ops.sync import hub_state
+from cortex.plurals import counted
+from cortex.system.files import stat_or_none
+
+_HAS_TEXT = "SELECT 1 FROM revision WHERE fact_id IN (SELECT value FROM json_each(?)) AND type <> ? LIMIT 1"
+_IS_FROM_OTHERS = (
+    "SELECT 1 FROM revision AS r JOIN ledger_log AS l ON l.id = r.log"
+    " WHERE r.fact_id IN (SELECT value FROM json_each(?)) AND r.retired_at IS NULL"
+    " AND l.origin NOT IN (SELECT origin FROM sync_origin WHERE key_name = ?) LIMIT 1"
+)
+
+
+def find_bulk_removals(tx: Tx, key_name: str, part: LogRange, first_new: int) -> dict[int, str]:
+    """On a hub: the positions in a range that a key without `admin` may not bring, each with the cause."""
+    causes: dict[int, str] = {}
+    erased: dict[str | None, str] = {}
+    for _, group in itertools.groupby(enumerate(part.leaves[first_new:], first_new), key=lambda item: item[1].batch):
+        batch = dict(group)
+        if (cause := _judge_batch(tx, key_name, batch.values())) is not None:
+            causes |= dict.fromkeys(batch, cause)
+            erased |= {leaf.subject: cause for leaf in batch.values() if leaf.kind == "erase"}
+    # An earlier revision of such a fact arrives without its text, which would erase the fact too.
+    for position in part.gone:
+        subject = part.leaves[position].subject if first_new <= position < len(part.leaves) else ""
+        if subject in erased and value(tx, _HAS_TEXT, (json.dumps([subject]), PATTERN)):
+            causes[position] = erased[subject]
+    return causes
+
+
+def _judge_batch(tx: Tx, key_name: str, leaves: Iterable[WireLeaf]) -> str | None:
+    leaves = list(leaves)
+    erased = [leaf.subject for leaf in leaves if leaf.kind == "erase"]
+    # Forgetting one episode also erases the patterns that quote it. Facts that never arrived here are no loss.
+    if len(erased) > 1 and value(tx, _HAS_TEXT, (json.dumps(erased), PATTERN)):
+        return f"erasing {counted(len(erased), 'fact')} at once needs 'admin'"
+    retracted = [leaf.subject for leaf in leaves if leaf.kind == "retract" and leaf.digest is None]
+    # An import may retract too, and a device's log may hold retractions of its own facts from before it had a hub.
+    is_bulk = len(retracted) > 1 and all(leaf.kind != "import" for leaf in leaves)
+    if is_bulk and value(tx, _IS_FROM_OTHERS, (json.dumps(retracted), key_name)):
+        return f"retracting {counted(len(retracted), 'fact')} at once needs 'admin'"
+    return None
+
+
+async def check_bulk_removal(ctx: Context, *, confirmed: bool) -> str:
+    """Return a preview's note on the other copies. Raises Forbidden for a `confirmed` removal that the hub refuses."""
+    if stat_or_none(ctx.settings.hub_file) is None:
+        devices = await ctx.database.read(hub_state.list_devices)
+        return "This also applies to the devices that sync with this hub." if devices else ""
+    info = await ctx.database.read(hub_state.read_info)
+    if info is None or info.admin:
+        return "This also applies to the hub and to all its devices."
+    if confirmed:
+        raise Forbidden(
+            "cannot remove facts in bulk: that would also remove them on the hub, where it needs the scope 'admin',"
+            " and this device's API key has 'write'",
+            "ask an admin to run it on the hub, or remove the facts one by one",
+        )
+    return "This would also apply to the hub, so it will be refused: this device's API key lacks the scope 'admin'."
