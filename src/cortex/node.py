@@ -94,7 +94,7 @@ async def _run(
 
             watch.left = await stack.enter_async_context(run_member(app, url))
         await _start_mirror(app, stack)
-        await _prepare_api_keys(app)
+        await _prepare_api_keys(app, note)
         stack.enter_context(_schedule_backups(settings, mcp_alone=mcp_alone))
         authenticator, access = Authenticator(app), AccessLog()
         mcp = Mcp(app, authenticator)
@@ -166,7 +166,7 @@ async def _start_mirror(app: App, stack: AsyncExitStack) -> None:
         await stack.enter_async_context(supervise_follower(context.settings, context.semantic_index.left_pending))
 
 
-async def _prepare_api_keys(app: App) -> None:
+async def _prepare_api_keys(app: App, note: Callable[[str], None]) -> None:
     """Set disk space aside for revoking keys, or say how to create the first."""
     settings = app.context.settings
     if await app.context.database.read(api_keys.any_valid):
