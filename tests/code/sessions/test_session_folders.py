@@ -31,14 +31,14 @@ def test_a_dirty_checkout_is_brought_along_and_merged_into_without_touching_git(
     assert describe_folder(shop.root) == describe_folder(start(shop).root)
 
 
-def test_secrets_are_neither_merged_nor_stored_nor_deleted(shop: Repository) -> None:
+def test_untracked_secrets_are_neither_merged_nor_stored_nor_deleted(shop: Repository) -> None:
     task = start(shop.write({".env": "KEY=1"})).write({".env": "KEY=2", "prod.env": "KEY=3", "a.txt": "a"})
     assert "KEY" not in str(task.ask(jobs.DiffSession()))
 
-    report = merge(shop)
+    assert [("prod.env", "secret")] == list_conflicts(merge(shop))
+    report = merge(shop, strategy="ours")
 
     assert (["a.txt"], "KEY=1", "KEY=2") == ([one.path for one in report.files], read(shop, ".env"), read(task, ".env"))
-    assert "never merged: prod.env" in report.notes[0]
     with pytest.raises(errors.NotFound):
         read(shop, "prod.env", "sessions/1/last")
 

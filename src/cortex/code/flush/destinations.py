@@ -12,6 +12,7 @@ from cortex.code.flush.marks import FlushMark, FlushMarks
 from cortex.code.flush.sources import FlushSource
 from cortex.code.flush.staging import make_sync_conflict
 from cortex.code.locks.fencing import check_locks
+from cortex.code.sessions.tracking import track_ignored
 from cortex.code.storage import transaction
 from cortex.code.trees import paths
 from cortex.code.trees.git_layout import real_path
@@ -135,6 +136,7 @@ class WorktreeDestination(_Folder):
             self._save_marks(tx, order, self.source.content)
 
         writing.write_files(self.workspace, self.tree, self._make_batch(order)._replace(record=record))
+        track_ignored(self.workspace, self.tree, self.source.added_to_git)
 
     @cached_property
     def _changed(self) -> set[str]:

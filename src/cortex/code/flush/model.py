@@ -71,8 +71,8 @@ class FlushReport(Struct, frozen=True, kw_only=True):
     """The plan of a flush to a `folder` or a `branch`, and whether it was carried out.
 
     `plan` is a digest of the changes. `blocked` says what refuses the flush apart from conflicts, such as a lock.
-    `secrets` are changed secrets files, which are left out. `uncommitted` are the files of a commit that hold work
-    which was uncommitted when the tree was made.
+    `secrets` are changed secrets files that git does not track, which are left out. `uncommitted` are the files of
+    a commit that hold work which was uncommitted when the tree was made.
     """
 
     tree: str
@@ -85,6 +85,8 @@ class FlushReport(Struct, frozen=True, kw_only=True):
     secrets: list[str] = []
     # Those that the session set to another commit, which is not flushed.
     submodules: list[str] = []
+    # Files that the session removed from git but not from disk, which is not flushed.
+    untracked: list[str] = []
     uncommitted: list[str] = []
     blocked: str | None = None
     checks: list[CommandRun] = []
@@ -94,6 +96,11 @@ class FlushReport(Struct, frozen=True, kw_only=True):
     @property
     def ok(self) -> bool:
         return not (self.conflicts or self.blocked) and all(check.ok for check in self.checks)
+
+    @property
+    def exit_code(self) -> int:
+        """The command also fails if it leaves a change out."""
+        return int(not self.ok or bool(self.secrets or self.submodules or self.untracked))
 
 
 class ResolvedFlush(Struct, frozen=True):

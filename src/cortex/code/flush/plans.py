@@ -64,6 +64,7 @@ class FlushPlan:
             authors=list(order.authors),
             secrets=list(self.source.secrets),
             submodules=list(self.source.submodules),
+            untracked=list(self.source.untracked),
             uncommitted=[change.path for change in self.changes if change.path in uncommitted],
         )
 
@@ -71,7 +72,7 @@ class FlushPlan:
         mark = self._marks.get(change.path)
         if change.old == change.new or mark == (change.new, change.old):
             self._agreed.append(change.path)
-        elif change.path in self.source.discarded and not mark:
+        elif change.path in self.source.doubts and not mark:
             self.diverged.append(change)
         elif self.target.is_untouched(change.path, change.old) or (mark and mark.in_target == change.old):
             self.changes.append(change)
@@ -79,8 +80,8 @@ class FlushPlan:
             self.diverged.append(change)
 
     def _describe_conflict(self, change: PathChange) -> FlushConflict:
-        if change.path in self.source.discarded:
-            return FlushConflict(change.path, "the session dropped uncommitted work that it began with")
+        if reason := self.source.doubts.get(change.path):
+            return FlushConflict(change.path, reason)
         ancestor = self.find_ancestor(change.path)
         ours, theirs = _name_change(ancestor, change.new), _name_change(ancestor, change.old)
         return FlushConflict(change.path, f"{ours} in the tree and {theirs} in the target")

@@ -1,21 +1,23 @@
 """The tree that a flush writes, and who wrote it."""
 
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from cortex.code.merging.drafts import read_available
+from cortex.code.merging.decisions import MergeDecisions
+from cortex.code.merging.drafts import DraftTree, read_shareable
 from cortex.code.sessions import flushed, guards, sides
-from cortex.code.sessions.folders import has_unfinished_merge
-from cortex.code.sessions.planning import is_copy_of_target, list_stale_reads
+from cortex.code.sessions.planning import list_stale_reads
 from cortex.code.sessions.results import CodeSession
-from cortex.code.sessions.rows import find_by_tree, find_session
+from cortex.code.sessions.rows import find_by_tree, find_session, list_resolutions
+from cortex.code.sessions.selection import select_changes
 from cortex.code.sessions.submodules import find_changed_submodules
-from cortex.code.trees.model import FileEntry, name_some
+from cortex.code.sessions.tracking import list_untracked
+from cortex.code.sessions.unfinished import check_markers, require_finished
+from cortex.code.trees.model import FileEntry, PathChange, compare_files, name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.versions import rows
 from cortex.code.versions.model import StoredTree
-from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.versions.store import VirtualTree
 from cortex.code.workspaces.access import JobTarget
 from cortex.code.workspaces.workspace import Workspace
@@ -38,8 +40,10 @@ class FlushSource(NamedTuple):
     session: CodeSession | None = None
     secrets: Sequence[str] = ()
     submodules: Sequence[str] = ()
-    # Files that lost the uncommitted work of the origin, as by `git stash`. Flushing them would undo it there too.
-    discarded: Collection[str] = ()
+    untracked: Sequence[str] = ()
+    added_to_git: Sequence[str] = ()
+    # Changes that may not be meant, each with the reason. They are conflicts even if the target is unchanged.
+    doubts: Mapping[str, str] = {}
 
     def list_authors(self, db: Tx, ancestors: Mapping[str, FileEntry | None]) -> list[str]:
         """The agents that wrote these files since they had these entries: first the one that wrote most of them."""
@@ -85,17 +89,14 @@ def _open_session(workspace: Workspace, session: CodeSession) -> FlushSource:
     if not session.ended_at:
         guards.require_running(session)
     base, tree, target = trees = sides.open_sides(workspace, session)
-    if has_unfinished_merge(tree):
-        raise Conflict(f"a merge or rebase of git is unfinished in {tree.root}", "finish or abort it first")
-    changes, secrets, found = [], [], sides.list_changes(workspace, base, tree)
-    # Leaving out the new name of a moved secrets file would flush only its deletion.
-    moved = {change.old.blob for change in found if change.old and not change.new}
-    for change in found:
-        content = read_available(tree, change.path) if change.new else b""
-        if change.new and change.new.blob not in moved and is_secret_file(change.path, content or b""):
-            secrets.append(change.path)
-        elif content is not None or not is_copy_of_target(trees, change.path):
-            changes.append(change)
+    sides.require_current(session, tree, "flush")
+    require_finished(tree, "flush")
+    selected = select_changes(workspace, trees, sides.list_changes(workspace, base, tree))
+    changes = selected.carried + selected.unreadable
+    if session.state != "merged":
+        _refuse_markers(workspace, session, trees, changes)
+    doubts = _list_doubts(workspace, session, trees, changes)
+    base = _drop_unkept(workspace, base, {change.path for change in changes})
     if outside := [change.path for change in changes if not guards.may_write(session, change.path)]:
         raise OutOfScope(f"the session {session.name} may not write {name_some(outside)}", "undo that in its folder")
     row = workspace.store.find_row(tree)
@@ -109,10 +110,43 @@ def _open_session(workspace: Workspace, session: CodeSession) -> FlushSource:
         origin=str(target.root) if target and target.head.branch == session.target_branch else None,
         owner=session.agent,
         session=session,
-        secrets=secrets,
+        secrets=[change.path for change in selected.secrets],
         submodules=list(find_changed_submodules(trees)),
-        discarded=set(sides.list_discarded(workspace, base, tree, changes) if session.folder else ()),
+        untracked=list_untracked(workspace, trees),
+        added_to_git=selected.added_to_git,
+        doubts=doubts,
     )
+
+
+def _refuse_markers(
+    workspace: Workspace, session: CodeSession, trees: sides.SessionSides, changes: list[PathChange]
+) -> None:
+    decisions = MergeDecisions(resolutions=list_resolutions(workspace.work_db, session))
+    check_markers(trees, changes, decisions)
+    if decisions.open:
+        raise Conflict(
+            f"cannot flush: there are unresolved conflict markers in {name_some([one.path for one in decisions.open])}",
+            f"remove them; if they are meant, `cortex session preview {session.name}` shows how to accept them",
+        )
+
+
+def _list_doubts(
+    workspace: Workspace, session: CodeSession, trees: sides.SessionSides, changes: list[PathChange]
+) -> dict[str, str]:
+    discarded = sides.list_discarded(workspace, trees.base, trees.tree, changes) if session.folder else []
+    unconfirmed = sides.list_unconfirmed(workspace, session, trees.tree)
+    doubts = dict.fromkeys(unconfirmed, "the removed folder had this change, but its later commits do not")
+    return doubts | dict.fromkeys(discarded, "the session dropped uncommitted work that it began with")
+
+
+def _drop_unkept(workspace: Workspace, base: Tree, changed: set[str]) -> Tree:
+    """The base without the uncommitted secrets that the session left alone, which no branch or export should get."""
+    committed, dropped = workspace.trees.open_commit(base.head.commit), DraftTree(base)
+    uncommitted = (change.path for change in compare_files(committed.files, base.files) if change.new)
+    dropped.take_files(
+        committed, [path for path in uncommitted if path not in changed and read_shareable(base, path) is None]
+    )
+    return dropped
 
 
 def _find_first_fork(db: Tx, row: StoredTree) -> StoredTree:

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from cortex.code.merging.decisions import MergeDecisions, show_content, show_files
-from cortex.code.merging.drafts import read_shareable
+from cortex.code.merging.drafts import read_available, read_shareable
 from cortex.code.merging.file_merger import FileMerger
 from cortex.code.merging.merge_orders import MergeOrder
 from cortex.code.trees import paths
@@ -82,6 +82,8 @@ class ContentMerger:
     def _merge_bytes(self, path: str, places: Three[str | None]) -> MergedContent:
         base, ours, theirs = map(read_shareable, self.trees, places)
         if ours is None or theirs is None or (places.base and base is None):
+            if (content := self._merge_unshown(path, places)) is not None:
+                return self._wrap(content)
             reason = "both sides changed the file, and a version of it is too large, secret or no longer kept"
             return self._take_winner(places, "unreadable", reason)
         merge = self._run_merger(MergeOrder(path, base or b"", ours, theirs))
@@ -95,6 +97,14 @@ class ContentMerger:
         for conflict in merge.conflicts:
             merge = self._settle(path, merge, conflict)
         return self._wrap(merge.content)
+
+    def _merge_unshown(self, path: str, places: Three[str | None]) -> bytes | None:
+        """Merge a secrets file, if that needs no decision. Conflicts and warnings would quote it."""
+        base, ours, theirs = map(read_available, self.trees, places)
+        if base is None or ours is None or theirs is None or self.decisions.strategy == "manual":
+            return None
+        merge = self._files.merge(MergeOrder(path, base, ours, theirs))
+        return merge.content if merge and not (merge.conflicts or merge.warnings) else None
 
     def _run_merger(self, order: MergeOrder) -> FileMerge | None:
         merge = self._files.merge(order)

@@ -48,6 +48,8 @@ class MergeDecisions:
         return [resolution for digest, resolution in self._resolutions.items() if digest not in used]
 
     def _apply_strategy(self, conflict: TreeConflict) -> ConflictResolution | None:
+        if conflict.kind == "markers":  # they are no side's change, so not even `force` takes them
+            return None
         wanted = ("theirs", "accept") if self.strategy == "force" else (self.strategy,)
         choice = next((choice for choice in conflict.choices if choice in wanted), None)
         return ConflictResolution(conflict.id, conflict.path, choice, self._author) if choice else None

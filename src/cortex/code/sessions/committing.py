@@ -29,12 +29,14 @@ from cortex.code.sessions.jobs import MergeJob, MergeSession
 from cortex.code.sessions.local_files import bring_local_files, find_local_files
 from cortex.code.sessions.planning import MergePlan
 from cortex.code.sessions.results import CodeSession, MergeCheck, SessionCollision, SessionMerge, SessionMergeRecord
+from cortex.code.sessions.tracking import track_ignored
 from cortex.code.trees.disk_tree import ChangedMeanwhile, DiskTree
+from cortex.code.trees.model import name_some
 from cortex.code.vfs.writing import WriteBatch, write_files
 from cortex.code.worker.context import JobContext
 from cortex.code.workspaces.workspace import Workspace
 from cortex.db.connect import Tx
-from cortex.errors import LockConflict, SyncConflict, VersionConflict
+from cortex.errors import LockConflict, SyncConflict, Unavailable, VersionConflict
 
 # How often a merge is worked out, and its check run, while the two sides keep changing.
 ATTEMPTS_MAX = 4
@@ -120,6 +122,7 @@ def _attempt_merge(
     if is_ready:
         batch = _make_batch(ctx, plan, job)._replace(record=partial(_record_merge, ctx, workspace, plan, job))
         write_files(workspace, plan.target, batch)
+        report = _track_ignored(workspace, plan, report)
         notes += following.update_following_folders(ctx, workspace, sides.name_target(workspace, plan.target))
     else:
         rows.update_session(workspace.work_db, session, state="merging")
@@ -130,6 +133,15 @@ def _attempt_merge(
         collisions=collisions[: job.limit],
         notes=report.notes + notes,
     )
+
+
+def _track_ignored(workspace: Workspace, plan: MergePlan, report: SessionMerge) -> SessionMerge:
+    try:
+        added = track_ignored(workspace, plan.target, plan.added_to_git)
+    except Unavailable as error:  # the merge counts, so this must not hide its report
+        return replace(report, ok=False, notes=[*report.notes, f"Incomplete: {error}."])
+    note = f"Staged, since git would ignore them otherwise: {name_some(added)}."
+    return replace(report, notes=[*report.notes, note]) if added else report
 
 
 def _check_owner(ctx: JobContext, workspace: Workspace, plan: MergePlan, job: MergeSession) -> None:

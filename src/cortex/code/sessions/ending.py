@@ -9,6 +9,7 @@ from cortex.code.jobs import JobCaller
 from cortex.code.locks import leases
 from cortex.code.sessions import folders, guards, opening, owners, rows, sides
 from cortex.code.sessions.jobs import AbandonSession, CleanSessions
+from cortex.code.sessions.relinking import relink_worktree
 from cortex.code.sessions.results import CodeSession, SessionCleanup, SessionDetails
 from cortex.code.sessions.scripts import run_folder_script
 from cortex.code.storage import transaction
@@ -22,6 +23,8 @@ from cortex.code.workspaces.model import WorkspaceRecord
 from cortex.code.workspaces.workspace import Workspace
 from cortex.db.connect import Tx
 from cortex.errors import Unavailable
+from cortex.quoting import label
+from cortex.system.folder_users import find_folder_user
 
 
 def abandon_session(ctx: JobContext, job: AbandonSession) -> SessionDetails:
@@ -126,7 +129,10 @@ def _remove_folder(ctx: JobContext, record: WorkspaceRecord, session: CodeSessio
         try:
             if reason := _find_obstacle(ctx, workspace, session, folder):
                 return [f"{folder} stays: {reason}. `cortex session clean` tries again."]
-            workspace.trees.close_tree(folder)
+            workspace.trees.close_tree(folder)  # which ends its git process
+            if user := find_folder_user(folder):
+                reason = f"process {user.pid} ({label(user.name)}) is working in it"
+                return [f"{folder} stays: {reason}. `cortex session clean` tries again."]
             folders.remove_worktree(git, folder)
             rows.update_session(workspace.work_db, session, folder=None)
             is_spare = folders.delete_spare_branch(git, str(session.branch))
@@ -139,6 +145,8 @@ def _find_obstacle(ctx: JobContext, workspace: Workspace, session: CodeSession, 
     if ctx.caller.folder and real_path(Path(ctx.caller.folder)).is_relative_to(folder):
         return "you are working in it"
     tree = sides.open_worktree(workspace, folder)
+    if tree is None and workspace.trees.git and relink_worktree(workspace.trees.git, folder):
+        tree = sides.open_worktree(workspace, folder)
     if not isinstance(tree, DiskTree):
         return "it is no worktree any more"
     return folders.find_reason_to_keep(workspace, session, tree)

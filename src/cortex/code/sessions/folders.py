@@ -12,6 +12,7 @@ from cortex.code.flush import scratch
 from cortex.code.sessions import sides
 from cortex.code.sessions.local_files import ENVIRONMENT_CACHES
 from cortex.code.sessions.results import CodeSession
+from cortex.code.sessions.unfinished import find_unfinished_command, list_unmerged
 from cortex.code.trees import paths
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.git import Git
@@ -21,7 +22,6 @@ from cortex.code.trees.tree import Tree
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Unavailable
 
-_UNFINISHED_GIT_WORK = ("MERGE_HEAD", "CHERRY_PICK_HEAD", "REVERT_HEAD", "rebase-merge", "rebase-apply")
 _CACHE_FOLDERS = {"__pycache__", ".pytest_cache", ".mypy_cache", ".ruff_cache"}
 _UNKEPT_FILES_MAX = 3
 # The repository's hooks do not run. Large trees are checked out on all cores.
@@ -75,18 +75,12 @@ def have_same_content(one: Path, other: Path) -> bool:
         return False
 
 
-def has_unfinished_merge(tree: Tree) -> bool:
-    """Whether git stopped in the middle of a merge, rebase or the like. Files may then hold conflict markers."""
-    found = tree.git_folders if isinstance(tree, DiskTree) else None
-    return found is not None and any((found.private / name).exists() for name in _UNFINISHED_GIT_WORK)
-
-
 def find_reason_to_keep(workspace: Workspace, session: CodeSession, tree: DiskTree) -> str | None:
     """Why the folder of an ended session must not be removed; None if all in it is kept elsewhere."""
     git = tree.git
     if git is None:
         return "git does not run there"
-    if has_unfinished_merge(tree):
+    if find_unfinished_command(tree) or list_unmerged(tree):
         return "a merge or rebase of git is unfinished there"
     if (git.folders.private / "modules").exists():
         return "its submodules may have commits of their own"

@@ -1,17 +1,19 @@
 """Bringing a target's changes into a session: on request, or by itself under `read_committed`."""
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import closing
+from functools import partial
 from weakref import WeakKeyDictionary
 
 from cortex.code.merging.contents import ContentMerger
 from cortex.code.merging.decisions import MergeDecisions
-from cortex.code.merging.drafts import read_shareable
+from cortex.code.merging.drafts import read_available, read_shareable
 from cortex.code.merging.file_merger import FileMerger
 from cortex.code.merging.references import check_merged_tree
 from cortex.code.merging.trees import MergedTree, TrackedFile, merge_trees
 from cortex.code.sessions import flushed, guards, planning, rows, sides
 from cortex.code.sessions.results import CodeSession
+from cortex.code.sessions.tracking import is_tracked
 from cortex.code.trees.model import compare_files, name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.vfs.writing import WriteBatch, write_files
@@ -53,13 +55,14 @@ def update_from_target(ctx: JobContext, workspace: Workspace, session: CodeSessi
     """Write what merges cleanly into the session, and move its base along for exactly those files."""
     opened = sides.open_sides(workspace, session)
     base, tree = flushed.advance_base(workspace, session, opened), opened.tree
+    sides.require_current(session, tree, "update")
     target, changes = planning.require_target(session, opened.target), sides.list_changes(workspace, base, tree)
     ours = sides.build_side(base, target, sides.list_changes(workspace, base, target))
     trees, gates = Three(base, ours, sides.build_side(base, tree, changes)), MergeDecisions()
     with closing(FileMerger(workspace, ctx.check_cancelled)) as files:
         merged = merge_trees(ContentMerger(workspace, trees, files, MergeDecisions()))
     discarded = sides.list_discarded(workspace, base, tree, changes) if session.folder else []
-    held = _list_held_paths(merged, trees.theirs, discarded)
+    held = _list_held_paths(merged, trees.theirs, discarded, partial(_can_copy, workspace, opened))
     merged.tree.take_files(trees.theirs, held)
     ours.take_files(base, held)
     # Once the base has moved, the merge could no longer tell that a new use and a removal came from different sides.
@@ -83,15 +86,25 @@ def update_from_target(ctx: JobContext, workspace: Workspace, session: CodeSessi
     return [f"Updated {counted(len(incoming), 'file')}."] + [f"Not updated: {name_some(waiting)}."] * bool(waiting)
 
 
-def _list_held_paths(merged: MergedTree, own: Tree, discarded: Iterable[str]) -> set[str]:
-    """All paths of the files that conflict, and of those that cannot be copied, such as secrets."""
+def _list_held_paths(
+    merged: MergedTree, own: Tree, discarded: Iterable[str], can_copy: Callable[[Tree, str], bool]
+) -> set[str]:
+    """All paths of the files that conflict, and of those that cannot be copied, such as untracked secrets."""
     held = set(discarded)
     for file in merged.files:
         is_incoming = file.path and merged.tree.files[file.path] != own.files.get(file.path)
-        is_uncopyable = is_incoming and read_shareable(merged.tree, file.path) is None
-        if file.is_conflicted or is_uncopyable or not held.isdisjoint(file.list_paths()):
+        is_uncopyable = is_incoming and not can_copy(merged.tree, str(file.path))
+        deleted = file.places.theirs if file.path is None else None
+        is_only_copy = deleted and not can_copy(own, deleted)
+        if file.is_conflicted or is_uncopyable or is_only_copy or not held.isdisjoint(file.list_paths()):
             held |= file.list_paths()
     return held
+
+
+def _can_copy(workspace: Workspace, trees: sides.SessionSides, source: Tree, path: str) -> bool:
+    """Only a folder can take a secrets file, and only one that git tracks."""
+    may_be_secret = trees.tree.root and any(is_tracked(workspace, side, path) for side in trees if side)
+    return (read_available if may_be_secret else read_shareable)(source, path) is not None
 
 
 def _keep_theirs(merged: MergedTree, held: set[str]) -> list[TrackedFile]:

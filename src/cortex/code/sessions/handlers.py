@@ -14,14 +14,15 @@ from cortex.code.sessions import (
     guards,
     jobs,
     opening,
-    planning,
     reports,
     results,
     rows,
     sides,
     starting,
 )
+from cortex.code.sessions.selection import is_copy_of_target
 from cortex.code.sessions.submodules import find_changed_submodules
+from cortex.code.sessions.tracking import list_untracked
 from cortex.code.trees.model import PathChange, name_some
 from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.worker.context import JobContext
@@ -133,6 +134,8 @@ def _describe_status(
         notes.append(f"Outside its write globs, so they will not merge: {name_some(outside)}.")
     if session and (submodules := find_changed_submodules(trees)):
         notes.append(f"Submodules at another commit, which will not merge: {name_some(list(submodules))}.")
+    if untracked := list_untracked(workspace, trees):
+        notes.append(f"Removed from git but not from disk, which will not merge: {name_some(untracked)}.")
     notes += sides.describe_removal(workspace, session, tree) if session else []
     return replace(status, collisions=collisions[:limit], omitted=status.omitted + len(collisions[limit:]), notes=notes)
 
@@ -147,7 +150,7 @@ def _open_worktree(workspace: Workspace, root: Path | None) -> sides.SessionSide
 def _list_own_changes(workspace: Workspace, trees: sides.SessionSides) -> list[PathChange]:
     """Without the secrets files that were only brought along."""
     changes = sides.list_changes(workspace, trees.base, trees.tree)
-    return [one for one in changes if not (is_secret_file(one.path) and planning.is_copy_of_target(trees, one.path))]
+    return [one for one in changes if not (is_secret_file(one.path) and is_copy_of_target(trees, one.path))]
 
 
 def _make_changes(

@@ -6,18 +6,19 @@ from typing import NamedTuple
 
 from cortex.code.merging.contents import ContentMerger
 from cortex.code.merging.decisions import MergeDecisions, show_files
-from cortex.code.merging.drafts import DraftTree, read_available, read_shareable
+from cortex.code.merging.drafts import DraftTree, read_shareable
 from cortex.code.merging.file_merger import FileMerger
 from cortex.code.merging.references import check_merged_tree
 from cortex.code.merging.renames import find_renames
 from cortex.code.merging.trees import merge_trees, overwrite_tree
 from cortex.code.sessions import flushed, guards, rows, sides
-from cortex.code.sessions.folders import has_unfinished_merge, have_same_content
 from cortex.code.sessions.results import CodeSession
+from cortex.code.sessions.selection import SelectedChanges, select_changes
 from cortex.code.sessions.submodules import find_changed_submodules
-from cortex.code.trees.model import PathChange, compare_files, name_some
+from cortex.code.sessions.tracking import list_untracked
+from cortex.code.sessions.unfinished import check_markers, require_finished
+from cortex.code.trees.model import PathChange, compare_files
 from cortex.code.trees.tree import Tree
-from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.vfs.writing import FileWrite
 from cortex.code.worker.context import JobContext
 from cortex.code.workspaces.workspace import Workspace
@@ -38,6 +39,7 @@ class MergePlan(NamedTuple):
     decisions: MergeDecisions
     overwritten: list[str]
     notes: list[str]
+    added_to_git: list[str]
 
 
 def plan_merge(
@@ -51,11 +53,14 @@ def plan_merge(
         raise Invalid("a session cannot be merged into itself", "name another tree")
     if (owner := rows.find_by_tree(workspace.work_db, target)) and owner.ended_at:
         raise Conflict(f"the target {owner.name} is a session that was {owner.state}", "name another with into")
-    for side in filter(has_unfinished_merge, (tree, target)):
-        raise Conflict(f"a merge or rebase of git is unfinished in {side.root}", "finish or abort it first")
-    changes, notes = _select_changes(session, opened, sides.list_changes(workspace, base, tree), decisions)
-    notes += sides.describe_removal(workspace, session, tree)
-    _check_submodules(opened, decisions)
+    sides.require_current(session, tree, "merge")
+    for side in (tree, target):
+        require_finished(side, "merge")
+    selected = select_changes(workspace, opened, sides.list_changes(workspace, base, tree))
+    changes = _decide_changes(workspace, session, opened, selected, decisions)
+    notes = sides.describe_removal(workspace, session, tree)
+    check_markers(opened._replace(base=base), changes, decisions)
+    _check_git_index(workspace, opened, decisions)
     incoming = sides.list_changes(workspace, base, target)
     ours, theirs = sides.build_side(base, target, incoming), sides.build_side(base, tree, changes)
     if session.isolation == "serializable":
@@ -69,7 +74,10 @@ def plan_merge(
         merged, overwritten = _merge_and_check(ctx, workspace, trees, decisions, notes), []
     changes = compare_files(ours.files, merged.files)
     result = sides.build_side(target, merged, changes)
-    return MergePlan(session, opened, target, target.revision, theirs, result, changes, decisions, overwritten, notes)
+    added = [path for path in selected.added_to_git if guards.may_write(session, path)]
+    return MergePlan(
+        session, opened, target, target.revision, theirs, result, changes, decisions, overwritten, notes, added
+    )
 
 
 def require_target(session: CodeSession, target: Tree | None) -> Tree:
@@ -106,42 +114,43 @@ def _merge_and_check(
     return merged.tree
 
 
-def _select_changes(
-    session: CodeSession, trees: sides.SessionSides, changes: list[PathChange], decisions: MergeDecisions
-) -> tuple[list[PathChange], list[str]]:
-    """The changes that can be merged. Secrets are left out with a note, anything else only by a decision."""
-    selected, secrets = [], []
-    moved = {change.old.blob for change in changes if change.old and not change.new}
-    for change in changes:
-        path, content = change.path, read_available(trees.tree, change.path) if change.new else b""
-        is_secret = change.new and change.new.blob not in moved and is_secret_file(path, content or b"")
-        if (is_secret or content is None) and is_copy_of_target(trees, path):
-            continue
-        if is_secret:
-            secrets.append(path)
-        elif not guards.may_write(session, path):
+def _decide_changes(
+    workspace: Workspace,
+    session: CodeSession,
+    trees: sides.SessionSides,
+    selected: SelectedChanges,
+    decisions: MergeDecisions,
+) -> list[PathChange]:
+    """The changes that are merged. Any other is left out only by a decision."""
+    for change in selected.secrets:
+        reason = "git does not track this secrets file; change it in the target yourself, or leave it out with ours"
+        decisions.decide(change.path, "secret", reason, change, choices=("ours",))
+    for change in selected.unreadable:
+        reason = "the file is too large or no longer kept; copy it to the target yourself, or leave it out"
+        decisions.decide(change.path, "unreadable", reason, change, choices=("ours",))
+    changes, unconfirmed = [], set(sides.list_unconfirmed(workspace, session, trees.tree))
+    for change in selected.carried:
+        if not guards.may_write(session, change.path):
             reason = f"the session may write only {', '.join(session.write)}; ours leaves this change out"
-            decisions.decide(path, "out_of_scope", reason, change, choices=("ours",))
-        elif content is None:
-            reason = "the file is too large or no longer kept; copy it to the target yourself, or leave it out"
-            decisions.decide(path, "unreadable", reason, change, choices=("ours",))
+            decisions.decide(change.path, "out_of_scope", reason, change, choices=("ours",))
+        elif change.path in unconfirmed:
+            reason = "the removed folder had this change, but its later commits do not; theirs merges it anyway"
+            resolution = decisions.decide(change.path, "unconfirmed", reason, change)
+            changes += [change] if resolution and resolution.choice == "theirs" else []
         else:
-            selected.append(change)
-    return selected, [f"Secrets files are never merged: {name_some(secrets)}."] * bool(secrets)
+            changes.append(change)
+    return changes
 
 
-def _check_submodules(trees: sides.SessionSides, decisions: MergeDecisions) -> None:
-    """Merging a submodule's commit would change git's index, which Cortex never does."""
+def _check_git_index(workspace: Workspace, trees: sides.SessionSides, decisions: MergeDecisions) -> None:
+    """These changes would replace or remove entries of the target's index, which may hold staged work."""
     for path, commit in find_changed_submodules(trees).items():
         change = f"set this submodule to {commit[:12]}" if commit else "removed this submodule"
         reason = f"the session {change}; do the same in the target with git, or leave it out with ours"
         decisions.decide(path, "submodule", reason, commit, choices=("ours",))
-
-
-def is_copy_of_target(trees: sides.SessionSides, path: str) -> bool:
-    """Whether a file on disk equals the target's. Secrets and oversized files are brought along, but are in no base."""
-    own, other = trees.tree.root, trees.target.root if trees.target else None
-    return own is not None and other is not None and have_same_content(own / path, other / path)
+    for path in list_untracked(workspace, trees):
+        reason = "the session stopped tracking this file; run `git rm --cached` in the target, or keep it with ours"
+        decisions.decide(path, "untracked", reason, None, choices=("ours",))
 
 
 def list_stale_reads(workspace: Workspace, session: CodeSession, trees: Three[Tree]) -> list[str]:

@@ -10,17 +10,20 @@ from typing import Literal, NamedTuple
 from cortex.code.locks import leases
 from cortex.code.merging.drafts import DraftTree, read_available
 from cortex.code.sessions import rows
+from cortex.code.sessions.relinking import relink_worktree
+from cortex.code.sessions.removed_folders import LastFiles, rebuild_last_files
 from cortex.code.sessions.results import CodeSession
 from cortex.code.storage import transaction
 from cortex.code.trees.git import Git, GitHead
 from cortex.code.trees.git_layout import find_git_folders
-from cortex.code.trees.model import FileEntry, PathChange, compare_files, name_some
+from cortex.code.trees.model import PathChange, compare_files, name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.versions import rows as tree_rows
+from cortex.code.versions.listings import store_listing
 from cortex.code.versions.model import StoredTree
 from cortex.code.versions.store import MAIN_TREE_NAME
 from cortex.code.workspaces.workspace import Workspace
-from cortex.errors import NotFound, Unavailable
+from cortex.errors import Conflict, NotFound, TooLarge, Unavailable
 from cortex.merge.deadline import limit_time
 from cortex.merge.diff import merge_lines
 from cortex.merge.versions import Three
@@ -53,7 +56,28 @@ def name_snapshot(session: CodeSession, role: Literal["base", "last"]) -> str:
 def save_snapshot(workspace: Workspace, session: CodeSession, role: Literal["base", "last"], tree: Tree) -> None:
     """Store or replace a snapshot, in the caller's transaction."""
     tree_rows.delete_tree(workspace.work_db, name_snapshot(session, role))
-    workspace.store.fork_tree(tree, name_snapshot(session, role), session.agent, "snapshot")
+    row = workspace.store.fork_tree(tree, name_snapshot(session, role), session.agent, "snapshot")
+    if session.folder and row.base != tree.revision:
+        _list_secrets_files(workspace, row, tree)
+
+
+def _list_secrets_files(workspace: Workspace, row: StoredTree, tree: Tree) -> None:
+    """Add the blob ids of uncommitted secrets files to a snapshot. A merge needs them to tell who changed one."""
+    listed = Tree("", "", "virtual", tree.read_blob)
+    listed.replace_files(dict(workspace.store.read_listing(row.base)))
+    listed.apply([change for change in compare_files(listed.files, tree.files) if not _is_oversized(tree, change.path)])
+    store_listing(workspace.work_db, listed)
+    # Without an origin revision, no fork reuses this listing, whose contents are not all kept.
+    update = "UPDATE tree SET base = ?1, revision = ?1, origin_revision = NULL WHERE id = ?2"
+    workspace.work_db.execute(update, (listed.revision, row.id))
+
+
+def _is_oversized(tree: Tree, path: str) -> bool:
+    try:
+        tree.read(path)
+    except (NotFound, TooLarge) as error:
+        return isinstance(error, TooLarge)
+    return False
 
 
 def get_base_row(workspace: Workspace, session: CodeSession) -> StoredTree:
@@ -71,7 +95,7 @@ def get_stored_tree(workspace: Workspace, name: str) -> StoredTree:
 
 
 def open_own_tree(workspace: Workspace, session: CodeSession) -> Tree:
-    """The files of a session. If its folder was removed, they are those that Cortex last saw there."""
+    """The files of a session. If its folder was removed, they are its last known ones."""
     if session.kind == "virtual":
         row = get_stored_tree(workspace, session.name)
     elif session.ended_at or session.folder is None:
@@ -84,13 +108,29 @@ def open_own_tree(workspace: Workspace, session: CodeSession) -> Tree:
 
 
 def describe_removal(workspace: Workspace, session: CodeSession, tree: Tree) -> list[str]:
-    """What to say about a session's own tree if its folder is gone."""
-    if not session.folder or tree.root:
+    """What to say about a session's own tree if its folder is gone or git no longer knows it."""
+    if (last := _find_last_files(workspace, session, tree)) is None:
         return []
-    notes = ["Its folder is gone. These are the files that Cortex last saw there."]
-    if taken := sorted(_select_taken_by_removal(workspace, session)):
-        notes.append(f"Deleted last, perhaps by the folder's removal, and so kept: {name_some(taken)}.")
+    state = "is no worktree of this repository any more" if _is_orphaned(session) else "is gone"
+    notes = [f"Its folder {state}. These are the files that Cortex last saw there, and those of later commits."]
+    if last.put_back:
+        notes.append(f"Deleted last, perhaps by the folder's removal, and so kept: {name_some(last.put_back)}.")
     return notes
+
+
+def list_unconfirmed(workspace: Workspace, session: CodeSession, tree: Tree) -> list[str]:
+    """The changes in a removed folder that may have been discarded while Cortex was not watching."""
+    last = _find_last_files(workspace, session, tree)
+    return last.unconfirmed if last else []
+
+
+def require_current(session: CodeSession, tree: Tree, action: str) -> None:
+    """Raise Conflict if the folder exists but cannot be read as a worktree, since it may have newer files."""
+    if session.folder and not (tree.root or session.ended_at) and _is_orphaned(session):
+        raise Conflict(
+            f"cannot {action}: {session.folder} is no worktree of this repository any more",
+            f"run `git worktree repair` on it; or copy its changes and remove it, to {action} its last known files",
+        )
 
 
 def name_target(workspace: Workspace, tree: Tree) -> str:
@@ -121,7 +161,7 @@ def list_changes(workspace: Workspace, base: Tree, tree: Tree) -> list[PathChang
     return [
         change
         for change in workspace.changes(tree, base)
-        if change.new or not (tree.root and _is_listed_file(tree.root / change.path))
+        if change.new or not (tree.root and is_listed_file(tree.root / change.path))
     ]
 
 
@@ -150,42 +190,58 @@ def _lacks_edits(trees: Three[Tree], path: str) -> bool:
     return bool(edited) and all(theirs[line] == base[line] for line in edited) and _merge_lines(trees, path) is not None
 
 
-def _is_listed_file(file: Path) -> bool:
-    """The exact name is looked for, since a rename may have changed only its case."""
+def is_listed_file(file: Path) -> bool:
+    """Whether a file exists. The exact name is looked for, since a rename may have changed only its case."""
     return file.is_file() and file.parent.resolve() == file.parent and file.name in os.listdir(file.parent)  # noqa: PTH208
 
 
 def _follow_moved_folder(workspace: Workspace, session: CodeSession) -> Tree | None:
+    git, current = workspace.trees.git, rows.read_again(workspace.work_db, session)
+    if current.folder and current.folder != session.folder:  # an earlier step of this job has followed it
+        return open_worktree(workspace, Path(current.folder))
+    if git and (folder := relink_worktree(git, Path(str(session.folder)))):
+        _record_move(workspace, session, str(folder))
+        return open_worktree(workspace, folder)
     for worktree in workspace.worktrees()[1:] if session.branch else ():
         if worktree.branch == session.branch and not rows.find_by_folder(workspace.work_db, worktree.root):
-            rows.update_session(workspace.work_db, session, folder=worktree.root)
+            _record_move(workspace, session, worktree.root)
             return open_worktree(workspace, Path(worktree.root))
     return None
 
 
+def _record_move(workspace: Workspace, session: CodeSession, folder: str) -> None:
+    with transaction(workspace.work_db) as tx:
+        rows.update_session(tx, session, folder=folder)
+        tx.execute("UPDATE session SET target = ? WHERE target = ?", (folder, session.folder))
+
+
 def _open_removed_folder(workspace: Workspace, session: CodeSession) -> Tree:
-    """What its removal may have deleted is put back, or a merge would delete it in the target."""
-    db, store = workspace.work_db, workspace.store
-    tree = store.open_tree(tree_rows.find_tree(db, str(session.folder)) or get_base_row(workspace, session))
-    if taken := _select_taken_by_removal(workspace, session):
-        whole, name = Tree("", tree.name, "virtual", tree.read_blob), name_snapshot(session, "last")
-        whole.head = tree.head
-        whole.copy_files(tree)
-        whole.apply([PathChange(path, None, entry) for path, entry in taken.items()])
+    db, base = workspace.work_db, get_base_row(workspace, session)
+    row, last = tree_rows.find_tree(db, str(session.folder)) or base, rebuild_last_files(workspace, session, base).tree
+    if (last.revision, last.head.commit) != (row.revision, row.commit):
+        name = name_snapshot(session, "last")
         with transaction(db):
-            if (last := tree_rows.find_tree(db, name)) is None or last.origin_revision != whole.revision:
-                save_snapshot(workspace, session, "last", whole)
-        tree = store.open_tree(get_stored_tree(workspace, name))
+            saved = tree_rows.find_tree(db, name)
+            if not (
+                saved and saved.commit == last.head.commit and last.revision in {saved.base, saved.origin_revision}
+            ):
+                save_snapshot(workspace, session, "last", last)
+        row = get_stored_tree(workspace, name)
+    tree = workspace.store.open_tree(row)
     _take_over_locks(workspace, session, tree)
     return tree
 
 
-def _select_taken_by_removal(workspace: Workspace, session: CodeSession) -> dict[str, FileEntry | None]:
-    """Without the committed files that were already missing when the session started."""
-    store, row = workspace.store, tree_rows.find_tree(workspace.work_db, str(session.folder))
-    taken = store.select_taken_by_removal(row) if row else {}
-    started = store.read_listing(get_base_row(workspace, session).base)
-    return {path: version.entry for path, version in taken.items() if path in started or version.cause != "base"}
+def _find_last_files(workspace: Workspace, session: CodeSession, tree: Tree) -> LastFiles | None:
+    if not session.folder or tree.root or session.ended_at:
+        return None
+    return rebuild_last_files(workspace, session, get_base_row(workspace, session))
+
+
+def _is_orphaned(session: CodeSession) -> bool:
+    with suppress(OSError):
+        return any(Path(str(session.folder)).iterdir())
+    return False
 
 
 def _take_over_locks(workspace: Workspace, session: CodeSession, tree: Tree) -> None:

@@ -27,8 +27,9 @@ def format_flush(report: FlushReport) -> Iterator[str]:
     if report.blocked:
         yield f"Blocked: {flatten(report.blocked)}"
     remarks = {
-        "Secrets files are left out": report.secrets,
+        "Untracked secrets files are left out": report.secrets,
         "The commits of submodules are left out": report.submodules,
+        "The removal from git is left out": report.untracked,
         "Includes uncommitted work that the tree began with": report.uncommitted,
     }
     yield from (f"{remark}: {name_some(paths)}" for remark, paths in remarks.items() if paths)

@@ -1,0 +1,76 @@
+"""The last files of a session whose folder was removed: what Cortex saw there, and what was committed afterwards."""
+
+from typing import NamedTuple
+
+from cortex import times
+from cortex.code.sessions.results import CodeSession
+from cortex.code.trees import git_layout
+from cortex.code.trees.git import Git, GitHead
+from cortex.code.trees.model import PathChange, compare_files
+from cortex.code.trees.tree import Tree
+from cortex.code.versions import rows
+from cortex.code.versions.model import StoredTree
+from cortex.code.workspaces.workspace import Workspace
+
+
+class LastFiles(NamedTuple):
+    """`tree` exists only in memory."""
+
+    tree: Tree
+    # Files that were deleted last, perhaps by the removal itself, and are put back.
+    put_back: list[str]
+    # Files that are taken from commits which Cortex did not see being made.
+    committed: list[str]
+    # Changes that Cortex saw before such commits, and that these do not include. They may have been discarded.
+    unconfirmed: list[str]
+
+
+def rebuild_last_files(workspace: Workspace, session: CodeSession, base: StoredTree) -> LastFiles:
+    """Work out what a removed folder held."""
+    store, row = workspace.store, rows.find_tree(workspace.work_db, str(session.folder))
+    seen, started = store.open_tree(row or base), store.read_listing(base.base)
+    tree = Tree("", seen.name, "virtual", seen.read_blob)
+    tree.head = seen.head
+    tree.copy_files(seen)
+    # A merge would delete them in the target. Committed files that were missing from the start stay missing.
+    taken = store.select_taken_by_removal(row) if row else {}
+    put_back = sorted(path for path, version in taken.items() if path in started or version.cause != "base")
+    tree.apply([PathChange(path, None, taken[path].entry) for path in put_back])
+    git = workspace.trees.git
+    tip = _find_last_commit(git, session, row) if git else None
+    if git is None or tip is None or tip == tree.head.commit:
+        return LastFiles(tree, put_back, [], [])
+    before = workspace.trees.open_commit(git.find_commit(tree.head.commit or "") or base.commit).files
+    after, second = workspace.trees.open_commit(tip).files, int(git.run("log", "-1", "--format=%ct", tip).split()[-1])
+    unseen = [
+        change
+        for change in compare_files(before, after)
+        if tree.files.get(change.path) != change.new and not (row and _was_edited_after(workspace, row, change, second))
+    ]
+    tree.apply([PathChange(change.path, None, change.new) for change in unseen])
+    tree.head = GitHead(None, tip)
+    uncommitted = (change.path for change in compare_files(started, tree.files) if change.new != after.get(change.path))
+    committed = [change.path for change in unseen]
+    return LastFiles(tree, sorted({*put_back} - {*committed}), committed, list(uncommitted) if unseen else [])
+
+
+def _find_last_commit(git: Git, session: CodeSession, row: StoredTree | None) -> str | None:
+    """The folder's HEAD, which git keeps after `rm -r`; else the tip of the branch that it was last seen on."""
+    common = git.folders.common
+    for name in git_layout.list_linked_names(common):
+        if str(git_layout.read_linked_root(common / "worktrees" / name)) == session.folder:
+            return git.find_commit(f"worktrees/{name}/HEAD")
+    if row and row.branch and (tip := git.find_commit(f"refs/heads/{row.branch}")):
+        return tip
+    tip = git.find_commit(f"refs/heads/{session.branch}") if session.branch else None
+    seen = git.find_commit(row.commit) if row and row.commit else None
+    return None if tip and seen and git.find_merge_base(tip, seen) == tip else tip
+
+
+def _was_edited_after(workspace: Workspace, row: StoredTree, change: PathChange, commit_second: int) -> bool:
+    """Whether the last version seen is newer than the commit. Git's times have whole seconds only."""
+    versions = rows.list_file_versions(workspace.work_db, row.id, change.path)
+    if not versions or versions[0].entry == change.old:
+        return False
+    second = times.micros(versions[0].at) // 1_000_000
+    return second > commit_second or (second == commit_second and any(one.entry == change.new for one in versions))

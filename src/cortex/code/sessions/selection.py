@@ -1,0 +1,54 @@
+"""Which changes of a session a merge or flush can carry."""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from cortex.code.merging.drafts import read_available
+from cortex.code.sessions.folders import have_same_content
+from cortex.code.sessions.sides import SessionSides
+from cortex.code.sessions.tracking import is_tracked
+from cortex.code.trees.model import PathChange
+from cortex.code.versions.secret_files import is_secret_file
+from cortex.code.workspaces.workspace import Workspace
+
+
+class SelectedChanges(NamedTuple):
+    """A session's changes by what becomes of them. Those that the target has already are in none of the lists."""
+
+    carried: list[PathChange]
+    # Of secrets files that git does not track. No other copy exists of what they would overwrite.
+    secrets: list[PathChange]
+    unreadable: list[PathChange]
+    # New paths in the session's index, which the target has to track even if it ignores them.
+    added_to_git: list[str]
+
+
+def select_changes(workspace: Workspace, trees: SessionSides, changes: Sequence[PathChange]) -> SelectedChanges:
+    """Sort the changes of a session."""
+    selected, (base, tree, target) = SelectedChanges([], [], [], []), trees
+    moved = {one.old.blob for one in changes if one.old and not one.new and is_tracked(workspace, base, one.path)}
+    for change in changes:
+        path, is_in_target = change.path, target is not None and change.path in target.files
+        content = read_available(tree, path) if change.new else b""
+        is_secret = is_secret_file(path, (content if change.new else read_available(target or base, path)) or b"")
+        is_forced = change.new is not None and not is_in_target and is_tracked(workspace, tree, path)
+        if is_forced:
+            selected.added_to_git.append(path)
+        is_private = (
+            is_secret
+            and not (change.new and change.new.blob in moved)
+            and not any(is_tracked(workspace, side, path) for side in trees if side)
+        )
+        if (is_private or is_forced or content is None) and is_copy_of_target(trees, path):
+            continue
+        if is_private and (change.new or is_in_target):
+            selected.secrets.append(change)
+        else:
+            (selected.unreadable if content is None else selected.carried).append(change)
+    return selected
+
+
+def is_copy_of_target(trees: SessionSides, path: str) -> bool:
+    """Whether a file on disk equals the target's. Ignored and oversized files are brought along, but are in no base."""
+    own, other = trees.tree.root, trees.target.root if trees.target else None
+    return own is not None and other is not None and have_same_content(own / path, other / path)

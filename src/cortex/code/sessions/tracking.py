@@ -1,0 +1,52 @@
+"""Which files git tracks on each side of a session. Trees do not say, and for some files it decides the merge."""
+
+import os
+from collections.abc import Iterable
+
+from cortex.code.sessions.sides import SessionSides, is_listed_file
+from cortex.code.trees.disk_tree import DiskTree
+from cortex.code.trees.model import name_some
+from cortex.code.trees.tree import Tree
+from cortex.code.workspaces.workspace import Workspace
+from cortex.errors import Unavailable
+
+
+def is_tracked(workspace: Workspace, tree: Tree, path: str) -> bool:
+    """Whether a worktree's index has a file. For a stored tree, its commit decides."""
+    if not isinstance(tree, DiskTree):
+        return path in workspace.trees.open_commit(tree.head.commit).files
+    rules = tree.walker.find_repository(path)
+    return rules is not None and rules.relative(path) in rules.tracked.files
+
+
+def list_untracked(workspace: Workspace, trees: SessionSides) -> list[str]:
+    """The files that the session removed from git but kept on disk, and that the target still tracks."""
+    base, tree, target = trees
+    if not (isinstance(tree, DiskTree) and tree.git and isinstance(target, DiskTree)):
+        return []
+    dropped = workspace.trees.open_commit(base.head.commit).files.keys() - tree.walker.repositories[""].tracked.files
+    return sorted(
+        path
+        for path in dropped
+        if is_listed_file(tree.root / path) and not is_tracked(workspace, tree, path)
+        if is_tracked(workspace, target, path)
+    )
+
+
+def track_ignored(workspace: Workspace, target: Tree, paths: Iterable[str]) -> list[str]:
+    """Repeat the session's `git add --force` for the files that have arrived ignored. Returns them.
+
+    The target has been refreshed since they were written. Raises Unavailable.
+    """
+    if not isinstance(target, DiskTree) or target.git is None:
+        return []
+    ignored = sorted(path for path in paths if path not in target.files and is_listed_file(target.root / path))
+    if ignored:
+        command = ("-c", f"core.hooksPath={os.devnull}", "update-index", "--add", "-z", "--stdin")
+        try:
+            target.git.run(*command, stdin=os.fsencode("".join(f"{path}\0" for path in ignored)), writing={})
+        except Unavailable as error:
+            message = f"the files were written, but git still ignores {name_some(ignored)}: {error.message}"
+            raise Unavailable(message, "run `git add --force` on them") from None
+        workspace.refresh(target)
+    return ignored
