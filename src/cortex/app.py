@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from cortex import limits
 from cortex.background.embedder_handle import EmbedderHandle
@@ -21,6 +21,7 @@ from cortex.ops.context import Caller, Context
 from cortex.ops.invoke import invoke
 from cortex.ops.journal import ClusterOrder, LocalJournal
 from cortex.ops.operation import Request
+from cortex.ops.private.handle import PrivateHandle
 from cortex.ops.sync.handle import Syncing
 from cortex.ops.verification.schedule import VerificationScheduler
 from cortex.progress import Progress, silent
@@ -69,6 +70,7 @@ class App:
     def close(self) -> None:
         """Finish what is queued and close the file."""
         self.context.sync.close()
+        self.context.private.close()
         for end in self.context.ending:
             end()
         self.context.semantic_index.close()
@@ -107,6 +109,26 @@ def open_app(
     return app
 
 
+def open_private_app(settings: Settings, *, face: str, cwd: Path | None = None) -> App:
+    """Open the private file of a client of a node, creating it if need be."""
+    project = default_project(settings, cwd)
+    return open_app(structs.replace(settings.for_private_file(), project=project), face=face, cwd=cwd)
+
+
+def _open_private_file(settings: Settings, caller: Caller, handle: EmbedderHandle) -> App:
+    """The private file beside an open shared one. They share the embedder, so that the model is loaded once."""
+    own = settings.for_private_file()
+    database = Database.open(
+        own.db,
+        create=True,
+        readers=own.readers,
+        batch_ops=own.batch_size,
+        busy_timeout_ms=own.busy_timeout_ms,
+        pages_kib=SMALL_PAGES_KIB,
+    )
+    return app_on(database, own, caller, embedder_handle=handle)
+
+
 def app_on(
     database: Database,
     settings: Settings,
@@ -114,11 +136,12 @@ def app_on(
     *,
     progress: Progress = silent,
     embedder: "Embedder | None" = None,
+    embedder_handle: EmbedderHandle | None = None,
 ) -> App:
     """An application on a file that is open already; it closes the file."""
     key = NodeKey(settings.node_key_path)
     # A command ends soon: what it leaves pending is done by a search, by `cortex embed` or by a process that stays.
-    handle = EmbedderHandle(settings, embedder)
+    handle = embedder_handle or EmbedderHandle(settings, embedder)
     semantic_index = SemanticIndex(
         database, handle, settings.home, background=not caller.alone, sidecar_from=settings.vectors_sidecar_from
     )
@@ -147,6 +170,7 @@ def app_on(
         progress=progress,
         caller=caller,
         load_membership=_load_membership,
+        private=PrivateHandle(str(settings.private_db), lambda: _open_private_file(settings, caller, handle)),
     )
     if settings.redis_url is not None and not caller.alone:
         context.answers.share(settings.redis_url)

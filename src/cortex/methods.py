@@ -60,6 +60,7 @@ from cortex.ops.node.doctor import Diagnose, Diagnosis
 from cortex.ops.node.edge import EdgeHealth, EdgeMetrics, InvalidateCache, Invalidated, ReadEdgeHealth, ReadEdgeMetrics
 from cortex.ops.node.health import Health, ReadHealth
 from cortex.ops.operation import Request
+from cortex.ops.private.enable import EnablePrivate, PrivateFile
 from cortex.ops.search.embed import Embedded, EmbedFacts
 from cortex.ops.search.hook_facts import SelectHookFacts
 from cortex.ops.search.model import ModelStatus, PulledModel, PullModel, ReadModelStatus
@@ -192,6 +193,7 @@ class Methods:
         allow_secret: bool | None = None,
         compare: bool | None = None,
         detect_preference: bool | None = None,
+        private: bool | None = None,
     ) -> StoredFact:
         """Store one fact in shared memory.
 
@@ -1034,10 +1036,13 @@ class Methods:
         """End a SPLIT_VIEW: take the peers' history, and store again what only this file has."""
         return await self.call(RejoinCluster())
 
-    async def set_hub(self, url: str, *, key: str | None = None, ca: str | None = None) -> HubStatus:
-        """Make this memory a device of a hub: both then hold all facts of both, in every project.
+    async def set_hub(
+        self, url: str, *, key: str | None = None, ca: str | None = None, share_user: bool | None = None
+    ) -> HubStatus:
+        """Make this memory a device of a hub: both then hold all shared facts of both.
 
-        The key is kept in a private file beside the database. A hub that cannot be reached now is accepted.
+        On a new device, personal facts (the project `user`) first move to a private file that never syncs. The key is kept
+        beside the database. A hub that cannot be reached now is accepted.
         """
         return await self.call(SetHub(**_given(locals())))
 
@@ -1055,6 +1060,13 @@ class Methods:
     async def unset_hub(self, *, force: bool | None = None) -> HubStatus:
         """Stop syncing and delete the hub's key. The facts stay; the hub's verdicts go."""
         return await self.call(UnsetHub(**_given(locals())))
+
+    async def enable_private(self) -> PrivateFile:
+        """Keep personal facts (the project `user`) in a private file that never syncs.
+
+        A new `hub set` does this by itself. It is safe to run again, also after an interruption.
+        """
+        return await self.call(EnablePrivate())
 
     async def hub_info(self) -> HubInfo:
         """Say what this node holds and what the key may bring, for a device."""

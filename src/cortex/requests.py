@@ -36,6 +36,7 @@ from cortex.ops.node.database_file import Backup, InitNode, ReadStatus, Reindex
 from cortex.ops.node.doctor import Diagnose
 from cortex.ops.node.edge import InvalidateCache, ReadEdgeHealth, ReadEdgeMetrics
 from cortex.ops.node.health import ReadHealth
+from cortex.ops.private.enable import EnablePrivate
 from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.hook_facts import SelectHookFacts
 from cortex.ops.search.model import PullModel, ReadModelStatus
@@ -193,6 +194,7 @@ __all__ = [
     "EditFile",
     "EmbedCode",
     "EmbedFacts",
+    "EnablePrivate",
     "EndDocuments",
     "ExportFacts",
     "ExportLedger",

@@ -48,6 +48,10 @@ def request_for_node(settings: Settings, request: Request[Any]) -> Request[Any] 
 
     Each of these can be repeated on the file if the node dies while it answers: no fact is stored twice.
     """
+    if isinstance(request, StoreFact | StoreFacts) and (
+        settings.private_db.exists() or getattr(request, "private", False)
+    ):
+        return None  # the node would keep the answer in the shared file, for a repeated request
     if isinstance(request, Recall):
         return structs.replace(request, max_tokens=request.max_tokens or settings.recall_tokens)
     if isinstance(request, StoreFact) and request.detect_preference is None:

@@ -164,7 +164,7 @@ def _run_there(
     from cortex.remote.client import Client
 
     async def call() -> Struct:
-        async with Client(settings, same_machine=same_machine) as node:
+        async with Client(settings, same_machine=same_machine, face="cli") as node:
             if node.warning is not None and not same_machine:
                 terminal.note([f"warning: {node.warning}"])
             return cast("Struct", await node.call(request, progress=progress, emit=stream.emit))

@@ -18,6 +18,7 @@ from cortex.db.sqlite_errors import translate
 from cortex.errors import Unavailable
 from cortex.maintenance.work_folder import make_work_folder
 from cortex.ops.node.code_files import add_work_files
+from cortex.ops.private.backups import pack_private_file
 from cortex.settings import CONFIG_FILE, SETTINGS, Settings, value_types
 from cortex.system.files import UNFINISHED
 
@@ -72,9 +73,14 @@ def open_database(settings: Settings) -> Iterator[Tx]:
 def _copy_database(settings: Settings) -> Iterator[BinaryIO]:
     with open_database(settings) as source, make_work_folder(settings.db) as folder:
         backup.check_integrity(source, source.filename)
-        with backup.open_unnamed_copy(source, folder, partial(add_work_files, settings)) as copy:
+        with backup.open_unnamed_copy(source, folder, partial(_add_side_files, settings)) as copy:
             source.release_memory()
             yield copy
+
+
+def _add_side_files(settings: Settings, copy: Tx) -> None:
+    add_work_files(settings, copy)
+    pack_private_file(settings, copy)
 
 
 def setting_path(settings: Settings, name: str) -> Path | None:

@@ -26,6 +26,7 @@ from cortex.memory import counts
 from cortex.ops import journal
 from cortex.ops.node import restore_diff
 from cortex.ops.node.restore_diff import RestoreDiff, RevertedChange
+from cortex.ops.private.backups import unpack_private_file
 from cortex.ops.verification import facts_log, votes_log
 from cortex.ops.votes import log
 from cortex.progress import Progress
@@ -59,6 +60,7 @@ class Restored(Struct, frozen=True, kw_only=True):
     settings_changed: Annotated[list[str], Meta(description="Paths in the settings that were adapted.")] = []
     workspaces: Annotated[int, Meta(description="Workspaces of code memory whose work files were restored.")] = 0
     workspace_errors: Annotated[list[str], Meta(description="Why other work files could not be put in place.")] = []
+    private: Annotated["Restored | None", Meta(description="The same report for the private file.")] = None
 
     @property
     def exit_code(self) -> int:
@@ -83,6 +85,7 @@ def restore(settings: Settings, source: Path, progress: Progress) -> Restored:
     try:
         with ExitStack() as stack:
             copy, votes_note = _copied(stack, settings, source, progress)
+            private = _restore_private_file(settings, copy, progress)
             installers = _unpack_work_files(settings, copy, progress)
             kept, sound = _put(settings, copy)
             work_files_before, failures = _install_work_files(installers)
@@ -115,8 +118,15 @@ def restore(settings: Settings, source: Path, progress: Progress) -> Restored:
         votes_note=votes_note,
         workspaces=len(work_files_before),
         workspace_errors=failures,
+        private=private,
         files_before=[str(path) for path in work_files_before if path is not None],
     )
+
+
+def _restore_private_file(settings: Settings, copy: Path, progress: Progress) -> Restored | None:
+    """Restore the private file that a backup holds. If it holds none, the current one stays."""
+    unpacked = unpack_private_file(settings, copy)
+    return None if unpacked is None else restore(settings.for_private_file(), unpacked, progress)
 
 
 def _unpack_work_files(settings: Settings, copy: Path, progress: Progress) -> list[Callable[[], Path | None]]:

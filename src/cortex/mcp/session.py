@@ -139,7 +139,7 @@ class LazyApp:
     async def app(self) -> App:
         """The application. One call opens it for all; after a failure the next call tries again."""
         if self._opening is None:
-            self._opening = asyncio.create_task(asyncio.to_thread(open_app, self._settings, face="mcp"))
+            self._opening = asyncio.create_task(asyncio.to_thread(self._open))
         opening = self._opening
         try:
             return await asyncio.shield(opening)
@@ -147,6 +147,13 @@ class LazyApp:
             if self._opening is opening:
                 self._opening = None
             raise
+
+    def _open(self) -> App:
+        if self._settings.url is None:
+            return open_app(self._settings, face="mcp")
+        from cortex.remote.private_app import NodeApp  # only a client of a node needs an HTTP client
+
+        return NodeApp(self._settings)
 
     def close(self) -> None:
         """Finish what is queued and close the file, if it was opened."""

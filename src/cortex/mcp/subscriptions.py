@@ -46,10 +46,15 @@ class Subscriptions:
         if uri not in self._wanted and len(self._wanted) >= MCP_WATCHED_MAX:
             raise Unavailable(f"{MCP_WATCHED_MAX} resources are subscribed to", "unsubscribe from some")
         app = await self._session.app()
-        version = app.context.database.version()
+
+        def read_version() -> int | None:
+            shared = app.context.database.version()
+            return None if shared is None else shared + (app.context.private.version() or 0)
+
+        version = read_version()
         self._wanted[uri] = calling, tell, await resources.state(self._session, calling, uri)
         if self._looking is None or self._looking.done():
-            self._looking = asyncio.create_task(self._look(app.context.database.version, version))
+            self._looking = asyncio.create_task(self._look(read_version, version))
 
     def remove(self, uri: str) -> None:
         """Tell no more of this one."""

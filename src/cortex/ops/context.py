@@ -13,6 +13,7 @@ from cortex.errors import Invalid
 from cortex.ledger.node_key import NodeKey
 from cortex.memory.project_access import ProjectAccess
 from cortex.ops.permissions import EVERYTHING, Permissions
+from cortex.ops.private.handle import PrivateHandle
 from cortex.ops.sync.handle import SyncHandle
 from cortex.progress import Progress, silent
 from cortex.runtime.alerts import Alerts
@@ -94,6 +95,9 @@ class Context:
     ending: list[Callable[[], None]] = field(default_factory=list)
     store_pace: StorePace = field(default_factory=StorePace)
     sync: SyncHandle = field(default_factory=SyncHandle)
+    private: PrivateHandle = field(default_factory=PrivateHandle)
+    # Whether the `user` facts of this file are other people's, so that searches leave them out.
+    hides_user: bool = False
     code: CodeHandle = field(default_factory=CodeHandle)
     # None unless this process serves a member of a cluster.
     cluster: "RunningMember | None" = None

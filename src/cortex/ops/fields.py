@@ -121,7 +121,7 @@ def list_projects(ctx: Context, given: str | None, *, every: bool) -> tuple[str,
 def search_projects(ctx: Context, given: str | None, *, every: bool) -> tuple[str, ...] | None:
     """Where a search looks: the project, and `user` where that is in reach; None for every project."""
     names = list_projects(ctx, given, every=every)
-    also = (project_detection.USER,) if ctx.reach.includes(project_detection.USER) else ()
+    also = (project_detection.USER,) if ctx.reach.includes(project_detection.USER) and not ctx.hides_user else ()
     return None if names is None else tuple(dict.fromkeys((*names, *also)))
 
 

@@ -28,8 +28,7 @@ async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded
         with tracing.span(operation.name):
             checked = validate(operation, request, decoded=decoded)
             await consistency.catch_up_if_needed(ctx, operation, checked)
-            sync = ctx.sync.current_loop()
-            answer = await (sync.run_operation(ctx, operation, checked) if sync else operation.run(ctx, checked))
+            answer = await _route(ctx, operation, checked)
         result = "ok"
         return answer
     except CortexError as error:
@@ -38,6 +37,21 @@ async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded
     finally:
         ACTING_KEY.reset(acting)
         metrics.OPERATIONS.labels(operation.name, ctx.caller.face, result).inc()
+
+
+async def _route(ctx: Context, operation: Operation, request: Request[Any]) -> Struct:
+    """Run on the shared file, and for its owner also on the private file if there is one."""
+    if ctx.caller.grant.key is not None or not (ctx.private.exists() or getattr(request, "private", False)):
+        return await _run_shared(ctx, operation, request)
+    from cortex.ops.private import routing  # a memory without a private file never imports it
+
+    answer: Struct = await routing.route_locally(ctx, operation, request, _run_shared)
+    return answer
+
+
+async def _run_shared(ctx: Context, operation: Operation, request: Request[Any]) -> Struct:
+    sync = ctx.sync.current_loop()
+    return await (sync.run_operation(ctx, operation, request) if sync else operation.run(ctx, request))
 
 
 def permit(grant: Permissions, operation: Operation) -> None:

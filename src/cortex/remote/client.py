@@ -5,6 +5,8 @@ import contextlib
 import secrets
 import ssl
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self, TypeAlias, TypeVar, cast
@@ -16,7 +18,7 @@ from msgspec import Struct, structs
 
 from cortex import limits
 from cortex._version import __version__
-from cortex.app import without_file
+from cortex.app import App, open_private_app, without_file
 from cortex.errors import CortexError, Invalid, Unauthenticated, Unavailable
 from cortex.importers.sources.collect import SourceFile
 from cortex.ops import file_fields
@@ -26,10 +28,14 @@ from cortex.ops.catalog import BY_REQUEST
 from cortex.ops.client import http, vote_signing
 from cortex.ops.client.http import HttpCall
 from cortex.ops.client.vote_signing import LocalSigner
+from cortex.ops.context import Context
+from cortex.ops.facts.write import StoreFact
 from cortex.ops.invoke import invoke, validate
 from cortex.ops.ledger import offline_verifier
 from cortex.ops.node.health import health
 from cortex.ops.operation import Operation, Request
+from cortex.ops.private.enable import EnablePrivate, enable_for_client
+from cortex.ops.private.routing import route_request
 from cortex.ops.transfer.import_request import ImportFiles
 from cortex.ops.votes.ballots import CastVote, CastVotes
 from cortex.ops.votes.resubmit import ResubmitVotes
@@ -73,9 +79,15 @@ _UNSENT = (httpx2.ConnectError, httpx2.ConnectTimeout, httpx2.PoolTimeout)
 class Client:
     """The node that `settings.url` names, for callers that work in the folder `cwd`. To be used on one event loop."""
 
-    def __init__(self, settings: Settings, cwd: Path | None = None, *, same_machine: bool = False) -> None:
+    def __init__(
+        self, settings: Settings, cwd: Path | None = None, *, same_machine: bool = False, face: str = "python"
+    ) -> None:
         assert settings.url is not None, "there is a node to call"
-        self._settings, self._cwd = settings, cwd
+        self._settings, self._cwd, self._face = settings, cwd, face
+        # A node on the same file does the routing itself.
+        self._may_route = not same_machine
+        self._private_app: App | None = None
+        self._opening = asyncio.Lock()
         self._url = settings.url.rstrip("/")
         self._host = urlsplit(self._url).netloc
         self._project = default_project(settings, cwd)
@@ -105,11 +117,21 @@ class Client:
     async def close(self) -> None:
         """Let go of the connections."""
         await self._http.aclose()
+        if self._private_app is not None:
+            await asyncio.to_thread(self._private_app.close)
 
-    async def call(self, request: Request[R], *, progress: Progress = silent, emit: Emit | None = None) -> R:
+    async def call(
+        self,
+        request: Request[R],
+        *,
+        progress: Progress = silent,
+        emit: Emit | None = None,
+        private: Context | None = None,
+    ) -> R:
         """Run the operation that `request` belongs to, on the node. Its errors are raised as it raised them.
 
-        Files are read and made here. `emit` takes what the operation streams.
+        Files are read and made here. `emit` takes what the operation streams. `private` is the context of the
+        private file, if the caller has that open.
         """
         operation = BY_REQUEST.get(type(request))
         if operation is None:
@@ -119,9 +141,31 @@ class Client:
             return cast("R", await invoke(without_file(self._settings, self._cwd), operation, request))
         # Before it is sent: what is wrong with a request is said without a node, too.
         checked = validate(operation, request)
+        creates = isinstance(checked, EnablePrivate) or getattr(checked, "private", False)
+        if not (self._may_route and (creates or self._settings.private_db.exists())):
+            return await self._call_node(checked, progress=progress, emit=emit)
+        private = replace(private or await self._open_private(), progress=progress, emit=emit)
+        if isinstance(checked, EnablePrivate):
+            return cast("R", await enable_for_client(private))
+        if isinstance(checked, StoreFact) and checked.detect_preference is None and private.caller.face == "mcp":
+            checked = structs.replace(checked, detect_preference=True)  # the node sees a request over REST
+        on_node = partial(self._call_node, progress=progress, emit=emit)
+        return cast("R", await route_request(private, on_node, checked, is_remote=True))
+
+    async def _open_private(self) -> Context:
+        async with self._opening:
+            if self._private_app is None:
+                self._private_app = await asyncio.to_thread(
+                    open_private_app, self._settings, face=self._face, cwd=self._cwd
+                )
+        context = self._private_app.context
+        # `open_private_app` names the project in the settings, which would turn the detection of preferences off.
+        return replace(context, settings=structs.replace(context.settings, project=self._settings.project))
+
+    async def _call_node(self, checked: Request[R], *, progress: Progress, emit: Emit | None) -> R:
         if isinstance(checked, ImportFiles):
             return cast("R", await import_into_node(self._ask, checked, self._project, progress))
-        if (sign := _SIGNED_HERE.get(type(request))) is not None:
+        if (sign := _SIGNED_HERE.get(type(checked))) is not None:
             here = LocalSigner(self._settings.home, self._settings.agent, self._ask)
             if (signed := await sign(here, checked)) is not None:
                 return cast("R", signed)

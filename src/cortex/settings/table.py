@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import Literal
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from cortex import limits
 from cortex.settings import value_types
@@ -151,6 +151,16 @@ class Settings(Struct, frozen=True, kw_only=True):
     def code_folder(self) -> Path:
         """The folder beside the database that holds the files of code memory."""
         return self.db.with_name("code")
+
+    @property
+    def private_db(self) -> Path:
+        """The second database, for facts that never leave this machine. Most memories have none."""
+        return self.db.with_name(self.db.name + ".private")
+
+    def for_private_file(self) -> "Settings":
+        """These settings for the private file, which shares the signing key and uses no service of the shared one."""
+        unused = dict.fromkeys(("url", "redis_url", "timestamp_url", "alert_webhook", "backup_target", "hub_url"))
+        return structs.replace(self, db=self.private_db, node_key=self.node_key_path, witnesses=(), **unused)
 
     @property
     def hub_folder(self) -> Path:

@@ -13,11 +13,12 @@ from cortex.cli.operation_command import OperationCommand
 from cortex.cli.run import call_operation, print_result
 from cortex.errors import CortexError
 from cortex.integrations import config_paths, find_installed, self_test
-from cortex.integrations.hooks import error_log
+from cortex.integrations.hooks import error_log, recall_from_file
 from cortex.memory.project_location import locate_project
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.node.doctor import Check, Diagnose, Diagnosis
 from cortex.ops.operation import Cli, Operation
+from cortex.ops.private.enable import SHARED_FOUND, SHARED_HINT
 from cortex.plurals import counted
 from cortex.settings import Settings, default_project, project_detection
 
@@ -37,7 +38,7 @@ class DoctorCommand(OperationCommand):
     def _run(self, **_given: object) -> int:
         given = globals_of(click.get_current_context())
         settings = load(given).settings
-        checks = [*_memory(settings), *_hosts(settings), *_renamed(settings)]
+        checks = [*_memory(settings), *_check_private(settings), *_hosts(settings), *_renamed(settings)]
         return print_result(Diagnosis(ok=all(check.ok for check in checks), checks=checks), as_json=given.json)
 
 
@@ -47,6 +48,18 @@ def _memory(settings: Settings) -> list[Check]:
         return call_operation(settings, Diagnose()).checks
     except CortexError as error:
         return [Check(name="memory", ok=False, found=error.message, hint=error.hint)]
+
+
+def _check_private(settings: Settings) -> list[Check]:
+    """Advice for a device or a client of a node. Sharing `user` is no fault: the machines may be one person's."""
+    if settings.url is None and not settings.hub_file.exists():
+        return []
+    try:
+        is_private = recall_from_file.keeps_user(settings)
+    except CortexError as error:
+        return [Check(name="personal facts", ok=False, found=error.message, hint=error.hint)]
+    found = f"`user` facts stay in {settings.private_db}" if is_private else SHARED_FOUND
+    return [Check(name="personal facts", ok=True, found=found, hint="" if is_private else SHARED_HINT)]
 
 
 def _renamed(settings: Settings) -> list[Check]:

@@ -14,10 +14,15 @@ from cortex.ops.transfer.documents import ImportedDocuments
 from cortex.ops.verification.run_history import LastRun
 from cortex.plurals import counted
 
+_PRIVATE = ("private_path", "private_facts")
+
 
 def status(found: Status, screen: Screen) -> Iterator[str]:
     """The figures of the file, then the votes log and the last verification of each log."""
-    yield from plain.part(found, ["votes_log", "verified", "hub", "suggestion", "workspaces", "backup"])
+    yield from plain.part(found, ["votes_log", "verified", "hub", "suggestion", "workspaces", "backup", *_PRIVATE])
+    if found.private_path is not None:
+        yield ""
+        yield from plain.details([("private", f"{counted(found.private_facts or 0, 'fact')} in {found.private_path}")])
     yield ""
     yield from plain.details([*_votes_log(found.votes_log), *_verified(found.verified, screen)])
     if found.backup is not None:

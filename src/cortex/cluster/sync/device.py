@@ -27,12 +27,14 @@ from cortex.errors import (
     Unavailable,
 )
 from cortex.ledger import chain
+from cortex.ledger.exchange.messages import SyncMessage
 from cortex.memory import lookup
 from cortex.ops.client import vote_signing
 from cortex.ops.consistency import is_linearizable
 from cortex.ops.context import Context
 from cortex.ops.facts.projects import RenameProject
 from cortex.ops.operation import Operation, Request
+from cortex.ops.private.moving import withhold_user_facts
 from cortex.ops.sync import hub_file, hub_state, verdicts
 from cortex.ops.sync.handle import RoundResult
 from cortex.ops.sync.hub import ReadHubInfo
@@ -115,7 +117,7 @@ class DeviceLoop(SyncLoop):
         info = await round_.connection.call(ReadHubInfo())
         round_.side.actor = info.agent or round_.side.actor
         try:
-            await round_.run(partial(device_log.prepare_message, ctx))
+            await round_.run(self._prepare_message)
         finally:
             info = structs.replace(info, have=round_.peer_heads or info.have)
             if info != await ctx.database.read(hub_state.read_info):
@@ -126,6 +128,9 @@ class DeviceLoop(SyncLoop):
         await self._fetch_verdicts(round_, info)
         round_.check_refusals()
         await ctx.database.write(lambda tx: hub_state.write_value(tx, "synced_at", ctx.now()))
+
+    async def _prepare_message(self, message: SyncMessage) -> SyncMessage:
+        return await device_log.prepare_message(self._ctx, await withhold_user_facts(self._ctx, message))
 
     async def _send_votes(self, round_: SyncRound, batches: list[list[QueuedVote]]) -> bool:
         """Send batches in one request, and in halves if the hub refuses that. False if they have to wait."""

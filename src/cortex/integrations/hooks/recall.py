@@ -15,12 +15,14 @@ from cortex.integrations.hooks.instruction_files import InstructionFiles
 from cortex.integrations.hooks.recall_from_file import HookQuery
 from cortex.memory.anchors import stored
 from cortex.memory.model import Fact
+from cortex.memory.private_facts import merge_hook_facts
 from cortex.memory.project_location import locate_project
 from cortex.memory.prompts import terms
 from cortex.memory.prompts.selection import HookFacts
 from cortex.memory.recall import briefings
 from cortex.serving import node_file
 from cortex.settings import Settings, document_naming
+from cortex.settings.project_detection import USER
 from cortex.system.files import stat_or_none
 
 PROMPT_FACTS_MAX = 3
@@ -137,10 +139,22 @@ def _select(chosen: Settings, event: Event, query: HookQuery) -> HookFacts:
 
 
 def _ask_memory(chosen: Settings, query: HookQuery) -> HookFacts:
+    """The shared facts, and those of the private file if there is one."""
+    if stat_or_none(chosen.private_db) is None:
+        return _ask_shared(chosen, query, hides_user=False)
+    hides_user = recall_from_file.keeps_user(chosen)
+    private = recall_from_file.select_facts(chosen.for_private_file(), query)
+    shared = _ask_shared(chosen, query, hides_user=hides_user)
+    # A local node answers for both files, and has already left other people's facts out.
+    is_routed = chosen.url is None and query.project != USER
+    return merge_hook_facts(shared, private, hides_user=hides_user and not is_routed, by_type=query.prompt is None)
+
+
+def _ask_shared(chosen: Settings, query: HookQuery, *, hides_user: bool) -> HookFacts:
     """Ask the node that the settings name; for a prompt also one that serves the file, since it has the model."""
     local = node_file.find_node(chosen.db) if chosen.url is None and query.prompt else None
     if chosen.url is None and local is None:
-        return recall_from_file.select_facts(chosen, query)
+        return recall_from_file.select_facts(chosen, query, hides_user=hides_user)
     from cortex.integrations.hooks import recall_from_node  # takes longer to import than the file takes to read
 
     try:
@@ -149,7 +163,7 @@ def _ask_memory(chosen: Settings, query: HookQuery) -> HookFacts:
         if local is None:
             raise
         error_log.write_line(settings.home(), f"a prompt was matched by words alone: {error.message}")
-        return recall_from_file.select_facts(chosen, query)
+        return recall_from_file.select_facts(chosen, query, hides_user=hides_user)
 
 
 def _checksum(fact: Fact, passage: str | None = None) -> int:

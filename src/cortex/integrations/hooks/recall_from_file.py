@@ -7,6 +7,7 @@ from cortex import limits, times
 from cortex.db.connect import connect, value
 from cortex.db.cortex4_file import is_cortex4, migration_needed
 from cortex.db.sqlite_errors import translate
+from cortex.memory import private_facts
 from cortex.memory.lookup import Filters
 from cortex.memory.prompts import selection
 from cortex.memory.prompts.selection import HookFacts
@@ -33,9 +34,22 @@ class HookQuery(Struct, frozen=True, kw_only=True):
     anchored: bool = False
 
 
-def select_facts(settings: Settings, query: HookQuery) -> HookFacts:
+def keeps_user(settings: Settings) -> bool:
+    """Whether this memory keeps its `user` facts in the private file."""
+    if not settings.private_db.exists():
+        return False
+    tx = connect(settings.private_db, busy_timeout_ms=HOOK_BUSY_MS)
+    try:
+        return private_facts.keeps_user(tx)
+    except apsw.Error as error:
+        raise translate(error, str(settings.private_db)) from error
+    finally:
+        tx.close()
+
+
+def select_facts(settings: Settings, query: HookQuery, *, hides_user: bool = False) -> HookFacts:
     """Select by words alone. Raises as opening and reading a file does, soon where it is locked."""
-    names = tuple(dict.fromkeys((query.project, project_detection.USER)))
+    names = (query.project,) if hides_user else tuple(dict.fromkeys((query.project, project_detection.USER)))
     filters = Filters(projects=names, without_documents=query.without_documents)
     tx = connect(settings.db, busy_timeout_ms=HOOK_BUSY_MS)
     try:

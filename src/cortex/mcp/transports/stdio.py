@@ -64,7 +64,9 @@ def _serve(settings: Settings, lines: Lines, outgoing: int, first: bytes, *, ans
     Raises Unavailable where the node of the settings does not answer.
     """
     source: LineSource = lines
-    while (there := _node(settings)) is not None:
+    # A client of a node that has a private file routes each call itself, so that personal facts never reach the node.
+    routes_here = settings.url is not None and settings.private_db.exists()
+    while not routes_here and (there := _node(settings)) is not None:
         proxy = importlib.import_module("cortex.mcp.transports.stdio_proxy")
         connection = proxy.connection_to(there, settings, os.environ, source)
         if connection is None:
@@ -74,7 +76,7 @@ def _serve(settings: Settings, lines: Lines, outgoing: int, first: bytes, *, ans
             return
         # It went away. Another one may be there already.
         source, first, answered = left, again, left.answered
-    if settings.url is not None:
+    if settings.url is not None and not routes_here:
         if source is not lines and source.left(0):
             return  # the client went after the node: there is nobody to be told
         raise Unavailable(f"the node at {settings.url} does not let this client in", "see that it runs, and its key")

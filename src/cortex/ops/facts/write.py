@@ -80,6 +80,7 @@ class StoreFact(NewFact, Request[StoredFact], frozen=True, kw_only=True, forbid_
     allow_secret: refuse_secrets.AllowSecret = False
     compare: Compare | None = None
     detect_preference: DetectPreference | None = None
+    private: Annotated[bool, Meta(description="Keep it on this machine, in the private file.")] = False
 
 
 @operation(
@@ -89,7 +90,12 @@ class StoreFact(NewFact, Request[StoredFact], frozen=True, kw_only=True, forbid_
     method="store",
     positional=("content",),
     cli=(Cli("store [PROJECT] CONTENT", group="Every day", rename={"tags": "tag"}, stdin="content"),),
-    mcp=Tool("memory", title="Store a fact", idempotent=True, hidden=("allow_secret", "compare", "detect_preference")),
+    mcp=Tool(
+        "memory",
+        title="Store a fact",
+        idempotent=True,
+        hidden=("allow_secret", "compare", "detect_preference", "private"),
+    ),
     http=("POST /v1/facts",),
     confined=True,
     growing=True,
@@ -101,6 +107,8 @@ async def store(ctx: Context, request: StoreFact) -> StoredFact:
     One self-contained sentence: a decision with its reason, a preference, a fix, a fact that is not obvious. Give
     `key` when a newer value should replace an older one. The same fact stored twice is kept once.
     """
+    if request.private:  # the owner's requests were routed to the private file before
+        raise Invalid("an API key cannot store a private fact", "store it with Cortex on your own machine")
     note = None
     if _is_personal_preference(ctx, request):
         place = await preferences.place_preference(ctx, request.project, request.type, request.key)

@@ -24,11 +24,11 @@ from cortex.ops.context import Context
 from cortex.ops.node import api_keys, code_files, model_advice
 from cortex.ops.node.backup_status import BackupStatus, read_backup_status
 from cortex.ops.operation import Cli, Request, Tool, operation
+from cortex.ops.private.backups import pack_private_file
 from cortex.ops.sync.hub_status import HubStatus, read_device_status
 from cortex.ops.verification import run_history
 from cortex.ops.verification.run_history import LastRun
 from cortex.ops.votes import policies
-from cortex.settings import Settings
 from cortex.system.files import stat_or_none
 from cortex.trust import checkpoint_signing as votes_signing
 from cortex.trust import export
@@ -152,6 +152,8 @@ class Status(Struct, frozen=True, kw_only=True):
     hub: HubStatus | None = None
     workspaces: list[code_files.WorkspaceFigures] = []
     backup: BackupStatus | None = None
+    private_path: Annotated[str | None, Meta(description="The private file; only its owner is told.")] = None
+    private_facts: int | None = None
 
 
 class ReadStatus(Request[Status], frozen=True, kw_only=True):
@@ -260,11 +262,16 @@ class Backup(Request[BackedUp], frozen=True, kw_only=True):
 )
 async def make_backup(ctx: Context, request: Backup) -> BackedUp:
     """Copy the file while it is in use, and check the copy. The signing key is not part of it."""
-    return await ctx.database.read(lambda tx: _copy(tx, Path(request.target), ctx.settings))
+    return await ctx.database.read(lambda tx: _copy(tx, Path(request.target), ctx))
 
 
-def _copy(tx: Tx, target: Path, settings: Settings) -> BackedUp:
-    backup.copy_to(tx, target, partial(code_files.add_work_files, settings))
+def _copy(tx: Tx, target: Path, ctx: Context) -> BackedUp:
+    def extend(copy: Tx) -> None:
+        code_files.add_work_files(ctx.settings, copy)
+        if ctx.caller.grant.key is None:  # an API key never gets the private file
+            pack_private_file(ctx.settings, copy)
+
+    backup.copy_to(tx, target, extend)
     return BackedUp(path=str(target.absolute()), bytes=_bytes(target))
 
 

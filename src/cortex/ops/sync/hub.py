@@ -17,6 +17,7 @@ from cortex.ops import fields
 from cortex.ops.client import http
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Operation, Request, operation
+from cortex.ops.private import enable, moving
 from cortex.ops.sync import hub_file, hub_state, verdicts
 from cortex.ops.sync.hub_file import HubAddress
 from cortex.ops.sync.hub_state import HubInfo
@@ -39,6 +40,9 @@ class SetHub(Request[HubStatus], frozen=True, kw_only=True):
     url: Annotated[str, Meta(description="The node to sync with.", min_length=1, max_length=512)]
     key: Annotated[str, Meta(description="An API key of the hub with the scope write; else CORTEX_KEY.")] | None = None
     ca: Annotated[fields.FilePath, Meta(description="PEM file of the CA that signed its certificate.")] | None = None
+    share_user: Annotated[
+        bool, Meta(description="Sync the project `user` too: for a hub that serves only your own machines.")
+    ] = False
 
     def check(self) -> None:
         """Raise Invalid for what cannot be the URL of a node."""
@@ -58,10 +62,16 @@ class SetHub(Request[HubStatus], frozen=True, kw_only=True):
     scope="admin",
 )
 async def set_hub(ctx: Context, request: SetHub) -> HubStatus:
-    """Make this memory a device of a hub: both then hold all facts of both, in every project.
+    """Make this memory a device of a hub: both then hold all shared facts of both.
 
-    The key is kept in a private file beside the database. A hub that cannot be reached now is accepted.
+    On a new device, personal facts (the project `user`) first move to a private file that never syncs. The key is kept
+    beside the database. A hub that cannot be reached now is accepted.
     """
+    is_new = files.stat_or_none(ctx.settings.hub_file) is None
+    return await _connect(ctx, request, makes_private=is_new and not request.share_user)
+
+
+async def _connect(ctx: Context, request: SetHub, *, makes_private: bool) -> HubStatus:
     if await ctx.database.read(lambda tx: value(tx, "SELECT cluster FROM member")) is not None:
         raise Conflict("a member of a cluster cannot have a hub", "set this node as the hub of the other one")
     ca = None if request.ca is None else await asyncio.to_thread(_read_ca, request.ca)
@@ -70,6 +80,14 @@ async def set_hub(ctx: Context, request: SetHub) -> HubStatus:
     info = answer if isinstance(answer, HubInfo) else None
     if info is not None and info.route[:1] == [hub_file.identify_database(ctx.settings)]:
         raise Invalid(f"{address.url} serves this very file", "give the URL of another node")
+    # Before the address is written, since any process may sync from then on.
+    if makes_private:
+        user_notes = (await enable.make_user_private(ctx, None if info is None else info.have)).notes
+    else:
+        if request.share_user and await moving.keeps_user(ctx):
+            await moving.set_keeps_user(ctx, keeps=False)
+        is_private = await moving.keeps_user(ctx)
+        user_notes = ["`user` facts stay on this machine" if is_private else "every project is shared, `user` too"]
 
     def remember(tx: Tx) -> None:
         if (read_device_status(tx, ctx) or HubStatus()).url != address.url:
@@ -80,7 +98,7 @@ async def set_hub(ctx: Context, request: SetHub) -> HubStatus:
     await ctx.database.write(remember)
     await asyncio.to_thread(hub_file.write_address, ctx.settings, address)
     await asyncio.to_thread(ctx.sync.refresh)
-    notes = await ctx.database.read(lambda tx: _advise(tx, ctx, address, info))
+    notes = user_notes + await ctx.database.read(lambda tx: _advise(tx, ctx, address, info))
     error = None if info is not None else str(answer)
     return structs.replace(await _read_status(ctx), reachable=info is not None, last_error=error, notes=notes)
 
@@ -99,7 +117,7 @@ async def apply_hub_settings(ctx: Context) -> None:
             return
     request = SetHub(url=url, key=key, ca=ca)
     request.check()
-    await set_hub.run(ctx, request)
+    await _connect(ctx, request, makes_private=False)  # a server's callers have API keys, and no private file
 
 
 def _choose_key(ctx: Context, request: SetHub) -> str:
@@ -154,7 +172,7 @@ def _probe(address: HubAddress) -> HubInfo | Unavailable:
 
 
 def _advise(tx: Tx, ctx: Context, address: HubAddress, info: HubInfo | None) -> list[str]:
-    notes = ["every project is shared, `user` too; `cortex hub sync` starts now"]
+    notes = ["`cortex hub sync` starts now"]
     if not address.url.lower().startswith("https:") and not http_post.is_here(address.url):
         notes.append("the key and the facts travel unencrypted: use https")
     if info is not None and info.agent is not None:
@@ -290,6 +308,13 @@ async def diagnose_hub(ctx: Context) -> tuple[str, str]:
     return found, ""
 
 
+async def read_hub_heads(ctx: Context) -> dict[str, str] | None:
+    """What the hub holds now; None without a hub, or if it cannot be reached."""
+    address = await asyncio.to_thread(hub_file.read_address, ctx.settings)
+    answer = None if address is None else await asyncio.to_thread(_probe, address)
+    return answer.have if isinstance(answer, HubInfo) else None
+
+
 async def _compare(ctx: Context) -> HubStatus:
     address = await asyncio.to_thread(hub_file.read_address, ctx.settings)
     if address is None:
@@ -335,6 +360,7 @@ OPERATIONS: tuple[Operation, ...] = (
     sync_hub,
     read_hub_status,
     unset_hub,
+    enable.enable_private,
     read_hub_info,
     verdicts.list_verdicts,
 )

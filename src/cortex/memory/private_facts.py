@@ -1,0 +1,46 @@
+"""Which facts the private file keeps, and how they join the shared ones in a briefing."""
+
+from collections.abc import Collection
+from itertools import zip_longest
+
+from cortex.db.connect import Tx, value
+from cortex.memory.model import Fact
+from cortex.memory.prompts.selection import HookFacts
+from cortex.memory.recall import briefings
+from cortex.settings.project_detection import USER
+
+
+def keeps_user(tx: Tx) -> bool:
+    """Whether this private file keeps the project `user`. If so, the shared `user` facts are other people's."""
+    return value(tx, "SELECT 1 FROM hub_state WHERE name = 'keeps_user'") is not None
+
+
+def set_keeps_user(tx: Tx, *, keeps: bool) -> None:
+    """Record it in the private file itself, so that backups carry it."""
+    tx.execute("DELETE FROM hub_state WHERE name = 'keeps_user'")
+    if keeps:
+        tx.execute("INSERT INTO hub_state VALUES ('keeps_user', '1')")
+
+
+def merge_facts(shared: list[Fact], private: list[Fact], *, apart: Collection[str], by_type: bool) -> list[Fact]:
+    """Both lists in turns, each fact once. Preferences come first, and the facts that are set `apart` last."""
+    own = {fact.id for fact in private}
+    pairs = zip_longest(private, (fact for fact in shared if fact.id not in own))
+
+    def rank(fact: Fact) -> tuple[bool, int]:
+        place = briefings.RANKS.get(fact.type, briefings.RANK_OTHER)
+        return fact.id in apart, place if by_type else min(place, 1)
+
+    return sorted((fact for pair in pairs for fact in pair if fact is not None), key=rank)
+
+
+def merge_hook_facts(shared: HookFacts, private: HookFacts, *, hides_user: bool, by_type: bool) -> HookFacts:
+    """What a hook may tell of both files."""
+    visible = [fact for fact in shared.facts if not (hides_user and fact.project == USER)]
+    apart = [*shared.unvouched, *private.unvouched]
+    return HookFacts(
+        facts=merge_facts(visible, private.facts, apart=apart, by_type=by_type) if private.facts else visible,
+        passages=shared.passages | private.passages,
+        unvouched=apart,
+        notes=list(dict.fromkeys([*shared.notes, *private.notes])),
+    )

@@ -1,0 +1,1 @@
+"""The private file: a second database for personal facts, which never syncs."""

@@ -1,0 +1,96 @@
+"""Making the project `user` private, and saying in `doctor` whether it is."""
+
+from collections.abc import Mapping
+from functools import partial
+
+from msgspec import Struct
+
+from cortex.db.connect import Tx
+from cortex.errors import Conflict, Unavailable
+from cortex.ledger.exchange import heads
+from cortex.memory import change_order, private_facts
+from cortex.ops.context import Context
+from cortex.ops.operation import Cli, Output, Request, operation
+from cortex.ops.private import moving
+from cortex.ops.sync import hub_state
+from cortex.plurals import counted
+
+SHARED_FOUND = "`user` facts are shared: everybody who uses this memory gets your personal preferences"
+SHARED_HINT = "`cortex private enable` keeps them on this machine"
+
+
+class PrivateFile(Struct, frozen=True, kw_only=True):
+    """`moved` facts left the shared file. `copied` ones had already reached the hub, which still has them."""
+
+    path: str
+    moved: int = 0
+    copied: int = 0
+    notes: list[str] = []
+
+
+class EnablePrivate(Request[PrivateFile], frozen=True, kw_only=True):
+    """Keep the project `user` on this machine."""
+
+
+@operation(
+    "private.enable",
+    effect="write",
+    order="local",
+    method="enable_private",
+    cli=(Cli("private enable", group="Cluster"),),
+    scope="admin",
+    slow=True,
+    output=Output(text=lambda result: result.notes),
+)
+async def enable_private(ctx: Context, request: EnablePrivate) -> PrivateFile:
+    """Keep personal facts (the project `user`) in a private file that never syncs.
+
+    A new `hub set` does this by itself. It is safe to run again, also after an interruption.
+    """
+    from cortex.ops.sync.hub import read_hub_heads  # that module imports this one
+
+    if ctx.settings.roster_path.exists():
+        raise Conflict("a member of a cluster cannot keep `user` private", "run this on a device or on a client")
+    return await make_user_private(ctx, await read_hub_heads(ctx))
+
+
+async def make_user_private(ctx: Context, hub_heads: Mapping[str, str] | None) -> PrivateFile:
+    """Move this machine's `user` facts. `hub_heads` is what the hub holds now; None if that is unknown."""
+    sizes = {origin: heads.parse_size(head) for origin, head in (hub_heads or {}).items()}
+    list_own = partial(moving.list_user_facts, ctx=ctx, hub_sizes=sizes)
+
+    def check(tx: Tx) -> None:
+        # Erasing a fact that another node holds would erase it there too.
+        unsent = [one for one, is_sent in list_own(tx).items() if not is_sent]
+        if unsent and hub_state.list_devices(tx):
+            raise Conflict(
+                "cannot make `user` private: devices of this node hold its `user` facts",
+                "keep sharing them with `cortex hub set URL --share-user`",
+            )
+        if unsent and hub_heads is None and (change_order.is_merged(tx) or hub_state.read_value(tx, "synced_at")):
+            raise Unavailable(
+                "cannot make `user` private: this memory has synced before, and no hub answers",
+                "try again when the hub can be reached",
+            )
+
+    await ctx.database.read(check)
+    await moving.set_keeps_user(ctx, keeps=True)  # first, so that other processes stop adding to what is moved
+    own = await ctx.database.read(list_own)
+    sent = {one for one, is_sent in own.items() if is_sent}
+    await moving.move_facts(ctx, own, keep=sent)
+    path, moved = str(ctx.settings.private_db), len(own) - len(sent)
+    notes = [f"`user` facts stay on this machine, in {path}; {counted(moved, 'fact')} moved there"]
+    if sent:
+        notes.append(f"{counted(len(sent), 'fact')} copied: the hub already has them, and `cortex forget` erases both")
+    return PrivateFile(path=path, moved=moved, copied=len(sent), notes=notes)
+
+
+async def enable_for_client(private: Context) -> PrivateFile:
+    """For a client of a node. The node does not record which person a `user` fact is about, so nothing is copied."""
+    await private.database.write(partial(private_facts.set_keeps_user, keeps=True))
+    path = str(private.database.path)
+    notes = [
+        f"new `user` facts stay on this machine, in {path}; restart your agents, so that their MCP servers use it",
+        "the node keeps its `user` facts, which are no longer shown here: store yours again",
+    ]
+    return PrivateFile(path=path, notes=notes)

@@ -1,0 +1,156 @@
+"""Moving the `user` facts into the private file: copy first, then erase, so that a crash loses nothing."""
+
+from collections.abc import Collection, Mapping
+from functools import partial
+from typing import Any, ClassVar
+
+from msgspec import Struct, structs
+
+from cortex.db.connect import Tx, value
+from cortex.ledger import chain
+from cortex.ledger.chain import LogAppender
+from cortex.ledger.exchange.messages import LogRange, SyncMessage
+from cortex.memory import change_versions, lookup, private_facts
+from cortex.memory.changes import bulk_erase, bulk_insert, facts
+from cortex.memory.model import Fact, RevisionContent
+from cortex.ops import fields
+from cortex.ops.context import Context
+from cortex.ops.facts.erase import ERASE_BATCH_FACTS, scrub_erased
+from cortex.ops.journal import Command
+from cortex.ops.operation import Order
+from cortex.settings.project_detection import USER
+
+_USER_FACTS = (
+    "SELECT r.fact_id, r.log, r.idx FROM revision AS r JOIN project AS p ON p.id = r.project_id"
+    " WHERE p.name = ? AND r.parent IS NULL ORDER BY r.rev"
+)
+
+
+class _Step(Struct, frozen=True):
+    """One change in a fact's history. A retraction has no `revision`."""
+
+    at: str
+    actor: str
+    fact_id: str
+    number: int
+    revision: RevisionContent | None
+
+
+class FactsCopied(Command[None], frozen=True, kw_only=True, tag="facts_copied"):
+    """Facts of the shared file, with their ids, authors and times. Steps that are already here are skipped."""
+
+    order: ClassVar[Order] = "local"
+
+    steps: tuple[_Step, ...]
+
+    def apply(self, tx: Tx, log: LogAppender) -> None:
+        for step in self.steps:
+            if _is_next(tx, step):
+                log.end()
+                log.begin(step.at, step.actor)
+                if step.revision is None:
+                    facts.retract(tx, log, step.fact_id, None)
+                elif step.number == 1:
+                    bulk_insert.insert_unchecked(tx, log, step.revision)
+                else:
+                    facts.revise(tx, log, step.revision, None)
+        change_versions.mark_changed(tx, {USER})
+
+
+def _is_next(tx: Tx, step: _Step) -> bool:
+    if step.revision is not None and step.number == 1:
+        return value(tx, "SELECT 1 FROM fact WHERE id = ?", (step.fact_id,)) is None
+    current = value(tx, "SELECT number FROM revision WHERE fact_id = ? AND retired_at IS NULL", (step.fact_id,))
+    return current == step.number - 1
+
+
+class CopiedFactsErased(Command[list[str]], frozen=True, kw_only=True, tag="copied_facts_erased"):
+    """Erases the facts that have not changed since they were copied. Returns the ids of the others."""
+
+    order: ClassVar[Order] = "gossip"
+
+    histories: dict[str, list[Fact]]
+
+    def apply(self, tx: Tx, log: LogAppender) -> list[str]:
+        changed = [one for one, copied in self.histories.items() if lookup.history(tx, one) != copied]
+        bulk_erase.erase_facts(tx, log, [one for one in self.histories if one not in changed])
+        return changed
+
+
+async def keeps_user(ctx: Context) -> bool:
+    """Whether this memory keeps its `user` facts in the private file."""
+    return ctx.private.exists() and await (await ctx.private.open()).database.read(private_facts.keeps_user)
+
+
+async def set_keeps_user(ctx: Context, *, keeps: bool) -> None:
+    """From now on every process stores `user` facts in the private file, or in the shared one."""
+    await (await ctx.private.open()).database.write(partial(private_facts.set_keeps_user, keeps=keeps))
+
+
+def list_user_facts(tx: Tx, ctx: Context, hub_sizes: Mapping[str, int]) -> dict[str, bool]:
+    """The `user` facts that this machine created, and for each whether the hub has it."""
+    logs = {log.id: log for log in chain.logs(tx) if log.seen is None or ctx.node_key.vkey(log.origin) == log.vkey}
+    rows: Any = tx.execute(_USER_FACTS, (USER,))
+    return {fact_id: idx < hub_sizes.get(logs[log].origin, 0) for fact_id, log, idx in rows if log in logs}
+
+
+async def move_facts(ctx: Context, fact_ids: Collection[str], *, keep: Collection[str] = ()) -> None:
+    """Copy facts into the private file, and erase them from the shared one except for those in `keep`.
+
+    An erasure travels with sync, so a fact that another node holds must be in `keep`.
+    """
+    private, left = await ctx.private.open(), list(fact_ids)
+    while left:
+        histories = await ctx.database.read(partial(_read_histories, fact_ids=left))
+        if steps := _list_steps(ctx, histories):
+            await private.journal.commit(FactsCopied(actor=steps[0].actor, at=steps[0].at, steps=steps))
+        leaving, left = [one for one in histories if one not in keep], []
+        for start in range(0, len(leaving), ERASE_BATCH_FACTS):
+            batch = {one: histories[one] for one in leaving[start : start + ERASE_BATCH_FACTS]}
+            left += await ctx.journal.commit(CopiedFactsErased(actor=ctx.caller.actor, at=ctx.now(), histories=batch))
+    if len(fact_ids) > len(keep):
+        await scrub_erased(ctx)
+
+
+def _read_histories(tx: Tx, fact_ids: list[str]) -> dict[str, list[Fact]]:
+    return {one: history for one in fact_ids if (history := lookup.history(tx, one))}
+
+
+def _list_steps(ctx: Context, histories: dict[str, list[Fact]]) -> tuple[_Step, ...]:
+    """In the order of time, since the times in a ledger never run back."""
+    steps = []
+    for fact_id, history in histories.items():
+        at = ""
+        # After concurrent edits the current revision need not be the last one.
+        revisions = sorted(history, key=lambda one: one.retired_at is None)
+        for number, fact in enumerate(revisions, 1):
+            at = max(at, fact.recorded_at)
+            said = RevisionContent(id=fact_id, project=USER, salt=ctx.new_salt(), dated=True, **fields.as_stored(fact))
+            steps.append(_Step(at, fact.actor, fact_id, number, said))
+        if (ended := revisions[-1].retired_at) is not None:
+            steps.append(_Step(max(at, ended), ctx.caller.actor, fact_id, len(revisions) + 1, None))
+    return tuple(sorted(steps, key=lambda step: step.at))
+
+
+async def withhold_user_facts(ctx: Context, message: SyncMessage) -> SyncMessage:
+    """The message without the texts of new `user` facts of this machine, which are moved instead.
+
+    They reach the shared file by an import of several projects, an API key, or a store that raced with the move.
+    """
+    own = (part for part in message.logs if ctx.node_key.vkey(part.origin) == part.vkey)
+    strays = {
+        str(leaf.subject)
+        for part in own
+        for place, leaf in enumerate(part.leaves)
+        if leaf.kind == "fact" and leaf.project == USER and place in part.texts
+    }
+    if not strays or not await keeps_user(ctx):
+        return message
+    await move_facts(ctx, strays)
+
+    def strip(part: LogRange) -> LogRange:
+        gone = {place: ctx.now() for place in part.texts if part.leaves[place].subject in strays}
+        texts = {place: text for place, text in part.texts.items() if place not in gone}
+        return structs.replace(part, texts=texts, gone=part.gone | gone)
+
+    return structs.replace(message, logs=[strip(part) for part in message.logs])

@@ -1,0 +1,176 @@
+"""Reads that ask both files and give one answer."""
+
+import asyncio
+import heapq
+import shutil
+import tempfile
+from collections import Counter
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+from msgspec import structs
+
+from cortex.errors import Invalid
+from cortex.memory import private_facts
+from cortex.memory.model import Fact
+from cortex.memory.prompts.selection import HookFacts
+from cortex.memory.recall import briefings
+from cortex.memory.recall.briefings import Briefing
+from cortex.memory.search.relevance import FAR_NOTE
+from cortex.memory.search.search import Hit
+from cortex.ops.facts.projects import ListProjects, Projects, ProjectSummary
+from cortex.ops.facts.read import FactPage, ListFacts
+from cortex.ops.private.files import BothFiles
+from cortex.ops.search.recall import Recall
+from cortex.ops.search.search import SearchFacts, SearchResult
+from cortex.system import files
+
+if TYPE_CHECKING:
+    from cortex.ops.transfer.export import ExportFacts
+
+# What having all words of the query counts beside a cosine.
+_WORDS_WEIGHT = 0.35
+_FAR_NOTES = frozenset({briefings.NOTHING_CLOSE, briefings.ONLY_NEAREST})
+# A cursor holds one for each file. `_DONE` stands for a file without further pages.
+_SEPARATOR, _DONE = "~", "-"
+_NOT_RECALLED = {"tags": [], "confidence": "stated"} | dict.fromkeys(
+    ("source", "meta", "thread", "seq", "valid_until", "retired_at")
+)
+
+
+async def search(both: BothFiles, request: SearchFacts) -> SearchResult:
+    """Each file's hits keep their order. Scores are relative to one file, so the lists merge by cosine and words."""
+    asked = structs.replace(request, explain=True)
+    private: SearchResult = await both.private(asked)
+    shared: SearchResult = await both.shared(asked)
+    own = {hit.fact.id for hit in private.hits}
+    visible = [hit for hit in shared.hits if not both.is_hidden(hit.fact.project) and hit.fact.id not in own]
+    lists = [(visible, shared.close and bool(visible)), (private.hits, private.close)]
+    close = any(is_close for _, is_close in lists)
+
+    def measure(hit: Hit) -> float:
+        cosine = max((one.score for one in hit.explain if one.list == "vector"), default=0.0)
+        words = len({hit.snippet[start:end].lower() for start, end in hit.highlights})
+        return cosine + _WORDS_WEIGHT * min(1.0, words / max(1, len(shared.terms)))
+
+    # Beside close hits, those of a file with nothing close count only if they share a word with the query.
+    kept = ([hit for hit in hits if is_close or not close or hit.highlights] for hits, is_close in lists)
+    hits: list[Hit] = []
+    for hit in heapq.merge(*kept, key=measure, reverse=True):
+        score = min(hit.score, hits[-1].score) if hits else hit.score
+        hits.append(structs.replace(hit, score=score, explain=hit.explain if request.explain else []))
+    notes = [note for note in dict.fromkeys([*shared.notes, *private.notes]) if note != FAR_NOTE or not close]
+    pending = shared.pending + private.pending
+    return structs.replace(shared, hits=hits[: request.top_k], close=close, notes=notes, pending=pending)
+
+
+async def recall(both: BothFiles, request: Recall) -> Briefing:
+    """One briefing within the budget."""
+    private: Briefing = await both.private(request)
+    shared: Briefing = await both.shared(request)
+    if not private.facts and not any(both.is_hidden(fact.project) for fact in shared.facts):
+        return structs.replace(shared)  # a copy: a node repeats the replies to cached answers
+    is_close = any(_FAR_NOTES.isdisjoint(one.notes) for one in (shared, private))
+
+    def list_facts(briefing: Briefing) -> list[Fact]:
+        is_far = is_close and not _FAR_NOTES.isdisjoint(briefing.notes)
+        kept = (fact for fact in briefing.facts if not is_far or fact.type == "preference")
+        return [msgspec.convert(_NOT_RECALLED | msgspec.to_builtins(fact), Fact) for fact in kept]
+
+    apart = {fact.id for fact in (*shared.facts, *private.facts) if not fact.vouched}
+    visible = [fact for fact in list_facts(shared) if not both.is_hidden(fact.project)]
+    merged = briefings.build_briefing(
+        private_facts.merge_facts(visible, list_facts(private), apart=apart, by_type=not request.query),
+        max_tokens=shared.max_tokens,
+        now=both.ctx.now(),
+        apart=apart,
+        notes=[note for note in shared.notes if not (is_close and note in _FAR_NOTES)],
+    )
+    return structs.replace(merged, omitted=merged.omitted + shared.omitted + private.omitted)
+
+
+async def select_hook_facts(both: BothFiles, request: Any) -> HookFacts:
+    """The facts of both files for a hook."""
+    shared, private = await both.shared(request), await both.private(request)
+    return private_facts.merge_hook_facts(shared, private, hides_user=both.keeps_user, by_type=request.prompt is None)
+
+
+async def list_facts(both: BothFiles, request: ListFacts) -> FactPage:
+    """A page of both files, the last changed first."""
+    if both.is_only_private(request):
+        return structs.replace(await both.private(request))
+    runs = (both.shared, both.private)
+    cursors = list((request.cursor or "").partition(_SEPARATOR)[::2])
+
+    async def read(side: int, limit: int) -> Any:
+        if cursors[side] == _DONE:
+            return FactPage(facts=[], next=None)
+        return await runs[side](structs.replace(request, cursor=cursors[side] or None, limit=limit))
+
+    shown: list[Fact] = []
+    while len(shown) < request.limit and cursors != [_DONE, _DONE]:
+        room = request.limit - len(shown)
+        pages = [await read(side, room) for side in (0, 1)]
+        sides = ([(side, fact) for fact in page.facts] for side, page in enumerate(pages))
+        taken = list(heapq.merge(*sides, key=lambda one: one[1].recorded_at, reverse=True))[:room]
+        counts = Counter(side for side, _ in taken)
+        for side, page in enumerate(pages):
+            if counts[side] == len(page.facts):
+                cursors[side] = page.next or _DONE
+            elif counts[side]:
+                cursors[side] = (await read(side, counts[side])).next or _DONE
+        shown += [fact for side, fact in taken if side or not both.is_hidden(fact.project)]
+    return FactPage(facts=shown, next=None if cursors == [_DONE, _DONE] else _SEPARATOR.join(cursors))
+
+
+async def list_projects(both: BothFiles, request: ListProjects) -> Projects:
+    """Each project once, with the facts of both files."""
+    shared: Projects = await both.shared(request)
+    by_name = {one.name: one for one in shared.projects if not both.is_hidden(one.name)}
+    for one in (await both.private(request)).projects:
+        other = by_name.get(one.name) or ProjectSummary(name=one.name, facts=0, changed_at=None)
+        changed_at = max(filter(None, (one.changed_at, other.changed_at)), default=None)
+        by_name[one.name] = ProjectSummary(name=one.name, facts=one.facts + other.facts, changed_at=changed_at)
+    return structs.replace(shared, projects=[by_name[name] for name in sorted(by_name)])
+
+
+async def export(both: BothFiles, request: "ExportFacts") -> Any:
+    """An export of all projects has both files. That of a shared project is often for others: nothing private."""
+    if not request.all_projects:
+        return await (both.private if both.is_only_private(request) else both.shared)(request)
+    if request.output is None and both.ctx.emit is None:
+        raise Invalid("there is nowhere to export to", "give `output`")
+    form: Any = request.choose_format()
+    with tempfile.TemporaryDirectory(prefix=".export-", dir=both.ctx.settings.db.parent) as folder:
+        parts = Path(folder, "shared"), Path(folder, "private")
+        shared = await both.shared(structs.replace(request, output=str(parts[0]), format=form))
+        private = await both.private(structs.replace(request, output=str(parts[1]), format=form))
+        path = await asyncio.to_thread(_join_exports, both, request, parts)
+    return structs.replace(shared, facts=shared.facts + private.facts, path=path)
+
+
+def _copy_lines(request: "ExportFacts", parts: tuple[Path, Path], write: Any) -> None:
+    write(b"")  # an empty memory is a stream too
+    for part in parts:
+        with part.open("rb") as lines:
+            if part is parts[1] and request.choose_format() == "csv":
+                lines.readline()  # the second header
+            for line in lines:
+                write(line)
+
+
+def _join_exports(both: BothFiles, request: "ExportFacts", parts: tuple[Path, Path]) -> str | None:
+    if request.output is None:
+        _copy_lines(request, parts, both.ctx.emit)
+        return None
+    target = Path(request.output)
+    if request.format == "markdown":
+        with files.new_folder(target) as folder:
+            for part, suffix in zip(parts, ("", ".private"), strict=True):
+                for page in part.iterdir():
+                    shutil.copy(page, folder / f"{page.stem}{suffix}.md")
+    else:
+        with files.new_file(target) as file:
+            _copy_lines(request, parts, file.write)
+    return str(target.absolute())

@@ -1,0 +1,124 @@
+"""Which file each operation works on. Only the owner is routed: an API key never reaches the private file."""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from typing import Any
+
+from msgspec import structs
+
+from cortex.errors import CortexError, Invalid
+from cortex.memory import private_facts
+from cortex.ops.catalog import BY_REQUEST
+from cortex.ops.context import Context
+from cortex.ops.operation import Operation
+from cortex.ops.private import reading, writing
+from cortex.ops.private.files import BothFiles, Run
+
+Route = Callable[[BothFiles, Any], Awaitable[Any]]
+
+
+async def route_locally(
+    ctx: Context, operation: Operation, request: Any, run: Callable[[Context, Operation, Any], Awaitable[Any]]
+) -> Any:
+    """Route a request between the private file and the shared file of `ctx`, which `run` works on."""
+    if operation.name not in ROUTES:
+        return await run(ctx, operation, request)
+    private = await ctx.private.open(ctx)
+    shared = replace(ctx, hides_user=await private.database.read(private_facts.keeps_user))
+    return await route_request(private, lambda part: run(shared, BY_REQUEST[type(part)], part), request)
+
+
+async def route_request(private: Context, shared: Run, request: Any, *, is_remote: bool = False) -> Any:
+    """Run a validated request on the private file, by `shared`, or both."""
+    route = ROUTES.get(BY_REQUEST[type(request)].name)
+    if route is None:
+        return await shared(request)
+
+    async def run_privately(part: Any) -> Any:
+        return await BY_REQUEST[type(part)].run(private, part)
+
+    keeps_user = await private.database.read(private_facts.keeps_user)
+    return await route(BothFiles(shared, run_privately, private, keeps_user, is_remote), request)
+
+
+def _name_fact(request: Any) -> str | None:
+    return getattr(request, "id", None) or getattr(request, "fact", None)
+
+
+async def _by_id(both: BothFiles, request: Any) -> Any:
+    name = _name_fact(request)
+    return await (both.private if name and await writing.resolve_private(both, name) else both.shared)(request)
+
+
+async def _by_project(both: BothFiles, request: Any) -> Any:
+    return await (both.private if both.is_only_private(request) else both.shared)(request)
+
+
+async def _refuse_votes(both: BothFiles, request: Any) -> Any:
+    for name in filter(None, map(_name_fact, getattr(request, "votes", [request]))):
+        if await writing.resolve_private(both, name):
+            raise Invalid(f"fact {name} is private, and private facts take no votes", "revise or retract it instead")
+    return await both.shared(request)
+
+
+async def _read_status(both: BothFiles, request: Any) -> Any:
+    private = await both.private(request)
+    return structs.replace(await both.shared(request), private_path=private.path, private_facts=private.facts)
+
+
+async def _verify(both: BothFiles, request: Any) -> Any:
+    shared, private = await both.shared(request), await both.private(request)
+    summed = ("logs", "findings", "more_findings", "entries", "revisions", "erased", "unchecked")
+    sums = {name: getattr(shared, name) + getattr(private, name) for name in summed}
+    return structs.replace(shared, ok=shared.ok and private.ok, **sums)
+
+
+async def _diagnose(both: BothFiles, request: Any) -> Any:
+    """The shared checks, and those of the private file that fail."""
+    shared = await both.shared(request)
+    failed = [one for one in (await both.private(request)).checks if not one.ok and one not in shared.checks]
+    added = [structs.replace(one, name=f"private {one.name}") for one in failed]
+    return structs.replace(shared, ok=shared.ok and not added, checks=[*shared.checks, *added])
+
+
+async def _maintain(both: BothFiles, request: Any) -> Any:
+    """Run on both files, and add up the counts."""
+    shared = await both.shared(request)
+    try:
+        private = structs.asdict(await both.private(request))
+    except CortexError as error:
+        error.message = f"the private file: {error.message}"
+        raise
+    return structs.replace(shared, **{name: getattr(shared, name) + n for name, n in private.items() if type(n) is int})
+
+
+# An operation that is not listed works on the shared file.
+ROUTES: dict[str, Route] = {
+    "fact.store": writing.store,
+    "fact.store_batch": writing.store_batch,
+    "fact.forget": writing.forget,
+    "project.rename": writing.rename_project,
+    "memory.search": reading.search,
+    "memory.recall": reading.recall,
+    "memory.hook_facts": reading.select_hook_facts,
+    "fact.list": reading.list_facts,
+    "project.list": reading.list_projects,
+    "transfer.export": reading.export,
+    "node.status": _read_status,
+    "node.doctor": _diagnose,
+    "ledger.verify": _verify,
+    **dict.fromkeys(("node.reindex", "memory.embed"), _maintain),
+    **dict.fromkeys(
+        ("fact.retract_many", "fact.forget_many", "fact.forget_tagged", "project.delete"), writing.remove_many
+    ),
+    **dict.fromkeys(
+        ("fact.show", "fact.history", "fact.revise", "fact.retract", "ledger.history", "ledger.prove"), _by_id
+    ),
+    **dict.fromkeys(
+        ("vote.cast", "vote.cast_batch", "vote.read", "vote.resolve", "vote_ledger.history"), _refuse_votes
+    ),
+    **dict.fromkeys(("transfer.import", "transfer.documents", "transfer.end_documents"), _by_project),
+    **dict.fromkeys(("memory.relate", "graph.entities", "graph.show", "graph.path"), _by_project),
+    **dict.fromkeys(("episode.record", "episode.list", "pattern.list", "pattern.draw"), _by_project),
+    **dict.fromkeys(("memory.days", "memory.audit", "code.facts"), _by_project),
+}

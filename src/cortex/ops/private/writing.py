@@ -1,0 +1,123 @@
+"""Changes that go to one of the two files, or to both."""
+
+import hashlib
+from contextlib import suppress
+from typing import Any
+
+from msgspec import structs
+
+from cortex.errors import Conflict, Invalid, NotFound, Unavailable
+from cortex.ids import plain
+from cortex.memory import projects, slots
+from cortex.memory.personal_preferences import is_about_person
+from cortex.ops.facts import preferences
+from cortex.ops.facts.projects import RenameProject
+from cortex.ops.facts.read import ShowFact
+from cortex.ops.facts.selection import PREVIEW_FACTS
+from cortex.ops.facts.write import ForgetFact, StoreFact, StoreFacts
+from cortex.ops.private.files import BothFiles, Run
+
+_FULL_ID_DIGITS = 32
+STORED_NOTE = "Private: it stays on this machine."
+
+
+async def store(both: BothFiles, request: StoreFact) -> Any:
+    """Store privately what is marked so, belongs to `user`, is a personal preference, or replaces a private value."""
+    ctx, project = both.ctx, request.project or both.ctx.caller.project
+    detect = request.detect_preference
+    if detect is None:
+        detect = preferences.detects_by_default(ctx.caller.face, ctx.settings)
+    is_preference = detect and request.project is None and request.type in preferences.TYPES and request.thread is None
+    is_private = (
+        request.private
+        or both.is_private_project(request.project)
+        or (both.keeps_user and is_preference and is_about_person(request.content))
+        or await ctx.database.read(lambda tx: slots.current(tx, project, request.key, ctx.now())) is not None
+    )
+    if not is_private:
+        return await both.shared(request)
+    fact = await both.private(structs.replace(request, private=False))
+    return structs.replace(fact, notes=[*fact.notes, STORED_NOTE], new_project=False)
+
+
+async def store_batch(both: BothFiles, request: StoreFacts) -> Any:
+    """A batch is atomic, which it cannot be across two files."""
+    kinds = {both.is_private_project(fact.project) for fact in request.facts}
+    if len(kinds) > 1:
+        raise Invalid("the batch mixes private `user` facts with shared ones", "store them in two batches")
+    return await (both.private if kinds.pop() else both.shared)(request)
+
+
+async def resolve_private(both: BothFiles, name: str) -> str | None:
+    """The id of the private fact that `name` stands for. Raises Conflict if a short id also fits a shared fact."""
+    fact_id = await both.find_private(name)
+    if fact_id is not None and len(plain(name)) < _FULL_ID_DIGITS:
+        with suppress(NotFound, Unavailable):  # private facts stay usable while the node is away
+            if (other := (await both.shared(ShowFact(id=name))).id) != fact_id:
+                raise Conflict(f"{name!r} fits two facts, {fact_id} and {other}", "give more digits")
+    return fact_id
+
+
+async def forget(both: BothFiles, request: ForgetFact) -> Any:
+    """A fact that the hub had before it became private is in both files, and is erased from both."""
+    fact_id = await resolve_private(both, request.id)
+    if fact_id is None:
+        return await both.shared(request)
+    receipt = await both.private(request)
+    if not both.is_remote:
+        with suppress(NotFound):
+            return await both.shared(ForgetFact(id=fact_id))
+    return receipt
+
+
+async def remove_many(both: BothFiles, request: Any) -> Any:
+    """Preview, retract or erase a selection in both files, under one digest."""
+    previews = []
+    for run, part in await _split_selection(both, structs.replace(request, yes=False, if_digest=None)):
+        try:
+            previews.append((run, part, await run(part)))
+        except NotFound:
+            if not hasattr(request, "name"):  # a project may be in one file only
+                raise
+    if not previews:
+        raise NotFound(f"there is no project {request.name!r}", "`cortex projects` lists them")
+    digest = hashlib.sha256("".join(preview.digest for _, _, preview in previews).encode()).hexdigest()
+    if request.if_digest not in (None, digest):
+        raise Conflict("the facts have changed since the preview; nothing was done", "look at a new preview")
+    results = [
+        await run(structs.replace(part, yes=True, if_digest=preview.digest)) if request.yes else preview
+        for run, part, preview in previews
+    ]
+    newest = sorted((fact for one in results for fact in one.newest), key=lambda fact: fact.recorded_at, reverse=True)
+    # The result that has most to report: raw files that are not clean yet, else the first with facts.
+    main = min(results, key=lambda one: (one.state != "erased", not one.facts))
+    return structs.replace(main, facts=sum(one.facts for one in results), digest=digest, newest=newest[:PREVIEW_FACTS])
+
+
+async def _split_selection(both: BothFiles, request: Any) -> list[tuple[Run, Any]]:
+    """The shared part comes first: if it is refused, nothing has changed."""
+    if names := getattr(request, "ids", None):
+        found = {name: await resolve_private(both, name) for name in names}
+        private = [fact_id for fact_id in found.values() if fact_id is not None]
+        shared = [name for name, fact_id in found.items() if fact_id is None]
+        for fact_id in () if both.is_remote or "Retract" in type(request).__name__ else private:
+            with suppress(NotFound):
+                shared.append((await both.shared(ShowFact(id=fact_id))).id)
+        parts = ((both.shared, shared), (both.private, private))
+        return [(run, structs.replace(request, ids=ids)) for run, ids in parts if ids]
+    if both.is_private_project(request.name) if hasattr(request, "name") else both.is_only_private(request):
+        return [(both.private, request)]
+    return [(both.shared, request), (both.private, request)]
+
+
+async def rename_project(both: BothFiles, request: RenameProject) -> Any:
+    """The private facts of a project follow its new name."""
+    if not await both.ctx.database.read(lambda tx: projects.has_facts(tx, request.old)):
+        return await both.shared(request)
+    try:
+        shared = await both.shared(request)
+    except NotFound:
+        return await both.private(request)
+    is_taken = await both.ctx.database.read(lambda tx: projects.has_facts(tx, request.new))
+    private = await both.private(structs.replace(request, join=is_taken))
+    return structs.replace(shared, facts=shared.facts + private.facts)

@@ -1,0 +1,198 @@
+"""Personal facts stay on their machine, and every operation works on the right file."""
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from sites import Site, Sites
+
+import cortex
+from cortex import requests as ask
+from cortex.errors import Conflict, Invalid, NotFound
+from cortex.integrations.hooks import events, recall
+from cortex.maintenance import back_up_all
+from cortex.maintenance.full_restore import restore_all
+from cortex.maintenance.restore_database import restore
+from cortex.ops.catalog import OPERATIONS
+from cortex.ops.private import moving
+from cortex.ops.private.routing import ROUTES
+from cortex.progress import silent
+
+MINE = "I prefer quokka tea in the morning"
+SHARED = "The office orders tea on Mondays"
+
+
+def raw(site: Site) -> bytes:
+    return b"".join(path.read_bytes() for path in (site.db, Path(f"{site.db}-wal")) if path.exists())
+
+
+def search(site: Site, query: str = "tea") -> set[str]:
+    return {hit.fact.content for hit in site.call(ask.SearchFacts(query=query)).hits}
+
+
+def test_every_operation_on_facts_is_routed() -> None:
+    # Their `id` is not that of a fact.
+    shared_only = {"key.revoke", "cluster.settle", "command.results"}
+    naming = {one.name for one in OPERATIONS if {"id", "ids", "fact", "project"} & set(one.request.__struct_fields__)}
+
+    assert shared_only == naming - ROUTES.keys()
+    assert ROUTES.keys() <= {one.name for one in OPERATIONS}
+
+
+def test_hub_set_moves_facts_with_their_history(sites: Sites, hub: Site) -> None:
+    laptop = sites("laptop")
+    fact = laptop.store("I prefer quokka coffee", project="user", tags=["drinks"], key="drink")
+    gone = laptop.store("I like quokka juice", project="user")
+    laptop.call(ask.ReviseFact(id=fact.id, content=MINE))
+    laptop.call(ask.RetractFact(id=gone.id))
+    laptop.store(SHARED)
+    before = [laptop.call(ask.ReadHistory(id=one.id)) for one in (fact, gone)]
+
+    laptop.join(hub).sync()
+
+    assert [SHARED] == hub.texts()
+    assert b"quokka" not in raw(hub) + raw(laptop)
+    assert before == [laptop.call(ask.ReadHistory(id=one.id[-8:])) for one in (fact, gone)]
+    assert {MINE, SHARED} == search(laptop)
+    assert laptop.call(ask.VerifyLedger()).ok
+    assert hub.call(ask.VerifyLedger()).ok
+    assert laptop.call(ask.Diagnose()).ok
+
+
+def test_an_interrupted_move_sets_no_hub_and_is_finished_later(
+    sites: Sites, hub: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    laptop = sites("laptop")
+    laptop.store(MINE, project="user")
+    with monkeypatch.context() as patch:
+        patch.setattr(moving.CopiedFactsErased, "apply", lambda *_: 1 / 0)
+        with pytest.raises(ZeroDivisionError):
+            laptop.join(hub, name="first")
+    assert not laptop.settings.hub_file.exists()
+
+    laptop.join(hub).sync()
+
+    assert [MINE] == [fact.content for fact in laptop.call(ask.ListFacts(project="user")).facts]
+    assert b"quokka" not in raw(hub)
+
+
+def test_a_running_server_notices_and_other_peoples_facts_are_hidden(sites: Sites, hub: Site) -> None:
+    hub.store("I prefer green tea", project="user")
+    server = sites("laptop", face="mcp")
+    server.store(SHARED)
+    laptop = sites("laptop").join(hub)
+
+    assert "user" == server.store(MINE).project
+    laptop.sync()
+
+    assert ["I prefer green tea", SHARED] == hub.texts()
+    assert {MINE, SHARED} == search(server)
+    assert {MINE, SHARED} == {fact.content for fact in server.call(ask.Recall()).facts}
+    event = events.read("codex", "SessionStart", json.dumps({"cwd": str(laptop.folder)}).encode(), {})
+    found = recall._select(laptop.settings, event, recall.HookQuery(project="work"))
+    assert [MINE, SHARED] == [fact.content for fact in found.facts]
+
+
+def test_an_existing_device_keeps_sharing_until_it_is_changed(sites: Sites, hub: Site) -> None:
+    laptop = sites("laptop")
+    laptop.call(ask.SetHub(url=hub.url, key=hub.make_key(name="laptop"), share_user=True))
+    laptop.join(hub, name="second")
+    sent = laptop.store("I prefer green tea", project="user")
+    laptop.sync()
+    laptop.store(MINE, project="user")
+
+    result = laptop.call(ask.EnablePrivate())
+    laptop.sync()
+
+    assert (1, 1) == (result.moved, result.copied)
+    assert ["I prefer green tea"] == hub.texts()
+    assert {MINE, "I prefer green tea"} == search(laptop)
+    laptop.call(ask.ForgetFact(id=sent.id))
+    assert [] == hub.texts()
+
+
+def test_api_keys_never_reach_the_private_file(laptop: Site, hub: Site, tmp_path: Path) -> None:
+    fact = laptop.store(MINE, project="user")
+    key = laptop.make_key(scopes=["admin"])
+    with cortex.open(laptop.serve().url, key=key, project="work") as visitor:
+        assert [] == visitor.search("tea", all_projects=True)
+        with pytest.raises(NotFound):
+            visitor.show(fact.id)
+        visitor.backup(str(tmp_path / "copy.db"))
+        visitor.store("I like wombat soup", project="user")
+    laptop.sync()
+
+    assert b"quokka" not in (tmp_path / "copy.db").read_bytes()
+    assert b"wombat" not in raw(hub)
+    assert hub.call(ask.VerifyLedger()).ok
+
+
+def test_a_private_fact_about_a_shared_project(laptop: Site, hub: Site, tmp_path: Path) -> None:
+    stored = [laptop.store(f"Note {n} on tea", private=n % 2 == 0, tags=["t"]) for n in range(5)]
+    laptop.sync()
+    assert ["Note 1 on tea", "Note 3 on tea"] == hub.texts()
+    with pytest.raises(Invalid, match="no votes"):
+        laptop.call(ask.CastVote(id=stored[0].id, vote=1))
+
+    listed, cursor = [], None
+    for _ in range(3):
+        page = laptop.call(ask.ListFacts(limit=2, cursor=cursor))
+        listed, cursor = listed + [fact.id for fact in page.facts], page.next
+    assert ([fact.id for fact in reversed(stored)], None) == (listed, cursor)
+    for form in ("jsonl", "csv", "markdown"):
+        assert 5 == laptop.call(ask.ExportFacts(output=str(tmp_path / form), format=form, all_projects=True)).facts
+    assert 6 == len((tmp_path / "csv").read_text().splitlines())
+    assert 3 == laptop.call(ask.ReadStatus()).private_facts
+    assert 5 == laptop.call(ask.RenameProject(old="work", new="job")).facts
+
+    preview = laptop.call(ask.ForgetFacts(ids=[stored[0].id, stored[1].id]))
+    with pytest.raises(Conflict):
+        laptop.call(ask.ForgetFacts(ids=[stored[0].id], yes=True, if_digest=preview.digest))
+    assert 2 == laptop.call(ask.ForgetFacts(ids=[stored[0].id, stored[1].id], yes=True, if_digest=preview.digest)).facts
+    assert b"Note 0" not in laptop.settings.private_db.read_bytes()
+    assert 3 == len(laptop.call(ask.ListFacts(project="job")).facts)
+
+
+@pytest.mark.parametrize("encrypted", [False, True])
+def test_a_backup_holds_both_files(sites: Sites, laptop: Site, tmp_path: Path, encrypted: bool) -> None:
+    laptop.store(MINE, project="user")
+    laptop.store(SHARED)
+    other, target = sites("other"), tmp_path / "backup"
+    if encrypted:
+        back_up_all(laptop.settings, str(target), "a long passphrase", silent)
+        restore_all(other.settings, target, "a long passphrase", silent)
+    else:
+        laptop.call(ask.Backup(target=str(target)))
+        restore(other.settings, target, silent)
+
+    assert {MINE, SHARED} == search(other)
+    assert b"quokka" not in raw(other)
+
+
+def test_a_client_of_a_node(hub: Site, tmp_path: Path) -> None:
+    hub.store("I prefer green tea", project="user")
+    hub.store(SHARED)
+    environ = {"HOME": str(tmp_path), "CORTEX_URL": hub.url, "CORTEX_KEY": hub.make_key(), "CORTEX_PROJECT": "work"}
+    command = [sys.executable, "-m", "cortex"]
+    subprocess.run([*command, "private", "enable"], env=environ, cwd=tmp_path, check=True)
+
+    hello = {"protocolVersion": "2025-06-18", "capabilities": {}, "clientInfo": {"name": "t", "version": "1"}}
+    calls = [
+        ("initialize", hello),
+        ("tools/call", {"name": "cortex_store", "arguments": {"content": MINE}}),
+        ("tools/call", {"name": "cortex_search", "arguments": {"query": "tea"}}),
+    ]
+    pipe = subprocess.PIPE
+    with subprocess.Popen([*command, "mcp", "start"], env=environ, cwd=tmp_path, stdin=pipe, stdout=pipe) as server:
+        assert server.stdin is not None
+        assert server.stdout is not None
+        for number, (method, params) in enumerate(calls):
+            line = json.dumps({"jsonrpc": "2.0", "id": number, "method": method, "params": params})
+            server.stdin.write(f"{line}\n".encode())
+            server.stdin.flush()
+            answer = server.stdout.readline().decode()
+
+    assert (True, True, False) == (MINE in answer, SHARED in answer, "green" in answer)
+    assert b"quokka" not in raw(hub)
