@@ -1041,8 +1041,8 @@ class Methods:
     ) -> HubStatus:
         """Make this memory a device of a hub: both then hold all shared facts of both.
 
-        On a new device, personal facts (the project `user`) first move to a private file that never syncs. The key is kept
-        beside the database. A hub that cannot be reached now is accepted.
+        On a new device, personal facts (the project `user`) first move to a private file that never syncs.
+        The key is kept beside the database. A hub that cannot be reached now is accepted.
         """
         return await self.call(SetHub(**_given(locals())))
 

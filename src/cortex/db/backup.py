@@ -17,8 +17,9 @@ from cortex.system.files import new_file_at
 _SINGLE_FILE = "PRAGMA journal_mode = DELETE"
 # Two bytes of the SQLite header say whether a file needs a write-ahead log.
 _JOURNAL_MODE_OFFSET, _ROLLBACK_JOURNAL = 18, b"\1\1"
-# The one table that only backups have: the work files of code memory, in parts.
+# The tables that only backups have: the work files of code memory and the private file, in parts.
 PACKED_WORK_FILES = "CREATE TABLE packed_work_file (workspace TEXT NOT NULL, data BLOB NOT NULL) STRICT"
+PACKED_PRIVATE_FILE = "CREATE TABLE packed_private_file (data BLOB NOT NULL) STRICT"
 
 
 def read_memory_id(tx: Tx) -> str:

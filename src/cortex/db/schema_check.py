@@ -7,15 +7,16 @@ from typing import Any
 
 import apsw
 
-from cortex.db.backup import PACKED_WORK_FILES
+from cortex.db.backup import PACKED_PRIVATE_FILE, PACKED_WORK_FILES
 from cortex.db.connect import Tx
 from cortex.db.migrate import Migration, apply
 
 _OBJECTS = "SELECT type, name, tbl_name, sql FROM sqlite_schema"
 
-# SQLite's statistics and a backup's work files are the only tables that may come and go. Their names alone say nothing:
+# SQLite's statistics and a backup's packed files are the only tables that may come and go. Their names say nothing:
 # a row of any kind can be given one.
 _OPTIONAL = {
+    ("table", "packed_private_file", "packed_private_file", PACKED_PRIVATE_FILE),
     ("table", "packed_work_file", "packed_work_file", PACKED_WORK_FILES),
     ("table", "sqlite_stat1", "sqlite_stat1", "CREATE TABLE sqlite_stat1(tbl,idx,stat)"),
     ("table", "sqlite_stat4", "sqlite_stat4", "CREATE TABLE sqlite_stat4(tbl,idx,neq,nlt,ndlt,sample)"),

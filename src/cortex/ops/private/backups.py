@@ -20,7 +20,7 @@ def pack_private_file(settings: Settings, target: Tx) -> None:
         source.execute("BEGIN")
         backup.check_integrity(source, str(settings.private_db))
         data = source.serialize("main")
-    target.execute("CREATE TABLE packed_private_file (data BLOB NOT NULL) STRICT")
+    target.execute(backup.PACKED_PRIVATE_FILE)
     parts = ((data[start : start + _PART_BYTES],) for start in range(0, len(data), _PART_BYTES))
     target.executemany("INSERT INTO packed_private_file VALUES (?)", parts)
 

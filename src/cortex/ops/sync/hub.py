@@ -64,8 +64,8 @@ class SetHub(Request[HubStatus], frozen=True, kw_only=True):
 async def set_hub(ctx: Context, request: SetHub) -> HubStatus:
     """Make this memory a device of a hub: both then hold all shared facts of both.
 
-    On a new device, personal facts (the project `user`) first move to a private file that never syncs. The key is kept
-    beside the database. A hub that cannot be reached now is accepted.
+    On a new device, personal facts (the project `user`) first move to a private file that never syncs.
+    The key is kept beside the database. A hub that cannot be reached now is accepted.
     """
     is_new = files.stat_or_none(ctx.settings.hub_file) is None
     return await _connect(ctx, request, makes_private=is_new and not request.share_user)
