@@ -43,21 +43,22 @@ def test_untracked_secrets_are_neither_merged_nor_stored_nor_deleted(shop: Repos
         read(shop, "prod.env", "sessions/1/last")
 
 
-def test_an_environment_is_linked_unless_it_loads_the_original_code(shop: Repository) -> None:
+def test_an_environment_is_linked_on_request_unless_it_loads_the_original_code(shop: Repository) -> None:
     packages = ".venv/lib/python3.11/site-packages"
     shop.write({".venv/pyvenv.cfg": "", f"{packages}/other.pth": "import os\n", "node_modules/left/index.js": "1"})
-    safe = start(shop)
+    safe = start(shop, link_environments=True)
     shop.write({f"{packages}/shop.pth": f"{shop.root}\n", "ui/index.js": "2"})
     (shop.root / "node_modules/ui").symlink_to("../ui")
 
-    unsafe = start(shop, "other")
+    unsafe = start(shop, "other", link_environments=True)
 
+    assert "Linked to the original" in safe.ask(jobs.ShowSessionStatus()).notes[0]
     assert (True, "1", "") == (
         (safe.root / packages).is_dir(),
         read(safe, "node_modules/left/index.js"),
         safe.git("status", "-s"),
     )
-    assert [False, False] == [(unsafe.root / name).exists() for name in (".venv", "node_modules")]
+    assert not any((unsafe.root / name).is_symlink() for name in (".venv/lib", "node_modules/left"))
     shop.ask(jobs.AbandonSession(session="task"))
     assert (False, "1") == (safe.root.exists(), read(shop, "node_modules/left/index.js"))
 

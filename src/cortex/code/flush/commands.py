@@ -4,6 +4,7 @@ import os
 import threading
 import time
 from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
 
@@ -11,8 +12,10 @@ import msgspec
 from msgspec.structs import astuple, replace
 
 from cortex import times
+from cortex.code.flush.isolation import isolate_command
 from cortex.code.flush.model import CommandRun, WorkspaceCommand
-from cortex.code.flush.shell import run_shell
+from cortex.code.flush.scratch import make_scratch_folder
+from cortex.code.flush.shell import ShellResult, run_shell
 from cortex.code.jobs import JobCaller
 from cortex.code.storage import transaction
 from cortex.code.worker.context import JobContext
@@ -37,6 +40,8 @@ class RunPlace(NamedTuple):
     tree: str
     revision: str
     left_out: Sequence[str] = ()
+    # Worktrees other than the main one whose code must not run in place of the folder's.
+    originals: Sequence[Path] = ()
 
 
 def list_commands(db: Tx) -> list[WorkspaceCommand]:
@@ -86,9 +91,7 @@ def run_command(
         raise Unavailable(f"{RUNNING_COMMANDS_MAX} commands are running already", "try again", retry_after_ms=5_000)
     started_at, started = times.now(), time.monotonic()
     try:
-        result = run_shell(command.command, place.folder, environ, command.timeout_seconds, ctx.check_cancelled)
-    except OSError as error:
-        raise Unavailable(f"{command.name} cannot be started in {place.folder} ({error.strerror})") from None
+        result = _run_isolated(ctx, Path(record.root), command, place, environ)
     finally:
         _running.release()
     run = CommandRun(
@@ -107,6 +110,20 @@ def run_command(
         number = tx.execute("INSERT INTO command_run (run) VALUES (?) RETURNING id", (msgspec.json.encode(run),)).get
         tx.execute("DELETE FROM command_run WHERE id <= ?", (number - KEPT_RUNS_MAX,))
     return replace(run, id=number)
+
+
+def _run_isolated(
+    ctx: JobContext, main: Path, command: WorkspaceCommand, place: RunPlace, environ: dict[str, str]
+) -> ShellResult:
+    line = command.command
+    with ExitStack() as stack:
+        if place.folder != main:
+            spare = stack.enter_context(make_scratch_folder())
+            line, environ = isolate_command(line, environ, place.folder, [main, *place.originals], spare)
+        try:
+            return run_shell(line, place.folder, environ, command.timeout_seconds, ctx.check_cancelled)
+        except OSError as error:
+            raise Unavailable(f"{command.name} cannot be started in {place.folder} ({error.strerror})") from None
 
 
 def list_runs(db: Tx) -> list[CommandRun]:

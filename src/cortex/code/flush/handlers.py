@@ -14,7 +14,7 @@ from cortex.code.flush.model import CommandRun, CommandRuns, FlushReport, Worksp
 from cortex.code.flush.plans import FlushPlan, open_plan
 from cortex.code.flush.resolving import resolve_flush
 from cortex.code.flush.scratch import export_files, make_scratch_folder
-from cortex.code.sessions.local_files import bring_local_files, find_local_files
+from cortex.code.sessions.local_files import fill_scratch_folder, find_local_files
 from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.worker.context import JobContext
@@ -147,14 +147,16 @@ def _export_result(plan: FlushPlan, folder: Path) -> RunPlace:
     def read(path: str) -> bytes:
         return (plan.source.content if path in changed else plan.target.tree).read(path)
 
-    return RunPlace(folder, plan.source.name, result.revision, _fill_scratch(plan.workspace, folder, result, read))
+    originals = [tree.root for tree in (plan.target.tree, plan.source.tree) if tree.root]
+    left_out = _fill_scratch(plan.workspace, folder, result, read)
+    return RunPlace(folder, plan.source.name, result.revision, left_out, originals)
 
 
 def _fill_scratch(workspace: Workspace, folder: Path, tree: Tree, read: Callable[[str], bytes]) -> list[str]:
     """Copy a tree, with the main worktree's local settings and environments. Returns the files left out."""
     left_out, git = export_files(folder, tree.files, read), workspace.trees.git
     if git and workspace.tree().root:
-        bring_local_files(find_local_files(git), folder)
+        fill_scratch_folder(find_local_files(git), folder)
     return left_out
 
 

@@ -26,7 +26,7 @@ from cortex.code.sessions import (
     sides,
 )
 from cortex.code.sessions.jobs import MergeJob, MergeSession
-from cortex.code.sessions.local_files import bring_local_files, find_local_files
+from cortex.code.sessions.local_files import fill_scratch_folder, find_local_files
 from cortex.code.sessions.planning import MergePlan
 from cortex.code.sessions.results import CodeSession, MergeCheck, SessionCollision, SessionMerge, SessionMergeRecord
 from cortex.code.sessions.tracking import track_ignored
@@ -205,10 +205,12 @@ def _prepare_check(
     folder = scratch_folders.enter_context(scratch.make_scratch_folder())
     left_out = scratch.export_files(folder, plan.result.files, plan.result.read)
     git = plan.target.git if isinstance(plan.target, DiskTree) else None
-    notes = bring_local_files(find_local_files(git), folder) if git else []
-    place = commands.RunPlace(folder, plan.session.name, plan.result.revision, left_out)
+    local = find_local_files(git) if git else None
+    originals = [tree.root for tree in (plan.target, plan.trees.tree) if tree.root]
+    place = commands.RunPlace(folder, plan.session.name, plan.result.revision, left_out, originals)
 
     def run_check() -> MergeCheck:
+        notes = fill_scratch_folder(local, folder) if local else []
         run = commands.run_command(ctx, record, command, place, scripts.list_variables(plan.session))
         ending_notes = [] if run.ok else [f"The run ended as: {run.outcome}.", *notes]
         return MergeCheck(command=name, passed=run.ok, output="\n".join([run.output.rstrip(), *ending_notes]))

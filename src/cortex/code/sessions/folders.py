@@ -10,7 +10,7 @@ from pathlib import Path
 
 from cortex.code.flush import scratch
 from cortex.code.sessions import sides
-from cortex.code.sessions.local_files import ENVIRONMENT_CACHES
+from cortex.code.sessions.environments import is_environment, list_hand_edits
 from cortex.code.sessions.results import CodeSession
 from cortex.code.sessions.unfinished import find_unfinished_command, list_unmerged
 from cortex.code.trees import paths
@@ -115,16 +115,17 @@ def _list_only_staged(git: Git, tree: DiskTree) -> list[str]:
 
 
 def _list_unkept(root: Path, folder: str, kept: set[str], originals: set[Path]) -> Iterator[str]:
-    """The files, ignored ones too, that are neither kept, nor a cache, nor a copy of or link to an original."""
-    caches = ENVIRONMENT_CACHES if folder.endswith("node_modules") else _CACHE_FOLDERS
-    for file in sorted((root / folder).iterdir()):
-        path = paths.join(folder, file.name)
+    """The files, ignored ones too, that are neither kept, nor a cache or installed, nor a copy of an original."""
+    is_installed = bool(folder) and is_environment(root / folder)
+    for file in list_hand_edits(root / folder) if is_installed else sorted((root / folder).iterdir()):
+        path = file.relative_to(root).as_posix()
         if path in kept:
             continue
         if file.is_symlink():
             if not any(file.readlink() == original / path for original in originals):
                 yield paths.printable(path)
         elif file.is_dir():
-            yield from () if file.name in caches else _list_unkept(root, path, kept, originals)
+            is_cache = file.name in _CACHE_FOLDERS or file.suffix == ".egg-info"
+            yield from () if is_cache else _list_unkept(root, path, kept, originals)
         elif not any(have_same_content(file, original / path) for original in originals):
             yield paths.printable(path)

@@ -20,6 +20,7 @@ from cortex.code.sessions import (
     sides,
     starting,
 )
+from cortex.code.sessions.local_files import warn_of_links
 from cortex.code.sessions.selection import is_copy_of_target
 from cortex.code.sessions.submodules import find_changed_submodules
 from cortex.code.sessions.tracking import list_untracked
@@ -44,9 +45,9 @@ def list_sessions(ctx: JobContext, job: jobs.ListSessions) -> results.SessionLis
 
 
 def show_session(ctx: JobContext, job: jobs.ShowSession) -> results.SessionDetails:
-    """Reads rows only, and no tree."""
+    """Scans no tree."""
     with opening.open_session(ctx, job) as (workspace, session):
-        return opening.describe_session(workspace, session, [])
+        return opening.describe_session(workspace, session, warn_of_links(session))
 
 
 def show_status(ctx: JobContext, job: jobs.ShowSessionStatus) -> results.SessionChanges:
@@ -84,7 +85,9 @@ def update_session(ctx: JobContext, job: jobs.UpdateSession) -> results.SessionD
     """The notes say what was updated and what was not."""
     with opening.open_session(ctx, job) as (workspace, session):
         guards.require_running(session)
-        return opening.describe_session(workspace, session, following.update_from_target(ctx, workspace, session))
+        return opening.describe_session(
+            workspace, session, following.update_from_target(ctx, workspace, session) + warn_of_links(session)
+        )
 
 
 def preview_merge(ctx: JobContext, job: jobs.PreviewMerge) -> results.SessionMerge:
@@ -136,6 +139,7 @@ def _describe_status(
         notes.append(f"Submodules at another commit, which will not merge: {name_some(list(submodules))}.")
     if untracked := list_untracked(workspace, trees):
         notes.append(f"Removed from git but not from disk, which will not merge: {name_some(untracked)}.")
+    notes += warn_of_links(session) if session else []
     notes += sides.describe_removal(workspace, session, tree) if session else []
     return replace(status, collisions=collisions[:limit], omitted=status.omitted + len(collisions[limit:]), notes=notes)
 

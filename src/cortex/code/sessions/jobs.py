@@ -71,6 +71,9 @@ class StartSession(TreeJob[results.SessionDetails], frozen=True, kw_only=True):
     write: Annotated[_Globs, Meta(description="Globs that it may change; all unless given.")] = []
     read: Annotated[_Globs, Meta(description="Further globs that it may read; all unless given.")] = []
     ttl_seconds: _Ttl = TTL_SECONDS_DEFAULT
+    link_environments: Annotated[
+        bool, Meta(description="Link node_modules and Python environments. An install then changes the originals.")
+    ] = False
 
     def check(self) -> None:
         if self.virtual + self.adopt + (self.folder is not None) > 1:

@@ -161,7 +161,7 @@ def _start_with_folder(
             folders.copy_uncommitted(origin, committed, folder, set(git.submodules))
         except OSError as error:
             raise Unavailable(f"uncommitted files cannot be copied to {folder} ({error})", "try again") from None
-        notes = bring_local_files(local, folder) if local else []
+        notes = bring_local_files(local, folder, link=job.link_environments) if local else []
         draft = _draft_session(ctx, workspace, job, name, target)
         draft = replace(draft, kind="folder", folder=str(folder), branch=branch)
         session = _insert_with_base(ctx, workspace, draft, origin)

@@ -1,0 +1,130 @@
+"""A check runs the code that it checks, and nothing that a session installs reaches the original."""
+
+import os
+import shutil
+import subprocess
+import venv
+from pathlib import Path
+
+import pytest
+from tests.code.sessions.shop import merge, read, start
+from tests.kills import describe_folder
+from tests.repositories import Repository
+
+from cortex import requests
+from cortex.code.sessions import environments
+
+FINDER = """import importlib.util, sys
+class Finder:
+    def find_spec(name, path=None, target=None):
+        return importlib.util.spec_from_file_location(name, {file!r}) if name == "pay" else None
+sys.meta_path.append(Finder)
+"""
+
+
+def install(shop: Repository, environment: Path, kind: str) -> None:
+    """An environment with the project, in the form that installers leave, and with the console script `verify`."""
+    shop.write({"src/pay.py": "OK = True\n"}).commit()
+    venv.create(environment, symlinks=True)
+    (packages,), source = environment.glob("lib/*/site-packages"), shop.root / "src"
+    files: dict[str, dict[str, str]] = {
+        "path file": {"pay.pth": f"{source}\n"},
+        "finder": {
+            "pay.pth": "import __editable___pay\n",
+            "__editable___pay.py": FINDER.format(file=f"{source}/pay.py"),
+        },
+        "plain": {
+            "pay.py": "OK = True\n",
+            "pay-1.dist-info/RECORD": "pay.py,,\n",
+            "pay-1.dist-info/direct_url.json": f'{{"dir_info": {{}}, "url": "{shop.root.as_uri()}"}}',
+        },
+    }
+    Repository(packages, shop.home, git=False).write(files[kind])
+    (environment / "bin/verify").write_text(f"#!{environment}/bin/python\nimport pay\nassert pay.OK, 'broken'\n")
+    (environment / "bin/verify").chmod(0o755)
+
+
+@pytest.mark.parametrize(
+    ("place", "kind", "command"),
+    [
+        ("shop", "path file", "verify"),
+        ("shop", "finder", "python -I .venv/bin/verify"),
+        ("shop", "plain", "verify"),
+        ("shop", "finder", "cd {root} && PYTHONPATH={root}/src {root}/.venv/bin/verify"),
+        ("shop", "finder", '"$WORKSPACE_ROOT/.venv/bin/verify"'),
+        ("outside", "plain", "verify"),
+        ("off PATH", "path file", "{environment}/bin/verify"),
+        ("off PATH", "finder", "{environment}/bin/verify"),
+    ],
+)
+def test_a_check_runs_the_merged_code(shop: Repository, place: str, kind: str, command: str) -> None:
+    environment = shop.root / ".venv" if place == "shop" else shop.root.parent / "environment"
+    install(shop, environment, kind)
+    search_path = os.defpath if place == "off PATH" else f"{environment}/bin:{os.defpath}"
+    line = command.format(root=shop.root, environment=environment)
+    shop.ask(requests.SetCommand(name="test", command=line, search_path=search_path))
+    task = start(shop).write({"src/pay.py": "OK = False\n"})
+
+    report = merge(shop, check_with="test")
+
+    assert (False, True) == (report.merged, "AssertionError: broken" in str(report.check))
+    assert not shop.ask(requests.RunFlush(tree="task", checks=("test",))).flushed
+    task.write({"src/pay.py": "OK = 1\n"})
+    assert merge(shop, check_with="test").merged
+
+
+def test_a_program_that_is_linked_into_the_checkout_runs_from_the_copy(shop: Repository, tmp_path: Path) -> None:
+    (shop.write({"cli.sh": "#!/bin/sh\nexit 0\n"}).root / "cli.sh").chmod(0o755)
+    (tmp_path / "programs").mkdir()
+    (tmp_path / "programs/verify").symlink_to(shop.root / "cli.sh")
+    shop.commit().ask(requests.SetCommand(name="test", command="verify", search_path=f"{tmp_path}/programs"))
+    start(shop).write({"cli.sh": "#!/bin/sh\nexit 1\n"})
+
+    assert not merge(shop, check_with="test").merged
+
+
+@pytest.mark.parametrize("can_clone", [True, False])
+def test_installs_in_a_session_and_its_commands_leave_the_original_alone(
+    shop: Repository, monkeypatch: pytest.MonkeyPatch, can_clone: bool
+) -> None:
+    if can_clone:  # few file systems of test machines can
+        monkeypatch.setattr(environments, "clone_file", shutil.copy2)
+    install(shop, shop.root / ".venv", "path file")
+    shop.write({"node_modules/@scope/left/index.js": "1"})
+    spoil = "python -c \"import site; open(site.getsitepackages()[0] + '/pay.pth', 'w')\"; rm -rf node_modules/@scope/*"
+    for name in ("setup", "test"):
+        shop.ask(requests.SetCommand(name=name, command=spoil, search_path=f"{shop.root}/.venv/bin:{os.defpath}"))
+    before = describe_folder(shop.root)
+
+    details = shop.ask(requests.StartSession(name="task"))
+
+    assert "The command setup succeeded." == details.notes[-1]
+    assert not can_clone or str(shop.root) not in Path(str(details.session.folder), ".venv/bin/verify").read_text()
+    assert merge(shop, check_with="test").merged
+    assert before == describe_folder(shop.root)
+
+
+def test_installed_packages_go_with_the_folder_unless_they_were_edited(shop: Repository) -> None:
+    task = start(shop).write({"node_modules/left/index.js": "patched", "node_modules/.package-lock.json": "{}"})
+    os.utime(task.root / "node_modules/.package-lock.json", (1, 1))
+
+    assert "node_modules/left/index.js" in merge(shop).notes[0]
+    os.utime(task.root / "node_modules/left/index.js", (0, 0))
+    assert [str(task.root)] == shop.ask(requests.CleanSessions()).removed
+
+
+@pytest.mark.system
+@pytest.mark.skipif(shutil.which("npm") is None, reason="needs npm")
+def test_a_check_runs_the_merged_package_of_an_npm_workspace(shop: Repository) -> None:
+    manifests = {
+        "package.json": '{"workspaces": ["pay"]}',
+        "pay/package.json": '{"name": "@shop/pay", "version": "1.0.0"}',
+    }
+    shop.write({**manifests, "pay/index.js": ""})
+    subprocess.run(["npm", "install", "--offline", "--no-audit"], cwd=shop.root, env=shop.home.environ, check=True)
+    shop.commit().ask(requests.SetCommand(name="test", command="node -e \"require('@shop/pay')\""))
+    task = start(shop).write({"pay/index.js": "process.exit(1)"})
+
+    assert not merge(shop, check_with="test").merged
+    task.write({"pay/index.js": "// fine"})
+    assert (True, "// fine") == (merge(shop, check_with="test").merged, read(shop, "pay/index.js"))
