@@ -1746,6 +1746,7 @@ class Methods:
         write: list[str] | None = None,
         read: list[str] | None = None,
         ttl_seconds: int | None = None,
+        link_environments: bool | None = None,
     ) -> "SessionDetails":
         """Start a session: an isolated copy of a tree, with its uncommitted files, to merge later.
 
