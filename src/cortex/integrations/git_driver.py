@@ -92,6 +92,15 @@ def is_base_shown() -> bool:
     return _run_git("config", "--get", "merge.conflictStyle") in {"diff3", "zdiff3"}
 
 
+def can_git_merge(files: tuple[str, str, str]) -> bool:
+    """Whether git's own merge of the files CURRENT, BASE and OTHER is clean. It changes none of them."""
+    command = ["git", "merge-file", "-p", "--", *files]
+    try:
+        return not subprocess.run(command, capture_output=True, check=False, timeout=_GIT_SECONDS_MAX).returncode  # noqa: S603
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise Unavailable(f"git cannot be run ({error})", "install git, or put it on PATH") from None
+
+
 def _has_driver(config: Path) -> bool:
     return bool(_run_git("config", "--file", str(config), "--get", f"{_SECTION}.driver", may_fail=True))
 

@@ -120,7 +120,7 @@ def add_proposals(parts: Parts, language: str) -> Parts:
 
 def _propose(conflict: MergeConflict, before: str, after: str, language: str) -> str | None:
     """Merge the file once more with the less certain rules, and with this conflict as its only difference."""
-    if conflict.kind in {"reference", "duplicate"} or language in {"markdown", "sql"}:
+    if conflict.kind in {"reference", "duplicate", "order"} or language in {"markdown", "sql"}:
         return None
     texts = Three(conflict.base, conflict.ours, conflict.theirs)
     roots = texts.map(lambda text: parse_root((before + text + after).encode(), language))

@@ -1,7 +1,7 @@
 """The merge of one file, from the bytes of its three versions to a `FileMerge`."""
 
 import re
-from collections.abc import Callable, Container
+from collections.abc import Callable, Container, Iterator
 
 from msgspec.structs import replace
 
@@ -9,13 +9,18 @@ from cortex.errors import ParseError
 from cortex.merge.clean import merge_cleanly
 from cortex.merge.conflicts import add_proposals, describe_conflicts, make_conflict
 from cortex.merge.deadline import MERGE_SECONDS_MAX, limit_time
+from cortex.merge.diff import merge_lines
+from cortex.merge.gates.additions import find_competing_additions, find_double_increments
+from cortex.merge.gates.contracts import find_broken_contracts
+from cortex.merge.gates.outline import Outline
 from cortex.merge.gates.references import find_broken_references
 from cortex.merge.interference import find_interferences
+from cortex.merge.lock_files import advise_on_lock_file
 from cortex.merge.repeated import find_merged_side
 from cortex.merge.results import FileMerge, LineSpan, MergeWarning
 from cortex.merge.text_formats import decode_versions
 from cortex.merge.tree.merger import TreeMerger
-from cortex.merge.tree.nodes import parse_root
+from cortex.merge.tree.nodes import MergeNode, parse_root
 from cortex.merge.variants import build_line_variants, build_variants
 from cortex.merge.versions import Three, Unmergeable
 from cortex.syntax.detection import detect_language
@@ -40,7 +45,8 @@ def merge_file(
 ) -> FileMerge:
     """Merge three versions of a file; what no rule allows is a conflict in the result.
 
-    `path` only tells the language. `base` is empty for a file that both sides added. `seconds_max` is processor time.
+    `path` tells the language, and whether it is a lock file.
+    `base` is empty for a file that both sides added. `seconds_max` is processor time.
     `package_names` are defined in other files and need no import, as after a move within a Go package.
     """
     return _merge_contents(
@@ -78,6 +84,9 @@ def _merge_in_time(texts: Three[bytes], path: str, package_names: Container[str]
 def _merge_texts(texts: Three[bytes], path: str, package_names: Container[str]) -> FileMerge:
     if (merged := texts.merge_trivially()) is not None:  # One side changed only the format.
         return FileMerge(parts=(merged.decode(),), method="trivial")
+    if advice := advise_on_lock_file(path):
+        refusal = None if merge_lines(texts) is not None else Unmergeable("both_changed", advice)
+        return FileMerge(parts=describe_conflicts(build_line_variants(texts, refusal), texts), method="lines")
     language = next(filter(None, texts.map(lambda text: detect_language(path, text))), None)
     obstacle = _find_obstacle(texts)
     if language and not obstacle:
@@ -107,11 +116,23 @@ def _merge_source(texts: Three[bytes], language: str, package_names: Container[s
             return FileMerge(parts=(side.decode(),), method="syntax", warnings=warnings)
         try:
             merged, method = merge_cleanly(roots, merger)
-            return FileMerge(parts=(merged.decode(),), method=method, warnings=warnings)
+            if not (refusals := list(_find_misfits(roots, merges_by_lines=method == "lines"))):
+                return FileMerge(parts=(merged.decode(),), method=method, warnings=warnings)
         except Unmergeable as refusal:
             refusals.append(refusal)
     parts = describe_conflicts(build_variants(roots, merger, refusals), texts, roots)
     return FileMerge(parts=add_proposals(parts, language), method="syntax", warnings=warnings)
+
+
+def _find_misfits(roots: Three[MergeNode], *, merges_by_lines: bool) -> Iterator[Unmergeable]:
+    """Changes that merge into valid code and still do not fit. Going beyond a merge by lines needs more caution."""
+    if roots.base.language in {"markdown", "html", "css", "sql"}:
+        return
+    outlines = roots.map(Outline)
+    yield from find_broken_contracts(outlines)
+    yield from find_double_increments(outlines)
+    if not merges_by_lines:
+        yield from find_competing_additions(outlines)
 
 
 def _refuse_changed_lines(texts: Three[bytes], reason: str) -> FileMerge:

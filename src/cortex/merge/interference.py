@@ -62,7 +62,7 @@ def _warn_of_callees(changer: _SideChanges, user: _SideChanges) -> Iterator[Merg
     for unit, tokens in changer.functions.items():
         if user.functions.get(unit) == tokens:
             continue
-        calls = (call for call in _find_calls(user.units.root, unit) if call.start_point[0] in user.rows)
+        calls = (call for call in find_calls(user.units.root, unit) if call.start_point[0] in user.rows)
         for caller in sorted({user.units.name_unit(call.start_byte) for call in calls} - {unit}):
             place = f"in `{caller}`" if caller else "at the top level"
             message = f"{changer.side} changed `{unit}`, which new or changed lines of {user.side} call {place}"
@@ -74,7 +74,7 @@ def _warn_of_common_callers(base: UnitFinder, ours: _SideChanges, theirs: _SideC
     if not (only_ours and only_theirs):
         return
     callers = {
-        unit: {base.name_unit(call.start_byte) for call in _find_calls(base.root, unit)} - {"", unit}
+        unit: {base.name_unit(call.start_byte) for call in find_calls(base.root, unit)} - {"", unit}
         for unit in only_ours | only_theirs
     }
     for unit, other in product(sorted(only_ours), sorted(only_theirs)):
@@ -122,7 +122,7 @@ def _list_tokens(function: MergeNode) -> Iterator[bytes]:
             yield node.kind.encode() if node.children else node.text
 
 
-def _find_calls(root: MergeNode, unit: str) -> Iterator[Node]:
+def find_calls(root: MergeNode, unit: str) -> Iterator[Node]:
     *owners, name = re.split(r"\.|::", unit)
     if name in _OPERATORS:
         yield from _find_operators(root, *_OPERATORS[name])

@@ -11,6 +11,7 @@ from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, globals_of
 from cortex.errors import Invalid, NotFound, TooLarge, Unavailable
 from cortex.integrations import git_driver
+from cortex.merge.lock_files import advise_on_lock_file
 from cortex.merge.resolution import MarkerStyle, render_markers, resolve_all
 from cortex.merge.results import FileMerge, MergeConflict, MergeMethod, MergeWarning, Side
 from cortex.syntax.decoding import detect_encoding, is_binary
@@ -69,7 +70,11 @@ def merge_files(
     """
     side, labels = _choose_side(ours=ours, theirs=theirs), _complete_labels(labels, files)
     current, base, other = map(_read_file, files)
-    path = path or next(filter(detect_language, files), files[0])
+    path = path or next((name for name in files if advise_on_lock_file(name) or detect_language(name)), files[0])
+    would_git_stop = driver and not git_driver.can_git_merge(files)
+    if driver and (advice := advise_on_lock_file(path)):
+        terminal.note([terminal.one_line(f"{path}: {advice}")] if would_git_stop else [])
+        return git_driver.EXIT_LEFT_TO_GIT
     if driver and detect_language(path, current) is None:
         return git_driver.EXIT_LEFT_TO_GIT
     merge = _run_merge(base, current, other, path)
@@ -86,6 +91,8 @@ def merge_files(
     else:
         terminal.note([] if quiet else _describe(merge, path))
         terminal.emit(content if prints else b"")
+    if would_git_stop and not merge.conflicts:
+        terminal.note([terminal.one_line(f"{path}: Cortex resolved a conflict that git would have left; review it")])
     if driver and merge.conflicts:
         return git_driver.EXIT_CONFLICTS
     return min(len(merge.conflicts), _CONFLICTS_IN_EXIT_CODE_MAX)

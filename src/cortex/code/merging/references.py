@@ -11,6 +11,7 @@ from cortex.code.answers.inquiry import Inquiry, file_unit
 from cortex.code.index.view import IndexedTree
 from cortex.code.merging.decisions import MergeDecisions, show_content
 from cortex.code.merging.drafts import DraftTree, read_available
+from cortex.code.merging.migrations import check_migrations
 from cortex.code.merging.trees import OTHER_SIDE, MergedTree, TrackedFile
 from cortex.code.resolve.edges import CodeEdge
 from cortex.code.trees.tree import Tree
@@ -39,6 +40,7 @@ def check_merged_tree(
     """Add a conflict for each new use of something that the other side removed, and for each new syntax error."""
     if merged.tree.revision in {trees.ours.revision, trees.theirs.revision}:
         return
+    check_migrations(trees, merged.tree, decisions)
     result = _open_inquiry(ctx, workspace, merged.tree)
     sides = {side: _open_inquiry(ctx, workspace, trees.get(side)) for side in OTHER_SIDE}
     _check_syntax(result, sides, merged.files, decisions)

@@ -42,6 +42,11 @@ def is_required_field(member: MergeNode) -> bool:
     return bool(_find_field(member) and not _has_default(member) and member.parent and _is_record(member.parent))
 
 
+def is_record_field(member: MergeNode) -> bool:
+    """Whether it is a field of a Python record whose constructor takes it by position."""
+    return bool(_find_field(member) and member.parent and _is_record(member.parent))
+
+
 def is_positional_field(member: MergeNode) -> bool:
     """Whether it is a field of a type that declares its order: a named tuple, or a packed or `repr(C)` struct."""
     body = member.parent

@@ -1,0 +1,128 @@
+"""The gate against new code that relies on a key or a signature which the other side changed."""
+
+import re
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from tree_sitter import Node
+
+from cortex.merge.gates.outline import Outline
+from cortex.merge.interference import find_calls
+from cortex.merge.results import Side
+from cortex.merge.tokens import quote_code, strip_layout
+from cortex.merge.tree import kinds
+from cortex.merge.tree.names import read_name
+from cortex.merge.tree.nodes import MergeNode
+from cortex.merge.versions import Three, Unmergeable
+
+_ENTRIES = (kinds.KEYED_ENTRIES - {"keyword_argument"}) | {"array_element_initializer"}
+_PARAMETER_LISTS = kinds.parse_kinds(
+    "parameters formal_parameters parameter_list method_parameters function_value_parameters"
+)
+_ARGUMENT_LISTS = kinds.parse_kinds("argument_list arguments value_arguments")
+_OPTIONAL = re.compile(rb"=(?!>)|\.\.\.|^\*|^/$|^\w+\?|^(params|vararg) |^void$")
+_RECEIVER = re.compile(rb"(&('\w+ )?)?(mut )?(self|cls|this)\b")
+_SPREAD = re.compile(rb"^\*|^\.\.\.|\.\.\.$")
+_KEYWORD = re.compile(rb"(\w+)\s*(?:=(?![=>])|:(?!:))")
+_SIDE_PAIRS: tuple[tuple[Side, Side], ...] = (("ours", "theirs"), ("theirs", "ours"))
+
+
+class _Signature(NamedTuple):
+    """The number of required parameters, and the names of those that can only be passed by name."""
+
+    required: int
+    keywords: frozenset[bytes]
+
+
+def find_broken_contracts(outlines: Three[Outline]) -> Iterator[Unmergeable]:
+    if outlines.base.root.language in kinds.LANGUAGES_WITHOUT_BINDINGS:
+        return
+    for changer, user in _SIDE_PAIRS:
+        versions = outlines.base, outlines.get(changer), outlines.get(user)
+        for key in _find_lost_keys(*versions):
+            yield Unmergeable("reference", f"{changer} removed the key {quote_code(key)}, and {user} reads it", key)
+        for name in _find_short_calls(*versions):
+            reason = f"{changer} added a required parameter to {quote_code(name)}, and {user} has a new call without it"
+            yield Unmergeable("reference", reason, name)
+
+
+def _find_lost_keys(base: Outline, changer: Outline, user: Outline) -> Iterator[bytes]:
+    before, remaining, after = (_list_keys(outline.root) for outline in (base, changer, user))
+    for key in sorted(set(before) - set(remaining)):
+        word = re.escape(key)
+        access = rb"|\." + word + rb"\b(?!\()" if base.root.language in kinds.SCRIPT_LANGUAGES else b""
+        read = re.compile(
+            rb"(?:\[|\b(?:get|fetch|pop|dig|getValue)\()\s*(?:[\"'`]%b[\"'`]|:%b\b)" % (word, word) + access
+        )
+        old, kept, new = (len(read.findall(outline.root.source)) for outline in (base, changer, user))
+        if new > old and (not kept or kept < old) and after.count(key) <= before.count(key):
+            yield key
+
+
+def _list_keys(root: MergeNode) -> list[bytes]:
+    keys, pending = [], [root]
+    while pending:
+        node = pending.pop()
+        pending += node.children
+        if node.kind in _ENTRIES and (name := read_name(node)):
+            keys.append(name)
+    return keys
+
+
+def _find_short_calls(base: Outline, changer: Outline, user: Outline) -> Iterator[bytes]:
+    for path, nodes in changer.declarations.items():
+        old_nodes = base.declarations.get(path, [])
+        if not old_nodes or [node.text for node in nodes] == [node.text for node in old_nodes]:
+            continue
+        old, new = _read_signatures(old_nodes), _read_signatures(nodes)
+        if not old or not new or _read_signatures(user.declarations.get(path, [])) != old:
+            continue
+        unit = b".".join(path).decode(errors="replace")
+        known = {strip_layout(call.text or b"") for side in (base, changer) for call in _list_calls(side.root, unit)}
+        for call in _list_calls(user.root, unit):
+            if strip_layout(call.text or b"") not in known and _fits(call, old) and not _fits(call, new):
+                is_constructor = len(path) > 1 and path[-1] in {b"__init__", b"constructor", b"__construct"}
+                yield path[-2] if is_constructor else path[-1].rpartition(b".")[2]
+                break
+
+
+def _list_calls(root: MergeNode, unit: str) -> Iterator[Node]:
+    """The argument list of each call."""
+    for name in find_calls(root, unit):
+        node = root.raw.descendant_for_byte_range(name.end_byte, name.end_byte + 1)
+        if node and node.parent and node.parent.type in _ARGUMENT_LISTS:
+            yield node.parent
+
+
+def _read_signatures(nodes: list[MergeNode]) -> set[_Signature]:
+    """One for each overload."""
+    return {_read_signature(parameters) for node in nodes if (parameters := _find_parameters(node))}
+
+
+def _find_parameters(node: MergeNode) -> MergeNode | None:
+    own = (child for child in node.children if child.kind in _PARAMETER_LISTS and child.field != "receiver")
+    inner = node.find_field("declarator", "value")
+    return next(own, None) or (_find_parameters(inner) if inner else None)
+
+
+def _read_signature(parameters: MergeNode) -> _Signature:
+    required, keywords, is_named_only = 0, set(), False
+    for place, node in enumerate(children := parameters.children):
+        if not node.is_code or _RECEIVER.match(node.text) or (place and children[place - 1].text == b"="):
+            continue
+        has_default = any(each.text == b"=" for each in children[place + 1 : place + 2])  # Kotlin's is a sibling.
+        is_named_only = is_named_only or (node.language == "python" and node.text.startswith(b"*"))
+        is_keyword = node.kind == "keyword_parameter"
+        if not (has_default or _OPTIONAL.search(node.text) or (is_keyword and node.find_field("value"))):
+            required += max(1, sum(child.field == "name" for child in node.children))  # Go's `a, b int`
+            if is_named_only or is_keyword:
+                keywords.add(node.text.partition(b":")[0])
+    return _Signature(required, frozenset(keywords))
+
+
+def _fits(call: Node, signatures: set[_Signature]) -> bool:
+    arguments = [child.text or b"" for child in call.named_children if not child.is_extra]
+    named = {match[1] for text in arguments if (match := _KEYWORD.match(text))}
+    return any(map(_SPREAD.search, arguments)) or any(
+        len(arguments) >= signature.required and signature.keywords <= named for signature in signatures
+    )

@@ -1,0 +1,44 @@
+"""Generated lock files. Their entries depend on each other, so they are never merged by syntax."""
+
+from fnmatch import fnmatchcase
+
+_COMMANDS = {
+    "package-lock.json npm-shrinkwrap.json .package-lock.json": "npm install --package-lock-only",
+    "pnpm-lock.yaml shrinkwrap.yaml": "pnpm install --lockfile-only",
+    "yarn.lock .pnp.cjs .pnp.data.json": "yarn install",
+    "bun.lock bun.lockb": "bun install",
+    "deno.lock": "deno install",
+    "poetry.lock": "poetry lock",
+    "uv.lock *.py.lock": "uv lock",
+    "pipfile.lock": "pipenv lock",
+    "pdm.lock": "pdm lock",
+    "pylock.toml pylock.*.toml": "pip lock",
+    "pixi.lock": "pixi lock",
+    "conda-lock.yml *.conda-lock.yml": "conda-lock",
+    "cargo.lock": "cargo update --workspace",
+    "go.sum": "go mod tidy",
+    "go.work.sum": "go work sync",
+    "composer.lock": "composer update --lock",
+    "gemfile.lock gems.locked *.gemfile.lock": "bundle lock",
+    "*gradle.lockfile": "gradle dependencies --write-locks",
+    "packages.lock.json packages.*.lock.json project.assets.json": "dotnet restore --force-evaluate",
+    "paket.lock": "paket install",
+    "podfile.lock": "pod install",
+    "package.resolved": "swift package resolve",
+    "pubspec.lock": "dart pub get",
+    "mix.lock": "mix deps.get",
+    "flake.lock": "nix flake lock",
+    "chart.lock": "helm dependency update",
+    ".terraform.lock.hcl": "terraform providers lock",
+    "*.lock *.lockfile *[-._]lock.json *[-._]lock.yaml *[-._]lock.yml *[-._]lock.toml": "",
+}
+
+
+def advise_on_lock_file(path: str) -> str | None:
+    """What to do about a conflict in this lock file. None for any other file."""
+    name = path.replace("\\", "/").rpartition("/")[2].lower()
+    for patterns, command in _COMMANDS.items():
+        if any(fnmatchcase(name, pattern) for pattern in patterns.split()):
+            how = f"`{command}`" if command else "the tool that wrote it"
+            return f"this lock file is generated: merge its manifest, take either side, and regenerate it with {how}"
+    return None
