@@ -53,8 +53,8 @@ class Hooks(NamedTuple):
     top: str | None = None
 
 
-class EditHook(NamedTuple):
-    """The event that follows a tool, and the tools that can change files; None where the hook itself has to tell."""
+class ToolHook(NamedTuple):
+    """An event before or after a tool, and the tools that it is for; None where the hook itself has to tell."""
 
     event: str
     matcher: str | None = None
@@ -67,7 +67,7 @@ class ClientProgram(NamedTuple):
     command behind one is `cortex hook NAME EVENT`. `rules` are read at every start, for hosts whose hooks alone do not
     reach the model for sure; files called AGENTS.md belong to others too and get a section. `todo` is what is left to
     the person, in a project `project_todo`, and for hooks besides `hooks_todo`. One that is not `marked` reads no file
-    that begins with a byte order mark. `edit_hook` is installed with `--code`.
+    that begins with a byte order mark. `edit_hook` and `shell_hook` are installed with `--code`.
     """
 
     name: str
@@ -81,7 +81,13 @@ class ClientProgram(NamedTuple):
     project_todo: str = ""
     hooks_todo: str = ""
     marked: bool = True
-    edit_hook: EditHook | None = None
+    edit_hook: ToolHook | None = None
+    shell_hook: ToolHook | None = None
+
+    @property
+    def tool_matchers(self) -> dict[str, str | None]:
+        """The matcher of each event that `--code` installs."""
+        return {hook.event: hook.matcher for hook in (self.edit_hook, self.shell_hook) if hook}
 
 
 HOSTS: tuple[ClientProgram, ...] = (
@@ -95,7 +101,8 @@ HOSTS: tuple[ClientProgram, ...] = (
         skills=Files(("{claude}/skills/cortex/SKILL.md",), (".claude/skills/cortex/SKILL.md",)),
         todo="start a new session; `/mcp` shows the server",
         project_todo="start `claude` here, and approve the server when it asks",
-        edit_hook=EditHook("PostToolUse", "Edit|Write|MultiEdit|NotebookEdit|Bash|PowerShell"),
+        edit_hook=ToolHook("PostToolUse", "Edit|Write|MultiEdit|NotebookEdit|Bash|PowerShell"),
+        shell_hook=ToolHook("PreToolUse", "Bash|PowerShell"),
     ),
     ClientProgram(
         "claude-desktop",
@@ -118,7 +125,8 @@ HOSTS: tuple[ClientProgram, ...] = (
         rules=Files(project=(".cursor/rules/cortex.mdc",)),
         skills=Files(("{home}/.cursor/skills/cortex/SKILL.md",), (".cursor/skills/cortex/SKILL.md",)),
         todo="see that the server is on, under Customize > MCPs",
-        edit_hook=EditHook("postToolUse", "Write|Delete|Shell"),
+        edit_hook=ToolHook("postToolUse", "Write|Delete|Shell"),
+        shell_hook=ToolHook("preToolUse", "Shell"),
     ),
     ClientProgram(
         "vscode",
@@ -133,7 +141,8 @@ HOSTS: tuple[ClientProgram, ...] = (
         ),
         skills=Files(("{copilot}/skills/cortex/SKILL.md",), (".github/skills/cortex/SKILL.md",)),
         todo="run `MCP: List Servers` there, start cortex, and trust it",
-        edit_hook=EditHook("PostToolUse"),
+        edit_hook=ToolHook("PostToolUse"),
+        shell_hook=ToolHook("PreToolUse"),
     ),
     ClientProgram(
         "windsurf",
@@ -150,7 +159,8 @@ HOSTS: tuple[ClientProgram, ...] = (
         rules=Files(("{devin}/AGENTS.md",), (".devin/rules/cortex.md",)),
         skills=Files(("{home}/.agents/skills/cortex/SKILL.md",), (".devin/skills/cortex/SKILL.md",)),
         todo="refresh the list of MCP servers in its agent panel",
-        edit_hook=EditHook("PostToolUse"),
+        edit_hook=ToolHook("PostToolUse"),
+        shell_hook=ToolHook("PreToolUse", "exec"),
     ),
     ClientProgram(
         "codex",
@@ -164,7 +174,8 @@ HOSTS: tuple[ClientProgram, ...] = (
         todo="start a new session",
         project_todo="start `codex` here, and trust the folder when it asks: until then it reads nothing of this",
         hooks_todo="open `/hooks` there and trust them: until then none of them runs",
-        edit_hook=EditHook("PostToolUse", "apply_patch|Bash"),
+        edit_hook=ToolHook("PostToolUse", "apply_patch|Bash"),
+        shell_hook=ToolHook("PreToolUse", "Bash"),
     ),
     ClientProgram(
         "gemini",
@@ -176,7 +187,8 @@ HOSTS: tuple[ClientProgram, ...] = (
         skills=Files(("{gemini}/skills/cortex/SKILL.md",), (".gemini/skills/cortex/SKILL.md",)),
         todo="start it anew, in a folder that it trusts",
         marked=False,
-        edit_hook=EditHook("AfterTool", "write_file|replace|run_shell_command"),
+        edit_hook=ToolHook("AfterTool", "write_file|replace|run_shell_command"),
+        shell_hook=ToolHook("BeforeTool", "run_shell_command"),
     ),
 )
 

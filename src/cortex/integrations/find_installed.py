@@ -147,14 +147,16 @@ def _hooks(link: InstalledEntry, text: str, ground: MachinePaths) -> TestableCom
     missing = [
         event for event in hooks_entry.wanted_events(link.host, keep=link.keeps, code=code) if event not in lines
     ]
-    # Earlier versions installed no prompt hook, and with --no-keep none for compactions.
-    newer = {"prompt"} if link.keeps else {"prompt", "compact"}
+    # Earlier versions installed no prompt hook, no shell hook, and with --no-keep none for compactions.
+    newer = {"prompt", "shell"} if link.keeps else {"prompt", "shell", "compact"}
     if any(events.action_for(event) not in newer for event in missing):
         raise _gone(link, f"our hook is gone behind {', '.join(missing)}")
     event = next(event for event in link.host.events if events.action_for(event) == "recall")
     command = _command(link, hooks_entry.split_words(lines[event]), ["hook", link.host.name, event], {}, ground)
     if missing and isinstance(command, TestableCommand):
-        return command._replace(note=f"no hook adds facts to prompts yet: {link.mending} adds it")
+        lacks_shell = any(events.action_for(event) == "shell" for event in missing)
+        purpose = "keeps uncommitted files before shell commands" if lacks_shell else "adds facts to prompts"
+        return command._replace(note=f"no hook {purpose} yet: {link.mending} adds it")
     return command
 
 

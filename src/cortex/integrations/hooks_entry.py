@@ -37,7 +37,7 @@ def hooks_edit(host: ClientProgram, path: Path, launch: LaunchCommand) -> FileEd
             text = json_edit.set_value(text, ("version",), kept.version)
         text = _without_others(text, top, entries)  # where sessions were kept until now
         for event, entry in entries.items():
-            matcher = host.edit_hook.matcher if host.edit_hook and host.edit_hook.event == event else None
+            matcher = host.tool_matchers.get(event)
             text = _put(text, (*top, event), entry, matcher, grouped=kept.grouped)
         return text
 
@@ -61,7 +61,7 @@ def wanted_events(host: ClientProgram, *, keep: bool, code: bool = False) -> dic
     wanted = {
         event: seconds for event, seconds in host.events.items() if keep or events.is_for_recall(host.name, event)
     }
-    return wanted | {host.edit_hook.event: EDIT_HOOK_SECONDS} if code and host.edit_hook else wanted
+    return wanted | dict.fromkeys(host.tool_matchers, EDIT_HOOK_SECONDS) if code else wanted
 
 
 def installed_commands(host: ClientProgram, path: Path, text: str) -> dict[str, str]:

@@ -10,6 +10,7 @@ from cortex.code.anchors.history import trace_unit
 from cortex.code.anchors.jobs import CheckedAnchor
 from cortex.code.anchors.reader import PlacedUnit, UnitReader
 from cortex.code.anchors.successors import SCORE_AFTER_DELETION, SuccessorSearch, measure_similarity, pair_tokens
+from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.worker.context import JobContext
 from cortex.errors import NotFound, TimedOut, TooLarge, Unavailable
 from cortex.progress import silent
@@ -109,6 +110,8 @@ class AnchorChecker:
             anchor = replace(anchor, state="moved", moved_from=record.address)
         if unit.body_hash == record.body_hash:
             return anchor
+        if is_secret_file(record.path, (body or "").encode()) or self._reader.is_secret(path):
+            return replace(anchor, state="stale", reason="changes of a secrets file are not shown")
         if body is None:
             return replace(anchor, state="stale", reason="the cited text is not on this machine")
         diff = _format_diff(body, self._reader.read_body(placed))

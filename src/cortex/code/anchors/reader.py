@@ -13,6 +13,8 @@ from cortex.code.trees.git import GitHead
 from cortex.code.trees.model import FileEntry
 from cortex.code.trees.tree import Tree
 from cortex.code.units import Unit
+from cortex.code.versions import rows
+from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.workspaces.access import JobTarget, OpenedTree
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import TooLarge, Unavailable
@@ -71,6 +73,10 @@ class UnitReader:
         """The text of a unit, without its indentation."""
         return _cut_body(self._read_source(placed.path), placed.unit)
 
+    def is_secret(self, path: str) -> bool:
+        """Whether a file of the tree is a secrets file, by its name or its content."""
+        return is_secret_file(path) or is_secret_file(path, self._read_source(path))
+
     def read_cited_body(self, record: AnchorRecord) -> str | None:
         """The text that a record cites; None if neither git nor the kept versions have it."""
         with suppress(TooLarge, Unavailable):
@@ -102,7 +108,11 @@ class UnitReader:
 
     def _list_blobs(self, record: AnchorRecord) -> Iterator[str]:
         """The cited version of the file. It may never have been committed, so the committed ones follow."""
-        yield record.blob
+        # A record can come from an import, so it may name the blob of any other file.
+        committed = self.list_cited_files(record).get(record.path)
+        is_kept = rows.has_version(self.workspace.work_db, record.path, record.blob)
+        if is_kept or (committed and committed.blob == record.blob):
+            yield record.blob
         if (git := self.workspace.trees.git) and (head := self.tree.head.commit):
             commits = git.run("rev-list", f"-{_SEARCHED_COMMITS_MAX}", head, "--", f":(literal){record.path}")
             for commit in commits.split():

@@ -148,13 +148,15 @@ class Git:
 
     def hash_as_committed(self, files: Sequence[str]) -> list[str]:
         """The blob ids of files after git's built-in conversions: line ends, `ident` and `working-tree-encoding`."""
-        without_filters = {name: "" for name in self.read_config() if name.startswith("filter.")}
-        if any("=" in name for name in without_filters):
-            raise Unavailable(f"a git filter in {self.root} has '=' in its name and cannot be turned off", "rename it")
         quoted = "".join('"' + "".join(f"\\{byte:03o}" for byte in os.fsencode(path)) + '"\n' for path in files)
-        return self.run(
-            *config_arguments(without_filters), "hash-object", "--stdin-paths", stdin=quoted.encode()
-        ).split()
+        return self.run(*self._disable_filters(), "hash-object", "--stdin-paths", stdin=quoted.encode()).split()
+
+    def list_dirty(self) -> list[tuple[str, bool]]:
+        """The paths that `git status` reports and all submodules, each with whether git tracks it."""
+        options = ("--porcelain", "-z", "--untracked-files=all", "--no-renames", "--ignore-submodules=all")
+        lines = self.run(*self._disable_filters(), "status", *options).split("\0")[:-1]
+        submodules = self.list_tracked().submodules if (self.root / ".gitmodules").exists() else ()
+        return [(line[3:], not line.startswith("??")) for line in lines] + [(path, True) for path in submodules]
 
     def read_blob(self, blob: str) -> bytes | None:
         """The content of a blob of this repository or a submodule; None if git does not have it. Raises TooLarge."""
@@ -172,6 +174,12 @@ class Git:
                 reader.kill()
         for submodule in self.submodules.values():
             submodule.close()
+
+    def _disable_filters(self) -> list[str]:
+        names = [name for name in self.read_config() if name.startswith("filter.")]
+        if any("=" in name for name in names):
+            raise Unavailable(f"a git filter in {self.root} has '=' in its name and cannot be turned off", "rename it")
+        return config_arguments(dict.fromkeys(names, ""))
 
     def _find_submodule(self, path: str) -> "Git | None":
         if (known := self.submodules.get(path)) and find_git_folders(known.root) != known.folders:

@@ -26,6 +26,14 @@ _RULE_NAMES = {".git", ".gitignore", *_TOOL_MARKERS}
 _JUNCTION_TAG = 0xA0000003
 
 
+def is_in_tool_folder(root: Path, path: str) -> bool:
+    """Whether an untracked file is left out of the tree because it belongs to a tool."""
+    if any(name in _TOOL_FOLDERS or name.startswith(paths.STAGING_PREFIX) for name in path.split("/")):
+        return True
+    folders = filter(None, paths.ancestors(path))
+    return any(os.access(f"{root}/{folder}/{marker}", os.F_OK) for folder in folders for marker in _TOOL_MARKERS)
+
+
 class FolderWalker:
     """Knows the folders of one tree and the rules in each, and watches them.
 
@@ -92,6 +100,18 @@ class FolderWalker:
     def find_repository(self, path: str) -> GitRules | None:
         """The innermost repository or submodule that holds a path."""
         return next((self.repositories[top] for top in paths.ancestors(path) if top in self.repositories), None)
+
+    def is_ignored(self, path: str) -> bool:
+        """Whether the rules of the last walk leave a path out. The path need not exist."""
+        folder = next((folder for folder in paths.ancestors(path) if folder in self._folders), None)
+        if folder is None:
+            return False
+        rules = self._folders[folder]
+        if rules is None or rules.is_tracked(path):
+            return rules is None
+        name = next(name for name in (path, *paths.ancestors(path)) if paths.parent(name) == folder)
+        asked = {path: False} if isinstance(rules, GitRules) else {name: name != path}
+        return is_in_tool_folder(self.root, path) or bool(rules.select_ignored(asked))
 
     def close_repository(self) -> None:
         """Forget the repository, so that the next full walk opens it again."""

@@ -56,6 +56,12 @@ def find_version(db: Tx, tree: int, path: str, number: int | None = None) -> Fil
     return FileVersion(*row) if row else None
 
 
+def has_version(db: Tx, path: str, blob: str) -> bool:
+    """Whether a path had this content in any tree."""
+    sql = "SELECT 1 FROM version WHERE tree IN (SELECT id FROM tree) AND path = ? AND oid = ? LIMIT 1"
+    return bool(db.execute(sql, (path, blob)).get)
+
+
 def list_file_versions(db: Tx, tree: int, path: str) -> list[FileVersion]:
     """The versions of one file, the newest first. Unlike `list_versions`, it reads no rows of other paths."""
     found = db.execute(f"SELECT {_COLUMNS} FROM version WHERE tree = ? AND path = ? ORDER BY number DESC", (tree, path))

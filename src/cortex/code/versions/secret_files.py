@@ -4,7 +4,18 @@ import fnmatch
 import re
 
 _NAMES = (
-    *(".env", ".env.*", ".env-*", "*.env", ".envrc", ".dev.vars", "*.tfvars", "*.tfstate", "*.tfstate.backup"),
+    *(
+        ".env",
+        ".env.*",
+        ".env-*",
+        "*.env",
+        ".envrc",
+        ".dev.vars",
+        "*.tfvars",
+        "*.tfvars.json",
+        "*.tfstate",
+        "*.tfstate.backup",
+    ),
     *("*.pem", "*.key", "*.p8", "*.p12", "*.pfx", "*.ppk", "*.jks", "*.keystore", "*.kdbx", "*.secret"),
     *("id_rsa", "id_dsa", "id_ecdsa", "id_ed25519", "kubeconfig", "client_secret*.json", "service?account*.json"),
     *(".netrc", "_netrc", ".npmrc", ".pypirc", ".pgpass", ".htpasswd", ".git-credentials", ".docker/config.json"),
@@ -15,6 +26,7 @@ _NAMES = (
     ),
 )
 _SECRET_NAME = re.compile("|".join(map(fnmatch.translate, _NAMES)))
+_BACKUP_ENDING = re.compile(r"(~|\.bak|\.old|\.orig)\Z")
 _TEMPLATE_ENDINGS = (".example", ".sample", ".template", ".dist")
 # A key file under any name, or a service account's JSON. Source code that quotes a key is still kept.
 _KEY_FILE = re.compile(rb'(?:\A\s*|"private_key":\s*")-----BEGIN [A-Z ]*PRIVATE KEY')
@@ -23,6 +35,6 @@ _SEARCHED_BYTES = 1_024
 
 def is_secret_file(path: str, content: bytes = b"") -> bool:
     """Whether the name or the beginning of a file marks it as one of secrets."""
-    parts = path.lower().split("/")
+    parts = _BACKUP_ENDING.sub("", path.lower()).split("/")
     is_named = _SECRET_NAME.match(parts[-1]) or "/".join(parts[-2:]) in _NAMES
     return bool((is_named and not parts[-1].endswith(_TEMPLATE_ENDINGS)) or _KEY_FILE.search(content[:_SEARCHED_BYTES]))

@@ -13,6 +13,7 @@ from msgspec import Struct
 from cortex.code.flush import recovery
 from cortex.code.storage import identify_file
 from cortex.code.trees.git_layout import find_git_folders, real_path
+from cortex.code.versions import coverage
 from cortex.code.versions.store import TreeStore
 from cortex.code.versions.watcher import POLL_SECONDS, WorktreeWatcher
 from cortex.code.workspaces import work_file
@@ -53,6 +54,12 @@ class WatchThread(threading.Thread):
         self.has_polled = threading.Event()
         self.stopping = threading.Event()
         self._path = folder / work_file.WORK_FILE_NAME
+        self._heartbeat_at = time.monotonic()
+
+    def start(self) -> None:
+        if self._is_wanted():
+            coverage.note_start(self._path.parent)
+        super().start()
 
     def run(self) -> None:
         while self._is_wanted() and self._path.exists():
@@ -63,6 +70,8 @@ class WatchThread(threading.Thread):
                 self.failure = str(error)
                 self.has_polled.set()
                 self.stopping.wait(_RETRY_SECONDS)
+        if self.watcher and not self.failure:
+            coverage.note_heartbeat(self._path.parent, has_ended=True)
         self.has_polled.set()
 
     def _is_wanted(self) -> bool:
@@ -89,6 +98,9 @@ class WatchThread(threading.Thread):
             store.budget.megabytes = self.order.budget_mb
             recovery.recover_write(self._path.parent, store.db)
             watcher.poll()
+            if time.monotonic() - self._heartbeat_at > coverage.HEARTBEAT_SECONDS:
+                coverage.note_heartbeat(self._path.parent)
+                self._heartbeat_at = time.monotonic()
             self.used_at, self.failure = max(self.used_at, watcher.changed_at), None
             self.has_polled.set()
             if self.stopping.wait(POLL_SECONDS):

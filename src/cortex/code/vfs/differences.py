@@ -156,4 +156,6 @@ def _compare_versions(
 def _read_text(opened: VersionedTree, version: FileVersion) -> str | None:
     if version.omitted == "secret":
         raise NotFound(OMISSION_TEXTS["secret"])
+    if opened.is_withheld(version):
+        raise NotFound("ignored files are left out")
     return decode_text(opened.load(version)[1]) if version.blob else ""

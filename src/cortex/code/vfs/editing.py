@@ -85,16 +85,13 @@ def copy_files(ctx: JobContext, job: jobs.CopyFiles) -> results.ChangedFiles:
 
 
 def delete_files(ctx: JobContext, job: jobs.DeleteFiles) -> results.ChangedFiles:
-    """Ignored files in a folder stay. A file that could not be restored is only deleted by its own name."""
+    """Ignored files in a folder stay."""
     with open_versions(ctx, job, job.path) as opened:
         path = opened.locate(job.path)
         found = opened.require(path)
         check_expected(opened, path, job.expected_version)
         if path not in found and not job.recursive:
             raise Invalid(f"{path or 'the root'} is a folder with {counted(len(found), 'file')}", "add `recursive`")
-        for each in found.values():
-            if each.path != path and each.omitted in {"secret", "too_large"}:
-                raise Conflict(f"{each.path} is not kept, and could not be restored", "delete that file first")
         deletions = [FileWrite(each.path, None, expected_version=each.version) for each in found.values()]
         written = apply_writes(opened, job, deletions, "delete")
         return results.ChangedFiles(tree=opened.info, files=written)
@@ -103,7 +100,11 @@ def delete_files(ctx: JobContext, job: jobs.DeleteFiles) -> results.ChangedFiles
 def apply_writes(
     opened: VersionedTree, job: jobs.WritingJob[Any], files: list[FileWrite], cause: str
 ) -> list[FileVersion]:
-    """Write files as the caller of a job."""
+    """Write files as the caller of a job, who may not replace a file that it may not read."""
+    for latest in (opened.find_latest(file.path) for file in files if file.expected_version != 0):
+        if latest.blob:
+            opened.check_ignored(latest)
+            opened.check_secret(latest.path)
     batch = WriteBatch(files, opened.ctx.caller.actor, cause, lock_tokens=job.lock_tokens)
     return write_files(opened.workspace, opened.tree, batch)
 

@@ -1,17 +1,37 @@
 """Which versions a restore means when it is given neither a number nor a time."""
 
+import re
 from collections.abc import Mapping
 from contextlib import suppress
+from itertools import pairwise
+from typing import NamedTuple
 
 from cortex import times
 from cortex.code.trees.model import FileEntry
 from cortex.code.versions import rows
 from cortex.code.versions.model import FileVersion
+from cortex.code.vfs.checkouts import CheckoutHistory
 from cortex.code.vfs.opening import VersionedTree, is_at_or_below
 from cortex.errors import Unavailable
 
 # Losses this close to a folder's last one count as one act, such as `git reset --hard; git clean -fd`.
 SAME_ACT_SECONDS = 10
+
+_CONFLICT_START = re.compile(rb"^<{7} (HEAD|ours|Updated upstream)\b", re.MULTILINE)
+
+
+class LostWork(NamedTuple):
+    """The versions to bring back, those whose file has new edits, and the paths that were lost before these."""
+
+    versions: dict[str, FileVersion]
+    edited_since: dict[str, FileVersion]
+    earlier: list[str]
+
+
+class _Loss(NamedTuple):
+    at: str
+    version: FileVersion
+    is_edited_since: bool
 
 
 def find_previous(history: list[FileVersion]) -> FileVersion | None:
@@ -21,20 +41,73 @@ def find_previous(history: list[FileVersion]) -> FileVersion | None:
 
 
 def select_last_losses(source: VersionedTree, path: str) -> dict[str, FileVersion]:
-    """What the files at or below a path held that were last deleted, or reset to their committed content."""
-    committed, losses = _list_committed(source), []
+    """What the files at or below a path held before they were last deleted or replaced by committed content."""
+    return find_losses(source, path).versions
+
+
+def find_losses(source: VersionedTree, path: str) -> LostWork:
+    """The losses at or below a path since work was last seen there, however many commands caused them."""
+    committed = _list_committed(source)
+    checkouts = CheckoutHistory(source, committed, _list_base(source) if source.tree.head.commit else {})
+    losses, worked_at = [], []
     for latest in _list_latest(source, path):
-        if latest.entry in {None, committed.get(latest.path)}:
-            history = source.list_history(latest.path)
-            previous = find_previous(history)
-            # Committing an edit also makes a file equal to its commit, but does not take it back to an older content.
-            older = {each.entry for each in history if previous and each.version < previous.version}
-            if previous and (not latest.blob or latest.entry in older):
-                losses.append((latest.at, previous))
+        source.ctx.check_cancelled()
+        history = source.list_history(latest.path)
+        if loss := _find_loss(source, checkouts, history, committed):
+            losses.append(loss)
+            worked_at += [loss.version.at] if not checkouts.is_committed(loss.version) else []
     if not losses:
-        return {}
-    since = times.later(max(at for at, _ in losses), seconds=-SAME_ACT_SECONDS)
-    return {previous.path: previous for at, previous in losses if at >= since}
+        return LostWork({}, {}, [])
+    last = max(losses, key=lambda loss: (not loss.is_edited_since, loss.at)).at
+    since = min(times.later(last, seconds=-SAME_ACT_SECONDS), max(worked_at, default=last))
+    recent = [loss for loss in losses if loss.at >= since]
+    return LostWork(
+        {loss.version.path: loss.version for loss in recent if not loss.is_edited_since},
+        {loss.version.path: loss.version for loss in recent if loss.is_edited_since},
+        sorted(loss.version.path for loss in losses if loss.at < since and not loss.is_edited_since),
+    )
+
+
+def _find_loss(
+    source: VersionedTree, checkouts: CheckoutHistory, history: list[FileVersion], committed: Mapping[str, FileEntry]
+) -> _Loss | None:
+    """The newest uncommitted version of a file that was followed by a deletion or by content from git."""
+    latest = history[0]
+
+    def is_work(version: FileVersion) -> bool:
+        # A program that rewrites a file empties it first.
+        is_transient = version.size == 0 and version.cause == "seen" and version.version > 1
+        is_uncommitted = bool(version.blob) and not checkouts.is_committed(version)
+        return is_uncommitted and not is_transient and not _has_conflict(source, version)
+
+    for place, (after, version) in enumerate(pairwise(history), 1):
+        if not is_work(after) and (not after.blob or after.size or checkouts.is_committed(after)) and is_work(version):
+            later = history[:place]
+            if any(each.entry == version.entry or checkouts.was_committed_after(each, version.at) for each in later):
+                break
+            if not any(map(is_work, later)):
+                return _Loss(after.at, version, is_edited_since=False)
+            if latest.blob and is_work(latest):
+                return _Loss(after.at, version, is_edited_since=True)
+    previous = None if latest.blob else find_previous(history)
+    if previous and (latest.path in committed or not checkouts.is_committed(previous)):
+        is_meant = checkouts.was_committed_after(latest, previous.at)
+        return None if is_meant and latest.path not in committed else _Loss(latest.at, previous, is_edited_since=False)
+    return None
+
+
+def _has_conflict(source: VersionedTree, version: FileVersion) -> bool:
+    """Whether git wrote conflict markers over the work, as `stash pop` and `checkout --merge` do."""
+    content = None if version.omitted else source.tree.read_blob(version.blob or "")
+    return bool(content and _CONFLICT_START.search(content))
+
+
+def select_last_deletions(source: VersionedTree, path: str) -> dict[str, FileVersion]:
+    """The last files of a file or folder that no longer exists, even if its deletion was committed."""
+    deleted = _list_latest(source, path)
+    since = times.later(max(each.at for each in deleted), seconds=-SAME_ACT_SECONDS) if deleted else ""
+    previous = (find_previous(source.list_history(each.path)) for each in deleted if each.at >= since)
+    return {each.path: each for each in previous if each}
 
 
 def select_wiped(source: VersionedTree, path: str) -> dict[str, FileVersion]:

@@ -30,6 +30,9 @@ from cortex.errors import Forbidden, Forgotten, Invalid, NotFound, TooLarge
 ReadGuard: TypeAlias = Callable[[Workspace, Tree, Sequence[str]], None]
 READ_GUARDS: tuple[ReadGuard, ...] = (guard_read,)
 
+# The causes of versions that were read from disk, not written through Cortex.
+_OBSERVED_CAUSES = {"found", "seen", "hook", "shell"}
+
 
 class VersionedTree:
     """A refreshed tree with its history. `folder` is where the caller is in it; `row` is None for a commit."""
@@ -131,9 +134,25 @@ class VersionedTree:
         if not self.ctx.caller.may_read_secrets and is_secret_file(path, content):
             raise Forbidden(f"{path} is a secrets file", "over the network, only an admin of all projects reads those")
 
+    def is_withheld(self, version: FileVersion) -> bool:
+        """Whether a version of an ignored file is hidden: over the network, only what Cortex wrote there is shown."""
+        if self.ctx.caller.may_read_secrets or version.cause not in _OBSERVED_CAUSES or not version.blob:
+            return False
+        if isinstance(self.tree, DiskTree):
+            return version.path not in self.tree.files and self.tree.walker.is_ignored(version.path)
+        git = self.workspace.trees.git
+        return bool(self.is_removed and git and git.select_ignored([version.path]))
+
+    def check_ignored(self, version: FileVersion) -> None:
+        """Refuse a version that `is_withheld`."""
+        if self.is_withheld(version):
+            hint = "over the network, only an admin of all projects reads those"
+            raise Forbidden(f"{version.path} is an ignored file", hint)
+
     def load(self, version: FileVersion) -> tuple[FileVersion, bytes]:
         """A version, with its permissions if the disk knows them, and its bytes. Raises NotFound and TooLarge."""
         self.check_reads([version.path])
+        self.check_ignored(version)
         version, content = self._read_version(version)
         self.check_secret(version.path, content)
         return version, content

@@ -4,7 +4,10 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
+from cortex.code.trees.model import name_some
+from cortex.code.versions import coverage
 from cortex.code.versions.model import OMISSION_TEXTS, FileVersion
+from cortex.code.versions.moments import parse_moment
 from cortex.code.vfs import editing, jobs, lost_work, reading, results, writing
 from cortex.code.vfs.opening import VersionedTree, open_versions, rebase_path
 from cortex.code.vfs.writing import FileWrite
@@ -24,7 +27,12 @@ def restore_files(ctx: JobContext, job: jobs.RestoreFiles) -> results.RestoredFi
         to = _locate_destination(target, job.to) if job.to else path
         editing.check_expected(target, to, job.expected_version)
         dry_run = job.dry_run or is_listing
-        wanted = {} if is_listing else _choose_versions(source, target, path, job)
+        is_undo = not (is_listing or job.version or job.at or source.is_removed) and source is target
+        lost = lost_work.find_losses(source, path) if is_undo else lost_work.LostWork({}, {}, [])
+        if is_undo:
+            wanted = _choose_undo(source, path, job, lost.versions)
+        else:
+            wanted = {} if is_listing else _choose_versions(source, target, path, job)
         wanted = {rebase_path(name, path, to): version for name, version in sorted(wanted.items())}
         current = {} if job.folder else target.select(to)
         errors: dict[str, NotFound | TooLarge | Conflict] = {}
@@ -36,6 +44,13 @@ def restore_files(ctx: JobContext, job: jobs.RestoreFiles) -> results.RestoredFi
             writing.write_new_folder(opened.workspace, folder, writes)
         elif writes and not dry_run:
             editing.apply_writes(target, job, writes, "restore")
+        skipped = {name: error.message for name, error in errors.items()}
+        for name, version in lost.edited_since.items():
+            if name != path:
+                skipped[name] = f"{name} has new edits; the work that it lost is version {version.version}"
+        notes, is_doubtful = _describe_gap(source, job, wanted) if is_undo or is_listing or job.at else ([], False)
+        if lost.earlier:
+            notes.append(f"Lost earlier, and not restored: {name_some(lost.earlier)}. Restore again to get them.")
         listed = jobs.ShowFileHistory(limit=LISTED_VERSIONS_MAX)
         return results.RestoredFiles(
             tree=target.info,
@@ -45,11 +60,33 @@ def restore_files(ctx: JobContext, job: jobs.RestoreFiles) -> results.RestoredFi
                 )
                 for file in writes
             ],
-            skipped={name: error.message for name, error in errors.items()},
+            skipped=skipped,
+            ok=dry_run or not (skipped or is_doubtful or (is_undo and not writes)),
+            notes=notes,
             dry_run=dry_run,
             folder=str(folder) if folder else None,
             history=reading.collect_history(source, path, listed) if dry_run or not wanted else None,
         )
+
+
+def _describe_gap(
+    source: VersionedTree, job: jobs.RestoreFiles, wanted: dict[str, FileVersion]
+) -> tuple[list[str], bool]:
+    """A note if newer work may have gone unseen, and whether that puts the result in doubt."""
+    if source.tree.root is None:
+        return [], False
+    since, until, hook_at = coverage.read_gap(source.workspace.folder)
+    seen_at = max((version.at for version in wanted.values()), default="")
+    moment = parse_moment(job.at) if job.at else seen_at
+    if until and moment and (since is None or moment >= until):
+        return [], False
+    if job.at and moment <= (since or ""):
+        return [], False
+    began = since or (source.row.created_at if source.row and not until else None)
+    period = f"since {began}" + (f", until {until}" if until else "") if began else f"before {until}"
+    note = f"Nothing was watching {period}. Edits that were made and lost in that time are kept only if a hook or"
+    note += " a command of Cortex saw them." + (f" A hook last kept the files at {hook_at}." if hook_at else "")
+    return [note], bool(since and not hook_at and seen_at <= since)
 
 
 def _choose_target(opened: VersionedTree, job: jobs.RestoreFiles) -> VersionedTree:
@@ -81,13 +118,13 @@ def _choose_versions(
     """The version that each path is to get; one without a blob deletes it."""
     if job.version:
         return source.require(path, job.version)
-    if job.at is None and source is target and not source.is_removed:
-        return _choose_undo(source, path, job)
     files = source.select(path, at=job.at)
     if source.is_removed and job.at is None:
         files |= lost_work.select_taken_by_removal(source, path) | lost_work.select_wiped(source, path)
     if not files and path:
-        return source.require(path, at=job.at) if job.at else _choose_undo(source, path, job)
+        if job.at:
+            return source.require(path, at=job.at)
+        return _choose_undo(source, path, job, lost_work.select_last_losses(source, path))
     if job.to or job.folder or path in files:
         return files
     if source is not target and source.row and source.row.kind == "disk":
@@ -98,17 +135,20 @@ def _choose_versions(
     return files | {name: FileVersion(name, 0) for name in added}
 
 
-def _choose_undo(source: VersionedTree, path: str, job: jobs.RestoreFiles) -> dict[str, FileVersion]:
+def _choose_undo(
+    source: VersionedTree, path: str, job: jobs.RestoreFiles, lost: dict[str, FileVersion]
+) -> dict[str, FileVersion]:
     """The content before a file's last change, or before a folder's last losses."""
     present = source.select(path)
     if path in present:
-        previous = lost_work.find_previous(source.list_history(path))
+        previous = lost.get(path) or lost_work.find_previous(source.list_history(path))
         return {path: previous} if previous else {}
-    chosen = lost_work.select_last_losses(source, path)
+    chosen = lost if lost or present else lost_work.select_last_deletions(source, path)
     if path and not (chosen or present or job.dry_run):
         elsewhere = reading.collect_history(source, path, jobs.ShowFileHistory(limit=1)).versions
         hint = f"give {elsewhere[0].tree} as `source`" if elsewhere else "ignored files are left out"
-        raise NotFound(f"no version of {path} was seen in {source.tree.name}", hint)
+        notes, _ = _describe_gap(source, job, {})
+        raise NotFound(f"no version of {path} was seen in {source.tree.name}", ". ".join([hint, *notes]))
     return chosen
 
 

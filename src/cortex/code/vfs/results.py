@@ -100,7 +100,10 @@ class RestoredFile(Struct, frozen=True):
 
 
 class RestoredFiles(Struct, frozen=True, kw_only=True):
-    """`skipped` gives the reason for each file that stays as it is. A dry run also has the history to choose from."""
+    """`skipped` gives the reason for each file that stays as it is. A dry run also has the history to choose from.
+
+    `ok` is false if a file was skipped, no lost work was found, or newer work may have been lost unseen.
+    """
 
     tree: TreeInfo
     files: list[RestoredFile]
@@ -108,6 +111,8 @@ class RestoredFiles(Struct, frozen=True, kw_only=True):
     dry_run: bool
     folder: str | None = None
     history: FileHistory | None = None
+    ok: bool = True
+    notes: list[str] = []
 
 
 class CopiedTree(Struct, frozen=True, kw_only=True):

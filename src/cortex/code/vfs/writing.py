@@ -18,13 +18,15 @@ from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.model import REGULAR, PathChange
 from cortex.code.trees.tree import Tree
 from cortex.code.versions import recording
-from cortex.code.versions.model import FileVersion, StoredTree
+from cortex.code.versions.model import OMISSION_TEXTS, FileVersion, StoredTree
 from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.versions.store import VirtualTree
 from cortex.code.workspaces import work_file
 from cortex.code.workspaces.workspace import Workspace
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Forbidden, Sensitive, TooLarge, Unavailable, VersionConflict
+
+_UNKEPT_HINT = "change it with an editor or the shell, or move it away first"
 
 
 class FileWrite(NamedTuple):
@@ -176,7 +178,9 @@ def _write_to_disk(workspace: Workspace, tree: DiskTree, batch: WriteBatch) -> l
     workspace.refresh(tree)
     journal.check_destinations(workspace, tree.root, [PathChange(name, None, None) for name in names])
     row = recording.record_tree(store, tree)
+    _refuse_ignored(workspace, tree, row, batch.files)
     steps = _plan_steps(workspace, batch, recording.keep_current(store, tree, row, names))
+    _refuse_unkept(workspace, tree, batch, steps)
     if not store.budget.megabytes:
         steps = [step._replace(new=replace(step.new, omitted="budget")) if step.content else step for step in steps]
     written: list[FileVersion] = []
@@ -186,6 +190,29 @@ def _write_to_disk(workspace: Workspace, tree: DiskTree, batch: WriteBatch) -> l
     store.budget.enforce()
     workspace.refresh(tree)
     return written
+
+
+def _refuse_ignored(workspace: Workspace, tree: DiskTree, row: StoredTree, files: Sequence[FileWrite]) -> None:
+    """An ignored file that Cortex did not write cannot be read, so it is neither replaced nor copied into a version."""
+    deleted = {file.path.casefold() for file in files if file.content is None and file.path in tree.files}
+    for path in (file.path for file in files if file.path not in tree.files and file.path.casefold() not in deleted):
+        entry, _ = targets.read_file(tree.root, path, tree.algorithm)
+        if entry and not workspace.store.read_latest(row, path).blob:
+            message = f"cannot replace {path}: it exists and is ignored, so its content is not kept"
+            raise VersionConflict(message, _UNKEPT_HINT)
+
+
+def _refuse_unkept(workspace: Workspace, tree: DiskTree, batch: WriteBatch, steps: Sequence[_Step]) -> None:
+    """Refuse to destroy content that is not kept, not committed and not moved to another path."""
+    written, limit_bytes = {step.new.blob for step in steps}, workspace.store.budget.limit_bytes
+    for file, (old, _, _) in zip(batch.files, steps, strict=True):
+        omitted = old.omitted or ("budget" if 0 < limit_bytes < (old.size or 0) else None)
+        if omitted and old.blob not in written and file.expected_version != 0:
+            committed = workspace.trees.open_commit(tree.head.commit)
+            changed = {change.path for change in workspace.changes(tree, committed)}
+            if old.path in changed or old.path not in committed.files:
+                message = f"cannot replace or delete {old.path}: its content is not kept ({OMISSION_TEXTS[omitted]})"
+                raise Conflict(f"{message}, and could not be restored", _UNKEPT_HINT)
 
 
 def _run_journal(workspace: Workspace, root: Path, steps: Sequence[_Step], record: Callable[[Tx], object]) -> None:

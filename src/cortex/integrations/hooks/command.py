@@ -29,6 +29,8 @@ NO_KEEP = "--no-keep"
 CODE = "--code"
 # What code memory has not answered by then is left out, so that the rest is still in time.
 CODE_SECONDS = 0.75 * limits.HOOK_SECONDS
+# Cursor blocks a command if the hook before it prints no JSON.
+_NO_DECISION = "{}"
 
 
 def run(words: list[str]) -> NoReturn:
@@ -55,7 +57,10 @@ def _tell(words: list[str]) -> None:
     work.join(limits.HOOK_SECONDS)
     if work.is_alive():
         _write_down(words, f"no answer within {limits.HOOK_SECONDS} s")
-    elif said and sys.stdout is not None:
+    is_cursor = "cursor" in words[:1] or "CURSOR_VERSION" in os.environ
+    if not said and is_cursor and any(events.action_for(word) == "shell" for word in words[1:2]):
+        said.append(_NO_DECISION)
+    if said and sys.stdout is not None:
         with suppress(OSError):  # the host has gone
             sys.stdout.buffer.write(said[0].encode("utf-8", "replace") + b"\n")
             sys.stdout.buffer.flush()
@@ -100,6 +105,9 @@ def _answer(words: list[str]) -> list[str]:
     if host not in clients.BY_NAME or deed is None:
         raise Invalid("no such host or event", "`cortex install --hooks` writes those that there are")
     event = events.read(host, name, _standard_input(), os.environ)
+    if deed == "shell":
+        _try(words, lambda: _keep_work(event, flags, deadline))
+        return [_NO_DECISION] if event.host == "cursor" else []
     texts: list[str] = []
     if deed != "edit":
         _try(words, lambda: texts.extend(_act(event, deed, flags, keep=NO_KEEP not in words)))
@@ -110,6 +118,15 @@ def _answer(words: list[str]) -> list[str]:
     # Afterwards, so that the new process does not compete with the answer.
     _try(words, lambda: hub_sync.start_for_event(flags, event.folder, always=deed not in {"prompt", "turn", "edit"}))
     return [output.format_reply(event, "\n\n".join(texts))] if texts else []
+
+
+def _keep_work(event: events.Event, flags: dict[str, str], deadline: float) -> None:
+    from cortex.integrations.hooks import edits  # only the hooks of tools need it
+
+    if folders := edits.list_shell_folders(event):
+        from cortex.integrations.hooks import before_shell  # some clients run the hook before every tool
+
+        before_shell.keep_work(folders, flags, deadline)
 
 
 def _act(event: events.Event, deed: str, flags: dict[str, str], *, keep: bool) -> list[str]:

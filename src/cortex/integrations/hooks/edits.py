@@ -16,6 +16,8 @@ PATH_ARGUMENTS = ("file_path", "notebook_path", "path", "filePath", "target_file
 PATCHED_FILE = re.compile(r"^\*\*\* (?:(?:Add|Update|Delete) File|Move to): (.{1,1000})$", re.MULTILINE)
 
 _SHELL_TOOL = re.compile("bash|shell|terminal|exec", re.IGNORECASE)
+_SHELL_WORD = re.compile(r"""'([^']*)'|"([^"]*)"|([^\s;&|()='"]+)""")
+_SHELL_WORDS_MAX = 100
 
 
 class ToolEdit(NamedTuple):
@@ -36,6 +38,17 @@ def read_edit(event: Event) -> ToolEdit | None:
     paths = [Path(os.path.normpath(folder / name)) for name in dict.fromkeys(_list_paths(arguments)) if name]
     # An agent also edits in other worktrees than the one that its session began in.
     return ToolEdit(next(filter(Path.is_dir, paths[0].parents), folder), paths) if paths else None
+
+
+def list_shell_folders(event: Event) -> list[Path]:
+    """The folder in which a shell command starts, then those that it names, as after `cd`. Empty for other tools."""
+    edit = read_edit(event) if _SHELL_TOOL.search(event.tool) else None
+    if edit is None:
+        return []
+    command = text_of(_read_arguments(event.tool_input), "command", "cmd")
+    words = ("".join(groups) for groups in _SHELL_WORD.findall(command)[:_SHELL_WORDS_MAX])
+    named = (edit.folder / os.path.expanduser(word) for word in words if word.isprintable())  # noqa: PTH111 (it must not raise)
+    return list(dict.fromkeys([edit.folder, *filter(os.path.isdir, named)]))
 
 
 def _read_arguments(given: object) -> dict[str, Any]:

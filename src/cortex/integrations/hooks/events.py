@@ -11,8 +11,9 @@ from cortex.errors import Invalid
 from cortex.system.files import BOM
 
 # recall tells the model what is known, prompt what fits a prompt; save keeps what happened; compact does so too, and
-# notes that the model loses what it was told; turn saves, but not after every turn; edit follows a tool.
-Deed: TypeAlias = Literal["recall", "prompt", "save", "compact", "turn", "edit"]
+# notes that the model loses what it was told; turn saves, but not after every turn; edit follows a tool;
+# shell precedes one.
+Deed: TypeAlias = Literal["recall", "prompt", "save", "compact", "turn", "edit", "shell"]
 
 # By the names of events in small letters, since hosts that run each other's hooks write them in their own way.
 _DEEDS: Mapping[str, Deed] = {
@@ -27,6 +28,8 @@ _DEEDS: Mapping[str, Deed] = {
     "afteragent": "turn",
     "posttooluse": "edit",
     "aftertool": "edit",
+    "pretooluse": "shell",
+    "beforetool": "shell",
 }
 # These report no start of a session after a compaction.
 _SILENT_AFTER_COMPACTION = ("cursor", "vscode")

@@ -101,6 +101,7 @@ def _format_restored(restored: results.RestoredFiles) -> Iterator[str]:
         lines.append(line + (f"; what it held is version {file.replaced_version}" if file.replaced_version else ""))
     yield from _cut(lines)
     yield from _cut([f"skipped: {quote_path(reason)}" for reason in restored.skipped.values()])
+    yield from restored.notes
     if not restored.files:
         yield "Nothing was changed." + (
             " Choose a path and `version`, or a time with `at`." if restored.history else ""

@@ -1,0 +1,85 @@
+"""When a workspace was not watched. Two small files next to its work file record it, and both may be deleted."""
+
+import time
+from contextlib import suppress
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import NamedTuple
+
+import msgspec
+from msgspec import Struct
+
+from cortex import times
+from cortex.system.files import replace_whole, stat_or_none
+
+HEARTBEAT_SECONDS = 5
+
+# A watcher that was silent for this long was killed.
+_SILENT_SECONDS_MAX = 60
+# Its modification time is the watcher's last heartbeat.
+_WATCHED_NAME = "watched.json"
+# Its modification time is when a hook last kept all uncommitted files.
+_HOOK_NAME = "hook-kept"
+
+
+class _WatchPeriod(Struct, frozen=True):
+    started_at: str
+    previous_end: str | None
+    has_ended: bool = False
+
+
+class WatchGap(NamedTuple):
+    """The latest time without a watcher. `since` is None if none ran before, `until` if none runs now."""
+
+    since: str | None
+    until: str | None
+    hook_at: str | None
+
+
+def note_start(folder: Path) -> None:
+    """Record that a watcher begins."""
+    _write_period(folder, _WatchPeriod(times.now(), _read_time(folder / _WATCHED_NAME)))
+
+
+def note_heartbeat(folder: Path, *, has_ended: bool = False) -> None:
+    """Record that the watcher has run until now."""
+    period = _read_period(folder)
+    if period and period.has_ended != has_ended:
+        _write_period(folder, msgspec.structs.replace(period, has_ended=has_ended))
+    elif period:
+        with suppress(OSError):  # the workspace was deleted
+            (folder / _WATCHED_NAME).touch()
+
+
+def note_hook(folder: Path) -> None:
+    """Record that a hook has kept the uncommitted files. Raises OSError."""
+    (folder / _HOOK_NAME).touch(0o600)
+
+
+def read_gap(folder: Path) -> WatchGap:
+    """The latest gap, with the last run of a hook since it began."""
+    period, status = _read_period(folder), stat_or_none(folder / _WATCHED_NAME)
+    since = until = None
+    if period and status and (period.has_ended or time.time() - status.st_mtime > _SILENT_SECONDS_MAX):
+        since = _read_time(folder / _WATCHED_NAME)
+    elif period:
+        since, until = period.previous_end, period.started_at
+    hook_at = _read_time(folder / _HOOK_NAME)
+    return WatchGap(since, until, hook_at if hook_at and hook_at > (since or "") else None)
+
+
+def _read_time(path: Path) -> str | None:
+    status = stat_or_none(path)
+    return times.canonical(datetime.fromtimestamp(status.st_mtime, UTC)) if status else None
+
+
+def _read_period(folder: Path) -> _WatchPeriod | None:
+    try:
+        return msgspec.json.decode((folder / _WATCHED_NAME).read_bytes(), type=_WatchPeriod)
+    except (OSError, msgspec.DecodeError):
+        return None
+
+
+def _write_period(folder: Path, period: _WatchPeriod) -> None:
+    with suppress(OSError):  # watching goes on, and a restore reports a longer gap
+        replace_whole(folder / _WATCHED_NAME, msgspec.json.encode(period))
