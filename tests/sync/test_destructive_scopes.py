@@ -39,7 +39,7 @@ ADMIN = """
     agent.revoke agent.key agent.rotate admin.lock admin.unlock admin.rotate policy.set policy.confirm_clock
     vote_ledger.init vote_ledger.resubmit vote_ledger.export ledger.export cluster.init cluster.token cluster.join
     cluster.leave cluster.rejoin hub.set hub.unset workspace.create workspace.delete workspace.import vfs.forget
-    vfs.watch command.set command.unset code.stop
+    vfs.watch command.set command.unset code.stop private.enable
 """
 NEEDED = dict.fromkeys(WRITE.split(), "write") | dict.fromkeys([*ADMIN.split(), *BULK], "admin")
 
