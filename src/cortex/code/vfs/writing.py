@@ -26,6 +26,8 @@ from cortex.code.workspaces.workspace import Workspace
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Forbidden, Sensitive, TooLarge, Unavailable, VersionConflict
 
+# These merge a secrets file that git tracks like any other file, and stop if both sides changed it.
+_MERGING_CAUSES = {"merge", "flush", "follow"}
 _UNKEPT_HINT = "change it with an editor or the shell, or move it away first"
 
 
@@ -207,12 +209,19 @@ def _refuse_unkept(workspace: Workspace, tree: DiskTree, batch: WriteBatch, step
     written, limit_bytes = {step.new.blob for step in steps}, workspace.store.budget.limit_bytes
     for file, (old, _, _) in zip(batch.files, steps, strict=True):
         omitted = old.omitted or ("budget" if 0 < limit_bytes < (old.size or 0) else None)
+        if omitted == "secret" and batch.cause in _MERGING_CAUSES and _is_tracked(tree, old.path):
+            continue
         if omitted and old.blob not in written and file.expected_version != 0:
             committed = workspace.trees.open_commit(tree.head.commit)
             changed = {change.path for change in workspace.changes(tree, committed)}
             if old.path in changed or old.path not in committed.files:
                 message = f"cannot replace or delete {old.path}: its content is not kept ({OMISSION_TEXTS[omitted]})"
                 raise Conflict(f"{message}, and could not be restored", _UNKEPT_HINT)
+
+
+def _is_tracked(tree: DiskTree, path: str) -> bool:
+    rules = tree.walker.find_repository(path)
+    return rules is not None and rules.is_tracked(path)
 
 
 def _run_journal(workspace: Workspace, root: Path, steps: Sequence[_Step], record: Callable[[Tx], object]) -> None:
