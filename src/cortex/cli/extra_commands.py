@@ -49,6 +49,7 @@ EXTRAS: tuple[ExtraCommand, ...] = (
     ExtraCommand("witness serve", "Trust", "cortex.cli.commands.witness:serve"),
     ExtraCommand("benchmark", "Node", "cortex.bench.command:benchmark"),
     ExtraCommand("config show", "Node", "cortex.cli.commands.config:show"),
+    ExtraCommand("config allow", "Node", "cortex.cli.commands.config:allow"),
     ExtraCommand("completion", "Node", "cortex.cli.completion:completion"),
     ExtraCommand("help", "Node", "cortex.cli.help:show"),
 )

@@ -116,6 +116,17 @@ def remote_owner(root: Path) -> str | None:
     return None if name is None else name.partition("/")[0].lower()
 
 
+def locate_remote(checkout: Checkout) -> str | None:
+    """The remote as `host/owner/repo`, whatever its protocol and login, or as a local path. None without one."""
+    url = _remote_url(_text(checkout.git_dir / "config", GIT_CONFIG_BYTES_MAX) or "") if checkout.git_dir else None
+    if url is None or (name := remote_name(url, checkout.root)) is None:
+        return None
+    if _is_local(url):
+        return str(_owner(resolve_path(checkout.root / url.removeprefix("file://"))))
+    authority = _SCHEME.sub("", url, count=1).partition("/")[0]
+    return f"{authority.rpartition('@')[2].partition(':')[0].lower()}/{name}"
+
+
 def earlier_names(cwd: Path, *, home: Path) -> list[str]:
     """What `detect` may have said of a folder before its repository had the remote that it has.
 

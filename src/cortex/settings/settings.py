@@ -52,10 +52,12 @@ def resolve(
     environ: Mapping[str, str] = os.environ,
     cwd: Path | None = None,
     written: Mapping[str, str] = MappingProxyType({}),
+    consents: bool = False,
 ) -> Loaded:
     """As `load`, with the origin of each value and the warnings. `written` is how a flag was given, where not `--name`.
 
-    Every value given anywhere is checked, also one that a later source overrides.
+    Every value given anywhere is checked, also one that a later source overrides. Raises Forbidden if a repository's
+    file names another folder's project, unless the user `consents` now or has done so before.
     """
     here, person = _working_folder(cwd), project_detection.user_home(environ)
     from_environment = _from_environment(environ, here, person)
@@ -79,8 +81,17 @@ def resolve(
     # Key, log and memory lie by the name of the file: through a link they would be others than without it.
     values["db"] = project_detection.resolve_path(values["db"])
     origins = {name: origin for name, (_, origin) in chosen.items()}
+    settings = Settings(**values)
+    if found and "project" in from_repository and "project" not in from_environment | from_flags:
+        from cortex.settings import project_consent  # a hook in any other repository has no time for it
+
+        if consents:
+            project_consent.record_consent(settings, found[1])
+        project_consent.require_consent(settings, *found)
+    elif consents:
+        raise Invalid(f"nothing to allow: the project is not set by a {REPOSITORY_FILE}", "see `cortex config show`")
     return Loaded(
-        Settings(**values),
+        settings,
         MappingProxyType(origins),
         (*_warnings(environ), *_placeholder_warnings(environ, from_environment, here)),
     )

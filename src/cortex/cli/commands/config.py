@@ -1,4 +1,4 @@
-"""`cortex config show`: the settings in force and where each comes from."""
+"""`cortex config`: show the settings in force, and allow the project that a repository names."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -42,6 +42,26 @@ def show(ctx: click.Context) -> int:
     if given.json:
         return print_result(shown, as_json=True)
     terminal.say(_table(shown.settings))
+    return 0
+
+
+class AllowedProject(Struct, frozen=True):
+    """The project that this repository may now open."""
+
+    project: str | None
+
+
+@click.command(cls=CommandLine, remote=True)
+@click.pass_context
+def allow(ctx: click.Context) -> int:
+    """Let this repository open the project that it names."""
+    from cortex.cli.run import print_result
+
+    given = globals_of(ctx)
+    project = settings.resolve(flags=given.flags, consents=True).settings.project
+    if given.json:
+        return print_result(AllowedProject(project), as_json=True)
+    terminal.say([terminal.one_line(f"This repository may now read and write the project {project!r}.")])
     return 0
 
 
