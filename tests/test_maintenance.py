@@ -364,7 +364,7 @@ def test_what_was_forgotten_since_the_backup_is_named_and_nothing_else(home: Pat
         memory.forget(memory.store("stored and forgotten since").id)
         memory.forget(late)
 
-    restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", silent)
+    restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", silent, restore_forgotten=True)
 
     assert (1, [late]) == (restored.forgotten, restored.forgotten_ids)
     assert [] == restored.untold
@@ -397,7 +397,7 @@ def test_no_more_forgotten_facts_are_named_than_the_bound(
             memory.forget(each)
     monkeypatch.setattr(restore_diff, "RESTORE_TOLD_MAX", bound)
 
-    restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", silent)
+    restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", silent, restore_forgotten=True)
 
     assert (3, ids[:bound]) == (restored.forgotten, restored.forgotten_ids)
 
@@ -431,7 +431,7 @@ def test_a_file_with_a_name_that_a_uri_would_read_otherwise_is_compared(home: Pa
         memory.backup(str(home / "b.bak"))
         memory.forget(fact)
 
-    restored = maintenance.restore(configured(path), home / "b.bak", silent)
+    restored = maintenance.restore(configured(path), home / "b.bak", silent, restore_forgotten=True)
 
     assert [fact] == restored.forgotten_ids
 
@@ -449,12 +449,12 @@ def test_the_command_says_what_a_restore_undid_and_how_to_do_it_again(home: Path
         memory.revoke_agent("bob")
         memory.forget(fact)
 
-    told = told_by_the_command(home)
+    told = told_by_the_command(home, "--restore-forgotten")
 
     lines = told.splitlines()
     assert "1 fact that the replaced file had forgotten is there again; `cortex forget ID` erases it again:" in lines
     assert f"  {fact}" in lines
-    assert "  agent bob was revoked and is standard again: `cortex agent revoke bob`" in lines
+    assert "  agent bob stays revoked" in lines
     assert "facts" == lines[5].split()[0]
 
 
@@ -466,10 +466,10 @@ def test_the_command_says_the_same_in_json(home: Path) -> None:
         memory.revoke_agent("bob")
         memory.forget(fact)
 
-    told = json.loads(told_by_the_command(home, "--json"))
+    told = json.loads(told_by_the_command(home, "--json", "--restore-forgotten"))
 
     assert (1, 1, [fact]) == (told["facts"], told["forgotten"], told["forgotten_ids"])
-    assert ["cortex agent revoke bob"] == [each["command"] for each in told["undone"]]
+    assert ["bob"] == [each["subject"] for each in told["carried_over"]]
     assert (0, []) == (told["undone_more"], told["untold"])
 
 

@@ -239,7 +239,7 @@ class Methods:
         return await self.call(ListDocuments(**_given(locals())))
 
     async def end_documents(
-        self, *, names: list[str], project: str | None = None, dry_run: bool | None = None
+        self, *, names: list[str], project: str | None = None, dry_run: bool | None = None, missing: bool | None = None
     ) -> ImportedDocuments:
         """End the facts that were imported from documents, as when those are deleted.
 

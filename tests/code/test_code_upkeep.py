@@ -7,6 +7,7 @@ from contextlib import closing
 
 import apsw
 import pytest
+from msgspec import structs
 from tests.repositories import CodeHome
 
 from cortex import maintenance
@@ -15,6 +16,7 @@ from cortex.code.trees.blobs import hash_blob
 from cortex.code.workspaces import work_file
 from cortex.code.workspaces.jobs import IndexCode, ListWorkspaces
 from cortex.errors import Corrupt
+from cortex.maintenance.workspace_restore import restore_workspace
 from cortex.ops.node.database_file import Backup
 from cortex.ops.node.doctor import Diagnose
 from cortex.progress import silent
@@ -77,13 +79,40 @@ def test_a_damaged_work_file_is_reported_and_a_restore_mends_it(repository, work
     call(repository, Backup(target=str(tmp_path / "copy.db")))
     work_path.write_bytes(b"junk" * 4096)
     assert ["code memory"] == [check.name for check in call(repository, Diagnose()).checks if not check.ok]
-    with pytest.raises(Corrupt, match=r"work\.db"):
-        call(repository, Backup(target=str(tmp_path / "second.db")))
+    second = call(repository, Backup(target=str(tmp_path / "second.db")))
+    assert (1, True) == (second.exit_code, "work.db" in second.workspace_errors[0])
 
     maintenance.restore(repository.home.settings, tmp_path / "copy.db", silent)
 
     assert call(repository, Diagnose()).ok
     assert holds(work_path, b"first")
+
+
+def test_a_damaged_workspace_is_restored_alone_from_the_last_backup_that_has_it(repository, work_path, tmp_path):
+    settings, target = structs.replace(repository.home.settings, backup_keep=1), f"{tmp_path}/stored/"
+    (tmp_path / "stored").mkdir()
+    sound = maintenance.back_up_all(settings, target, "a long passphrase", silent)
+    work_path.write_bytes(b"junk" * 4096)
+    partial = maintenance.back_up_all(settings, target, "a long passphrase", silent)
+    assert (1, []) == (partial.exit_code, partial.deleted)
+    assert f"--workspace {work_path.parent.name}" in repr(call(repository, Diagnose()))
+
+    restored = restore_workspace(settings, target, "shop", "a long passphrase", silent)
+
+    assert (sound.path, True) == (restored.source, holds(work_path, b"first"))
+    assert [] == list(settings.home.glob("*.before-restore-*"))
+
+
+def test_forgotten_file_versions_stay_forgotten_after_a_restore(repository, work_path, tmp_path):
+    for text in ("old = 1\n", "new = 2\n"):
+        assert 0 == repository.write({"b.py": text}).run_cli("vfs", "history", "b.py").returncode
+    call(repository, Backup(target=str(tmp_path / "copy.db")))
+    assert holds(work_path, b"old = 1\n")
+    assert 0 == repository.run_cli("vfs", "forget", "b.py").returncode
+
+    maintenance.restore(repository.home.settings, tmp_path / "copy.db", silent)
+
+    assert not holds(work_path, b"old = 1\n")
 
 
 def test_a_work_file_that_cannot_be_installed_is_reported_and_the_memory_is_restored(repository, work_path, tmp_path):

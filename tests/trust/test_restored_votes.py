@@ -415,11 +415,16 @@ def test_against_a_witness_nothing_is_put_aside(opening: Opening, tmp_path: Path
 
 
 def undone(memory: Memory, backup: Path) -> maintenance.Restored:
-    """All that restoring a backup answers; the memory is closed first."""
+    """The report of a restore that can carry nothing over, since the admin key is away. Closes the memory first."""
     memory.close()
     flags: dict[str, object] = {"db": memory.path, "agent": "tester"}
     chosen = settings.load(flags=flags, environ={"CORTEX_HOME": str(memory.home)}, cwd=memory.path.parent)
-    return maintenance.restore(chosen, backup, silent)
+    away = (memory.home / "admin").rename(memory.home / "away")
+    report = maintenance.restore(chosen, backup, silent, restore_forgotten=True)
+    away.rename(memory.home / "admin")
+    with memory.reopen() as again:
+        again.call(InitVoteLog())
+    return report
 
 
 def edited(memory: Memory, sql: str) -> None:
@@ -453,6 +458,7 @@ def test_agents_that_were_revoked_or_lowered_since_the_backup_are_named_with_the
     assert ["cortex agent revoke bob", "cortex agent trust carl untrusted"] == commands(told)
     assert [("trust", "bob"), ("trust", "carl")] == [(each.kind, each.subject) for each in told.undone]
     assert "agent bob was revoked and is standard again" == told.undone[0].what
+    assert 1 == told.exit_code
     assert (0, [], []) == (told.undone_more, told.untold, told.forgotten_ids)
 
 
@@ -470,6 +476,19 @@ def test_keys_that_ended_since_the_backup_are_named_with_the_command(begun: Memo
     assert ["cortex admin rotate", f"cortex agent revoke bob --public {other[:16]}", "cortex agent rotate ann"] == (
         commands(told)
     )
+
+
+def test_revocations_are_carried_over_with_the_admin_key(begun: Memory) -> None:
+    begun.call(AddAgent(name="bob"))
+    backup = backed_up(begun)
+    begun.call(RevokeAgent(name="ann", public=begun.call(ShowAgent(name="ann")).keys[0].public))
+    begun.call(RevokeAgent(name="bob"))
+
+    told = restored(begun, backup)
+
+    assert ([], 0) == (told.undone, told.exit_code)
+    with begun.reopen() as again:
+        assert ["revoked"] * 2 == [again.call(ShowAgent(name=name)).keys[0].ended for name in ("ann", "bob")]
 
 
 def test_keys_of_an_agent_that_was_revoked_and_taken_back_are_named(begun: Memory) -> None:

@@ -22,21 +22,22 @@ def replace(target: Tx, source: Path, keep: Callable[[], None]) -> None:
     """Replace the content of `target` by that of the file `source`, which has the same schema.
 
     `keep` is called while the write lock is held: what it copies through another connection is exactly what is
-    replaced.
+    replaced. It may still change `source`.
     """
     target.execute("PRAGMA foreign_keys = OFF")
-    target.execute("ATTACH ? AS source", (str(source),))
     try:
         target.execute("BEGIN IMMEDIATE")
         try:
             keep()
+            target.execute("ATTACH ? AS source", (str(source),))
             _copy(target)
             target.execute("COMMIT")
         finally:
             if target.in_transaction:
                 target.execute("ROLLBACK")
     finally:
-        target.execute("DETACH source")
+        if "source" in target.db_names():
+            target.execute("DETACH source")
 
 
 def _copy(tx: Tx) -> None:

@@ -50,7 +50,10 @@ def _repeat_backups(settings: Settings, target: str, passphrase: str, stop: thre
     while not stop.wait(min(delay, interval)):
         delay = RETRY_SECONDS
         try:
-            logger.info("backed up to %s", back_up_all(settings, target, passphrase, abort_if_stopped).path)
+            result = back_up_all(settings, target, passphrase, abort_if_stopped)
+            logger.info("backed up to %s", result.path)
+            for problem in result.workspace_errors:
+                logger.warning("the backup is incomplete: %s", problem)
             delay = interval
         except CortexError as error:
             logger.warning("the backup failed: %s", error)

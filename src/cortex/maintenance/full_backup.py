@@ -42,13 +42,14 @@ class BackupContent:
         self._settings = settings
         self.files = 0
         self.missing: list[str] = []
+        self.workspace_errors: list[str] = []
 
     def read_entries(self) -> Generator[tuple[str, Path | BinaryIO]]:
         """Receipts before the database and keys after it: every receipt has its vote, and every agent its key."""
         settings = self._settings
         receipts = [entry for entry in _list_files(settings) if entry[0].endswith(RECEIPTS)]
         yield from receipts
-        with _copy_database(settings) as copy:
+        with _copy_database(settings, self.workspace_errors) as copy:
             yield DATABASE, copy
         named = {name: path for name in CARRIED_SETTINGS if (path := setting_path(settings, name)) is not None}
         others = [entry for entry in _list_files(settings) if not entry[0].endswith(RECEIPTS)]
@@ -70,16 +71,16 @@ def open_database(settings: Settings) -> Iterator[Tx]:
 
 
 @contextmanager
-def _copy_database(settings: Settings) -> Iterator[BinaryIO]:
+def _copy_database(settings: Settings, workspace_errors: list[str]) -> Iterator[BinaryIO]:
     with open_database(settings) as source, make_work_folder(settings.db) as folder:
         backup.check_integrity(source, source.filename)
-        with backup.open_unnamed_copy(source, folder, partial(_add_side_files, settings)) as copy:
+        with backup.open_unnamed_copy(source, folder, partial(_add_side_files, settings, workspace_errors)) as copy:
             source.release_memory()
             yield copy
 
 
-def _add_side_files(settings: Settings, copy: Tx) -> None:
-    add_work_files(settings, copy)
+def _add_side_files(settings: Settings, workspace_errors: list[str], copy: Tx) -> None:
+    add_work_files(settings, workspace_errors, copy)
     pack_private_file(settings, copy)
 
 

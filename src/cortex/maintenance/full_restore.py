@@ -30,7 +30,9 @@ _ROOTS = (
 )
 
 
-def restore_all(settings: Settings, source: Path | str, passphrase: str, progress: Progress) -> Restored:
+def restore_all(
+    settings: Settings, source: Path | str, passphrase: str, progress: Progress, *, restore_forgotten: bool = False
+) -> Restored:
     """Decrypt the whole backup, put keys and settings in place, then restore the database as `restore` does.
 
     `source` is a file or an object, or a folder or prefix whose newest backup is meant.
@@ -43,14 +45,14 @@ def restore_all(settings: Settings, source: Path | str, passphrase: str, progres
         source = storage.locate(archive)
     try:
         with make_work_folder(settings.db) as folder, ExitStack() as undo:
-            staged = _unpack(storage, archive, passphrase, folder, progress)
+            staged = unpack_archive(storage, archive, passphrase, folder, progress)
             database = staged.pop(full_backup.DATABASE)
             carried = [name for name in full_backup.CARRIED_SETTINGS if f"setting/{name}" in staged]
             unset = [name for name in carried if full_backup.setting_path(settings, name) is None]
             settings = structs.replace(settings, **{name: settings.home / "keys" / name for name in unset})
             count, changes = len(staged), _adapt_config(settings, staged, unset, folder)
             kept = [_install(path, _find_place(settings, name), undo) for name, path in staged.items()]
-            restored = restore(settings, database, progress)
+            restored = restore(settings, database, progress, restore_forgotten=restore_forgotten)
             undo.pop_all()
     except OSError as error:
         raise Unavailable(f"{error.filename or source}: {error.strerror}", "mend that, then restore again") from None
@@ -68,7 +70,8 @@ def _refuse_foreign_file(settings: Settings) -> None:
             migrate.pending_migrations(tx, str(settings.db), migrate.load_migrations())
 
 
-def _unpack(storage: Storage, name: str, passphrase: str, folder: Path, progress: Progress) -> dict[str, Path]:
+def unpack_archive(storage: Storage, name: str, passphrase: str, folder: Path, progress: Progress) -> dict[str, Path]:
+    """Decrypt a backup into `folder`. Returns its files by their names in the backup."""
     staged: dict[str, Path] = {}
     source = storage.locate(name)
 

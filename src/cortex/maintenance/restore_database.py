@@ -1,8 +1,9 @@
 """Putting a backup of the database in the place of the current file, also where that cannot be opened."""
 
 import os
+import shutil
 from collections.abc import Callable
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from functools import partial
 from pathlib import Path
 from typing import Annotated
@@ -21,6 +22,7 @@ from cortex.index import hnsw
 from cortex.ledger import chain, checkpoint_signing, verified_state
 from cortex.ledger.findings import Verification
 from cortex.ledger.node_key import NodeKey
+from cortex.maintenance.carry_over import CarriedChange, CarryOver, Dropped
 from cortex.maintenance.work_folder import make_work_folder
 from cortex.memory import counts
 from cortex.ops import journal
@@ -29,9 +31,14 @@ from cortex.ops.node.restore_diff import RestoreDiff, RevertedChange
 from cortex.ops.private.backups import unpack_private_file
 from cortex.ops.verification import facts_log, votes_log
 from cortex.ops.votes import log
+from cortex.plurals import counted
 from cortex.progress import Progress
 from cortex.settings import Settings
 from cortex.system.files import stat_or_none
+from cortex.trust.receipts.comparison import drop_reasons
+
+# Where a replaced work file is kept, and a note on its workspace.
+_Installed = tuple[Path | None, str | None]
 
 
 class Restored(Struct, frozen=True, kw_only=True):
@@ -62,33 +69,36 @@ class Restored(Struct, frozen=True, kw_only=True):
     workspace_errors: Annotated[list[str], Meta(description="Why other work files could not be put in place.")] = []
     private: Annotated["Restored | None", Meta(description="The same report for the private file.")] = None
 
+    workspace_notes: Annotated[list[str], Meta(description="What became of forgotten versions.")] = []
+    carried_over: Annotated[list[CarriedChange], Meta(description="What stays revoked, retracted or forgotten.")] = []
+    carried_over_more: Annotated[int, Meta(description="How much of that is not shown.")] = 0
+    dropped: Annotated[Dropped | None, Meta(description="What the backup lacks; null where that is unknown.")] = None
+    warnings: Annotated[list[str], Meta(description="What was revoked or forgotten and is, or may be, back.")] = []
+
     @property
     def exit_code(self) -> int:
-        """1 when the memory was restored but a workspace was not."""
-        return 1 if self.workspace_errors else 0
+        """1 when the memory was restored but a workspace was not, or something revoked may be back."""
+        return 1 if self.warnings or self.workspace_errors or (self.private and self.private.exit_code) else 0
 
 
-def restore(settings: Settings, source: Path, progress: Progress) -> Restored:
+def restore(settings: Settings, source: Path, progress: Progress, *, restore_forgotten: bool = False) -> Restored:
     """Put a backup in the place of the current file, after verifying it, and verify what is there then.
 
     Everything is made ready in a copy: the present schema, the new origin (so that no entry of the old one is ever used
     twice), the verification. Then the copy's content replaces the file's in one transaction, and what it replaces is
     kept beside it: other processes may go on using the file, and nothing that they committed is lost.
+    Revocations are carried over, and so are erasures and retractions unless `restore_forgotten`.
     Raises Corrupt for a backup that is damaged or was tampered with; then nothing is changed.
     """
-    at = stat_or_none(source)
-    if at is None:
-        raise Unavailable(f"there is no file {source}", "give the path of a backup that `cortex backup` made")
-    current = stat_or_none(settings.db)
-    if current is not None and os.path.samestat(at, current):
-        raise Conflict(f"{source} is the file that would be replaced", "give the path of a backup")
+    _check_source(settings, source)
+    carry = CarryOver(settings, restore_forgotten=restore_forgotten)
     try:
         with ExitStack() as stack:
             copy, votes_note = _copied(stack, settings, source, progress)
-            private = _restore_private_file(settings, copy, progress)
-            installers = _unpack_work_files(settings, copy, progress)
-            kept, sound = _put(settings, copy)
-            work_files_before, failures = _install_work_files(installers)
+            private = _restore_private_file(settings, copy, progress, restore_forgotten=restore_forgotten)
+            installers = _unpack_work_files(settings, copy, progress, restore_forgotten=restore_forgotten)
+            kept, sound = _put(settings, copy, carry)
+            installed, failures = _install_work_files(installers)
         hnsw.delete(settings.db)  # of what was there before; nothing uses it any more
         with closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as restored:
             restored.execute("BEGIN")
@@ -102,7 +112,7 @@ def restore(settings: Settings, source: Path, progress: Progress) -> Restored:
     known = _compared(settings, kept, sound=sound)
     if is_member:  # no change of agents, keys or rules is undone: the cluster still has them
         known = RestoreDiff(forgotten=known.forgotten, forgotten_ids=known.forgotten_ids, untold=known.untold)
-    return Restored(
+    restored = Restored(
         path=str(settings.db),
         source=str(source),
         before=None if kept is None else str(kept),
@@ -113,23 +123,66 @@ def restore(settings: Settings, source: Path, progress: Progress) -> Restored:
         forgotten_ids=known.forgotten_ids,
         undone=known.undone,
         undone_more=known.undone_more,
-        untold=known.untold,
+        untold=[*carry.problems, *known.untold],
         note=f"{unsaved}: `cortex ledger verify` may take the restored file for a rollback" if unsaved else None,
         votes_note=votes_note,
-        workspaces=len(work_files_before),
+        workspaces=len(installed),
         workspace_errors=failures,
         private=private,
-        files_before=[str(path) for path in work_files_before if path is not None],
+        files_before=[str(path) for path, _ in installed if path is not None],
+        workspace_notes=[note for _, note in installed if note is not None],
+    )
+    return _report_carried(settings, restored, carry, known, restore_forgotten=restore_forgotten)
+
+
+def _check_source(settings: Settings, source: Path) -> None:
+    at = stat_or_none(source)
+    if at is None:
+        raise Unavailable(f"there is no file {source}", "give the path of a backup that `cortex backup` made")
+    current = stat_or_none(settings.db)
+    if current is not None and os.path.samestat(at, current):
+        raise Conflict(f"{source} is the file that would be replaced", "give the path of a backup")
+
+
+def _report_carried(
+    settings: Settings, restored: Restored, carry: CarryOver, known: RestoreDiff, *, restore_forgotten: bool
+) -> Restored:
+    """Complete the report. Receipts from a backup may quote erased facts, so their reasons are dropped here."""
+    warnings = list(carry.warnings)
+    erased = [change.subject for change in carry.changes if change.kind == "forget"]
+    if erased and carry.votes_origin:
+        warnings += drop_reasons(settings.home, carry.votes_origin, *erased)
+    if known.revived:
+        warnings.append(
+            f"{counted(known.revived, 'revocation or rotation', 'revocations or rotations')} must be repeated"
+        )
+    if known.forgotten and not restore_forgotten:
+        warnings.append("forgotten facts are back")
+    shown = carry.changes[: restore_diff.RESTORE_TOLD_MAX]
+    return structs.replace(
+        restored,
+        carried_over=shown,
+        carried_over_more=len(carry.changes) - len(shown),
+        dropped=carry.dropped,
+        warnings=warnings,
     )
 
 
-def _restore_private_file(settings: Settings, copy: Path, progress: Progress) -> Restored | None:
+def _restore_private_file(
+    settings: Settings, copy: Path, progress: Progress, *, restore_forgotten: bool
+) -> Restored | None:
     """Restore the private file that a backup holds. If it holds none, the current one stays."""
     unpacked = unpack_private_file(settings, copy)
-    return None if unpacked is None else restore(settings.for_private_file(), unpacked, progress)
+    return (
+        None
+        if unpacked is None
+        else restore(settings.for_private_file(), unpacked, progress, restore_forgotten=restore_forgotten)
+    )
 
 
-def _unpack_work_files(settings: Settings, copy: Path, progress: Progress) -> list[Callable[[], Path | None]]:
+def _unpack_work_files(
+    settings: Settings, copy: Path, progress: Progress, *, restore_forgotten: bool
+) -> list[Callable[[], _Installed]]:
     """Take the work files of code memory out of the copy and check them. Returns what installs each."""
     with closing(connect(copy, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
         if not tx.table_exists("main", "packed_work_file"):
@@ -138,12 +191,15 @@ def _unpack_work_files(settings: Settings, copy: Path, progress: Progress) -> li
 
         try:
             unpacked = unpack_work_files(tx, copy.with_name("code"), progress)
+            tx.execute("DROP TABLE packed_work_file")
         except OSError as error:
             raise Unavailable(f"{copy.parent} cannot be written ({error.strerror})", "nothing was changed") from None
-    return [partial(install_work_file, settings.code_folder, path) for path in unpacked]
+    return [
+        partial(install_work_file, settings.code_folder, path, restore_forgotten=restore_forgotten) for path in unpacked
+    ]
 
 
-def _install_work_files(installers: list[Callable[[], Path | None]]) -> tuple[list[Path | None], list[str]]:
+def _install_work_files(installers: list[Callable[[], _Installed]]) -> tuple[list[_Installed], list[str]]:
     """The kept copies, and the errors. The database is already replaced, so a failure must not stop the restore."""
     kept, failures = [], []
     for install in installers:
@@ -240,7 +296,7 @@ def _compared(settings: Settings, kept: Path | None, *, sound: bool) -> RestoreD
         return RestoreDiff(forgotten=None, untold=[f"{kept} could not be compared: {error}"])
 
 
-def _put(settings: Settings, copy: Path) -> tuple[Path | None, bool]:
+def _put(settings: Settings, copy: Path, carry: CarryOver) -> tuple[Path | None, bool]:
     """Let the file hold what `copy` holds. Returns where is kept what it held before, and whether that was sound.
 
     None where there was nothing.
@@ -251,13 +307,14 @@ def _put(settings: Settings, copy: Path) -> tuple[Path | None, bool]:
         return None, True
     kept = settings.db.with_name(f"{settings.db.name}.before-restore-{stamp}.bak")
     try:
-        _exchange(settings, copy, kept)
+        _exchange(settings, copy, kept, carry)
         return kept, True
     except (Corrupt, Invalid, apsw.CorruptError) as error:
         # A file without its signing key beside it may be anything: only what was Cortex's is put aside.
         if isinstance(error, Invalid) and stat_or_none(settings.node_key_path) is None:
             raise
         kept = settings.db.with_name(f"{settings.db.name}.damaged-{stamp}")
+        _carry_from_damaged(settings, copy, carry)
         for ending in ("", "-wal", "-shm"):
             part = Path(f"{settings.db}{ending}")
             if stat_or_none(part) is not None:
@@ -266,7 +323,21 @@ def _put(settings: Settings, copy: Path) -> tuple[Path | None, bool]:
     return kept, False
 
 
-def _exchange(settings: Settings, copy: Path, kept: Path) -> None:
+def _carry(settings: Settings, copy: Path, replaced: Path, carry: CarryOver) -> None:
+    with closing(connect(copy, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
+        carry.apply(tx, replaced)
+
+
+def _carry_from_damaged(settings: Settings, copy: Path, carry: CarryOver) -> None:
+    """Read a copy of the damaged file, which itself must stay as it was found."""
+    readable = copy.with_name("damaged.db")
+    with suppress(OSError):  # then nothing can be read, which `carry` reports
+        for ending in ("", "-wal"):
+            shutil.copyfile(f"{settings.db}{ending}", f"{readable}{ending}")
+    _carry(settings, copy, readable, carry)
+
+
+def _exchange(settings: Settings, copy: Path, kept: Path, carry: CarryOver) -> None:
     """Replace the content of a sound file, which is copied to `kept` while nobody can write to it."""
     open_app(settings, face="cli", create=False).close()  # brings it to the present schema
     with (
@@ -275,7 +346,12 @@ def _exchange(settings: Settings, copy: Path, kept: Path) -> None:
     ):
         if changed := schema_check.differences(target, migrate.load_migrations()):
             raise Corrupt(f"{settings.db} is not as Cortex made it: {'; '.join(changed[:3])}", "it is put aside")
-        replace(target, copy, lambda: backup.copy_to(reader, kept))
+
+        def keep() -> None:  # under the write lock, so that no revocation is missed
+            backup.copy_to(reader, kept)
+            _carry(settings, copy, kept, carry)
+
+        replace(target, copy, keep)
 
 
 def _fill(settings: Settings, copy: Path) -> None:

@@ -34,6 +34,12 @@ class FullBackup(Struct, frozen=True, kw_only=True):
     files: int
     missing: list[str]
     deleted: list[str] = []
+    workspace_errors: list[str] = []
+
+    @property
+    def exit_code(self) -> int:
+        """1 when a workspace was left out."""
+        return 1 if self.workspace_errors else 0
 
 
 class ListedFile(Struct, frozen=True):
@@ -67,6 +73,8 @@ def back_up_all(settings: Settings, target: Path | str, passphrase: str, progres
             record.mount_points[storage.locate()] = _require_mounted(settings, storage, record.mount_points)
         result = _write_backup(settings, storage, name, passphrase, progress)
         record.status.path = result.path
+        if result.workspace_errors:
+            record.status.error = "; ".join(result.workspace_errors)
     return result
 
 
@@ -90,11 +98,20 @@ def _write_backup(
         chunks = encrypt_files(entries, passphrase, progress, low_memory=settings.edge_mode == "on")
         size = write_verified(storage, name, chunks)
     path = storage.locate(name)
+    # Only older backups have a sound copy of a workspace that was left out.
+    keep = 0 if content.workspace_errors else settings.backup_keep
     try:
-        deleted = series.delete_old_backups(storage, writer, settings.backup_keep) if writer else []
+        deleted = series.delete_old_backups(storage, writer, keep) if writer else []
     except CortexError as error:
         raise type(error)(f"{path} was written, but {error.message}", error.hint) from None
-    return FullBackup(path=path, bytes=size, files=content.files, missing=content.missing, deleted=deleted)
+    return FullBackup(
+        path=path,
+        bytes=size,
+        files=content.files,
+        missing=content.missing,
+        deleted=deleted,
+        workspace_errors=content.workspace_errors,
+    )
 
 
 def _identify_node(settings: Settings) -> str:

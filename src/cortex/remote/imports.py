@@ -7,6 +7,7 @@ from typing import Any
 
 from msgspec import structs
 
+from cortex.errors import Invalid
 from cortex.importers import document_names
 from cortex.importers.sources.collect import SourceFile
 from cortex.ops.transfer.documents import EndDocuments, list_all_names
@@ -58,7 +59,11 @@ class _NodeTarget:
 
     async def end_document(self, name: str) -> int:
         request = EndDocuments(names=[name], project=self._request.project, dry_run=self._request.dry_run)
-        return int((await self._ask(request)).documents[0].facts)
+        try:
+            ended = await self._ask(structs.replace(request, missing=True))
+        except Invalid:  # an older node does not know this field
+            ended = await self._ask(request)
+        return int(ended.documents[0].facts)
 
 
 def _group_sources(sources: Sequence[SourceFile]) -> Iterator[list[SourceFile]]:

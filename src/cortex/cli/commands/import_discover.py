@@ -168,7 +168,7 @@ def _ended(
         try:
             page = call_operation(settings, ListDocuments(project=here.project, cursor=cursor))
             places = discovery.vanished_documents([each.name for each in page.documents], passed, here)
-            request = EndDocuments(names=list(places), project=here.project, dry_run=dry_run)
+            request = EndDocuments(names=list(places), project=here.project, dry_run=dry_run, missing=True)
             ended = call_operation(settings, request).documents if places else []
         except Forbidden:
             return  # nothing of it was imported with this key

@@ -47,12 +47,16 @@ def read_passphrase(settings: Settings, file: BinaryIO | None, *, confirm: bool)
 
 @click.command(cls=CommandLine, params=[passphrase_option()])
 @click.argument("source", metavar="FROM", type=click.Path())
+@click.option("--workspace", metavar="NAME", help="Restore only this workspace of code memory.")
+@click.option("--restore-forgotten", is_flag=True, help="Also bring back what was forgotten or retracted since.")
 @click.pass_context
-def restore(ctx: click.Context, source: str, passphrase_file: BinaryIO | None) -> int:
+def restore(
+    ctx: click.Context, source: str, passphrase_file: BinaryIO | None, workspace: str | None, *, restore_forgotten: bool
+) -> int:
     """Put a backup in the place of the current file.
 
     The backup is verified first and the result after; what was there is kept beside it. The file goes on as a new
-    origin. What was forgotten or revoked since the backup is listed, with the commands that do it again.
+    origin. What was revoked, retracted or forgotten since the backup stays so.
 
     FROM is a file or s3://BUCKET/NAME; or a folder or s3://BUCKET/PREFIX/, for the newest backup there. An encrypted
     backup needs its passphrase, and brings keys and settings too.
@@ -69,10 +73,20 @@ def restore(ctx: click.Context, source: str, passphrase_file: BinaryIO | None) -
     is_encrypted = is_url(source) or names_folder(source) or is_archive(Path(source))
     passphrase = read_passphrase(settings, passphrase_file, confirm=False) if is_encrypted else None
     with show_progress() as progress:
+        if workspace is not None:
+            from cortex.maintenance.workspace_restore import restore_workspace  # loads code memory
+
+            if restore_forgotten:
+                raise Invalid("--restore-forgotten cannot be combined with --workspace", "give one of them")
+            return print_result(
+                restore_workspace(settings, source, workspace, passphrase, progress), as_json=given.json
+            )
         if passphrase is None:
-            restored = maintenance.restore(settings, Path(source), progress)
+            restored = maintenance.restore(settings, Path(source), progress, restore_forgotten=restore_forgotten)
         else:
-            restored = maintenance.restore_all(settings, source, passphrase, progress)
+            restored = maintenance.restore_all(
+                settings, source, passphrase, progress, restore_forgotten=restore_forgotten
+            )
     if given.json:
         return print_result(restored, as_json=True)
     terminal.say(_lines(restored))
@@ -84,10 +98,13 @@ def _lines(restored: Restored) -> Iterator[str]:
     from cortex.cli.output import plain  # help does not need it
 
     apart = ["forgotten", "forgotten_ids", "undone", "undone_more", "untold", "files_before", "settings_changed"]
+    apart += ["carried_over", "carried_over_more", "dropped", "warnings", "workspace_notes", "private"]
     apart += [name for name in ("files", "workspaces", "workspace_errors") if not getattr(restored, name)]
     yield from plain.part(restored, apart)
     yield from (f"a replaced file is kept as {one_line(path)}" for path in restored.files_before)
     yield from (f"setting {one_line(change)}" for change in restored.settings_changed)
+    yield from map(one_line, restored.workspace_notes)
+    yield from _carried_over(restored)
     yield from _forgotten(restored)
     if restored.undone:
         yield ""
@@ -101,6 +118,28 @@ def _lines(restored: Restored) -> Iterator[str]:
         yield "could not be checked in the replaced file:"
     for reason in restored.untold:
         yield f"  {one_line(reason)}"
+    yield from (f"warning: {one_line(warning)}" for warning in restored.warnings)
+    if restored.private is not None:
+        yield ""
+        yield "the private file:"
+        yield from (f"  {line}" for line in _lines(restored.private))
+
+
+def _carried_over(restored: Restored) -> Iterator[str]:
+    if dropped := restored.dropped:
+        counts = {"newer fact": dropped.facts, "newer revision": dropped.revisions, "newer API key": dropped.api_keys}
+        if parts := [counted(count, noun) for noun, count in counts.items() if count]:
+            yield f"dropped {', '.join(parts)}; kept in {one_line(restored.before or '')}"
+        if dropped.unsynced_facts:
+            yield f"{counted(dropped.unsynced_facts, 'dropped fact')} never reached the hub (unsynced)"
+    if restored.carried_over:
+        yield ""
+        yield "carried over from the replaced file:"
+    yield from (f"  {one_line(change.what)}" for change in restored.carried_over)
+    if restored.carried_over_more:
+        yield f"  and {restored.carried_over_more:,} more"
+    if any(change.kind in {"forget", "retract", "end"} for change in restored.carried_over):
+        yield "to bring these facts back, restore again with --restore-forgotten"
 
 
 def _forgotten(restored: Restored) -> Iterator[str]:

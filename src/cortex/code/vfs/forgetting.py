@@ -3,7 +3,6 @@
 from collections import defaultdict
 
 import apsw
-from msgspec import json
 
 from cortex.code.storage import transaction
 from cortex.code.versions import rows
@@ -38,12 +37,7 @@ def forget_versions(ctx: JobContext, job: jobs.ForgetVersions) -> results.Forgot
 def erase_contents(workspace: Workspace, blobs: set[str]) -> None:
     """Delete contents and all that was derived from any. The index's segments cannot be cleaned, so it is emptied."""
     with transaction(workspace.work_db) as tx:
-        work_file.delete_contents(tx, blobs)
-        listed = json.encode(blobs).decode()
-        tx.execute("UPDATE version SET omitted = 'forgotten' WHERE oid IN (SELECT value FROM json_each(?))", (listed,))
-        tx.execute("UPDATE tree SET origin_revision = NULL")  # the next fork must not count on this content
-        tx.execute("DELETE FROM command_run")  # the output of a test may quote any file
-        tx.execute("DELETE FROM session_resolution WHERE text NOT NULL")
+        work_file.erase_contents(tx, blobs)
     workspace.index.reset()
     workspace.check_index()
     workspace.trim()

@@ -1,51 +1,83 @@
 """Work files inside a backup of the memory, which so stays one file. Indexes are derived and left out."""
 
 import re
-from contextlib import closing
+from contextlib import ExitStack, closing, suppress
 from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
 import apsw
 
 from cortex import times
+from cortex.code.storage import transaction
+from cortex.code.versions.budget import list_pinned
 from cortex.code.workspaces import work_file
 from cortex.code.workspaces.registry import change_registry
 from cortex.code.workspaces.verification import check_work_file
 from cortex.code.workspaces.work_file import WORK_FILE_NAME
 from cortex.db import backup
 from cortex.db.connect import Tx, create_file
-from cortex.errors import Corrupt, Invalid
-from cortex.progress import Progress
+from cortex.errors import Corrupt, CortexError, Invalid
+from cortex.plurals import counted
+from cortex.progress import Progress, silent
 from cortex.system import private_files
 
 _PART_BYTES = 1 << 20
 _WORKSPACE_ID = re.compile(r"\w[\w.-]*")
 
 
-def pack_work_files(code_folder: Path, target: Tx) -> None:
-    """Add a consistent copy of each work file to the backup `target`. Raises Corrupt for a damaged one."""
+class InstalledWorkFile(NamedTuple):
+    """Where the replaced work file is kept, and what became of the versions that it had forgotten."""
+
+    kept: Path | None
+    note: str | None
+
+
+def pack_work_files(code_folder: Path, target: Tx) -> list[str]:
+    """Add a consistent copy of each sound work file to the backup `target`. Returns why the others were left out."""
+    errors = []
     with target:
         if not target.table_exists("main", "packed_work_file"):
             target.execute(backup.PACKED_WORK_FILES)
         for path in sorted(code_folder.glob(f"[!.]*/{WORK_FILE_NAME}")):
-            target.execute("DELETE FROM packed_work_file WHERE workspace = ?", (path.parent.name,))
-            try:
-                _pack_file(path, target)
-            except Corrupt as error:
-                raise Corrupt(error.message, f"move {path.parent} away to back up the rest") from None
+            workspace = path.parent.name
+            target.execute("DELETE FROM packed_work_file WHERE workspace = ?", (workspace,))
+            with ExitStack() as stack:
+                try:
+                    db = stack.enter_context(closing(_open(path)))
+                    _check(db, workspace, silent)
+                    copy = stack.enter_context(backup.open_unnamed_copy(db, path.parent))
+                except (CortexError, OSError, apsw.Error) as error:
+                    reason = error.message if isinstance(error, CortexError) else error
+                    errors.append(f"workspace {workspace} is not in the backup: {reason}")
+                    continue
+                parts = ((workspace, part) for part in iter(partial(copy.read, _PART_BYTES), b""))
+                target.executemany("INSERT INTO packed_work_file (workspace, data) VALUES (?, ?)", parts)
+    return errors
 
 
-def _pack_file(path: Path, target: Tx) -> None:
-    with closing(_open(path)) as db:
-        with work_file.translate_errors(path):
-            backup.check_integrity(db, str(path))
-        with backup.open_unnamed_copy(db, path.parent) as copy:
-            parts = ((path.parent.name, part) for part in iter(partial(copy.read, _PART_BYTES), b""))
-            target.executemany("INSERT INTO packed_work_file (workspace, data) VALUES (?, ?)", parts)
+def find_damage(code_folder: Path, progress: Progress) -> dict[str, str]:
+    """What is wrong with each damaged work file, by the id of its workspace."""
+    damage = {}
+    for path in sorted(code_folder.glob(f"[!.]*/{WORK_FILE_NAME}")):
+        try:
+            with closing(_open(path)) as db:
+                _check(db, path.parent.name, progress)
+        except Corrupt as error:
+            damage[path.parent.name] = error.message
+    return damage
 
 
-def unpack_work_files(copy: Tx, scratch: Path, progress: Progress) -> list[Path]:
-    """Move the work files out of a backup's copy into `scratch`, each named by its workspace, migrated and checked."""
+def _check(db: Tx, workspace: str, progress: Progress) -> None:
+    with work_file.translate_errors(db.filename):
+        work_file.read_record(db, workspace)
+        _, problems = check_work_file(db, progress)
+    if problems:
+        raise Corrupt(f"workspace {workspace} is damaged: {problems[0]}", "restore another backup")
+
+
+def unpack_work_files(copy: Tx, scratch: Path, progress: Progress, only: str | None = None) -> list[Path]:
+    """Write a backup's work files into `scratch`, migrated and checked; with `only`, that of this name or id."""
     files: dict[str, Path] = {}
     for workspace, data in copy.execute("SELECT workspace, data FROM packed_work_file ORDER BY rowid"):
         if not (isinstance(workspace, str) and _WORKSPACE_ID.fullmatch(workspace) and isinstance(data, bytes)):
@@ -55,18 +87,23 @@ def unpack_work_files(copy: Tx, scratch: Path, progress: Progress) -> list[Path]
             create_file(files[workspace])
         with files[workspace].open("ab") as file:
             file.write(data)
+    if only is not None:
+        named = [only] if only in files else [key for key, path in files.items() if _read_name(path) == only]
+        files = {key: files[key] for key in named}
     for workspace, path in files.items():
         with closing(_open(path)) as db:
-            work_file.read_record(db, workspace)
-            _, problems = check_work_file(db, progress)
-        if problems:
-            raise Corrupt(f"the backup's workspace {workspace} is damaged: {problems[0]}", "restore another backup")
-    copy.execute("DROP TABLE packed_work_file")
+            _check(db, workspace, progress)
     return list(files.values())
 
 
-def install_work_file(code_folder: Path, unpacked: Path) -> Path | None:
-    """Give a workspace the content of an unpacked work file. Returns where its earlier content is kept."""
+def _read_name(path: Path) -> str | None:
+    with suppress(Corrupt), closing(_open(path)) as db, work_file.translate_errors(path):
+        return work_file.read_record(db, path.name).name
+    return None
+
+
+def install_work_file(code_folder: Path, unpacked: Path, *, restore_forgotten: bool = False) -> InstalledWorkFile:
+    """Give a workspace the content of an unpacked work file, without the versions that it has forgotten since."""
     path = code_folder / unpacked.name / WORK_FILE_NAME
     stamp = "".join(filter(str.isdigit, times.now()))
     kept = path.with_name(f"{path.name}.before-restore-{stamp}.bak")
@@ -74,12 +111,33 @@ def install_work_file(code_folder: Path, unpacked: Path) -> Path | None:
     with change_registry(code_folder), closing(_open(unpacked)) as source:
         private_files.make_folder(path.parent)
         existed = path.exists()
+        note = None if existed else f"workspace {unpacked.name} was missing or deleted here, and is back"
+        if existed and not restore_forgotten:
+            note = _erase_forgotten(path, source)
         if not (existed and _overwrite(path, source, kept)):
             for suffix in ("-wal", "-shm", ""):
                 if (part := Path(f"{path}{suffix}")).exists():
                     part.rename(f"{kept}{suffix}")
             backup.copy_to(source, path)
-    return kept if existed else None
+    return InstalledWorkFile(kept if existed else None, note)
+
+
+def _erase_forgotten(path: Path, source: Tx) -> str | None:
+    """Erase from `source` the contents that the work file at `path` has forgotten. Returns a line for the report."""
+    workspace = path.parent.name
+    try:
+        with closing(_open(path)) as current, work_file.translate_errors(path):
+            marked = {str(blob) for (blob,) in current.execute("SELECT oid FROM version WHERE omitted = 'forgotten'")}
+            # The files of snapshots are never pruned, and have no version row that could say "forgotten".
+            missing = (marked | list_pinned(current)).difference(work_file.list_contents(current))
+    except Corrupt:
+        return f"workspace {workspace} was damaged, so versions forgotten since the backup are back: see `vfs forget`"
+    blobs = missing.intersection(work_file.list_contents(source))
+    if not blobs:
+        return None
+    with transaction(source) as tx:
+        work_file.erase_contents(tx, blobs)
+    return f"workspace {workspace}: {counted(len(blobs), 'forgotten file version')} not restored"
 
 
 def _overwrite(path: Path, source: Tx, kept: Path) -> bool:

@@ -124,6 +124,16 @@ def delete_contents(tx: Tx, blobs: set[str]) -> None:
         tx.execute("DELETE FROM content WHERE oid = ?", (blob,))
 
 
+def erase_contents(tx: Tx, blobs: set[str]) -> None:
+    """Delete contents for good, with all in the work file that may quote them."""
+    delete_contents(tx, blobs)
+    listed = msgspec.json.encode(blobs).decode()
+    tx.execute("UPDATE version SET omitted = 'forgotten' WHERE oid IN (SELECT value FROM json_each(?))", (listed,))
+    tx.execute("UPDATE tree SET origin_revision = NULL")  # the next fork must not count on this content
+    tx.execute("DELETE FROM command_run")  # the output of a test may quote any file
+    tx.execute("DELETE FROM session_resolution WHERE text NOT NULL")
+
+
 def read_content(db: Tx, blob: str) -> bytes | None:
     """The kept content of a blob, checked against its id; None if it is not kept. Raises Corrupt."""
     with translate_errors(db.filename):

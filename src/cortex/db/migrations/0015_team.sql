@@ -20,3 +20,13 @@ ALTER TABLE file_state ADD COLUMN attribution_head TEXT;
 
 -- 1 from when this member learns that its cluster removed it, until it leaves.
 ALTER TABLE member ADD COLUMN removed INTEGER NOT NULL DEFAULT 0;
+
+-- Keyed marks of imported text that was forgotten (memory/import_marks.py). The key is not in this file.
+CREATE TABLE forgotten_part (
+    mark    BLOB NOT NULL,
+    fact_id TEXT NOT NULL,
+    PRIMARY KEY (mark, fact_id)
+) STRICT, WITHOUT ROWID;
+
+-- An import compares its parts with what was revised or retracted.
+CREATE INDEX revision_retired ON revision (project_id, retired_at) WHERE retired_at IS NOT NULL;

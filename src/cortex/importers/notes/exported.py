@@ -31,9 +31,15 @@ _HEADER = re.compile(rf"^{_HEADER_START}(\{{.*\}}) -->[ \t]*$", re.MULTILINE)
 _HELP = "<!-- Edit or add list items and keep the comments. `cortex import` of this folder applies the changes. -->"
 _MARK = re.compile(r" ?<!-- id:([0-9a-f-]{36})(?: tags:([^<>]*?))? ?-->")
 _BULLET = re.compile(r"[-*+](?: |$)")
-# What editors change unasked (controls, other line ends, blanks at an end), and what would be read as markup of ours.
+# What editors change unasked (controls, other line ends, blanks at an end), and what a viewer would take for HTML, a
+# character reference, an image, a heading (also inside a quote or list), the underline of a heading, or a fence.
 _FRAGILE = re.compile(
-    r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u2028\u2029\ufeff]|\A\s|\s\Z|[^\S\n](?=\n)|&(?=#\d+;)|<(?=!-- (?:id:|cortex ))"
+    r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u2028\u2029\ufeff]|\A\s|\s\Z|[^\S\n](?=\n)|&(?=#?\w+;)|<(?=[A-Za-z/!?])"
+    r"|!(?=\[)"
+)
+_BLOCK_START = re.compile(
+    r"^((?:[ \t>]|[-*+][ \t]|\d{1,9}[.)][ \t])*)(#(?=#{0,5}(?:\s|$))|[=-](?=[=-]*[ \t]*$)|`(?=``)|~(?=~~))",
+    re.MULTILINE,
 )
 _FRAGILE_IN_JSON = re.compile(r"[<>\x7f-\x9f\u2028\u2029\ufeff]")
 _REFERENCE = re.compile(r"&#(\d{1,5});")
@@ -227,7 +233,8 @@ def _separate_copies(entries: list[Entry]) -> list[Entry]:
 
 
 def _escape(text: str) -> str:
-    return _FRAGILE.sub(lambda found: f"&#{ord(found[0])};", text)
+    text = _FRAGILE.sub(lambda found: f"&#{ord(found[0])};", text)
+    return _BLOCK_START.sub(lambda found: f"{found[1]}&#{ord(found[2])};", text)
 
 
 def _unescape(text: str) -> str:

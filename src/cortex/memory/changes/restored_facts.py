@@ -85,12 +85,13 @@ def is_known(tx: Tx, new: RevisionContent, now: str, actor: str) -> bool:
 
 def was_forgotten(tx: Tx, origin_id: str, project: str) -> bool:
     """Whether this fact, or its imported copy, was erased from the project and has not been restored since."""
-    endings = _derive_endings(origin_id, project)
+    endings = derive_endings(origin_id, project)
     erased = [flag for ending in endings for (flag,) in tx.execute(_IS_ERASED, (ending[::-1], project))]
     return bool(erased) and all(erased)
 
 
-def _derive_endings(origin_id: str, project: str) -> tuple[str, str]:
+def derive_endings(origin_id: str, project: str) -> tuple[str, str]:
+    """The two endings that the id of a restored fact can have."""
     return origin_id[-_ENDING_DIGITS:], ids.uuid8(f"{origin_id} {project}")[-_ENDING_DIGITS:]
 
 
@@ -111,7 +112,7 @@ def _restore(tx: Tx, log: LogAppender, new: RestoredFact) -> bool:
 
 
 def _plan(tx: Tx, new: RestoredFact, now: str, actor: str) -> _Plan | None:
-    own, derived = _derive_endings(new.origin_id, new.project)
+    own, derived = derive_endings(new.origin_id, new.project)
     taken = _find_by_ending(tx, own)
     revisions = (*new.earlier, new)
     update = None

@@ -16,7 +16,7 @@ from cortex.ledger.exchange import foreign_log
 from cortex.ledger.exchange.foreign_log import CheckedRange, HashedLeaf, require
 from cortex.ledger.exchange.messages import LogRange, WireText
 from cortex.ledger.node_key import NodeKey
-from cortex.memory import change_versions, erasure, projects
+from cortex.memory import change_versions, erasure, import_marks, projects
 from cortex.memory.changes import bulk_erase, derived_data, facts
 from cortex.memory.replication import erasures, placement, rule, settle
 
@@ -56,7 +56,7 @@ def take_slice(
     the key with which a device brings the ranges.
     """
     deadline = time.monotonic() + seconds
-    writer = _SliceWriter(tx, at, None if api_key is None else attribution.read_key(tx, api_key, synced=True))
+    writer = _SliceWriter(tx, key, at, None if api_key is None else attribution.read_key(tx, api_key, synced=True))
     for number, given in enumerate(ranges):
         state = writer.admit(given)
         if state is not None and state.active and given.end > state.size:
@@ -89,7 +89,8 @@ def _split_chunks(given: CheckedRange, start: int) -> Iterator[list[HashedLeaf]]
 class _SliceWriter:
     """The work of one transaction."""
 
-    def __init__(self, tx: Tx, at: str, api_key: UsedKey | None) -> None:
+    def __init__(self, tx: Tx, key: NodeKey, at: str, api_key: UsedKey | None) -> None:
+        self._key = key
         self.result = SliceResult()
         self.spans: list[KeySpan] = []
         self._api_key = api_key
@@ -175,6 +176,7 @@ class _SliceWriter:
             fact_id = str(leaf.subject)
             self.result.samples = self.result.samples or erasure.samples(self._tx, fact_id)
             at = sent.gone.get(place, leaf.ts)
+            import_marks.mark_forgotten(self._tx, self._key, [fact_id])
             self.result.erased += erasures.make_tombstone(self._tx, fact_id, str(leaf.project), at)
             return True
         return self._store_revision(log, entry, sent.texts[place]) if leaf.rev else leaf.kind == "retract"

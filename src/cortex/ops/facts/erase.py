@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Sequence
+from functools import partial
 from typing import ClassVar, Literal
 
 from msgspec import Struct, structs
@@ -9,7 +10,7 @@ from msgspec import Struct, structs
 from cortex.db.connect import Tx
 from cortex.index import full_text
 from cortex.ledger.chain import LogAppender
-from cortex.memory import erasure
+from cortex.memory import erasure, import_marks
 from cortex.memory.changes import bulk_erase
 from cortex.memory.episodes.queries import find_drawn_from
 from cortex.memory.model import ForgetReceipt
@@ -104,6 +105,9 @@ async def _confirm(ctx: Context, cleanup: ErasureCleanup, patterns: Sequence[str
 async def _prepare(ctx: Context, fact_ids: Sequence[str]) -> tuple[erasure.Sample, ...]:
     # Before the facts are erased: a crash in between leaves the facts, and receipts without their reasons.
     await _drop_reasons(ctx, fact_ids)
+    for start in range(0, len(fact_ids), ERASE_BATCH_FACTS):
+        batch = fact_ids[start : start + ERASE_BATCH_FACTS]
+        await ctx.database.write(partial(import_marks.mark_forgotten, key=ctx.node_key, fact_ids=batch))
     sampled = fact_ids[:: len(fact_ids) // SAMPLED_FACTS + 1]
     return await ctx.database.read(lambda tx: tuple(one for fact in sampled for one in erasure.samples(tx, fact)))
 

@@ -67,7 +67,8 @@ def record_attempt(settings: Settings) -> Iterator[BackupRecord]:
             status.running, status.error = False, _INTERRUPTED
             try:
                 yield record
-                status.succeeded_at, status.error = times.now(), None
+                status.error = None if status.error == _INTERRUPTED else status.error  # set if a part is missing
+                status.succeeded_at = times.now()
             except CortexError as error:
                 status.error = str(error)
                 raise

@@ -4,7 +4,6 @@ Code memory is imported inside the functions: a process loads none of it unless 
 """
 
 import shlex
-from contextlib import closing
 from pathlib import Path
 
 from msgspec import Struct
@@ -78,22 +77,19 @@ def move_workspaces(settings: Settings, old: str, new: str) -> None:
 
 def check_workspaces(settings: Settings, progress: Progress) -> str:
     """One line on the work files. Raises Corrupt for a damaged one; a damaged index is rebuilt when it is used."""
-    from cortex.code.workspaces import registry, verification, work_file  # only where there is a workspace
+    from cortex.code.workspaces import backup, registry  # only where there is a workspace
 
+    if damage := backup.find_damage(settings.code_folder, progress):
+        commands = ", ".join(f"`cortex restore FROM --workspace {workspace}`" for workspace in damage)
+        raise Corrupt("; ".join([*damage.values()][:3]), f"restore only what is damaged: {commands}")
     listed = registry.list_workspaces(settings.code_folder)
-    problems = list(listed.unreadable)
-    for record in listed.workspaces:
-        with closing(work_file.open_work_file(settings.code_folder / record.id / work_file.WORK_FILE_NAME)) as db:
-            problems += verification.check_work_file(db, progress)[1]
-    if problems:
-        raise Corrupt("; ".join(problems[:3]), "restore a backup with `cortex restore FROM`")
     gone = [f"; the folder of {record.name} is gone" for record in listed.workspaces if not Path(record.root).is_dir()]
     return f"{counted(len(listed.workspaces), 'workspace')}, every work file is sound{''.join(gone)}"
 
 
-def add_work_files(settings: Settings, target: Tx) -> None:
-    """Pack the work files into the backup `target`."""
+def add_work_files(settings: Settings, errors: list[str], target: Tx) -> None:
+    """Pack the work files into the backup `target`, and add to `errors` why any was left out."""
     if count_workspaces(settings):
         from cortex.code.workspaces.backup import pack_work_files  # only where there is a workspace
 
-        pack_work_files(settings.code_folder, target)
+        errors += pack_work_files(settings.code_folder, target)

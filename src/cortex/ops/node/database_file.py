@@ -242,6 +242,12 @@ class BackedUp(Struct, frozen=True, kw_only=True):
 
     path: str
     bytes: int
+    workspace_errors: Annotated[list[str], Meta(description="Why workspaces were left out.")] = []
+
+    @property
+    def exit_code(self) -> int:
+        """1 when a workspace was left out."""
+        return 1 if self.workspace_errors else 0
 
 
 class Backup(Request[BackedUp], frozen=True, kw_only=True):
@@ -266,13 +272,15 @@ async def make_backup(ctx: Context, request: Backup) -> BackedUp:
 
 
 def _copy(tx: Tx, target: Path, ctx: Context) -> BackedUp:
+    errors: list[str] = []
+
     def extend(copy: Tx) -> None:
-        code_files.add_work_files(ctx.settings, copy)
+        code_files.add_work_files(ctx.settings, errors, copy)
         if ctx.caller.grant.key is None:  # an API key never gets the private file
             pack_private_file(ctx.settings, copy)
 
     backup.copy_to(tx, target, extend)
-    return BackedUp(path=str(target.absolute()), bytes=_bytes(target))
+    return BackedUp(path=str(target.absolute()), bytes=_bytes(target), workspace_errors=errors)
 
 
 class Reindexed(Struct, frozen=True, kw_only=True):

@@ -58,15 +58,17 @@ class RestoreDiff(Struct, frozen=True, kw_only=True):
     undone: list[RevertedChange] = []
     undone_more: int = 0
     untold: list[str] = []
+    # How many of `undone` let a key sign again or raise an agent's trust.
+    revived: int = 0
 
 
 def compare(tx: Tx, replaced: Path) -> RestoreDiff:
     """Compare the restored file with a copy of what it held before. What cannot be read is told, and is no failure."""
     forgotten: int | None = None
     ids: list[str] = []
-    undone: list[RevertedChange] = []
+    undone: list[tuple[_Rank, int, RevertedChange]] = []
     try:
-        _attach(tx, replaced)
+        attach_replaced(tx, replaced)
         forgotten, ids = _forgotten(tx)
         undone, untold = _undone(tx, replaced)
     except (apsw.Error, UnicodeDecodeError, CortexError) as error:
@@ -75,13 +77,14 @@ def compare(tx: Tx, replaced: Path) -> RestoreDiff:
     return RestoreDiff(
         forgotten=forgotten,
         forgotten_ids=ids,
-        undone=undone[:shown],
+        undone=[change for *_, change in undone[:shown]],
+        revived=sum(rank <= _Rank.KEY_ENDED for rank, *_ in undone),
         undone_more=max(0, len(undone) - shown),
         untold=untold,
     )
 
 
-def _attach(tx: Tx, replaced: Path) -> None:
+def attach_replaced(tx: Tx, replaced: Path) -> None:
     """Attach a file to be read only, whatever a URI makes of the characters of its name."""
     tx.execute("ATTACH ? AS replaced", (f"file:{urllib.parse.quote(os.fsencode(replaced))}?mode=ro",))
     tx.execute("BEGIN")
@@ -106,7 +109,7 @@ def _forgotten(tx: Tx) -> tuple[int, list[str]]:
     return count, ids
 
 
-def _undone(tx: Tx, replaced: Path) -> tuple[list[RevertedChange], list[str]]:
+def _undone(tx: Tx, replaced: Path) -> tuple[list[tuple["_Rank", int, RevertedChange]], list[str]]:
     """What the replaced file's votes log says beyond the restored one, the gravest first; and what is untold of it."""
     log = logs.state(tx)
     row: Any = tx.execute("SELECT origin, size FROM replaced.vote_log").fetchone()
@@ -122,7 +125,22 @@ def _undone(tx: Tx, replaced: Path) -> tuple[list[RevertedChange], list[str]]:
     found = LogDiff()
     last = _last(tx, log, found)
     undone = [told for subject in last if (told := _told(tx, log, last, subject)) is not None]
-    return [each for _, _, each in sorted(undone, key=lambda told: told[:2])], _notes(found)
+    return sorted(undone, key=lambda told: told[:2]), _notes(found)
+
+
+def list_revocations(tx: Tx) -> list[tuple[str | None, TrustSet | KeyChanged]]:
+    """The events of the replaced file that lowered an agent, or revoked the given key, and that the backup lacks."""
+    log = logs.require_log(tx)
+    if value(tx, "SELECT origin FROM replaced.vote_log") != log.origin:
+        return []
+    last = _last(tx, log, LogDiff())
+    revocations: list[tuple[str | None, TrustSet | KeyChanged]] = []
+    for subject, (_, event) in last.items():
+        is_revocation = isinstance(event, TrustSet) or (isinstance(event, KeyChanged) and event.op == "revoke")
+        told = _told(tx, log, last, subject) if is_revocation else None
+        if told and told[0] <= _Rank.KEY_ENDED and isinstance(event, TrustSet | KeyChanged):
+            revocations.append((subject[1] if subject[0] == "key" else None, event))
+    return revocations
 
 
 def _notes(found: LogDiff) -> list[str]:

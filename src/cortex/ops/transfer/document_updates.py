@@ -7,6 +7,7 @@ from itertools import accumulate
 
 from msgspec import structs
 
+from cortex import limits
 from cortex.errors import CortexError
 from cortex.importers import document_names
 from cortex.importers.items import Entry, Item, Skip, check_item
@@ -14,12 +15,13 @@ from cortex.importers.notes import front_matter
 from cortex.importers.notes.markdown import SkippedSection
 from cortex.memory import lookup
 from cortex.memory.changes.import_runs import ImportRun
-from cortex.memory.model import Fact
+from cortex.memory.model import Fact, RevisionContent
 from cortex.memory.time_view import TimeView, effective_now
+from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts.write import RetractFact, ReviseFact, retract, revise
 from cortex.ops.operation import Instant
-from cortex.ops.transfer.import_changes import ImportedChange, commit_changes
+from cortex.ops.transfer.import_changes import FileChangesImported, ImportedChange, commit_changes
 from cortex.ops.transfer.import_task import ImportTask
 from cortex.plurals import counted
 
@@ -126,21 +128,43 @@ async def begin_update(task: ImportTask) -> DocumentUpdate:
     return DocumentUpdate(task, await _read_sections(task.ctx, task.name, task.project))
 
 
-async def end_document(ctx: Context, name: str, project: str, *, dry_run: bool) -> int:
+async def end_document(ctx: Context, name: str, project: str, *, dry_run: bool, missing: bool = True) -> int:
     """End the facts of a document. Returns how many."""
-    return await end_facts(ctx, await _read_sections(ctx, name, project), dry_run=dry_run)
+    return await end_facts(ctx, await _read_sections(ctx, name, project), dry_run=dry_run, missing=missing)
 
 
-async def end_facts(ctx: Context, facts: Sequence[Fact], *, dry_run: bool) -> int:
-    """End facts now. Their history stays: `--as-of` finds what was true before. Returns how many."""
-    if facts and not dry_run:
-        now = await ctx.database.read(lambda tx: effective_now(tx, ctx.now()))
-        for fact in facts:
+async def end_facts(ctx: Context, facts: Sequence[Fact], *, dry_run: bool, missing: bool = True) -> int:
+    """End facts now. Their history stays: `--as-of` finds what was true before. Returns how many.
+
+    The end of a `missing` section is recorded as an import, so that it is not taken for a user's decision later.
+    """
+    if not facts or dry_run:
+        return len(facts)
+    now = await ctx.database.read(lambda tx: effective_now(tx, ctx.now()))
+    for start in range(0, len(facts), limits.IMPORT_BATCH_FACTS):
+        some = facts[start : start + limits.IMPORT_BATCH_FACTS]
+        if missing:
+            await _end_missing(ctx, some, now)
+            continue
+        for fact in some:
             if fact.valid_from < now:
                 await revise.run(ctx, ReviseFact(id=fact.id, valid_until=Instant(now)))
             else:
                 await retract.run(ctx, RetractFact(id=fact.id))  # it was never true for any time
     return len(facts)
+
+
+async def _end_missing(ctx: Context, facts: Sequence[Fact], now: str) -> None:
+    changes = []
+    for fact in facts:
+        said = fields.as_stored(structs.replace(fact, valid_until=now))
+        new = RevisionContent(id=fact.id, project=fact.project, **said, salt=ctx.new_salt(), dated=True)
+        changes.append(ImportedChange(new, fact.revision, retract=fact.valid_from >= now))
+    run = ImportRun(
+        id=ctx.new_id(), project=facts[0].project, name="", format="ended", digest=b"", salt=ctx.new_salt(),
+        position=0, stored=0, duplicates=0, skipped=0, finished=True,
+    )  # fmt: skip
+    await ctx.journal.commit(FileChangesImported(actor=ctx.caller.actor, at=ctx.now(), run=run, changes=tuple(changes)))
 
 
 async def _read_sections(ctx: Context, name: str, project: str) -> list[Fact]:

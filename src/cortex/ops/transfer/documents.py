@@ -95,6 +95,7 @@ class EndDocuments(Request[ImportedDocuments], frozen=True, kw_only=True):
     ]
     project: fields.Project | None = None
     dry_run: Annotated[bool, Meta(description="Only say how many facts would end.")] = False
+    missing: Annotated[bool, Meta(description="Their files are gone: import them again if they come back.")] = False
 
 
 @operation(
@@ -118,7 +119,9 @@ async def end_documents(ctx: Context, request: EndDocuments) -> ImportedDocument
     ended = [
         ImportedDocument(
             name=name,
-            facts=await document_updates.end_document(ctx, name, project, dry_run=request.dry_run),
+            facts=await document_updates.end_document(
+                ctx, name, project, dry_run=request.dry_run, missing=request.missing
+            ),
             changed_at=now,
         )
         for name in dict.fromkeys(request.names)

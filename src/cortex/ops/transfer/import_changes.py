@@ -17,10 +17,11 @@ from cortex.ops.transfer.import_task import ImportTask
 
 
 class ImportedChange(Struct, frozen=True):
-    """A new fact, or with `if_revision` the next revision of the fact `new.id`."""
+    """A new fact, or with `if_revision` the next revision of the fact `new.id`, or with `retract` its end."""
 
     new: RevisionContent
     if_revision: int | None = None
+    retract: bool = False
 
 
 class FileChangesImported(Command[int], frozen=True, kw_only=True, tag="file_changes_imported"):
@@ -36,6 +37,8 @@ class FileChangesImported(Command[int], frozen=True, kw_only=True, tag="file_cha
         for change in self.changes:
             if change.if_revision is None:
                 duplicates += facts.insert(tx, log, change.new).duplicate
+            elif change.retract:
+                facts.retract(tx, log, change.new.id, change.if_revision)
             else:
                 facts.revise(tx, log, change.new, change.if_revision)
         written = len(self.changes) - duplicates

@@ -78,7 +78,8 @@ class _Merge:
         if new is None:
             return None
         if (known := facts.find_duplicate(self._tx, new, self._now, self._task.ctx.caller.actor)) is None:
-            return ImportedChange(new)
+            kept = self._task.respect_decisions(self._tx, [(entry.where, new)], self._now)
+            return ImportedChange(new) if kept else None
         self._repeated.add(known)
         self._task.duplicates += 1
         return None

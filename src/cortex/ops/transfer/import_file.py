@@ -146,7 +146,14 @@ class _BatchWriter:
         task, entries = self._task, batch
         if not task.request.restore_forgotten and any(isinstance(entry, Item) and entry.origin for entry in batch):
             entries = await task.ctx.database.read(lambda tx: [self._skip_forgotten(tx, entry) for entry in batch])
-        return await asyncio.to_thread(lambda: tuple(fact for entry in entries if (fact := task.accept(entry, now))))
+        parts = await asyncio.to_thread(
+            lambda: [
+                (entry.where, fact)
+                for entry in entries
+                if (fact := task.accept(entry, now)) and isinstance(entry, Item)
+            ]
+        )
+        return tuple(await task.ctx.database.read(lambda tx: task.respect_decisions(tx, parts, now)))
 
     def _skip_forgotten(self, tx: Tx, entry: Entry) -> Entry:
         if isinstance(entry, Item) and entry.origin is not None:
@@ -168,6 +175,8 @@ class _BatchWriter:
         # A file without news leaves no trace, in the ledger either.
         elif self._recorded or await read(lambda tx: any(self._unknown(tx, new, now))):
             await self.commit(run, new, now)
+            if self._task.request.restore_forgotten:
+                await self._task.ctx.database.write(lambda tx: self._task.decisions.clear_marks(tx, new))
             return
         self.run = structs.replace(run, stored=run.stored + stored, duplicates=run.duplicates + len(counted) - stored)
 

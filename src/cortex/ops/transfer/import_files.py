@@ -16,6 +16,7 @@ from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, operation
 from cortex.ops.transfer import document_updates, documents
+from cortex.ops.transfer.import_decisions import UserDecisions
 from cortex.ops.transfer.import_file import import_file
 from cortex.ops.transfer.import_request import FileImported, ImportFiles, ImportReport, Skipped
 from cortex.ops.transfer.import_sources import import_sources
@@ -73,8 +74,9 @@ class _LocalTarget:
             ctx = replace(ctx, progress=lambda done, total, _: show(done, total, "entries of this file"))
         reports = []
         copies: dict[str, dict[str, str]] = {}
+        decisions = UserDecisions(ctx.node_key, ctx.caller.actor)
         for source in sources:
-            reports.append(await import_file(ImportTask(ctx, source, self._project, self._request, copies)))
+            reports.append(await import_file(ImportTask(ctx, source, self._project, self._request, copies, decisions)))
             if len(sources) > 1:
                 show(len(reports), len(sources), "files")
         return reports

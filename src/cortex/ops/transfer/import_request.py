@@ -132,7 +132,7 @@ class ImportFiles(Request[ImportReport], frozen=True, kw_only=True):
         None
     )
     restore_forgotten: Annotated[
-        bool, Meta(description="Store facts of a JSONL or CSV export, or of a Cortex file, that were forgotten here.")
+        bool, Meta(description="Also store parts whose facts were forgotten, retracted or revised here.")
     ] = False
 
     def check(self) -> None:

@@ -8,6 +8,7 @@ from pathlib import Path
 from msgspec import structs
 
 from cortex import limits
+from cortex.db.connect import Tx
 from cortex.errors import CortexError, Invalid, Sensitive, Unavailable
 from cortex.importers.items import Entry, Item, Notice, Passage, Skip
 from cortex.importers.sources.collect import SourceFile
@@ -19,6 +20,7 @@ from cortex.ops.context import Context
 from cortex.ops.facts.write import NewFact, decide
 from cortex.ops.transfer import restore
 from cortex.ops.transfer.import_cortex4_votes import VotesImport
+from cortex.ops.transfer.import_decisions import UserDecisions
 from cortex.ops.transfer.import_request import FileImported, ImportFiles, Skipped
 from cortex.sensitive import credentials
 from cortex.settings.project_detection import USER
@@ -28,7 +30,13 @@ class ImportTask:
     """One file on its way into the memory."""
 
     def __init__(
-        self, ctx: Context, source: SourceFile, project: str, request: ImportFiles, copies: dict[str, dict[str, str]]
+        self,
+        ctx: Context,
+        source: SourceFile,
+        project: str,
+        request: ImportFiles,
+        copies: dict[str, dict[str, str]],
+        decisions: UserDecisions,
     ) -> None:
         self.ctx, self.project, self.request = ctx, project, request
         self.path, self.name, self.format = Path(source.path), source.name, source.format or ""
@@ -36,7 +44,7 @@ class ImportTask:
         self.ended = self.personal = self.resumed_at = 0
         self.projects: set[str] = set()
         # By project, the facts from other memories by their ids there. The files of an import share it.
-        self.copies = copies
+        self.copies, self.decisions = copies, decisions
         self.skips: list[Skipped] = []
         # The agents and votes of an earlier Cortex's file.
         self.trust: VotesImport | None = None
@@ -78,6 +86,21 @@ class ImportTask:
         self.projects.add(fact.project)
         self.personal += bool(fact.personal)
         return fact
+
+    def respect_decisions(self, tx: Tx, parts: list[tuple[str, RevisionContent]], now: str) -> list[RevisionContent]:
+        """The facts to store of these parts, each given with its place. Those that the user decided on are skipped."""
+        all_new = [new for _, new in parts]
+        if self.request.restore_forgotten:
+            return all_new
+        kept = []
+        for (where, new), result in zip(parts, self.decisions.check(tx, all_new, now), strict=True):
+            if isinstance(result, str):
+                self.skip(where, f"{result}; --restore-forgotten stores it again", loss=False)
+                continue
+            if result is not new:
+                self.notice(f"{where} was revised here, and keeps the revised text")
+            kept.append(result)
+        return kept
 
     def choose_project(self, item: Item) -> str:
         """The project of an item. One that the request names overrides the file's."""

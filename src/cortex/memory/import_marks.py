@@ -1,0 +1,95 @@
+"""Recognising a part of a file that was imported before, also after its fact was forgotten or its file was moved.
+
+A forgotten part leaves a mark: an HMAC under a key derived from the signing key. That key is in no database, plain
+backup or export, so their readers cannot check a guess against a mark. Marks never leave the file.
+"""
+
+import hmac
+from collections.abc import Iterable
+from typing import Any, NamedTuple
+
+import msgspec
+
+from cortex.db.connect import Tx, value
+from cortex.ledger.node_key import NodeKey
+
+# A shorter text, such as "ok", is common enough to need its context to be recognised.
+DISTINCT_CHARS_MIN = 24
+_MARK_BYTES = 16
+COLUMNS = "r.content, r.key, r.source, r.meta, r.thread, r.seq"
+
+
+class FilePart(NamedTuple):
+    """The fields by which a fact is recognised. `meta` is JSON."""
+
+    content: str
+    key: str | None
+    source: str | None
+    meta: str | None
+    thread: str | None
+    seq: int | None
+
+    @property
+    def is_section(self) -> bool:
+        """Whether it is a section of a document."""
+        name = (self.source or "").rpartition("#")[0]
+        return bool(name) and (self.key or "").startswith(f"{name}#")
+
+    def identify(self) -> bytes:
+        """Leaves out the file's name, title and outer headings, which change without this part changing."""
+        text, label = self.content, self.key
+        if self.is_section:
+            label, path = None, msgspec.json.decode(self.meta or "{}").get("path")
+            if path and isinstance(path, list) and (start := text.find(f"{path[-1]}:")) >= 0:
+                text = text[start:]
+        seq = self.seq if self.thread is not None and len(text) < DISTINCT_CHARS_MIN else None
+        return msgspec.json.encode([text, label, seq])
+
+
+def derive_secret(key: NodeKey) -> bytes | None:
+    """The key of the marks. None without a signing key."""
+    return hmac.digest(key.read_seed(""), b"cortex-import-marks/v1", "sha256") if key.exists() else None
+
+
+def compute_mark(secret: bytes, part: FilePart) -> bytes:
+    """The mark that a part leaves when it is forgotten."""
+    return hmac.digest(secret, part.identify(), "sha256")[:_MARK_BYTES]
+
+
+def mark_forgotten(tx: Tx, key: NodeKey, fact_ids: Iterable[str]) -> None:
+    """Mark facts that are about to be erased. One that was evidently not imported leaves no mark."""
+    secret = derive_secret(key)
+    if secret is None:
+        return
+    for fact_id in fact_ids:
+        rows: list[Any] = tx.execute(
+            f"SELECT r.log, r.idx, {COLUMNS} FROM revision AS r WHERE r.fact_id = ? ORDER BY r.number", (fact_id,)
+        ).fetchall()
+        parts = [FilePart(*row[2:]) for row in rows]
+        if parts and (parts[0].source or parts[0].thread or is_bulk_entry(tx, *rows[0][:2])):
+            marks = [(compute_mark(secret, part), fact_id) for part in parts]
+            tx.executemany("INSERT OR IGNORE INTO forgotten_part VALUES (?, ?)", marks)
+
+
+def find_forgotten(tx: Tx, mark: bytes, project: str) -> list[str]:
+    """The forgotten facts of a project with this mark. One that a restore dropped counts for every project."""
+    rows = tx.execute(
+        "SELECT m.fact_id FROM forgotten_part AS m LEFT JOIN fact AS f ON f.id = m.fact_id WHERE m.mark = ? AND"
+        " (f.id IS NULL OR f.erased_at IS NOT NULL AND f.project_id = (SELECT id FROM project WHERE name = ?))",
+        (mark, project),
+    )
+    return [str(fact_id) for (fact_id,) in rows]
+
+
+def is_bulk_entry(tx: Tx, log: int, idx: int) -> bool:
+    """Whether a ledger entry was written together with others, as those of an import are."""
+    return value(tx, "SELECT batch_n > 1 FROM transactions WHERE log = ? AND idx = ?", (log, idx)) == 1
+
+
+def is_import_entry(tx: Tx, log: int, idx: int) -> bool:
+    """Whether a ledger entry belongs to a command that ends with the entry of an import."""
+    query = (
+        "SELECT e.kind FROM transactions AS t JOIN transactions AS e ON e.log = t.log"
+        " AND e.idx = t.batch + t.batch_n - 1 WHERE t.log = ? AND t.idx = ?"
+    )
+    return value(tx, query, (log, idx)) == "import"

@@ -1,0 +1,160 @@
+"""What a user revised, retracted, ended or forgot stays so when an unchanged part of a file is imported again."""
+
+import hashlib
+from collections import defaultdict
+from typing import Any
+
+from msgspec import structs
+
+from cortex import times
+from cortex.db.connect import Tx, value
+from cortex.ledger.node_key import NodeKey
+from cortex.memory import import_marks, lookup
+from cortex.memory.changes import restored_facts
+from cortex.memory.changes.restored_facts import RestoredFact
+from cortex.memory.import_marks import FilePart
+from cortex.memory.model import Fact, RevisionContent
+from cortex.ops import fields
+from cortex.system import random_bytes
+
+# Imports of schema 14 left no ledger entry when they ended a section, but they ended it at the time of recording.
+_MARKED_SINCE = "SELECT applied_at FROM migration WHERE number = 15"
+_ENDED_NOW_SECONDS = 300
+_IN_PROJECT = "r.project_id = (SELECT id FROM project WHERE name = ?)"
+
+
+class UserDecisions:
+    """Finds the decisions on the parts of one import's files."""
+
+    def __init__(self, key: NodeKey, actor: str) -> None:
+        self._key, self._actor = key, actor
+        # By project and hash of a part, the facts with such a revision that is no longer current.
+        self._retired: dict[tuple[str, bytes], list[str]] = defaultdict(list)
+        self._read_until: dict[str, str] = {}
+
+    def check(self, tx: Tx, all_new: list[RevisionContent], now: str) -> list[RevisionContent | str]:
+        """For each part the fact to store, or the reason for skipping it."""
+        for project in {new.project for new in all_new}:
+            self._read_retired(tx, project)
+        secret = import_marks.derive_secret(self._key) if value(tx, "SELECT 1 FROM forgotten_part") else None
+        results = []
+        for new in all_new:
+            result = self._find_decision(tx, new, now)
+            if secret and import_marks.find_forgotten(tx, import_marks.compute_mark(secret, _part(new)), new.project):
+                result = "it was forgotten here"
+            is_open = result is None or restored_facts.is_known(tx, new, now, self._actor)
+            results.append(new if is_open or result is None else result)
+        return results
+
+    def clear_marks(self, tx: Tx, all_new: tuple[RevisionContent, ...]) -> None:
+        """Delete the marks of parts that the user stores again."""
+        if secret := import_marks.derive_secret(self._key):
+            for new in all_new:
+                mark = import_marks.compute_mark(secret, _part(new))
+                rows = [(mark, fact_id) for fact_id in import_marks.find_forgotten(tx, mark, new.project)]
+                tx.executemany("DELETE FROM forgotten_part WHERE mark = ? AND fact_id = ?", rows)
+
+    def _read_retired(self, tx: Tx, project: str) -> None:
+        rows: Any = tx.execute(
+            f"SELECT r.retired_at, r.fact_id, {import_marks.COLUMNS} FROM revision AS r"
+            f" WHERE {_IN_PROJECT} AND r.retired_at > ? ORDER BY r.retired_at",
+            (project, self._read_until.get(project, "")),
+        )
+        for retired_at, fact_id, *said in rows:
+            self._retired[project, _hash(FilePart(*said))].append(fact_id)
+            self._read_until[project] = retired_at
+
+    def _find_decision(self, tx: Tx, new: RevisionContent, now: str) -> RevisionContent | str | None:
+        part = _part(new)
+        found = dict.fromkeys(self._retired.get((new.project, _hash(part)), ()))
+        histories = [history for fact_id in found if (history := lookup.history(tx, fact_id))]
+        if isinstance(new, RestoredFact):  # its id says which fact it is, and its revisions are merged by that
+            endings = restored_facts.derive_endings(new.origin_id, new.project)
+            own = [history[-1] for history in histories if history[-1].id.endswith(endings)]
+            is_retracted = own and not new.retracted and all(fact.retired_at for fact in own)
+            return "it was retracted here" if is_retracted else None
+        histories = [history for history in histories if any(_has_same_details(new, one) for one in history)]
+        if not histories:
+            return _check_slot(tx, new)
+        history = max(histories, key=lambda each: (each[0].key == new.key, each[0].recorded_at))
+        last = history[-1]
+        if _was_imported_since(tx, last):
+            return None
+        is_ended_by_import = part.is_section and _is_ended_by_import(tx, history)
+        if last.retired_at is not None and not is_ended_by_import:
+            return "it was retracted here"
+        is_reworded = _part(last).identify() != part.identify()
+        has_ended = last.valid_until is not None and last.valid_until <= now
+        if has_ended and not is_ended_by_import:
+            return "it was ended here"
+        if part.is_section and is_reworded and (is_ended_by_import or history[0].key != new.key):
+            return _repeat_revision(new, last)
+        if is_ended_by_import or not (is_reworded or not _has_same_details(new, last) or last.key != history[0].key):
+            return _check_slot(tx, new)
+        return f"it was revised here (fact {last.id[-8:]})"
+
+
+def _part(fact: Fact | RevisionContent) -> FilePart:
+    meta = fields.as_stored(fact)["meta"] if isinstance(fact, Fact) else fact.meta
+    return FilePart(fact.content, fact.key, fact.source, meta, fact.thread, fact.seq)
+
+
+def _hash(part: FilePart) -> bytes:
+    return hashlib.blake2b(part.identify(), digest_size=16).digest()
+
+
+def _has_same_details(new: RevisionContent, fact: Fact) -> bool:
+    is_same_start = not new.dated or new.valid_from == fact.valid_from
+    return is_same_start and (new.type, new.valid_until) == (fact.type, fact.valid_until)
+
+
+def _list_slot(tx: Tx, project: str, key: str | None) -> list[Any]:
+    """The first revisions of the facts with a key, the newest first."""
+    return tx.execute(
+        "SELECT r.recorded_at, r.source, r.content, r.log, r.idx, r.fact_id FROM revision AS r"
+        f" WHERE {_IN_PROJECT} AND r.key = ? AND r.number = 1 ORDER BY r.recorded_at DESC, r.id DESC",
+        (project, key),
+    ).fetchall()
+
+
+def _is_imported(tx: Tx, row: Any, source: str | None) -> bool:
+    return (source is not None and row[1] == source) or import_marks.is_bulk_entry(tx, row[3], row[4])
+
+
+def _was_imported_since(tx: Tx, last: Fact) -> bool:
+    """Whether the part had another text after the decision, which ends the decision."""
+    decided_at = last.retired_at or last.recorded_at
+    slot = _list_slot(tx, last.project, last.key) if last.key else []
+    return any(row[0] > decided_at and _is_imported(tx, row, last.source) for row in slot)
+
+
+def _check_slot(tx: Tx, new: RevisionContent) -> str | None:
+    """A value that the user stored under the key of an imported one is a revision too."""
+    slot = _list_slot(tx, new.project, new.key) if new.key else []
+    imported = next((row for row in slot if _is_imported(tx, row, new.source)), None)
+    if imported is None or imported is slot[0] or imported[2] != new.content:
+        return None
+    return f"it was replaced here (fact {slot[0][5][-8:]})"
+
+
+def _is_ended_by_import(tx: Tx, history: list[Fact]) -> bool:
+    last = history[-1]
+    if last.retired_at is None and last.valid_until is None:
+        return False
+    place: Any = tx.execute(
+        "SELECT coalesce(retired_log, log), coalesce(retired_idx, idx) FROM revision WHERE fact_id = ? AND number = ?",
+        (last.id, last.revision),
+    ).fetchone()
+    if import_marks.is_import_entry(tx, *place):
+        return True
+    if last.retired_at is not None or last.valid_until is None or last.recorded_at >= str(value(tx, _MARKED_SINCE)):
+        return False
+    return last.valid_until <= last.recorded_at <= times.later(last.valid_until, seconds=_ENDED_NOW_SECONDS)
+
+
+def _repeat_revision(new: RevisionContent, revised: Fact) -> RestoredFact:
+    """A section that moved or came back takes the user's revision along, since its earlier fact ends."""
+    said = fields.as_stored(revised)
+    kept = {name: said[name] for name in ("content", "type", "tags", "confidence")}
+    last = structs.asdict(structs.replace(new, salt=random_bytes.random_block(), **kept))
+    return RestoredFact(**last, origin_id=new.id, earlier=(new,), retracted=False, keep_ending=True)

@@ -1,0 +1,151 @@
+"""What was revoked, retracted or forgotten does not come back with a restore or an import."""
+
+import hashlib
+import json
+from pathlib import Path
+
+import pytest
+
+import cortex
+from cortex import maintenance, settings
+from cortex.ops import catalog
+from cortex.progress import silent
+
+TEXT = "The API listens on port 8080 in Vienna."
+FILES = {
+    "s.md": f"# Port\n{TEXT}\n",
+    "s.txt": f"{TEXT}\n",
+    "s.csv": f"content,key\n{TEXT},port\n",
+    "s.jsonl": json.dumps({"content": TEXT}) + "\n",
+    "s.yaml": f"- content: {TEXT}\n",
+}
+
+
+def fact_id(memory):
+    (fact,) = memory.list_facts()
+    return fact.id
+
+
+def believed(memory):
+    return [fact.content for fact in memory.list_facts()]
+
+
+# What takes the imported fact away, by the operation's name.
+REMOVALS = {
+    "fact.retract": lambda memory: memory.retract(fact_id(memory)),
+    "fact.forget": lambda memory: memory.forget(fact_id(memory)),
+    "transfer.end_documents": lambda memory: memory.end_documents(names=[memory.documents().documents[0].name]),
+}
+# These write the same ledger entries as one of REMOVALS.
+BULK_REMOVALS = {"fact.retract_many", "fact.forget_many", "fact.forget_tagged", "project.delete"}
+TESTED_ELSEWHERE = {"key.revoke", "agent.revoke", "agent.trust", "vfs.forget"}
+NAMED_IN_THE_REPORT = {"agent.rotate", "admin.rotate", "workspace.delete", "event.submit", "vote.resolve", "policy.set"}
+# These revoke and erase nothing, or change state that a restore is meant to roll back.
+ROLLED_BACK = {
+    "admin.lock", "admin.unlock", "agent.add", "agent.key", "cluster.init", "cluster.join", "cluster.leave",
+    "cluster.rejoin", "cluster.settle", "cluster.token", "code.index", "code.stop", "command.run", "command.set",
+    "command.unset", "edge.invalidate", "episode.record", "fact.revise", "fact.store", "fact.store_batch",
+    "flush.resolve", "flush.run", "hub.set", "hub.sync", "hub.unset", "key.create", "ledger.checkpoint",
+    "ledger.export", "ledger.prove", "lock.release", "lock.take", "memory.embed", "memory.relate", "node.init",
+    "node.reindex", "pattern.draw", "policy.confirm_clock", "private.enable", "project.rename", "session.abandon",
+    "session.clean", "session.extend", "session.merge", "session.resolve", "session.start", "session.update",
+    "session.use", "transfer.import", "vfs.copy", "vfs.create_file", "vfs.delete", "vfs.drop", "vfs.edit",
+    "vfs.move", "vfs.restore", "vfs.snapshot", "vfs.update_file", "vfs.watch", "vfs.write", "vote.cast",
+    "vote.cast_batch", "vote_ledger.checkpoint", "vote_ledger.export", "vote_ledger.init", "vote_ledger.prove",
+    "vote_ledger.resubmit", "workspace.create", "workspace.fork", "workspace.import",
+}  # fmt: skip
+
+
+@pytest.fixture
+def memory(tmp_path, monkeypatch):
+    monkeypatch.setenv("CORTEX_HOME", str(tmp_path / "home"))
+    monkeypatch.setenv("CORTEX_PROJECT", "here")
+    monkeypatch.chdir(tmp_path)
+    with cortex.open(tmp_path / "a.db") as opened:
+        yield opened
+
+
+def load(memory, name="s.md", text=None, **options):
+    Path(name).write_text(FILES[name] if text is None else text)
+    return memory.import_files([name], **options)
+
+
+def restore(**options):
+    return maintenance.restore(settings.load(flags={"db": Path("a.db").absolute()}), Path("b.db"), silent, **options)
+
+
+def test_every_writing_operation_is_classified():
+    writing = {operation.name for operation in catalog.load_operations() if operation.effect == "write"}
+    assert set() == writing - {*REMOVALS, *BULK_REMOVALS, *TESTED_ELSEWHERE, *NAMED_IN_THE_REPORT, *ROLLED_BACK}
+
+
+@pytest.mark.parametrize("operation", REMOVALS)
+def test_a_removal_survives_a_restore_and_an_import(memory, operation):
+    load(memory)
+    memory.backup("b.db")
+    REMOVALS[operation](memory)
+
+    restored = restore()
+
+    assert (1, 0, []) == (len(restored.carried_over), restored.exit_code, believed(memory))
+    assert (1, []) == (load(memory).skipped, believed(memory))
+    restore(restore_forgotten=True)
+    assert [f"Port: {TEXT}"] == believed(memory)
+
+
+def test_revoked_credentials_stay_revoked_and_newer_facts_are_counted(memory):
+    memory.create_key(name="leaver", scopes=["admin"])
+    memory.add_agent("bob")
+    memory.backup("b.db")
+    memory.revoke_key(id="leaver")
+    memory.revoke_agent("bob")
+    memory.store("newer")
+
+    restored = restore()
+
+    assert [("api_key", "leaver"), ("trust", "bob")] == [(each.kind, each.subject) for each in restored.carried_over]
+    assert ([], 1) == (restored.undone, restored.dropped.facts)
+    assert 2 == len(restore().carried_over)
+
+
+@pytest.mark.parametrize("name", FILES)
+@pytest.mark.parametrize("decision", ["revise", "retract", "forget"])
+def test_a_decision_stands_until_the_part_changes(memory, name, decision):
+    load(memory, name)
+    getattr(memory, decision)(fact_id(memory), **({"content": "It is 9090."} if decision == "revise" else {}))
+    before = believed(memory)
+
+    report = load(memory, name)
+
+    assert (before, 0) == (believed(memory), report.exit_code)
+    assert "here" in report.files[0].skips[0].reason
+    load(memory, f"moved-{name}", FILES[name])
+    assert not any("8080" in text for text in believed(memory))
+    assert 1 == load(memory, name, FILES[name].replace("8080", "7070")).stored
+
+
+def test_a_section_that_comes_back_is_imported_again(memory):
+    load(memory)
+    load(memory, text="# Other\nText.\n", end_missing=True)
+    assert 1 == load(memory).stored
+
+
+def test_a_forgotten_part_leaves_no_plain_hash_and_can_be_stored_on_request(memory):
+    load(memory, "s.txt")
+    memory.forget(fact_id(memory))
+    memory.backup("b.db")
+
+    assert hashlib.sha256(TEXT.encode()).digest()[:8] not in Path("b.db").read_bytes()
+    assert 1 == load(memory, "s.txt", restore_forgotten=True).stored
+
+
+def test_a_markdown_export_escapes_html_and_headings(memory):
+    text = "# Title\n<script>x</script> &lt;\n> ## Quoted\n===\n```"
+    memory.store(text)
+    memory.export_facts(format="markdown", output="out")
+
+    written = Path("out/here.md").read_text()
+
+    assert not any(markup in written for markup in ("<script", "# Title", "> ## Q", "===", "```"))
+    memory.import_files(["out"], project="other")
+    assert [text] == [fact.content for fact in memory.list_facts(project="other")]
