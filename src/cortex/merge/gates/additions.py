@@ -83,7 +83,7 @@ def _list_own(outlines: Three[Outline], side: Outline, occurrences: list[Occurre
 
 def _collect_claims(outlines: Three[Outline], side: Outline) -> dict[tuple[NamePath, bytes], NamePath]:
     """What a side's new declarations claim in each scope, with the name of the claimant."""
-    base, claims = outlines.base, {}
+    base, claims = outlines.base, dict[tuple[NamePath, bytes], NamePath]()
     # A value that the base gives to the same key, or to two siblings, does not tell things apart.
     by_key = {(each.owner[-1:], read_literal(each.node)) for each in base.literals}
     by_scope = Counter((each.owner[:-1], read_literal(each.node)) for each in base.literals)
