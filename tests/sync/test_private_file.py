@@ -177,6 +177,11 @@ def test_a_client_of_a_node(hub: Site, tmp_path: Path) -> None:
     environ = {"HOME": str(tmp_path), "CORTEX_URL": hub.url, "CORTEX_KEY": hub.make_key(), "CORTEX_PROJECT": "work"}
     command = [sys.executable, "-m", "cortex"]
     subprocess.run([*command, "private", "enable"], env=environ, cwd=tmp_path, check=True)
+    (tmp_path / "all.jsonl").write_text(json.dumps({"content": MINE, "project": "user"}))
+    imported = subprocess.run(
+        [*command, "import", "all.jsonl", "--all-projects"], env=environ, cwd=tmp_path, check=False
+    )
+    assert 2 == imported.returncode
 
     hello = {"protocolVersion": "2025-06-18", "capabilities": {}, "clientInfo": {"name": "t", "version": "1"}}
     calls = [

@@ -140,10 +140,10 @@ class Client:
             # What a memory has no part in is done where it was asked for.
             return cast("R", await invoke(without_file(self._settings, self._cwd), operation, request))
         # Before it is sent: what is wrong with a request is said without a node, too.
-        checked = validate(operation, request)
+        checked: Any = validate(operation, request)
         creates = isinstance(checked, EnablePrivate) or getattr(checked, "private", False)
         if not (self._may_route and (creates or self._settings.private_db.exists())):
-            return await self._call_node(checked, progress=progress, emit=emit)
+            return cast("R", await self._call_node(checked, progress=progress, emit=emit))
         private = replace(private or await self._open_private(), progress=progress, emit=emit)
         if isinstance(checked, EnablePrivate):
             return cast("R", await enable_for_client(private))
@@ -169,7 +169,7 @@ class Client:
             here = LocalSigner(self._settings.home, self._settings.agent, self._ask)
             if (signed := await sign(here, checked)) is not None:
                 return cast("R", signed)
-        return cast("R", await self._ask(checked, progress=progress, emit=emit))
+        return await self._ask(checked, progress=progress, emit=emit)
 
     async def _ask(
         self,

@@ -10,7 +10,7 @@ from cortex.errors import Conflict, Unavailable
 from cortex.ledger.exchange import heads
 from cortex.memory import change_order, private_facts
 from cortex.ops.context import Context
-from cortex.ops.operation import Cli, Output, Request, operation
+from cortex.ops.operation import Cli, Request, operation
 from cortex.ops.private import moving
 from cortex.ops.sync import hub_state
 from cortex.plurals import counted
@@ -40,7 +40,6 @@ class EnablePrivate(Request[PrivateFile], frozen=True, kw_only=True):
     cli=(Cli("private enable", group="Cluster"),),
     scope="admin",
     slow=True,
-    output=Output(text=lambda result: result.notes),
 )
 async def enable_private(ctx: Context, request: EnablePrivate) -> PrivateFile:
     """Keep personal facts (the project `user`) in a private file that never syncs.

@@ -99,7 +99,8 @@ async def select_hook_facts(both: BothFiles, request: Any) -> HookFacts:
 async def list_facts(both: BothFiles, request: ListFacts) -> FactPage:
     """A page of both files, the last changed first."""
     if both.is_only_private(request):
-        return structs.replace(await both.private(request))
+        own: FactPage = await both.private(request)
+        return own
     runs = (both.shared, both.private)
     cursors = list((request.cursor or "").partition(_SEPARATOR)[::2])
 

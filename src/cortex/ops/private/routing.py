@@ -54,6 +54,16 @@ async def _by_project(both: BothFiles, request: Any) -> Any:
     return await (both.private if both.is_only_private(request) else both.shared)(request)
 
 
+async def _import(both: BothFiles, request: Any) -> Any:
+    if request.all_projects and both.is_remote and both.keeps_user:
+        # The node reads the files, so `user` facts in them could not be held back. A device moves them before it syncs.
+        raise Invalid(
+            "cannot import all projects into a node: the files may hold private `user` facts",
+            "export and import one project at a time, or import on the node's machine",
+        )
+    return await _by_project(both, request)
+
+
 async def _refuse_votes(both: BothFiles, request: Any) -> Any:
     for name in filter(None, map(_name_fact, getattr(request, "votes", [request]))):
         if await writing.resolve_private(both, name):
@@ -104,6 +114,7 @@ ROUTES: dict[str, Route] = {
     "fact.list": reading.list_facts,
     "project.list": reading.list_projects,
     "transfer.export": reading.export,
+    "transfer.import": _import,
     "node.status": _read_status,
     "node.doctor": _diagnose,
     "ledger.verify": _verify,
@@ -117,7 +128,7 @@ ROUTES: dict[str, Route] = {
     **dict.fromkeys(
         ("vote.cast", "vote.cast_batch", "vote.read", "vote.resolve", "vote_ledger.history"), _refuse_votes
     ),
-    **dict.fromkeys(("transfer.import", "transfer.documents", "transfer.end_documents"), _by_project),
+    **dict.fromkeys(("transfer.documents", "transfer.end_documents"), _by_project),
     **dict.fromkeys(("memory.relate", "graph.entities", "graph.show", "graph.path"), _by_project),
     **dict.fromkeys(("episode.record", "episode.list", "pattern.list", "pattern.draw"), _by_project),
     **dict.fromkeys(("memory.days", "memory.audit", "code.facts"), _by_project),
