@@ -13,9 +13,9 @@ from msgspec import structs
 from sites import Site, Sites
 
 from cortex.cluster.sync import device_log
-from cortex.errors import Forbidden
+from cortex.errors import Forbidden, Unauthenticated
 from cortex.ops.sync import compression
-from cortex.requests import ForgetFact, ListProjects, RenameProject, RevokeKey
+from cortex.requests import ForgetFact, ListProjects, RenameProject, RevokeKey, UnsetHub
 from cortex.rest import openapi
 
 HELLO = b'{"v":1,"node":"n","at":"2026-01-01T00:00:00.000000Z","have":{}}'
@@ -63,7 +63,12 @@ def test_a_key_brings_no_entries_of_an_agent_that_it_cannot_act_as(sites: Sites,
         hub.make_key(agent="other")
     laptop.store("mine")
     laptop.sync()
+    with pytest.raises(Forbidden, match="cannot write as 'other'"):
+        sites("laptop", agent="other").store("not mine")
+    assert ["mine"] == laptop.texts()
+    laptop.call(UnsetHub())
     sites("laptop", agent="other").store("not mine")
+    laptop.join(hub, name="second", agent="laptop" if bound == "laptop" else None)
     hub.store("from the hub")
 
     with pytest.raises(Forbidden, match="other"):
@@ -71,8 +76,18 @@ def test_a_key_brings_no_entries_of_an_agent_that_it_cannot_act_as(sites: Sites,
 
     assert ["from the hub", "mine"] == hub.texts()
     assert "from the hub" in laptop.texts()
+    assert "on this device only" in laptop.store("held back").notes[0]
     laptop.join(hub, name="admin", scopes=["admin"]).sync()
     assert hub.texts() == laptop.texts()
+    assert [] == laptop.store("flows again").notes
+
+
+def test_store_reports_a_revoked_key(hub: Site, laptop: Site) -> None:
+    hub.call(RevokeKey(id="laptop"))
+    with pytest.raises(Unauthenticated):
+        laptop.sync()
+
+    assert "on this device only" in laptop.store("a fact").notes[0]
 
 
 def test_another_key_extends_a_log_only_with_the_signature_of_its_origin(hub: Site, laptop: Site) -> None:

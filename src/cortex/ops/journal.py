@@ -18,6 +18,7 @@ from cortex.ops.node.api_key_records import KeysChanged
 from cortex.ops.node.removed_member import MemberRemoved, is_removed
 from cortex.ops.operation import Order
 from cortex.ops.permissions import ACTING_KEY
+from cortex.ops.sync import write_guard
 from cortex.settings import Settings
 from cortex.trust import apply
 from cortex.trust import checkpoint_signing as votes_signing
@@ -237,7 +238,7 @@ class LocalJournal:
 
     @contextmanager
     def _logging(self, tx: Tx) -> Iterator["_End"]:
-        end = _End(tx, self._key)
+        end = _End(tx, self._key, write_guard.read_limits(tx, self._settings))
         yield end
         end.keep(leaves=self._settings.checkpoint_leaves, seconds=self._settings.checkpoint_seconds)
 
@@ -245,8 +246,9 @@ class LocalJournal:
 class _End:
     """The end of the ledger, for the commands that follow each other in one transaction."""
 
-    def __init__(self, tx: Tx, key: NodeKey) -> None:
+    def __init__(self, tx: Tx, key: NodeKey, hub_key: write_guard.KeyLimits | None) -> None:
         self._tx = tx
+        self._hub_key = hub_key
         self._key = key
         self._log: chain.LogAppender | None = None
         # The projects that got facts, and those in which something changed.
@@ -256,6 +258,8 @@ class _End:
 
     def apply(self, command: Command[R], key_id: str | None) -> R:
         """Make the change and append its entries. `key_id` is the caller's API key, if it has one."""
+        if self._hub_key is not None:
+            write_guard.check_actor(self._hub_key, command.actor)
         log = self._log
         if log is None:
             if is_removed(self._tx):

@@ -24,6 +24,7 @@ from cortex.errors import (
     Invalid,
     NotFound,
     RevisionConflict,
+    Unauthenticated,
     Unavailable,
 )
 from cortex.ledger import chain
@@ -35,7 +36,7 @@ from cortex.ops.context import Context
 from cortex.ops.facts.projects import RenameProject
 from cortex.ops.operation import Operation, Request
 from cortex.ops.private.moving import withhold_user_facts
-from cortex.ops.sync import hub_file, hub_state, verdicts
+from cortex.ops.sync import hub_file, hub_state, verdicts, write_guard
 from cortex.ops.sync.handle import RoundResult
 from cortex.ops.sync.hub import ReadHubInfo
 from cortex.ops.sync.hub_state import HubInfo
@@ -110,6 +111,15 @@ class DeviceLoop(SyncLoop):
             self._has_own_origin = True
 
     async def _exchange(self, round_: SyncRound) -> None:
+        try:
+            await self._exchange_with_hub(round_)
+        except (Forbidden, Unauthenticated) as error:
+            # Stored, so that a write in any process can report it without the network.
+            refusal = partial(hub_state.write_value, name=write_guard.REFUSAL, text=error.message)
+            await self._ctx.database.write(refusal)
+            raise
+
+    async def _exchange_with_hub(self, round_: SyncRound) -> None:
         ctx = self._ctx
         await self._ensure_own_origin()
         # Only votes cast before the round began: the facts of later ones may not have left.
@@ -127,7 +137,7 @@ class DeviceLoop(SyncLoop):
                 break
         await self._fetch_verdicts(round_, info)
         round_.check_refusals()
-        await ctx.database.write(lambda tx: hub_state.write_value(tx, "synced_at", ctx.now()))
+        await ctx.database.write(partial(_record_success, at=ctx.now()))
 
     async def _prepare_message(self, message: SyncMessage) -> SyncMessage:
         return await device_log.prepare_message(self._ctx, await withhold_user_facts(self._ctx, message))
@@ -255,6 +265,11 @@ class DeviceLoop(SyncLoop):
             waiting = partial(ballot_queue.describe_waiting, queued=one, origin=origin, at=ctx.now())
             results.append(answer or await ctx.database.read(waiting))
         return results
+
+
+def _record_success(tx: Tx, at: str) -> None:
+    hub_state.write_value(tx, "synced_at", at)
+    tx.execute("DELETE FROM hub_state WHERE name = ?", (write_guard.REFUSAL,))
 
 
 def _check_rename(tx: Tx, ctx: Context, request: RenameProject) -> None:

@@ -31,6 +31,7 @@ from cortex.ops.facts import nearest, preferences
 from cortex.ops.facts.commands import FactRetracted, FactRevised, FactsStored
 from cortex.ops.facts.erase import erase_fact
 from cortex.ops.operation import Cli, Request, Tool, operation
+from cortex.ops.sync import write_guard
 
 _REVISE_ATTEMPTS_MAX = 8
 _LINES = fields_with("line")
@@ -117,8 +118,11 @@ async def store(ctx: Context, request: StoreFact) -> StoredFact:
     command, anchor_notes = await anchoring.anchor_new(ctx, command, [request.at])
     compare = nearest.should_compare(ctx, command.facts[0], command.at) if request.compare is None else request.compare
     method = nearest.choose_method(ctx, request.content) if compare else None
-    if method or note or anchor_notes:
-        notes = tuple(filter(None, (note, *anchor_notes.values())))
+    warn = partial(write_guard.find_warnings, settings=ctx.settings, now=command.at)
+    warnings = ctx.database.try_read_now(warn)
+    warnings = await ctx.database.read(warn) if warnings is None else warnings
+    if method or note or anchor_notes or warnings:
+        notes = tuple(filter(None, (note, *anchor_notes.values(), *warnings)))
         command = structs.replace(command, compared_by=method, notes=notes)
     fact = (await ctx.journal.commit(command))[0]
     if fact.meta or fact.duplicate:

@@ -346,6 +346,8 @@ async def read_hub_info(ctx: Context, request: ReadHubInfo) -> HubInfo:
             votes_head=None if log is None else log.head.hex(),
             admin=ctx.caller.grant.allows("admin"),
             agent=ctx.caller.grant.agent,
+            taken=[] if ctx.caller.grant.allows("admin") else sorted(ctx.caller.grant.taken),
+            expires_at=ctx.caller.grant.expires_at,
         )
         above = hub_state.read_info(tx) if files.stat_or_none(ctx.settings.hub_file) else None
         if above is None or own in above.route:

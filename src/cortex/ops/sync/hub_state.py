@@ -18,6 +18,8 @@ class HubInfo(Struct, frozen=True, kw_only=True):
     votes_head: str | None
     admin: Annotated[bool, Meta(description="Whether the key has the scope admin.")]
     agent: Annotated[str | None, Meta(description="The one agent that the key acts as.")]
+    taken: Annotated[list[str], Meta(description="Agents that have other API keys, in lower case.")] = []
+    expires_at: Annotated[str | None, Meta(description="When the key expires.")] = None
 
 
 def read_value(tx: Tx, name: str) -> str | None:

@@ -1,0 +1,56 @@
+"""Checks of a local write: whether the device's API key can bring it to the hub, and what the writer should know."""
+
+import msgspec
+from msgspec import Struct
+
+from cortex import limits, times
+from cortex.db.connect import Tx, value
+from cortex.errors import Forbidden
+from cortex.ops.sync import hub_state
+from cortex.settings import Settings
+
+# The name in `hub_state` of the hub's last refusal. It is deleted by the next complete round.
+REFUSAL = "refusal"
+
+
+class KeyLimits(Struct, frozen=True):
+    """The fields of `HubInfo` that restrict writes."""
+
+    agent: str | None = None
+    taken: list[str] = []
+    expires_at: str | None = None
+
+
+def read_limits(tx: Tx, settings: Settings) -> KeyLimits | None:
+    """The limits that the hub last reported. None without a hub."""
+    stored = hub_state.read_value(tx, "info")
+    return None if stored is None or not settings.hub_file.exists() else msgspec.json.decode(stored, type=KeyLimits)
+
+
+def check_actor(key: KeyLimits, actor: str) -> None:
+    """Raise Forbidden if the hub would refuse an entry by `actor`, which would hold back all later entries."""
+    fault = f"cannot write as {actor!r} on this device"
+    if key.agent is not None and actor != key.agent:
+        raise Forbidden(f"{fault}: its API key for the hub acts as {key.agent!r}", f"set CORTEX_AGENT={key.agent}")
+    if actor.lower() in key.taken:
+        raise Forbidden(f"{fault}: that agent has its own API key on the hub", "set CORTEX_AGENT to another name")
+
+
+def find_warnings(tx: Tx, settings: Settings, now: str) -> list[str]:
+    """Warnings for a write at `now`: a clock that jumped, and a log that does not reach the hub."""
+    warnings = []
+    last = value(tx, "SELECT ts FROM ledger_log WHERE active = 1 AND log = 'transactions'")
+    if isinstance(last, str) and times.is_stored(last):
+        gap_seconds = (times.micros(now) - times.micros(last)) // 1_000_000
+        if gap_seconds > limits.CLOCK_JUMP_DAYS * 86_400:
+            warnings.append(f"the clock says {now}, {gap_seconds // 86_400} days after the last change; check it")
+        elif -gap_seconds > limits.CLOCK_STEP_SECONDS:
+            warnings.append(f"the ledger is dated {last}, ahead of the clock; run `cortex doctor`")
+    if not settings.hub_file.exists():
+        return warnings
+    key = read_limits(tx, settings) or KeyLimits()
+    if key.expires_at is not None and key.expires_at <= now:
+        warnings.append("stored on this device only: its API key has expired; run `cortex hub set` with a new one")
+    elif (refusal := hub_state.read_value(tx, REFUSAL)) is not None:
+        warnings.append(f"stored on this device only, because the last sync was refused: {refusal}")
+    return warnings
