@@ -16,6 +16,7 @@ from cortex.maintenance import back_up_all
 from cortex.maintenance.full_restore import restore_all
 from cortex.maintenance.restore_database import restore
 from cortex.ops.catalog import OPERATIONS
+from cortex.ops.facts.write import NewFact
 from cortex.ops.private import moving
 from cortex.ops.private.routing import ROUTES
 from cortex.progress import silent
@@ -129,7 +130,8 @@ def test_api_keys_never_reach_the_private_file(laptop: Site, hub: Site, tmp_path
     assert hub.call(ask.VerifyLedger()).ok
 
 
-def test_a_private_fact_about_a_shared_project(laptop: Site, hub: Site, tmp_path: Path) -> None:
+def test_a_private_fact_about_a_shared_project(sites: Sites, hub: Site, tmp_path: Path) -> None:
+    laptop = sites("laptop").join(hub, scopes=["admin"])
     stored = [laptop.store(f"Note {n} on tea", private=n % 2 == 0, tags=["t"]) for n in range(5)]
     laptop.sync()
     assert ["Note 1 on tea", "Note 3 on tea"] == hub.texts()
@@ -153,6 +155,17 @@ def test_a_private_fact_about_a_shared_project(laptop: Site, hub: Site, tmp_path
     assert 2 == laptop.call(ask.ForgetFacts(ids=[stored[0].id, stored[1].id], yes=True, if_digest=preview.digest)).facts
     assert b"Note 0" not in laptop.settings.private_db.read_bytes()
     assert 3 == len(laptop.call(ask.ListFacts(project="job")).facts)
+
+
+def test_a_write_key_suffices_to_move_and_forget_many_private_facts(sites: Sites, hub: Site) -> None:
+    laptop = sites("laptop")
+    laptop.call(ask.StoreFacts(facts=[NewFact(content=f"quokka {n}", project="user", tags=["t"]) for n in range(300)]))
+
+    laptop.join(hub).sync()
+
+    assert laptop.call(ask.ReadHubStatus()).in_step
+    assert b"quokka" not in raw(hub)
+    assert 300 == laptop.call(ask.ForgetFacts(tags=["t"], all_projects=True, yes=True)).facts
 
 
 @pytest.mark.parametrize("encrypted", [False, True])

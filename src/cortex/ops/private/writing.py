@@ -84,6 +84,8 @@ async def remove_many(both: BothFiles, request: Any) -> Any:
     digest = hashlib.sha256("".join(preview.digest for _, _, preview in previews).encode()).hexdigest()
     if request.if_digest not in (None, digest):
         raise Conflict("the facts have changed since the preview; nothing was done", "look at a new preview")
+    # An empty shared part is left out: a device's key may not be allowed to confirm it.
+    previews = [one for one in previews if one[2].facts] or previews[-1:]
     results = [
         await run(structs.replace(part, yes=True, if_digest=preview.digest)) if request.yes else preview
         for run, part, preview in previews
