@@ -89,3 +89,18 @@ def test_the_files_of_a_project_reach_new_worktrees_until_the_last_client_is_uni
     assert [".codex/config.toml", ".codex/hooks.json"] == copied
     assert "postToolUse" in (worktree.root / ".cursor" / "hooks.json").read_text()
     assert before == read_files(repository.root)
+
+
+def test_an_earlier_install_is_told_of_the_shell_hook_and_gets_it() -> None:
+    cortex("install --client claude-code --code")
+    file = Path.home() / ".claude" / "settings.json"
+    earlier = json.loads(file.read_text())
+    (group,) = earlier["hooks"].pop("PreToolUse")
+    file.write_text(json.dumps(earlier))
+
+    _, report, _ = drive(["doctor"])
+    cortex("install --client claude-code --hooks --no-keep")
+
+    assert "Bash|PowerShell" == group["matcher"]
+    assert "before shell commands" in " ".join(report.decode().split())
+    assert [group] == json.loads(file.read_text())["hooks"]["PreToolUse"]
