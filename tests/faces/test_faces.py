@@ -288,7 +288,9 @@ def stable(found: Any, beside: frozenset[str] = frozenset()) -> Any:
     if isinstance(found, dict):
         return {k: stable(v, beside) for k, v in found.items() if k not in VOLATILE | beside and v is not None}
     if isinstance(found, list | tuple):
-        return [stable(part, beside) for part in found]
+        # `doctor` adds this check only for a client of a node.
+        kept = (part for part in found if not (isinstance(part, dict) and part.get("name") == "personal facts"))
+        return [stable(part, beside) for part in kept]
     if isinstance(found, str) and found.startswith("cortex/votes/"):
         return "a votes log"
     if isinstance(found, str):
