@@ -66,9 +66,11 @@ from cortex.ops.search.hook_facts import SelectHookFacts
 from cortex.ops.search.model import ModelStatus, PulledModel, PullModel, ReadModelStatus
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
+from cortex.ops.sync.admit import AdmitEntries, AdmittedEntries
 from cortex.ops.sync.hub import HubSynced, ReadHubInfo, ReadHubStatus, SetHub, SyncHub, UnsetHub
 from cortex.ops.sync.hub_state import HubInfo
 from cortex.ops.sync.hub_status import HubStatus
+from cortex.ops.sync.repair_clock import RepairClock, RepairedClock
 from cortex.ops.sync.verdicts import HubVerdicts, ListHubVerdicts
 from cortex.ops.transfer.documents import EndDocuments, ImportedDocuments, ListDocuments
 from cortex.ops.transfer.export import ExportFacts, ExportReport
@@ -1071,6 +1073,14 @@ class Methods:
     async def hub_info(self) -> HubInfo:
         """Say what this node holds and what the key may bring, for a device."""
         return await self.call(ReadHubInfo())
+
+    async def admit_entries(self, device: str) -> AdmittedEntries:
+        """On a hub: accept the entries of a device that were refused so far, at its next sync."""
+        return await self.call(AdmitEntries(**_given(locals())))
+
+    async def repair_clock(self) -> RepairedClock:
+        """Continue a ledger that is dated in the future under a new origin at this machine's time."""
+        return await self.call(RepairClock())
 
     async def hub_verdicts(self, *, after: str | None = None) -> HubVerdicts:
         """List the verdicts that changed since a cursor, for a device."""

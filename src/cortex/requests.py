@@ -42,7 +42,9 @@ from cortex.ops.search.hook_facts import SelectHookFacts
 from cortex.ops.search.model import PullModel, ReadModelStatus
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
+from cortex.ops.sync.admit import AdmitEntries
 from cortex.ops.sync.hub import ReadHubInfo, ReadHubStatus, SetHub, SyncHub, UnsetHub
+from cortex.ops.sync.repair_clock import RepairClock
 from cortex.ops.sync.verdicts import ListHubVerdicts
 from cortex.ops.transfer.documents import EndDocuments, ListDocuments
 from cortex.ops.transfer.export import ExportFacts
@@ -167,6 +169,7 @@ __all__ = [
     "AcceptVotes",
     "AddAgent",
     "AddAgentKey",
+    "AdmitEntries",
     "AssessImpact",
     "AuditFacts",
     "Backup",
@@ -279,6 +282,7 @@ __all__ = [
     "RelateEntities",
     "ReleaseLock",
     "RenameProject",
+    "RepairClock",
     "ResolveConflict",
     "ResolveFact",
     "ResolveFlush",

@@ -19,6 +19,7 @@ from cortex.ops.facts.projects import ListProjects
 from cortex.ops.node.doctor import Check, Diagnose, Diagnosis
 from cortex.ops.operation import Cli, Operation
 from cortex.ops.private.enable import SHARED_FOUND, SHARED_HINT
+from cortex.ops.sync.repair_clock import RepairClock
 from cortex.plurals import counted
 from cortex.settings import Settings, default_project, project_detection
 
@@ -34,12 +35,21 @@ class DoctorCommand(OperationCommand):
     def __init__(self, operation: Operation, line: Cli) -> None:
         super().__init__(operation, line)
         self.help = f"{operation.about}\n\n{_BESIDES}"
+        about = "First repair a ledger that is dated in the future. Check this machine's clock before."
+        self.params.append(click.Option(["--repair-clock"], is_flag=True, help=about))
 
     def _run(self, **_given: object) -> int:
         given = globals_of(click.get_current_context())
         settings = load(given).settings
-        checks = [*_memory(settings), *_check_private(settings), *_hosts(settings), *_renamed(settings)]
+        repairs = [_repair_clock(settings)] if _given.get("repair_clock") else []
+        checks = [*repairs, *_memory(settings), *_check_private(settings), *_hosts(settings), *_renamed(settings)]
         return print_result(Diagnosis(ok=all(check.ok for check in checks), checks=checks), as_json=given.json)
+
+
+def _repair_clock(settings: Settings) -> Check:
+    result = call_operation(settings, RepairClock())
+    done = f"began a new origin and recorded {counted(result.facts, 'fact')} again"
+    return Check(name="clock repair", ok=True, found=done if result.repaired else "not needed", hint="")
 
 
 def _memory(settings: Settings) -> list[Check]:

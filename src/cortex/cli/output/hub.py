@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from cortex.cli.output import plain
 from cortex.cli.terminal import Screen, one_line
 from cortex.ids import short
+from cortex.ops.sync.devices import describe_device
 from cortex.ops.sync.hub import HubSynced
 from cortex.ops.sync.hub_status import HubStatus, describe_lag
 from cortex.plurals import counted
@@ -40,8 +41,8 @@ def _status_rows(status: HubStatus) -> Iterator[tuple[str, str]]:
         yield "last error", one_line(status.last_error)
     for vote in status.votes_refused:
         yield "vote refused", one_line(f"{short(vote.fact)} by {vote.agent}: {vote.why}")
-    if status.devices:
-        yield "devices", one_line(", ".join(status.devices))
+    for device in status.device_states:
+        yield "device", one_line(describe_device(device))
 
 
 def _warnings(forked: list[str], clock_ahead: list[str]) -> Iterator[str]:

@@ -9,6 +9,7 @@ from typing import Any
 
 from msgspec import Struct, structs
 
+from cortex import limits, times
 from cortex.cluster.sync import ballot_queue, device_log
 from cortex.cluster.sync.ballot_queue import QueuedVote
 from cortex.cluster.sync.loop import SyncLoop
@@ -274,6 +275,9 @@ def _record_success(tx: Tx, at: str) -> None:
 
 def _check_rename(tx: Tx, ctx: Context, request: RenameProject) -> None:
     """Refuse now what the hub would refuse later, when it would hold up every entry behind it."""
+    own = chain.active_log(tx)
+    if own is not None and own.ts > times.later(ctx.now(), seconds=limits.CLOCK_STEP_SECONDS):
+        raise Forbidden(f"cannot rename: the ledger is dated {own.ts}", "run `cortex doctor --repair-clock` first")
     info = hub_state.read_info(tx)
     if info is None or info.admin or not ctx.reach.includes(request.old):
         return

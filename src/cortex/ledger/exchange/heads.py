@@ -102,4 +102,17 @@ def find_clocks_ahead(tx: Tx, now: str) -> dict[str, str]:
     """Other origins whose newest entry is far ahead of `now`, each with that entry's time."""
     bound = times.later(now, seconds=limits.CLOCK_STEP_SECONDS)
     rows: Any = tx.execute("SELECT origin, ts FROM ledger_log WHERE active = 0 AND ts > ? ORDER BY id", (bound,))
-    return dict(rows)
+    ahead: dict[str, str] = dict(rows)
+    # A log was repaired if a log that began at the true time continues it, directly or through others.
+    first_entries = (
+        "SELECT l.origin, t.parent, t.ts FROM ledger_log AS l CROSS JOIN transactions AS t ON t.log = l.id"
+        " AND t.idx = 0 WHERE t.parent IS NOT NULL"
+    )
+    links: list[Any] = tx.execute(first_entries).fetchall() if ahead else []
+    parents = {origin: parent.partition(" ")[0] for origin, parent, _ in links}
+    for origin, _, ts in links:
+        parent = parents[origin] if ts <= bound else None
+        while parent in ahead:
+            del ahead[parent]
+            parent = parents.get(parent)
+    return ahead

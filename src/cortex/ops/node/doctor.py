@@ -30,6 +30,7 @@ from cortex.ops.node import code_files, model_advice
 from cortex.ops.node.api_key_expiry import diagnose_expiry
 from cortex.ops.node.backup_status import advise_on_backups, read_backup_status
 from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.sync.devices import diagnose_devices
 from cortex.ops.sync.hub import diagnose_hub
 from cortex.ops.verification import run_history
 from cortex.plurals import counted
@@ -99,6 +100,8 @@ async def doctor(ctx: Context, request: Diagnose) -> Diagnosis:
     if stat_or_none(ctx.settings.hub_file) is not None:
         found, hint = await diagnose_hub(ctx)
         checks.append(Check(name="hub", ok=not hint, found=found, hint=hint))
+    if devices := await ctx.database.read(lambda tx: diagnose_devices(tx, ctx.now())):
+        checks.append(Check(name="devices", ok=not devices[1], found=devices[0], hint=devices[1]))
     if (backup := read_backup_status(ctx.settings)) is not None:
         hint = advise_on_backups(ctx.settings, backup)
         checks.append(Check(name="backup", ok=not hint, found=backup.describe(), hint=hint))
@@ -225,7 +228,7 @@ async def _check_clock(ctx: Context, name: str) -> Check:
         name=name,
         ok=ahead <= timedelta(seconds=limits.CLOCK_STEP_SECONDS),
         found=f"the last entry is {ahead} ahead of this machine's clock",
-        hint="set the clock; facts stored under a wrong clock may count as future ones: revise their valid_from",
+        hint="set the clock if it is wrong; if it is right, run `cortex doctor --repair-clock`",
     )
 
 
@@ -261,7 +264,7 @@ async def _check_merged_origins(ctx: Context, name: str, count: int) -> Check:
         return _bad(name, found, "run `cortex cluster rejoin` on the file that was copied")
     if ahead := await ctx.database.read(lambda tx: heads.find_clocks_ahead(tx, ctx.now())):
         origin, ts = ahead.popitem()
-        hint = "set that node's clock; its facts may count as future ones: revise their valid_from"
+        hint = "set that node's clock, then run `cortex doctor --repair-clock` there"
         return _bad(name, f"{origin} has entries dated {ts}, far ahead of this machine's clock", hint)
     return _good(name, f"origins of this node and its peers: {count}, none forked")
 

@@ -6,7 +6,7 @@ from cortex.db.connect import Tx, value
 from cortex.ledger.exchange.messages import SyncMessage
 from cortex.memory.replication import digests
 from cortex.ops.context import Context
-from cortex.ops.sync import key_rules, round_log
+from cortex.ops.sync import devices, key_rules, round_log
 from cortex.ops.sync.exchange import ExchangeSide, decode_message, encode_message
 from cortex.system import machine
 
@@ -28,12 +28,17 @@ async def answer_message(ctx: Context, message: SyncMessage, *, member: bool) ->
         answer = await ctx.database.read(lambda tx: digests.answer_probe(tx, probe))
         return SyncMessage(node=node, at=ctx.now(), probe_answer=answer)
     side = ExchangeSide(ctx, node, peer, member=member)
+    refusals: dict[str, devices.Refusal] = {}
     if not member and message.logs:
-        side.refuse(await ctx.database.read(lambda tx: key_rules.find_refusals(tx, ctx, key_name, message.logs)))
+        refusals = await ctx.database.read(lambda tx: key_rules.find_refusals(tx, ctx, key_name, message.logs))
+        side.refuse({origin: refusal.cause for origin, refusal in refusals.items()})
         if begun := [one.origin for one in message.logs if one.start == 0 and one.origin not in side.refused]:
             await ctx.database.write(lambda tx: key_rules.claim_origins(tx, begun, key_name))
     reply = await side.compose(message, await side.receive(message))
     side.count_sent(reply.logs)
+    if not member:
+        invalid = {origin: devices.Refusal(cause) for origin, cause in side.refused.items()}
+        await devices.record_sync(ctx, key_name, message, reply, invalid | refusals)
     if (loop := ctx.sync.current_loop()) is not None and not member and side.result.received:
         loop.wake()  # only this node can pass the device's entries on
     if side.result.received or side.result.sent or side.refused:

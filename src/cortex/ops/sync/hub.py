@@ -18,7 +18,7 @@ from cortex.ops.client import http
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Operation, Request, operation
 from cortex.ops.private import enable, moving
-from cortex.ops.sync import hub_file, hub_state, verdicts
+from cortex.ops.sync import admit, devices, hub_file, hub_state, repair_clock, verdicts
 from cortex.ops.sync.hub_file import HubAddress
 from cortex.ops.sync.hub_state import HubInfo
 from cortex.ops.sync.hub_status import HUB, HubStatus, describe_lag, read_device_status
@@ -193,7 +193,10 @@ def _forget_hub(tx: Tx) -> None:
 
 async def _read_status(ctx: Context, have: dict[str, str] | None = None) -> HubStatus:
     return await ctx.database.read(
-        lambda tx: read_device_status(tx, ctx, have) or HubStatus(devices=hub_state.list_devices(tx))
+        lambda tx: (
+            read_device_status(tx, ctx, have)
+            or HubStatus(devices=hub_state.list_devices(tx), device_states=devices.list_states(tx, ctx.now()))
+        )
     )
 
 
@@ -364,5 +367,7 @@ OPERATIONS: tuple[Operation, ...] = (
     unset_hub,
     enable.enable_private,
     read_hub_info,
+    admit.admit_entries,
+    repair_clock.repair_clock,
     verdicts.list_verdicts,
 )

@@ -10,6 +10,7 @@ from cortex.errors import Unavailable
 from cortex.ledger.exchange import heads
 from cortex.ops.context import Context
 from cortex.ops.sync import hub_file, hub_state
+from cortex.ops.sync.devices import DeviceState, list_states
 from cortex.plurals import counted
 
 # The hub's name in `sync_log`, in metrics and in messages.
@@ -41,6 +42,7 @@ class HubStatus(Struct, frozen=True, kw_only=True):
     forked: Annotated[list[str], Meta(description="Origins of which the hub holds another history.")] = []
     clock_ahead: Annotated[list[str], Meta(description="Origins with entries from the future.")] = []
     devices: Annotated[list[str], Meta(description="API keys with which devices sync with this node.")] = []
+    device_states: list[DeviceState] = []
     notes: list[str] = []
 
 
@@ -74,6 +76,7 @@ def read_device_status(tx: Tx, ctx: Context, have: dict[str, str] | None = None)
         forked=sorted({*forks, *lag.forks}),
         clock_ahead=list(heads.find_clocks_ahead(tx, ctx.now())),
         devices=hub_state.list_devices(tx),
+        device_states=list_states(tx, ctx.now()),
     )
 
 

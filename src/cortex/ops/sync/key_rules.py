@@ -9,10 +9,8 @@ from cortex.ledger import checkpoint
 from cortex.ledger.exchange.messages import LogRange, WireLeaf, WireText
 from cortex.ops.context import Context
 from cortex.ops.permissions import Permissions
-from cortex.ops.sync import bulk_rules
+from cortex.ops.sync import bulk_rules, devices
 from cortex.sensitive import personal
-
-_WITH_ADMIN = "sync once with an admin key"
 
 
 def check_key(grant: Permissions) -> None:
@@ -26,13 +24,19 @@ def check_key(grant: Permissions) -> None:
         )
 
 
-def find_refusals(tx: Tx, ctx: Context, key_name: str, ranges: list[LogRange]) -> dict[str, str]:
+def find_refusals(tx: Tx, ctx: Context, key_name: str, ranges: list[LogRange]) -> dict[str, devices.Refusal]:
     """The origins whose new entries this caller may not bring, each with the cause."""
     grant = ctx.caller.grant
     if grant.allows("admin") and grant.agent is None:
         return {}  # it could make itself any other key
-    causes = ((one.origin, next(_find_causes(tx, ctx, key_name, one), None)) for one in ranges)
-    return {origin: cause for origin, cause in causes if cause is not None}
+    admitted, refusals = set(devices.read_record(tx, key_name).admitted), {}
+    for part in ranges:
+        causes = {devices.fingerprint_entry(part, at): cause for at, cause in _find_causes(tx, ctx, key_name, part)}
+        if refused := [entry for entry in causes if entry not in admitted]:
+            more = f" (and {len(refused) - 1} more entries)" if len(refused) > 1 else ""
+            cause = f"{causes[refused[0]]}{more}; on the hub, `cortex hub admit {key_name}` accepts this"
+            refusals[part.origin] = devices.Refusal(cause, refused)
+    return refusals
 
 
 def claim_origins(tx: Tx, origins: Iterable[str], key_name: str) -> None:
@@ -46,28 +50,30 @@ def claim_origins(tx: Tx, origins: Iterable[str], key_name: str) -> None:
     )
 
 
-def _find_causes(tx: Tx, ctx: Context, key_name: str, part: LogRange) -> Iterator[str]:
+def _find_causes(tx: Tx, ctx: Context, key_name: str, part: LogRange) -> Iterator[tuple[int, str]]:
     grant = ctx.caller.grant
     size = integer(tx, "SELECT ifnull(max(size), 0) FROM ledger_log WHERE origin = ?", (part.origin,))
     first_new = max(0, size - part.start)
     if size and part.leaves[first_new:] and not _may_extend(tx, key_name, part):
-        yield f"these entries are not signed by their origin, which another key brought; {_WITH_ADMIN}"
+        yield len(part.leaves) - 1, "these entries are not signed by their origin, which another key brought"
     # A hub that was restored from a backup takes its own entries back.
     is_trusted = grant.allows("admin") or _is_signed_by_this_node(ctx, part)
     removals = {} if is_trusted else bulk_rules.find_bulk_removals(tx, key_name, part, first_new)
     for position, leaf in enumerate(part.leaves[first_new:], first_new):
         if position in removals:
-            yield f"{removals[position]}; {_WITH_ADMIN}"
+            yield position, removals[position]
         # The first entry of a log changes no fact, and its actor is the user who created the file.
         if leaf.kind != "origin":
             try:
                 grant.check_agent(leaf.actor)
             except Forbidden as error:
-                yield f"{error.message}, who wrote entry {part.start + position}; {_WITH_ADMIN}"
+                yield position, f"{error.message}, who wrote entry {part.start + position}"
         if leaf.kind == "rename" and not grant.allows("admin") and not _is_own_rename(tx, ctx, key_name, leaf):
-            yield f"renaming {str(leaf.subject)[:60]!r}, a project that others use, needs 'admin'; {_WITH_ADMIN}"
+            is_ahead = leaf.ts > times.later(ctx.now(), seconds=limits.CLOCK_STEP_SECONDS)
+            why = "with a date in the future" if is_ahead else "a project that others use"
+            yield position, f"renaming {str(leaf.subject)[:60]!r}, {why}, needs 'admin'"
         if ctx.settings.store_personal == "refuse" and _has_personal_data(part.texts.get(position)):
-            yield f"fact {leaf.subject} holds personal data, which `store.personal` refuses; forget it"
+            yield position, f"fact {leaf.subject} holds personal data, which `store.personal` refuses; forget it"
 
 
 def _may_extend(tx: Tx, key_name: str, part: LogRange) -> bool:

@@ -1,0 +1,49 @@
+"""`cortex hub admit`: letting a device's refused entries in."""
+
+from typing import Annotated
+
+from msgspec import Meta, Struct, structs
+
+from cortex.db.connect import Tx
+from cortex.errors import NotFound
+from cortex.ops.context import Context
+from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.sync import devices
+
+
+class AdmittedEntries(Struct, frozen=True, kw_only=True):
+    """How many entries the hub accepts at the device's next sync."""
+
+    device: str
+    admitted: int
+
+
+class AdmitEntries(Request[AdmittedEntries], frozen=True, kw_only=True):
+    """Admit a device's refused entries."""
+
+    device: Annotated[str, Meta(description="The name of its API key.", min_length=1, max_length=256)]
+
+
+@operation(
+    "hub.admit",
+    effect="write",
+    order="local",
+    file="needed",
+    method="admit_entries",
+    cli=(Cli("hub admit DEVICE", group="Cluster"),),
+    http=("POST /v1/hub/admit",),
+    scope="admin",
+)
+async def admit_entries(ctx: Context, request: AdmitEntries) -> AdmittedEntries:
+    """On a hub: accept the entries of a device that were refused so far, at its next sync."""
+
+    def admit(tx: Tx) -> int:
+        record = devices.read_record(tx, request.device)
+        entries = [entry for refusal in record.refusals.values() for entry in refusal.entries]
+        if not entries:
+            raise NotFound(f"no entry of {request.device!r} can be admitted", "`cortex hub status` lists the devices")
+        admitted = sorted({*record.admitted, *entries})
+        devices.write_record(tx, request.device, structs.replace(record, admitted=admitted))
+        return len(entries)
+
+    return AdmittedEntries(device=request.device, admitted=await ctx.database.write(admit))

@@ -1,0 +1,131 @@
+"""A hub's record of its devices: last sync, lag and refused entries. One JSON row in `hub_state` for each API key."""
+
+import hashlib
+from contextlib import suppress
+from typing import Annotated
+
+import msgspec
+from msgspec import Meta, Struct, structs
+
+from cortex import times
+from cortex.db.connect import Tx, value
+from cortex.errors import CortexError
+from cortex.ledger.exchange import heads
+from cortex.ledger.exchange.messages import LogRange, SyncMessage
+from cortex.ops.context import Context
+from cortex.ops.sync import hub_state
+
+# A sync that changes nothing is written down this often at most.
+IDLE_WRITE_SECONDS = 300
+
+
+class Refusal(Struct, frozen=True):
+    """Why a log is held back, and the fingerprints of the refused entries that an admin can admit."""
+
+    cause: str
+    entries: list[str] = []
+
+
+class DeviceRecord(Struct, frozen=True):
+    """The stored state of a device. `sizes` and `refusals` are keyed by origin."""
+
+    node: str = ""
+    synced_at: str | None = None
+    sizes: dict[str, int] = {}
+    refusals: dict[str, Refusal] = {}
+    admitted: list[str] = []
+
+
+class DeviceState(Struct, frozen=True, kw_only=True):
+    """A device as its hub last saw it. `to_send` and `to_receive` count entries from the device's side."""
+
+    name: str
+    node: str
+    synced_at: Annotated[str | None, Meta(description="Up to 5 minutes old for an idle device; null if unknown.")]
+    to_send: int
+    to_receive: int
+    refusals: list[str]
+    key_valid: Annotated[bool, Meta(description="False if its API key is revoked or has expired.")]
+
+
+def fingerprint_entry(part: LogRange, position: int) -> str:
+    """A name for exactly this entry, so that admitting it admits no other."""
+    named = (part.origin, part.start + position, part.leaves[position])
+    return hashlib.sha256(msgspec.json.encode(named)).hexdigest()[:32]
+
+
+def read_record(tx: Tx, name: str) -> DeviceRecord:
+    """The record of the device with this API key; empty if there is none."""
+    return msgspec.json.decode(hub_state.read_value(tx, f"device {name}") or "{}", type=DeviceRecord)
+
+
+def write_record(tx: Tx, name: str, record: DeviceRecord) -> None:
+    """Store a device's record."""
+    hub_state.write_value(tx, f"device {name}", msgspec.json.encode(record).decode())
+
+
+async def record_sync(
+    ctx: Context, name: str, message: SyncMessage, reply: SyncMessage, refusals: dict[str, Refusal]
+) -> None:
+    """Update a device's record after one message. A sync does not fail because it cannot be recorded."""
+    now, held = ctx.now(), {origin: heads.parse_size(head) for origin, head in reply.have.items()}
+    sizes = {origin: heads.parse_size(head) for origin, head in message.have.items()}
+    sizes |= {part.origin: part.start + len(part.leaves) for part in reply.logs}
+    offered = {part.origin for part in message.logs}
+
+    def find_update(tx: Tx) -> DeviceRecord | None:
+        old = read_record(tx, name)
+        waiting = {
+            origin: refusal
+            for origin, refusal in old.refusals.items()
+            if origin not in offered and sizes.get(origin, 0) > held.get(origin, 0)
+        }
+        new = structs.replace(old, sizes=sizes, refusals=waiting | refusals)
+        is_recent = times.later(now, seconds=-IDLE_WRITE_SECONDS) < (old.synced_at or "") <= now
+        return None if new == old and is_recent else structs.replace(new, node=message.node, synced_at=now)
+
+    def write(tx: Tx) -> None:
+        if (record := find_update(tx)) is not None:
+            write_record(tx, name, record)
+
+    if await ctx.database.read(find_update) is not None:
+        with suppress(CortexError):
+            await ctx.database.write(write)
+
+
+def list_states(tx: Tx, now: str) -> list[DeviceState]:
+    """Every device that has synced with this node."""
+    held = {origin: heads.parse_size(head) for origin, head in heads.read_heads(tx).items()}
+    recorded = {str(name) for (name,) in tx.execute("SELECT substr(name, 8) FROM hub_state WHERE name GLOB 'device *'")}
+    valid = "SELECT 1 FROM api_key WHERE name = ? AND revoked_at IS NULL AND (expires_at IS NULL OR expires_at > ?)"
+    states = []
+    for name in sorted({*recorded, *hub_state.list_devices(tx)}):
+        record = read_record(tx, name)
+        theirs = record.sizes or held
+        state = DeviceState(
+            name=name,
+            node=record.node,
+            synced_at=record.synced_at,
+            to_send=sum(max(0, size - held.get(origin, 0)) for origin, size in theirs.items()),
+            to_receive=sum(max(0, size - theirs.get(origin, 0)) for origin, size in held.items()),
+            refusals=[refusal.cause for refusal in record.refusals.values()],
+            key_valid=name == "owner" or value(tx, valid, (name, now)) is not None,
+        )
+        states.append(state)
+    return states
+
+
+def describe_device(state: DeviceState) -> str:
+    """A device on one line."""
+    lag = f"{state.to_send:,} to send, {state.to_receive:,} to receive"
+    parts = [f"{state.name}: last sync {state.synced_at or 'unknown'}", lag]
+    parts += [] if state.key_valid else ["its API key is revoked or has expired"]
+    return "; ".join([*parts, *(f"held back: {cause}" for cause in state.refusals)])
+
+
+def diagnose_devices(tx: Tx, now: str) -> tuple[str, str] | None:
+    """For `doctor`: the finding, and a hint if a log is held back. None without devices."""
+    states = list_states(tx, now)
+    if held := [state for state in states if state.refusals and state.key_valid]:
+        return ". ".join(map(describe_device, held)), "`cortex hub status` lists all devices"
+    return (f"{len(states)} known, none held back", "") if states else None

@@ -1,0 +1,77 @@
+"""A hub lists its devices and admits refused entries, and a ledger recovers from a clock that was ahead."""
+
+import asyncio
+from dataclasses import replace
+from typing import Any
+
+import pytest
+from sites import Site, Sites
+
+from cortex import requests as r
+from cortex import times
+from cortex.errors import Forbidden
+
+
+def call_next_year(site: Site, request: Any) -> Any:
+    context = replace(site.app.context, clock=lambda: times.later(times.now(), seconds=365 * 86_400))
+    return asyncio.run(site.app.call(request, context=context))
+
+
+def failed_checks(site: Site) -> list[str]:
+    return [check.name for check in site.call(r.Diagnose()).checks if not check.ok]
+
+
+def test_a_hub_lists_and_admits_a_refused_entry(sites: Sites, hub: Site) -> None:
+    laptop = sites("laptop")
+    laptop.store("under another name")
+    with pytest.raises(Forbidden, match="hub admit laptop"):
+        laptop.join(hub, agent="ana").sync()
+    [device] = sites("hub").call(r.ReadHubStatus()).device_states
+    assert ("laptop", 1, True) == (device.name, len(device.refusals), device.to_send > 0)
+    assert ["devices"] == failed_checks(hub)
+
+    assert 1 == hub.call(r.AdmitEntries(device="laptop")).admitted
+    laptop.sync()
+
+    assert ["under another name"] == hub.texts()
+    [device] = hub.call(r.ReadHubStatus()).device_states
+    assert ([], 0, 0) == (device.refusals, device.to_send, device.to_receive)
+    laptop.sync()
+    assert [device] == hub.call(r.ReadHubStatus()).device_states
+
+
+def test_a_file_without_a_hub_recovers_from_a_clock_ahead(sites: Sites) -> None:
+    site = sites("alone")
+    site.store("first")
+    assert "days after" in call_next_year(site, r.StoreFact(content="second")).notes[0]
+    assert "ahead of the clock" in site.store("third").notes[0]
+    assert site.call(r.VerifyLedger()).ok
+
+    assert 2 == site.call(r.RepairClock()).facts
+
+    assert site.store("fourth").recorded_at <= times.now()
+    assert max(site.column("SELECT max(valid_from, recorded_at) FROM revision WHERE retired_at IS NULL")) <= times.now()
+    site.call(r.RenameProject(old="work", new="play"))
+    assert site.call(r.VerifyLedger()).ok
+    assert [] == failed_checks(site)
+
+
+def test_after_the_repair_a_later_edit_on_the_hub_wins(hub: Site, laptop: Site) -> None:
+    fact = hub.store("original")
+    laptop.sync()
+    call_next_year(laptop, r.StoreFact(content="draft", project="draft"))
+    laptop.call(r.ReviseFact(id=fact.id, content="older edit"))
+    hub.call(r.ReviseFact(id=fact.id, content="newer edit"))
+    laptop.sync()
+    with pytest.raises(Forbidden, match="repair-clock"):
+        laptop.call(r.RenameProject(old="draft", new="final"))
+
+    laptop.call(r.RepairClock())
+    laptop.call(r.RenameProject(old="draft", new="final"))
+    laptop.sync()
+
+    assert ["draft", "newer edit"] == hub.texts() == laptop.texts()
+    for site in (hub, laptop):
+        assert ["final", "work"] == [project.name for project in site.call(r.ListProjects()).projects]
+        assert site.call(r.VerifyLedger()).ok
+        assert [] == failed_checks(site)
