@@ -1,5 +1,5 @@
-# The second command of the README: installs what the tests need in .venv and runs all of them.
-.PHONY: test check audit soak format methods lists environment model browser redis etcd clients
+# `make test` writes only to this checkout, the user's caches and a temporary folder. docs/testing.md describes each target.
+.PHONY: test test-system check audit soak format methods lists environment model large-models browser redis etcd clients
 
 PYTHON ?= $(shell for p in python3 python3.13 python3.12 python3.11; do \
 	$$p -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && { echo $$p; break; }; done)
@@ -7,13 +7,18 @@ BIN := .venv/bin
 MADE := src/cortex/methods.py src/cortex/requests.py src/cortex/mcp/reading_tools.py
 # Tests start hundreds of processes, and each would compile all of Cortex anew.
 export PYTHONDONTWRITEBYTECODE =
-# For the etcd that the target below unpacks.
+# For the programs that the targets below unpack.
 export PATH := $(PATH):$(CURDIR)/$(BIN)
 # One more than there are cores, since tests wait as well; more than four are in each other's way.
 WORKERS = $(shell $(BIN)/python -c 'import os; print(min(4, (os.cpu_count() or 1) + 1))')
+PYTEST = $(BIN)/python -m pytest -q -n $(WORKERS) --dist loadgroup
 
-test: environment model browser redis etcd clients
-	$(BIN)/python -m pytest -m "not soak" -n $(WORKERS) --dist loadgroup
+test: environment model
+	$(PYTEST) -m "not soak and not system"
+
+# The tests that need other programs. make/ adds to this list. Under CI, a test that lacks its program fails.
+test-system: environment model large-models browser redis etcd clients
+	$(PYTEST) -m "system and not soak"
 
 # Lint, types, the import contract, unused and missing dependencies, spelling, tidiness.
 check: environment
@@ -34,7 +39,7 @@ audit: environment
 
 # What takes minutes: 1,000 rounds of kill -9, ten minutes and a million requests of load, and the like;
 # and all random tests with their full number of examples.
-soak: environment etcd
+soak: environment model large-models etcd
 	CORTEX_TESTS=full $(BIN)/python -m pytest -m "soak or hypothesis" --timeout 7200
 
 format: environment
@@ -49,43 +54,36 @@ methods: environment
 lists: environment
 	$(BIN)/python scripts/generate_lists.py
 
-# Tests that need a model say so and are skipped where it cannot be had.
 model: environment
-	@for model in english reranker multilingual; do \
-		$(BIN)/cortex model pull $$model || echo "going on without the model $$model" >&2; done
+	@$(call pull_model,english,91 MB)
 
-# Tests of the dashboard use a Chromium that is there, and are skipped where none can be had.
+large-models: environment
+	@$(call pull_model,reranker,92 MB)
+	@$(call pull_model,multilingual,480 MB)
+
+# Chromium is the only program that is installed for the whole system: it has too many dependencies to unpack.
 browser:
-	@command -v chromium >/dev/null || command -v google-chrome >/dev/null || { apt-get update && apt-get install -y chromium; } \
-		>/dev/null 2>&1 || echo "going on without a browser: install chromium to test the dashboard in one" >&2
+	@command -v chromium >/dev/null || command -v google-chrome >/dev/null || { [ "$$(id -u)" = 0 ] && \
+		echo "Installing chromium for the whole system with apt-get" && apt-get -qq update && apt-get -qq install -y chromium; } || \
+		echo "warning: Chromium is missing: install it to test the dashboard" >&2
 
-# Tests of answers that several processes share start Redis servers of their own, and are skipped where none can be had.
-redis:
-	@command -v redis-server >/dev/null || { apt-get update && apt-get install -y redis-server; } \
-		>/dev/null 2>&1 || echo "going on without Redis: install redis-server to test with it" >&2
+redis: environment
+	@$(call unpack_program,redis-server,redis-server,Redis)
 
-# Tests of the cluster start etcd themselves, and are skipped where none can be had. Debian's package is only unpacked:
-# installing it would start a service.
 etcd: environment
-	@command -v etcd >/dev/null || $(MAKE) --silent $(BIN)/etcd >/dev/null 2>&1 || \
-		echo "going on without etcd: install it to test the cluster" >&2
+	@$(call unpack_program,etcd,etcd-server,the cluster)
 
-$(BIN)/etcd:
-	rm -rf .venv/etcd && mkdir .venv/etcd
-	cd .venv/etcd && { apt-get download etcd-server || { apt-get update && apt-get download etcd-server; }; } && dpkg -x *.deb .
-	mv .venv/etcd/usr/bin/etcd $@ && rm -rf .venv/etcd
-
-# The programs in which agents work, and the MCP Inspector. Tests that start them are skipped where npm cannot be had.
+# Real MCP clients, and the MCP Inspector.
 CLIENTS := @anthropic-ai/claude-code@2.1.349 @openai/codex@0.177.3 @google/gemini-cli@0.72.0 \
 	@modelcontextprotocol/inspector@2.12.0
 
 clients: environment
 	@$(MAKE) --silent .venv/clients/ready || \
-		echo "going on without agents' programs: install Node.js 20 and npm to test with them" >&2
+		echo "warning: the MCP clients are missing: install Node.js 20 and npm to test with them" >&2
 
 .venv/clients/ready: Makefile
-	command -v npm >/dev/null || { apt-get update && apt-get install -y nodejs npm; } >/dev/null 2>&1
 	node -e 'process.exit(Number(parseInt(process.versions.node) < 20))'
+	echo "Installing $(CLIENTS) into $(@D) with npm"
 	npm install --prefix .venv/clients --no-audit --no-fund --loglevel=error $(CLIENTS)
 	touch $@
 
@@ -93,13 +91,21 @@ environment: .venv/ready
 
 .venv/ready: pyproject.toml
 	@test -n "$(PYTHON)" || { echo "Python 3.11 or newer is needed" >&2; exit 1; }
-	$(PYTHON) -m venv .venv || { apt-get update && apt-get install -y python3-venv && $(PYTHON) -m venv .venv; }
+	@$(PYTHON) -m venv .venv || { echo "cannot create .venv: on Debian and Ubuntu, install python3-venv" >&2; exit 1; }
 	$(BIN)/python -m pip install --quiet --upgrade "pip>=25.1"
 	$(BIN)/python -m pip install --quiet --editable . --group test --group check
 	touch .venv/ready
 
+# $(call pull_model,NAME,SIZE)
+pull_model = echo "Checking the $(1) model in the user's cache ($(2) to download, once)"; \
+	$(BIN)/cortex model pull $(1) >/dev/null || echo "warning: the $(1) model is missing, so its tests cannot run" >&2
+
+# $(call unpack_program,PROGRAM,DEBIAN_PACKAGE,SUBJECT)
+unpack_program = command -v $(1) >/dev/null || scripts/unpack_debian.sh $(1) $(2) .venv || \
+	echo "warning: $(1) is missing: install it to test $(3)" >&2
+
 # $(call conda_create,FOLDER,PACKAGES), tried twice.
-conda_create = for try in 1 2; do rm -rf $(1) && \
+conda_create = echo "Installing $(2) into $(1) with micromamba" >&2; for try in 1 2; do rm -rf $(1) && \
 	micromamba create --quiet --yes --prefix "$(CURDIR)/$(1)" --channel conda-forge $(2) && exit; done; exit 1
 
 # What the tests of deployment need, a file for each subject.

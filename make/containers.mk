@@ -6,16 +6,17 @@ CONTAINER_PACKAGES := buildah podman conmon runc catatonit debootstrap debian-ar
 # After Debian 12, podman does not start without netavark, even on the host's network.
 CONTAINER_PACKAGES += $(shell grep -qs '^12\.' /etc/debian_version || echo netavark)
 
-test soak: containers
+test-system soak: containers
 
 containers: environment
 	@$(MAKE) --silent .venv/containers/ready >/dev/null || \
-		{ apt-get update && $(MAKE) --silent .venv/containers/ready; } >/dev/null 2>&1 || \
-		echo "going on without podman and buildah: the images are tested as root on Debian" >&2
+		{ apt-get -qq update && $(MAKE) --silent .venv/containers/ready >/dev/null; } || \
+		echo "warning: continuing without podman and buildah: the images are tested as root on Debian" >&2
 
 # The packages, and the libraries that this machine lacks, are only unpacked: installing podman would enable services.
 # Both programs restart themselves with an empty environment, so the library path is written into them.
 .venv/containers/ready: make/containers.mk
+	echo "Unpacking Debian's $(CONTAINER_PACKAGES) into $(@D); the tests keep images in ~/.cache/cortex-containers" >&2
 	rm -rf $(@D) && mkdir $(@D)
 	cd $(@D) && apt-get -qq -o APT::Sandbox::User=root download $(CONTAINER_PACKAGES) $$(apt-get install --simulate \
 		--no-install-recommends $(CONTAINER_PACKAGES) | awk '/^Inst lib/ { print $$2 }')

@@ -1,11 +1,11 @@
 # Tests of backups in S3 storage start SeaweedFS themselves, and are skipped where it cannot be had.
 .PHONY: seaweedfs
 
-test soak: seaweedfs
+test-system soak: seaweedfs
 
 seaweedfs: environment
-	@$(MAKE) --silent $(BIN)/weed >/dev/null 2>&1 || \
-		echo "going on without SeaweedFS: install micromamba to test backups in S3 storage" >&2
+	@$(MAKE) --silent $(BIN)/weed || \
+		echo "warning: continuing without SeaweedFS: install micromamba to test backups in S3 storage" >&2
 
 $(BIN)/weed:
 	$(call conda_create,.venv/seaweedfs,seaweedfs=4.18)

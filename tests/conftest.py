@@ -17,6 +17,7 @@ from nodes import Node, running
 from opened import Clock, Memory
 from repositories import CodeHome, Repository
 from sampling import PROFILE
+from suites import Suites
 
 # A loaded machine is slow at times; that is no fault of the code under test. What fails is printed with what repeats it.
 # The quick run is seeded, so that it says the same each time; the full one looks for new examples.
@@ -27,6 +28,10 @@ settings.load_profile(PROFILE)
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
 Opening = Callable[..., Memory]
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.pluginmanager.register(Suites())
 
 
 def pytest_collection_finish() -> None:

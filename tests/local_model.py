@@ -6,6 +6,7 @@ import pytest
 
 from cortex import settings
 from cortex.embed import model_files
+from suites import needs
 
 MODELS = settings.load().embedder_folder
 FOLDER: Path = MODELS / model_files.VERSION
@@ -13,11 +14,9 @@ MULTILINGUAL_FOLDER: Path = MODELS / model_files.MULTILINGUAL.version
 RERANKER_FOLDER: Path = MODELS / model_files.RERANKER.version
 
 
-def skip_without(model: model_files.LocalModel) -> pytest.MarkDecorator:
-    missing = not model_files.is_installed(MODELS / model.version, model)
-    return pytest.mark.skipif(missing, reason=f"{model.name} is not in {MODELS}: {model.pull_hint}")
-
-
-needs_model = skip_without(model_files.ENGLISH)
-needs_multilingual = skip_without(model_files.MULTILINGUAL)
-needs_reranker = skip_without(model_files.RERANKER)
+needs_model = pytest.mark.skipif(
+    not model_files.is_installed(FOLDER, model_files.ENGLISH),
+    reason=f"the English model is not in {MODELS}: {model_files.ENGLISH.pull_hint}",
+)
+needs_multilingual = needs("large models", model_files.is_installed(MULTILINGUAL_FOLDER, model_files.MULTILINGUAL))
+needs_reranker = needs("large models", model_files.is_installed(RERANKER_FOLDER, model_files.RERANKER))

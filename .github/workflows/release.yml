@@ -51,17 +51,7 @@ jobs:
           if-no-files-found: error
 
   test:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 90
-    steps:
-      - uses: actions/checkout@v6
-        with:
-          fetch-depth: 0 # tests of upgrades build earlier commits
-          persist-credentials: false
-      - uses: actions/setup-python@v6
-        with:
-          python-version: "3.11"
-      - run: make check test
+    uses: ./.github/workflows/test.yml
 
   test-wheel:
     needs: build

@@ -14,8 +14,9 @@ from cortex.bench.cluster.invariants import read_rows, wait_until_equal
 from cortex.bench.cluster.local_cluster import LocalCluster
 from cortex.bench.cluster.local_node import LocalNode, wait_for
 from cortex.errors import Unavailable
+from suites import needs
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux" or not shutil.which("etcd"), reason="needs Linux and etcd")
+pytestmark = needs("etcd", sys.platform == "linux" and shutil.which("etcd"))
 
 # A launcher: runs `python -m cortex ...`, and dies when the function in its first argument is called.
 KILL_AT = """

@@ -22,8 +22,9 @@ from cortex.bench.cluster.local_node import LocalNode, reserve_port, wait_for
 from cortex.cluster.membership import tokens
 from cortex.cluster.membership.roster import RosterEntry
 from cortex.errors import CortexError, Unavailable
+from suites import needs
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux" or not shutil.which("etcd"), reason="needs Linux and etcd")
+pytestmark = needs("etcd", sys.platform == "linux" and shutil.which("etcd"))
 
 
 @pytest.fixture

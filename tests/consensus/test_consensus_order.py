@@ -37,9 +37,10 @@ from cortex.progress import silent
 from cortex.serving.authentication import Authenticator
 from cortex.serving.observe.access_log import AccessLog
 from opened import Memory
+from suites import needs_program
 
 pytestmark = [
-    pytest.mark.skipif(shutil.which("etcd") is None, reason="etcd is not installed"),
+    needs_program("etcd"),
     pytest.mark.xdist_group("consensus"),
 ]
 

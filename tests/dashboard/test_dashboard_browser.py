@@ -11,12 +11,13 @@ import httpx2
 import pytest
 
 from nodes import Node, running
+from suites import needs
 
 playwright = pytest.importorskip("playwright.sync_api")
 CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")
 
 pytestmark = [
-    pytest.mark.skipif(CHROMIUM is None, reason="there is no chromium: `make browser` installs it"),
+    needs("a browser", CHROMIUM),
     # One browser is enough for all of these.
     pytest.mark.xdist_group("browser"),
 ]

@@ -31,6 +31,7 @@ from cortex.db import writer
 from cortex.errors import Unavailable
 from cortex.ops.facts.write import NewFact, StoreFact, StoreFacts
 from sampling import mark_cases
+from suites import skip_for_privilege
 
 # Enough for every write of the batch below.
 WRITES = 72
@@ -279,7 +280,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
     try:
         subprocess.run(mount, check=True, capture_output=True)
     except (OSError, subprocess.CalledProcessError):
-        pytest.skip("no file system can be mounted here")
+        skip_for_privilege("cannot mount a file system")
     yield folder
     subprocess.run(["umount", str(folder)], check=True)
 

@@ -3,8 +3,10 @@
 from collections.abc import Iterator
 
 import pytest
-from containers import Podman, find_obstacle
+from containers import Podman, can_mount, find_obstacle
 from image_builds import build_image, open_store
+
+from suites import skip_for_privilege
 
 # The first test that needs an image builds it.
 BUILD_SECONDS = 1800
@@ -17,6 +19,8 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 @pytest.fixture(scope="session")
 def podman(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Podman]:
+    if not can_mount():
+        skip_for_privilege("debootstrap and podman need root with the right to mount")
     if obstacle := find_obstacle():
         pytest.skip(obstacle)
     with open_store(tmp_path_factory.mktemp("podman")) as podman:

@@ -64,11 +64,17 @@ class CommandFailed(AssertionError):
     """A program exited with an error."""
 
 
+def can_mount() -> bool:
+    return not (
+        os.geteuid() or subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False).returncode
+    )
+
+
 def find_obstacle() -> str | None:
     """Why containers cannot be tested on this machine."""
     if not (TOOLS.parent / "ready").exists():
         return "podman and buildah are missing: `make containers` unpacks them on Debian"
-    if os.geteuid() or subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False).returncode:
+    if not can_mount():
         return "debootstrap and podman need root with the right to mount, which most containers lack"
     return None
 

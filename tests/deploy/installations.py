@@ -25,7 +25,7 @@ PATH = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
 HAS_MODEL = model_files.is_installed(local_model.FOLDER, model_files.ENGLISH)
 ALL_PARTS_WORK = "ok memory\nok backup\nok mcp\nok node\nok code\nok merge\n"
 # One process builds and installs the package for all of these tests.
-SHARES_THE_BUILD = [pytest.mark.xdist_group("package"), pytest.mark.timeout(3600)]
+SHARES_THE_BUILD = [pytest.mark.xdist_group("package"), pytest.mark.timeout(3600), pytest.mark.system("installers")]
 
 # Read before the tests change HOME: installers need the mirror that the user has configured.
 _USER_CONFIG = os.environ.get("XDG_CONFIG_HOME", str(Path.home() / ".config"))

@@ -6,9 +6,10 @@ import subprocess
 from functools import cache
 from typing import Any
 
-import pytest
 import yaml
 from containers import ROOT
+
+from suites import needs
 
 MANIFESTS = ROOT / "deploy" / "kubernetes"
 KUBECTL = ROOT / ".venv" / "kubernetes" / "bin" / "kubectl"
@@ -16,7 +17,7 @@ COMPOSE = KUBECTL.with_name("docker-compose")
 # The kustomizations with a workload; `monitoring` is the only other one.
 WORKLOADS = (".", "backup", "upgrade", "restore", "edge")
 
-needs_clients = pytest.mark.skipif(not KUBECTL.exists(), reason="needs kubectl and Compose: `make kubernetes`")
+needs_clients = needs("containers", KUBECTL.exists())
 
 
 @cache

@@ -20,12 +20,13 @@ from installations import (
 
 import cortex
 import nodes
+from suites import needs
 
 ARM = TOOLS / "arm64"
 PYTHON = ARM / "bin" / "python"
 ALWAYS_IMPORTED = ("anyio", "click", "h11", "httpcore2", "httpx2", "msgspec", "nacl")
 
-pytestmark = [*SHARES_THE_BUILD, pytest.mark.skipif(not (ARM / "ready").exists(), reason="qemu is missing: make arm")]
+pytestmark = [*SHARES_THE_BUILD, needs("QEMU", (ARM / "ready").exists())]
 
 # Runs several command lines in one process, since each start takes seconds under emulation.
 RUN_COMMANDS = """

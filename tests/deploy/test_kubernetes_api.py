@@ -17,6 +17,7 @@ from tests.faults.namespaces import SUBNET, private_network
 
 from cortex.bench.cluster.local_node import wait_for
 from cortex.errors import Unavailable
+from suites import needs
 
 SERVERS = ROOT / ".venv" / "kubernetes-server" / "bin"
 CONTROLLERS = "statefulset,deployment,replicaset,job,serviceaccount,disruption,pvc-protection,garbagecollector"
@@ -26,7 +27,7 @@ Kubectl = Callable[..., str]
 pytestmark = [
     pytest.mark.soak,
     needs_clients,
-    pytest.mark.skipif(not SERVERS.exists() or not shutil.which("etcd"), reason="needs `make etcd kubernetes-server`"),
+    needs("Kubernetes servers", SERVERS.exists() and shutil.which("etcd")),
 ]
 
 

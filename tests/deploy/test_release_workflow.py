@@ -7,6 +7,8 @@ import pytest
 import yaml
 from installations import PATH, WORKFLOW, read_step, run
 
+from suites import needs
+
 CHANGELOG = "# Changelog\n## 1.3.0, unreleased\n- next\n## 1.2.0, 2026-05-04\n- this\n## 1.1.0, 2026-01-02\n- last\n"
 
 
@@ -17,9 +19,9 @@ def check_tag(folder: Path, tag: str, version: str) -> None:
     run(*read_step("build", "version"), cwd=folder, GITHUB_REF_NAME=tag)
 
 
-@pytest.mark.skipif(not shutil.which("actionlint", path=PATH), reason="actionlint is missing: make actionlint")
+@needs("actionlint", shutil.which("actionlint", path=PATH))
 def test_actionlint_finds_nothing() -> None:
-    assert "" == run("actionlint", WORKFLOW)
+    assert "" == run("actionlint", *WORKFLOW.parent.glob("*.yml"))
 
 
 def test_a_job_that_may_write_waits_for_every_test() -> None:

@@ -72,7 +72,7 @@ def folder():
     return "disk/"
 
 
-@pytest.fixture(params=["folder", "prefix"])
+@pytest.fixture(params=["folder", pytest.param("prefix", marks=pytest.mark.system("S3"))])
 def target(request):
     return request.getfixturevalue(request.param)
 

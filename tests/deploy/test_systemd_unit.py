@@ -21,6 +21,7 @@ from installations import (
 from manifests import read_script
 
 import local_model
+from suites import skip_for_privilege
 
 pytestmark = SHARES_THE_BUILD
 
@@ -34,14 +35,14 @@ Shell = Callable[[str], str]
 @pytest.fixture
 def cgroup() -> Iterator[Path]:
     """A new control group below that of the tests, for systemd to manage."""
-    if not (
-        all(map(shutil.which, ("systemd-analyze", "curl", "pgrep"))) and os.geteuid() == 0 and find_system_python()
-    ):
-        pytest.skip("needs root, systemd, curl, pgrep, and Python 3.11 or later in /usr/bin")
+    if os.geteuid():
+        skip_for_privilege("booting systemd needs root")
+    if not (all(map(shutil.which, ("systemd-analyze", "curl", "pgrep"))) and find_system_python()):
+        pytest.skip("needs systemd, curl, pgrep, and Python 3.11 or later in /usr/bin")
     mounts = [line.split() for line in Path("/proc/mounts").read_text().splitlines()]
     writable = [path for _, path, kind, *_ in mounts if kind == "cgroup2" and os.access(path, os.W_OK)]
     if not writable or subprocess.run(["unshare", *NAMESPACES, "--fork", "true"], check=False).returncode:
-        pytest.skip("needs the right to make control groups and namespaces")
+        skip_for_privilege("cannot create control groups and namespaces")
     own = Path("/proc/self/cgroup").read_text().rpartition("0::")[2].strip()
     group = Path(tempfile.mkdtemp(prefix="cortex-test-", dir=writable[0] + own))
     group.chmod(0o755)

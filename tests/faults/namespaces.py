@@ -9,9 +9,8 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import IO
 
-import pytest
-
 from cortex.bench.cluster.local_node import LocalNode
+from suites import skip_for_privilege
 
 CLONE_NEWNET = 0x40000000
 NOBODYS_MAC = "02:00:00:00:00:01"
@@ -72,6 +71,6 @@ def private_network(size: int) -> Iterator[PrivateNetwork]:
             original = stack.enter_context(Path("/proc/thread-self/ns/net").open("rb"))
             enter_namespace(stack.enter_context(Path("/var/run/netns", network.switch).open("rb")))
         except (OSError, subprocess.CalledProcessError) as error:
-            pytest.skip(f"network namespaces need root and iproute2: {getattr(error, 'stderr', error)}")
+            skip_for_privilege(f"network namespaces need root and iproute2: {getattr(error, 'stderr', error)}")
         stack.callback(enter_namespace, original)
         yield network

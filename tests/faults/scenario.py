@@ -5,16 +5,13 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-import pytest
-
 from cortex.bench.cluster import invariants
 from cortex.bench.cluster.local_cluster import LocalCluster
 from cortex.bench.cluster.local_node import LocalNode, wait_for
 from cortex.bench.cluster.workload import Workload
+from suites import needs
 
-needs_etcd = pytest.mark.skipif(
-    sys.platform != "linux" or not shutil.which("etcd"), reason="needs Linux and etcd (apt-get install etcd-server)"
-)
+needs_etcd = needs("etcd", sys.platform == "linux" and shutil.which("etcd"))
 
 
 @contextmanager

@@ -2,7 +2,6 @@
 
 import asyncio
 import dataclasses
-import shutil
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -20,10 +19,11 @@ from cortex.bench.cluster.local_cluster import LocalCluster
 from cortex.bench.cluster.local_node import LocalNode, reserve_port, wait_for
 from cortex.bench.cluster.workload import Workload
 from mcp import ClientSession
+from suites import needs_program
 
 EXAMPLE = Path(__file__).parents[2] / "docs" / "haproxy.cfg"
 
-pytestmark = [needs_etcd, pytest.mark.soak, pytest.mark.skipif(not shutil.which("haproxy"), reason="needs haproxy")]
+pytestmark = [needs_etcd, pytest.mark.soak, needs_program("haproxy")]
 
 
 @pytest.fixture

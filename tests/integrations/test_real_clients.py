@@ -14,13 +14,14 @@ from tests.cli.argv import drive
 from tests.integrations.model_apis import serve_model
 
 from cortex import token_count
+from suites import needs
 
 CLIENTS = Path(sys.prefix) / "clients" / "node_modules" / ".bin"
 PATH = f"{CLIENTS}{os.pathsep}{os.environ['PATH']}"
 
 
-def needs(program: str) -> pytest.MarkDecorator:
-    return pytest.mark.skipif(shutil.which(program, path=PATH) is None, reason=f"{program} is not installed")
+def needs_client(program: str) -> pytest.MarkDecorator:
+    return needs("real clients", shutil.which(program, path=PATH))
 
 
 @pytest.fixture
@@ -56,7 +57,7 @@ def cortex(*words: str) -> None:
     assert 0 == code, complaint.decode()
 
 
-@needs("claude")
+@needs_client("claude")
 def test_claude_code_connects(home: Path) -> None:
     # Servers of a person start in folders alone that were trusted once.
     trusted = {"projects": {str(home / "shop"): {"hasTrustDialogAccepted": True}}}
@@ -71,7 +72,7 @@ def test_claude_code_connects(home: Path) -> None:
     assert "cortex" not in (home / ".claude.json").read_text()
 
 
-@needs("gemini")
+@needs_client("gemini")
 def test_gemini_cli_connects(home: Path) -> None:
     before = b'{\n  "ui": {} // mine\n}'
     settings = home / ".gemini" / "settings.json"
@@ -86,7 +87,7 @@ def test_gemini_cli_connects(home: Path) -> None:
     assert before == settings.read_bytes()
 
 
-@needs("codex")
+@needs_client("codex")
 def test_codex_reads_its_server(home: Path) -> None:
     before = b'# mine\nmodel = "x"\n'
     config = home / ".codex" / "config.toml"
@@ -132,9 +133,9 @@ def run_gemini(home: Path, url: str, **variables: str) -> None:
 @pytest.mark.parametrize(
     "run",
     [
-        pytest.param(run_claude, marks=needs("claude")),
-        pytest.param(run_codex, marks=[needs("codex"), pytest.mark.soak]),
-        pytest.param(run_gemini, marks=[needs("gemini"), pytest.mark.soak]),
+        pytest.param(run_claude, marks=needs_client("claude")),
+        pytest.param(run_codex, marks=[needs_client("codex"), pytest.mark.soak]),
+        pytest.param(run_gemini, marks=[needs_client("gemini"), pytest.mark.soak]),
     ],
 )
 def test_what_a_client_sends_to_its_model_is_within_the_budgets(home: Path, run: Callable[..., None]) -> None:
@@ -174,7 +175,7 @@ def call(home: Path, tool: str, **arguments: object) -> Any:
     return inspect(home, "tools/call", "--tool-name", tool, "--tool-args-json", json.dumps(arguments))
 
 
-@needs("mcp-inspector")
+@needs_client("mcp-inspector")
 def test_the_inspector_calls_a_tool(home: Path) -> None:
     cortex("install", "--client", "cursor")
 
@@ -184,7 +185,7 @@ def test_the_inspector_calls_a_tool(home: Path) -> None:
 
 
 @pytest.mark.soak
-@needs("mcp-inspector")
+@needs_client("mcp-inspector")
 def test_the_inspector_calls_every_tool(home: Path) -> None:
     cortex("install", "--client", "cursor")
 

@@ -17,10 +17,11 @@ from cortex.errors import Corrupt, CortexError, Invalid, Unavailable
 from cortex.ledger import checkpoint
 from cortex.ledger.checkpoint import Checkpoint, Signer
 from cortex.ledger.witnesses import timestamp
+from suites import needs_program
 
 OPENSSL = shutil.which("openssl") or ""
 pytest.importorskip("rfc3161_client", reason="the extra `timestamps` is not installed")
-pytestmark = pytest.mark.skipif(not OPENSSL, reason="openssl, which plays the authority, is not installed")
+pytestmark = needs_program("openssl")
 
 SIGNER = Signer("cortex/transactions/a/b", b"\x01" * 32)
 NOTE = checkpoint.sign(Checkpoint(SIGNER.name, 7, b"r" * 32), SIGNER).encode()

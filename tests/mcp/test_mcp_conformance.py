@@ -22,7 +22,7 @@ OPTIONAL = "tasks-"
 # Looked for before the tests have a home of their own.
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "cortex-tests"
 
-pytestmark = pytest.mark.xdist_group("conformance")
+pytestmark = [pytest.mark.system("npm"), pytest.mark.xdist_group("conformance")]
 
 
 @pytest.fixture(scope="module")

@@ -22,8 +22,9 @@ from cortex.ops.search.search import SearchFacts
 from cortex.system import circuit_breaker
 from embedders import WAIT_SECONDS, Opening, contents
 from opened import Clock, Memory
+from suites import needs
 
-pytestmark = pytest.mark.skipif(shutil.which("redis-server") is None, reason="there is no redis-server")
+pytestmark = needs("Redis", shutil.which("redis-server"))
 
 
 class Server:

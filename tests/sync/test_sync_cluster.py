@@ -1,6 +1,5 @@
 """A device whose hub is a member of a cluster."""
 
-import shutil
 from contextlib import suppress
 from pathlib import Path
 
@@ -10,10 +9,11 @@ from sites import Sites, wait_for
 from cortex.bench.cluster.local_cluster import start_cluster
 from cortex.errors import Unavailable
 from cortex.requests import CastVote, ReadHubStatus, SetHub, ShowFact
+from suites import needs_program
 
 
 @pytest.mark.soak
-@pytest.mark.skipif(not shutil.which("etcd"), reason="etcd is not installed")
+@needs_program("etcd")
 def test_a_device_may_come_to_any_member(sites: Sites, tmp_path: Path) -> None:
     laptop = sites("laptop")
 

@@ -39,6 +39,7 @@ from cortex.requests import (
     VerifyLedger,
 )
 from forked import Child
+from suites import needs_program
 
 
 def files_with(word: str, folder: Path) -> list[str]:
@@ -97,7 +98,7 @@ def test_the_key_is_private_and_goes_with_unset(sites: Sites, hub: Site) -> None
         laptop.sync()
 
 
-@pytest.mark.skipif(not shutil.which("openssl"), reason="openssl makes the certificate")
+@needs_program("openssl")
 def test_a_hub_with_its_own_ca_is_trusted_only_when_that_is_given(sites: Sites, tmp_path: Path) -> None:
     make = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=hub -addext subjectAltName=IP:127.0.0.1 -keyout k -out c"
     subprocess.run(make.split(), cwd=tmp_path, capture_output=True, check=True)

@@ -3,21 +3,21 @@
 from collections.abc import Callable
 from pathlib import Path
 
-import pytest
-from tests.ledger.test_timestamp import OPENSSL, Authority, made_authority
+from tests.ledger.test_timestamp import Authority, made_authority
 from tests.ledger.test_timestamp import serving as serving_stamps
 
 from cortex.ops.ledger.ledger import MakeCheckpoint
 from cortex.ops.votes.log import InitVoteLog, MakeVoteCheckpoint
 from opened import Memory
 from served import serving
+from suites import needs_program
 
 __all__ = ["made_authority"]
 
 Opening = Callable[..., Memory]
 
 
-@pytest.mark.skipif(not OPENSSL, reason="openssl, which plays the authority, is not installed")
+@needs_program("openssl")
 def test_a_timestamp_is_kept_with_the_checkpoint_and_holds_when_witnesses_sign_it(
     authority: Authority, opening: Opening, tmp_path: Path
 ) -> None:
@@ -40,7 +40,7 @@ def test_a_timestamp_is_kept_with_the_checkpoint_and_holds_when_witnesses_sign_i
     assert "CN=stämper" == first.by
 
 
-@pytest.mark.skipif(not OPENSSL, reason="openssl, which plays the authority, is not installed")
+@needs_program("openssl")
 def test_without_roots_a_timestamp_is_kept_and_its_time_is_not_claimed(authority: Authority, opening: Opening) -> None:
     kind = "Content-Type: application/timestamp-reply"
     with serving_stamps(lambda question: (200, kind, authority.answer(question))) as (url, _):

@@ -1,0 +1,54 @@
+# The checks of .ci/run, for every pull request. The release workflow calls them too.
+name: Test
+
+on:
+  pull_request:
+  push:
+    branches: [main]
+  workflow_call:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: test-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  test:
+    name: make ${{ matrix.target }}
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [check, test]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0 # tests of upgrades run earlier commits
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - run: make ${{ matrix.target }}
+
+  # These tests unpack Debian's packages, and run containers as root.
+  test-system:
+    runs-on: ubuntu-24.04
+    container:
+      image: python:3.11-bookworm
+      options: --privileged --init
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: "20"
+      - uses: mamba-org/setup-micromamba@v2
+      - run: apt-get update && apt-get install -y --no-install-recommends systemd procps python3
+      - run: git config --system --add safe.directory "$PWD"
+      - run: make test-system
