@@ -1074,7 +1074,7 @@ class Methods:
         """Say what this node holds and what the key may bring, for a device."""
         return await self.call(ReadHubInfo())
 
-    async def admit_entries(self, device: str) -> AdmittedEntries:
+    async def admit_entries(self, device: str, *, skip: bool | None = None) -> AdmittedEntries:
         """On a hub: accept the entries of a device that were refused so far, at its next sync."""
         return await self.call(AdmitEntries(**_given(locals())))
 

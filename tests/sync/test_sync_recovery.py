@@ -75,3 +75,34 @@ def test_after_the_repair_a_later_edit_on_the_hub_wins(hub: Site, laptop: Site) 
         assert ["final", "work"] == [project.name for project in site.call(r.ListProjects()).projects]
         assert site.call(r.VerifyLedger()).ok
         assert [] == failed_checks(site)
+
+
+def test_a_hub_skips_refused_entries(sites: Sites, hub: Site, laptop: Site) -> None:
+    fact = hub.store("original")
+    laptop.sync()
+    laptop.store("unwanted")
+    laptop.call(r.ReviseFact(id=fact.id, content="unwanted edit"))
+    with pytest.raises(Forbidden):
+        laptop.join(hub, name="bound", agent="ana").sync()
+    ana = sites("laptop", agent="ana")
+    ana.store("wanted")
+    assert "held back" in ana.call(r.ForgetFact(id=ana.store("regretted").id)).note
+
+    assert 2 == hub.call(r.AdmitEntries(device="bound", skip=True)).skipped
+    ana.sync()
+    ana.sync()
+
+    assert ["original", "wanted"] == hub.texts() == ana.texts()
+    assert hub.call(r.VerifyLedger()).ok
+    assert ana.call(r.VerifyLedger()).ok
+
+
+def test_forget_promises_nothing_for_a_revoked_device(hub: Site, laptop: Site) -> None:
+    fact = hub.store("a fact")
+    laptop.sync()
+    hub.call(r.RevokeKey(id="laptop"))
+
+    note = hub.call(r.ForgetFact(id=fact.id)).note
+
+    assert "revoked" in note
+    assert "next sync" not in note

@@ -19,6 +19,7 @@ from cortex.ops.facts.commands import FactErased
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order
 from cortex.ops.sync import hub_state
+from cortex.ops.sync.devices import explain_unconfirmed
 from cortex.plurals import counted
 from cortex.trust import log as logs
 from cortex.trust.receipts.comparison import drop_reasons
@@ -95,7 +96,7 @@ async def _confirm(ctx: Context, cleanup: ErasureCleanup, patterns: Sequence[str
     unconfirmed = [*peers.unconfirmed, *devices]
     notes = [f"Confirmed by {', '.join(peers.confirmed)}"] if peers.confirmed else []
     if unconfirmed:
-        notes.append(f"Not confirmed by {', '.join(unconfirmed)}: erased there at the next sync")
+        notes += await ctx.database.read(lambda tx: explain_unconfirmed(tx, peers.unconfirmed, ctx.now()))
     if patterns:
         notes.append(f"Also erased: {counted(len(patterns), 'pattern')} drawn from it; see `cortex pattern draw`")
     note = ". ".join([*notes, cleanup.note])

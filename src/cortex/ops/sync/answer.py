@@ -6,7 +6,7 @@ from cortex.db.connect import Tx, value
 from cortex.ledger.exchange.messages import SyncMessage
 from cortex.memory.replication import digests
 from cortex.ops.context import Context
-from cortex.ops.sync import devices, key_rules, round_log
+from cortex.ops.sync import admit, devices, key_rules, round_log
 from cortex.ops.sync.exchange import ExchangeSide, decode_message, encode_message
 from cortex.system import machine
 
@@ -37,6 +37,7 @@ async def answer_message(ctx: Context, message: SyncMessage, *, member: bool) ->
     reply = await side.compose(message, await side.receive(message))
     side.count_sent(reply.logs)
     if not member:
+        await admit.undo_skipped(ctx, key_name)
         invalid = {origin: devices.Refusal(cause) for origin, cause in side.refused.items()}
         await devices.record_sync(ctx, key_name, message, reply, invalid | refusals)
     if (loop := ctx.sync.current_loop()) is not None and not member and side.result.received:

@@ -13,7 +13,7 @@ from cortex.errors import CortexError
 from cortex.ledger.exchange import heads
 from cortex.ledger.exchange.messages import LogRange, SyncMessage
 from cortex.ops.context import Context
-from cortex.ops.sync import hub_state
+from cortex.ops.sync import hub_state, write_guard
 
 # A sync that changes nothing is written down this often at most.
 IDLE_WRITE_SECONDS = 300
@@ -24,6 +24,8 @@ class Refusal(Struct, frozen=True):
 
     cause: str
     entries: list[str] = []
+    # Those among them that can be skipped, by the name of their revision.
+    revisions: list[str] = []
 
 
 class DeviceRecord(Struct, frozen=True):
@@ -34,6 +36,7 @@ class DeviceRecord(Struct, frozen=True):
     sizes: dict[str, int] = {}
     refusals: dict[str, Refusal] = {}
     admitted: list[str] = []
+    skipped: list[str] = []
 
 
 class DeviceState(Struct, frozen=True, kw_only=True):
@@ -129,3 +132,18 @@ def diagnose_devices(tx: Tx, now: str) -> tuple[str, str] | None:
     if held := [state for state in states if state.refusals and state.key_valid]:
         return ". ".join(map(describe_device, held)), "`cortex hub status` lists all devices"
     return (f"{len(states)} known, none held back", "") if states else None
+
+
+def explain_unconfirmed(tx: Tx, peers: list[str], now: str) -> list[str]:
+    """For `forget`: when the unconfirmed peers and this hub's devices will erase the text, if ever."""
+    states, notes = list_states(tx, now), []
+    if "hub" in peers and (refusal := hub_state.read_value(tx, write_guard.REFUSAL)) is not None:
+        peers = [name for name in peers if name != "hub"]
+        notes.append(f"Not confirmed by hub, which keeps the text while this device is held back: {refusal}")
+    if names := [*peers, *(state.name for state in states if state.key_valid and not state.refusals)]:
+        notes.append(f"Not confirmed by {', '.join(names)}: erased there at the next sync")
+    if names := [state.name for state in states if state.key_valid and state.refusals]:
+        notes.append(f"Not confirmed by {', '.join(names)}: its log is held back, see `cortex hub status`")
+    if names := [state.name for state in states if not state.key_valid]:
+        notes.append(f"Not erased on {', '.join(names)}: its API key is revoked or has expired, so it keeps its copy")
+    return notes

@@ -186,7 +186,7 @@ def _advise(tx: Tx, ctx: Context, address: HubAddress, info: HubInfo | None) -> 
 
 def _forget_hub(tx: Tx) -> None:
     verdicts.clear_verdicts(tx)
-    tx.execute("DELETE FROM hub_state")
+    tx.execute("DELETE FROM hub_state WHERE name NOT GLOB 'device *'")
     for table in ("sync_fork", "sync_log"):
         tx.execute(f"DELETE FROM {table} WHERE node = ?", (HUB,))
 

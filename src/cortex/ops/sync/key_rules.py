@@ -35,7 +35,15 @@ def find_refusals(tx: Tx, ctx: Context, key_name: str, ranges: list[LogRange]) -
         if refused := [entry for entry in causes if entry not in admitted]:
             more = f" (and {len(refused) - 1} more entries)" if len(refused) > 1 else ""
             cause = f"{causes[refused[0]]}{more}; on the hub, `cortex hub admit {key_name}` accepts this"
-            refusals[part.origin] = devices.Refusal(cause, refused)
+            waiting, refuses_personal = set(refused), ctx.settings.store_personal == "refuse"
+            revisions = [
+                leaf.rev
+                for at, leaf in enumerate(part.leaves)
+                if leaf.rev
+                and devices.fingerprint_entry(part, at) in waiting
+                and not (refuses_personal and _has_personal_data(part.texts.get(at)))
+            ]
+            refusals[part.origin] = devices.Refusal(cause, refused, revisions)
     return refusals
 
 
