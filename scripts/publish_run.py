@@ -24,15 +24,17 @@ SCORES = ROOT / "src" / "cortex" / "bench" / "data" / published_scores.FILE
 
 # What a row of the README says in words, by the page's names.
 HEADLINES = {
-    "search 100,000 facts by words and meaning": "search 100,000 facts, all projects, hybrid: p50",
-    "right answers among the first ten, questions on dialogues": "dialogues, hybrid: recall@10",
-    "store a fact, on the disk when acknowledged": "add one by one: wall per fact",
-    "verify a ledger of 10,000 entries": "integrity of 10,000 entries: CPU",
-    "verify 10,000 votes with all signatures": "integrity and all signatures of 10,000 votes: CPU",
-    "searches over HTTP on one core, asked before": "kept search, 32 clients: rate",
+    "first search of 100,000 facts in a new process": "first answer from 100,000 facts: from the start of the process",
+    "hybrid search of 100,000 facts in a running server": "search 100,000 facts, all projects, hybrid: p50",
+    "recall@10 on our own dialogues, on which the ranking was tuned": "dialogues, hybrid: recall@10",
+    "store a fact on disk in a running server": "add one by one: wall per fact",
+    "verify the hashes of 10,000 ledger entries, processor time": "integrity of 10,000 entries: CPU",
+    "verify 10,000 votes with all signatures, processor time": "integrity and all signatures of 10,000 votes: CPU",
+    "repeated searches over HTTP on one core, from the cache": "kept search, 32 clients: rate",
     "memory of the MCP server, with the model": "MCP server on 100,000 facts, with the embedder: memory",
-    "index a generated project of 1,500 files and answer": "1,500 files, first answer in a fresh clone",
-    "its callers after an edit": "1,500 files, edit to answer: p50",
+    "first `cortex code callers` in a generated project of 1,500 files": "1,500 files, first answer in a fresh clone",
+    "each later `cortex code callers` command": "1,500 files, callers as a command: p50",
+    "callers after an edit, in a running server": "1,500 files, edit to answer: p50",
 }
 
 # By the name of a row, then by the head of a column.

@@ -16,7 +16,7 @@ from cortex.bench.retrieval.suite import MODES, Measured, RetrievalSets
 from cortex.bench.suites import Options
 from cortex.bench.table import lines
 from cortex.errors import Conflict, Invalid
-from local_model import MODELS, needs_model
+from local_model import MODELS, needs_model, needs_reranker
 
 COMMAND = "import sys; from cortex.bench.command import benchmark; sys.exit(benchmark.main(standalone_mode=False))"
 MEASURES = {"recall@5", "recall@10", "any@5", "mrr", "ndcg@10"}
@@ -110,6 +110,7 @@ def test_options_of_another_suite_are_refused(options: Options, expected: str) -
 
 @needs_model
 @pytest.mark.parametrize("content", ['{"query": "a vessel", "relevant": "The boat is green."}\n'])
+@needs_reranker
 def test_all_modes_stand_at_the_top_of_the_answer(tmp_path: Path, content: str) -> None:
     (tmp_path / "lines.jsonl").write_text(content)
 

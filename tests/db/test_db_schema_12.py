@@ -39,7 +39,7 @@ def downgrade(path: Path, schema: int) -> dict[str, str]:
     return columns
 
 
-@pytest.mark.parametrize("schema", [12, 13])
+@pytest.mark.parametrize("schema", [12, 13, 14])
 def test_facts_dialogues_vectors_and_votes_come_through_the_migration(opening: Opening, schema: int) -> None:
     older = opening(embedder=WordEmbedder(64))
     older.store("Ann: I bought a kayak", thread="talk", seq=1)

@@ -11,7 +11,7 @@ import pytest
 from tests.replication.simulation import run_seed
 
 CHUNK = 25
-QUICK_SEEDS, SOAK_SEEDS = 200, 5_000
+QUICK_SEEDS, SOAK_SEEDS = 50, 5_000
 CHUNKS = [
     pytest.param(first, marks=[pytest.mark.soak] * (first >= QUICK_SEEDS)) for first in range(0, SOAK_SEEDS, CHUNK)
 ]
