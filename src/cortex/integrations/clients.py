@@ -126,7 +126,7 @@ HOSTS: tuple[ClientProgram, ...] = (
         skills=Files(("{home}/.cursor/skills/cortex/SKILL.md",), (".cursor/skills/cortex/SKILL.md",)),
         todo="see that the server is on, under Customize > MCPs",
         edit_hook=ToolHook("postToolUse", "Write|Delete|Shell"),
-        shell_hook=ToolHook("preToolUse", "Shell"),
+        # No shell hook: every event before a command must answer with a permission decision.
     ),
     ClientProgram(
         "vscode",

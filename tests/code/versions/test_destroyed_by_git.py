@@ -1,6 +1,7 @@
 """A restore brings back what git destroyed, a hook keeps it without a worker, and a gap in watching is reported."""
 
 import json
+import threading
 
 import pytest
 
@@ -67,21 +68,87 @@ def test_a_file_with_new_edits_is_named_and_left_alone(shop):
     assert (["b"], ["a"], False) == ([file.path for file in restored.files], list(restored.skipped), restored.ok)
 
 
-@pytest.mark.parametrize("host", [host for host in HOSTS if host.hooks], ids=lambda host: host.name)
-def test_the_hook_before_a_shell_command_keeps_the_work_and_decides_nothing(shop, host, monkeypatch):
-    tool = (host.shell_hook.matcher or "run_in_terminal").partition("|")[0]
-    event = {"cwd": str(shop.root), "transcript_path": "", "tool_name": tool, "tool_input": {"command": "git reset"}}
+@pytest.fixture
+def run_hook(shop, monkeypatch):
+    """Run the hook before a shell command, with no time limit that a busy machine could reach."""
     monkeypatch.setenv("CORTEX_HOME", str(shop.home.settings.home))
-    monkeypatch.setattr(command, "_standard_input", lambda: json.dumps(event).encode())
+
+    def run(host="claude-code", name="PreToolUse", tool="Bash", seconds=600, wait=lambda: None, **fields):
+        event = {
+            "cwd": str(shop.root),
+            "transcript_path": "",
+            "tool_name": tool,
+            "tool_input": {"command": "git reset"},
+        }
+        return command.answer_shell(
+            [host, name, "--code"], lambda: wait() or json.dumps(event | fields).encode(), seconds
+        )
+
+    return run
+
+
+@pytest.mark.parametrize("host", [host for host in HOSTS if host.shell_hook], ids=lambda host: host.name)
+def test_the_hook_before_a_shell_command_keeps_the_work_and_decides_nothing(shop, host, run_hook, capfd):
     shop.write(WORK)
 
-    reply = command._answer([host.name, host.shell_hook.event, "--code"])
+    code = run_hook(host.name, host.shell_hook.event, (host.shell_hook.matcher or "run_in_terminal").partition("|")[0])
     shop.git("reset", "-q", "--hard")
     shop.git("clean", "-fdq")
 
-    assert (["{}"] if host.name == "cursor" else [], []) == (reply, error_log.read_lines(shop.home.settings.home))
+    assert (0, "", []) == (code, capfd.readouterr().out, error_log.read_lines(shop.home.settings.home))
     assert shop.ask(jobs.RestoreFiles(path=".")).ok
     assert WORK | {"c": "c2"} == read_files(shop)
+
+
+def test_cursor_gets_no_decision_from_the_hook_of_claude_code(shop, run_hook, capfd):
+    shop.write(WORK)
+
+    code = run_hook(tool="Shell", cursor_version="3")
+    shop.git("reset", "-q", "--hard")
+
+    assert (1, "") == (code, capfd.readouterr().out)
+    assert ["a", "b"] == [file.path for file in shop.ask(jobs.RestoreFiles(path=".")).files]
+
+
+def test_a_restore_reports_a_hook_that_ran_out_of_time(shop, run_hook, monkeypatch):
+    monkeypatch.setattr(command, "_NOTE_MISS_SECONDS", 600)
+    released = threading.Event()
+    shop.write({"a": "kept"})
+    run_hook()
+    shop.write(WORK)
+
+    code = run_hook(tool="Read", seconds=0, wait=lambda: released.wait() and None)
+    released.set()
+    shop.git("reset", "-q", "--hard")
+    run_hook()
+    restored = shop.ask(jobs.RestoreFiles(path="."))
+
+    assert (0, False, "kept") == (code, restored.ok, read_files(shop)["a"])
+    assert "A hook did not finish" in restored.notes[0]
+
+
+@pytest.mark.parametrize("pull", ["pull -q --ff-only", "pull -q --rebase"])
+def test_a_restore_after_a_pull_leaves_the_pulled_files(shop, tmp_path, pull):
+    shop.git("clone", "-q", ".", str(tmp_path / "clone"))
+    clone = Repository(tmp_path / "clone", shop.home)
+    clone.write(WORK).ask(LOOK)
+    shop.write({"a": "a3", "c": None, "d": "d3"}).commit()
+    for words in ("reset -q --hard", "clean -fdq", pull):
+        clone.git(*words.split())
+        clone.ask(LOOK)
+
+    assert clone.ask(jobs.RestoreFiles(path=".")).ok
+    assert WORK | {"d": "d3"} == read_files(clone)
+
+
+def test_a_restore_tells_edits_from_line_ends_that_git_converted(repository):
+    repository.write({".gitattributes": "[ab] text eol=crlf\n", "a": "a1\r\n", "b": "b1\r\n"}).commit()
+    repository.write({"a": "a2\r\n", "b": "b2\r\n"}).commit()
+    repository.write({"a": "edit\r\n"}).ask(LOOK)
+    repository.git("reset", "-q", "--hard", "HEAD~1")
+
+    assert repository.ask(jobs.RestoreFiles(path=".")).ok
+    assert [b"edit\r\n", b"b1\r\n"] == [(repository.root / name).read_bytes() for name in "ab"]
 
 
 def test_a_restore_says_since_when_nothing_was_watching(tmp_path):

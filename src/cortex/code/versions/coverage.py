@@ -1,4 +1,4 @@
-"""When a workspace was not watched. Two small files next to its work file record it, and both may be deleted."""
+"""When a workspace was not watched. Three small files record it, and all may be deleted."""
 
 import time
 from contextlib import suppress
@@ -20,6 +20,8 @@ _SILENT_SECONDS_MAX = 60
 _WATCHED_NAME = "watched.json"
 # Its modification time is when a hook last kept all uncommitted files.
 _HOOK_NAME = "hook-kept"
+# Its modification time is when a hook last failed. All workspaces share it: the hook may not have found its own yet.
+_MISSED_NAME = "hook-missed"
 
 
 class _WatchPeriod(Struct, frozen=True):
@@ -34,6 +36,7 @@ class WatchGap(NamedTuple):
     since: str | None
     until: str | None
     hook_at: str | None
+    missed_at: str | None
 
 
 def note_start(folder: Path) -> None:
@@ -56,16 +59,23 @@ def note_hook(folder: Path) -> None:
     (folder / _HOOK_NAME).touch(0o600)
 
 
+def note_missed_hook(code_folder: Path) -> None:
+    """Record that a shell command ran although its hook had not kept all uncommitted files. Raises OSError."""
+    code_folder.mkdir(0o700, parents=True, exist_ok=True)
+    (code_folder / _MISSED_NAME).touch(0o600)
+
+
 def read_gap(folder: Path) -> WatchGap:
-    """The latest gap, with the last run of a hook since it began."""
+    """The latest gap, with the last complete and the last failed run of a hook since it began."""
     period, status = _read_period(folder), stat_or_none(folder / _WATCHED_NAME)
     since = until = None
     if period and status and (period.has_ended or time.time() - status.st_mtime > _SILENT_SECONDS_MAX):
         since = _read_time(folder / _WATCHED_NAME)
     elif period:
         since, until = period.previous_end, period.started_at
-    hook_at = _read_time(folder / _HOOK_NAME)
-    return WatchGap(since, until, hook_at if hook_at and hook_at > (since or "") else None)
+    runs = (_read_time(folder / _HOOK_NAME), _read_time(folder.parent / _MISSED_NAME))
+    hook_at, missed_at = (at if at and at > (since or "") else None for at in runs)
+    return WatchGap(since, until, hook_at, missed_at)
 
 
 def _read_time(path: Path) -> str | None:

@@ -4,6 +4,7 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
+from cortex import times
 from cortex.code.trees.model import name_some
 from cortex.code.versions import coverage
 from cortex.code.versions.model import OMISSION_TEXTS, FileVersion
@@ -16,6 +17,8 @@ from cortex.code.workspaces import access
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, TooLarge
 
 LISTED_VERSIONS_MAX = 20
+
+_FILE_TIME_SLACK_SECONDS = 1
 
 
 def restore_files(ctx: JobContext, job: jobs.RestoreFiles) -> results.RestoredFiles:
@@ -75,9 +78,14 @@ def _describe_gap(
     """A note if newer work may have gone unseen, and whether that puts the result in doubt."""
     if source.tree.root is None:
         return [], False
-    since, until, hook_at = coverage.read_gap(source.workspace.folder)
+    since, until, hook_at, missed_at = coverage.read_gap(source.workspace.folder)
     seen_at = max((version.at for version in wanted.values()), default="")
     moment = parse_moment(job.at) if job.at else seen_at
+    # File times are coarser than the clock that dates versions.
+    is_missed = missed_at is not None and times.later(missed_at, seconds=_FILE_TIME_SLACK_SECONDS) >= seen_at
+    if is_missed and not job.at and (until is None or (missed_at or "") < until):
+        note = f"A hook did not finish before a shell command at {missed_at}, and nothing else was watching."
+        return [f"{note} Files that this command destroyed may be missing or outdated."], True
     if until and moment and (since is None or moment >= until):
         return [], False
     if job.at and moment <= (since or ""):

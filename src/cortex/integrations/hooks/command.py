@@ -29,8 +29,10 @@ NO_KEEP = "--no-keep"
 CODE = "--code"
 # What code memory has not answered by then is left out, so that the rest is still in time.
 CODE_SECONDS = 0.75 * limits.HOOK_SECONDS
-# Cursor blocks a command if the hook before it prints no JSON.
-_NO_DECISION = "{}"
+# Cursor also runs the hooks of Claude Code. Before a command it takes exit code 0 for a permission decision, and
+# blocks the command if the reply has none. It ignores a hook that exits with any code other than 0 and 2.
+_CURSOR_NO_DECISION = 1
+_NOTE_MISS_SECONDS = 0.5
 
 
 def run(words: list[str]) -> NoReturn:
@@ -40,30 +42,53 @@ def run(words: list[str]) -> NoReturn:
     """
     if home := split_options(words)[1].get("home"):
         os.environ["CORTEX_HOME"] = home  # for all that is done here, and for the process that saves
+    code = 0
     if words[:1] == ["--waiting"]:
         _try(words, lambda: _save_waiting(patient="--unless-busy" not in words))
+    elif any(events.action_for(word) == "shell" for word in split_options(words)[0][1:2]):
+        code = answer_shell(words, _standard_input)
     else:
         _tell(words)
     # Python would first take apart all that it imported, and abort where a thread still reads standard input.
-    os._exit(0)
+    os._exit(code)
+
+
+def answer_shell(words: list[str], read_input: Callable[[], bytes], seconds: float = limits.HOOK_SECONDS) -> int:
+    """Keep the uncommitted files before a shell command, and return the exit code. Prints nothing."""
+    plain, flags = split_options(words)
+    deadline = time.monotonic() + seconds
+    hosts = ["cursor" if "CURSOR_VERSION" in os.environ else plain[0]]
+    finished = threading.Event()
+
+    def keep() -> None:
+        event = _read_event(plain, read_input)
+        hosts.append(event.host)
+        _keep_work(event, flags, deadline)
+        finished.set()
+
+    _run_bounded(words, keep, seconds)
+    if not finished.is_set():
+        _run_bounded(words, lambda: _note_miss(flags), _NOTE_MISS_SECONDS)
+    return _CURSOR_NO_DECISION if "cursor" in hosts else 0
 
 
 def _tell(words: list[str]) -> None:
     """Print the answer to an event."""
     said: list[str] = []
-    # In a thread, since standard input, a lock or a disk may keep it for ever.
-    work = threading.Thread(target=_try, args=(words, lambda: said.extend(_answer(words))), daemon=True)
-    work.start()
-    work.join(limits.HOOK_SECONDS)
-    if work.is_alive():
-        _write_down(words, f"no answer within {limits.HOOK_SECONDS} s")
-    is_cursor = "cursor" in words[:1] or "CURSOR_VERSION" in os.environ
-    if not said and is_cursor and any(events.action_for(word) == "shell" for word in words[1:2]):
-        said.append(_NO_DECISION)
+    _run_bounded(words, lambda: said.extend(_answer(words)), limits.HOOK_SECONDS)
     if said and sys.stdout is not None:
         with suppress(OSError):  # the host has gone
             sys.stdout.buffer.write(said[0].encode("utf-8", "replace") + b"\n")
             sys.stdout.buffer.flush()
+
+
+def _run_bounded(words: list[str], work: Callable[[], None], seconds: float) -> None:
+    """Run `work` in a thread, since standard input, a lock or a disk may block it for ever."""
+    thread = threading.Thread(target=_try, args=(words, work), daemon=True)
+    thread.start()
+    thread.join(seconds)
+    if thread.is_alive():
+        _write_down(words, f"no answer within {seconds} s")
 
 
 def _try(words: list[str], work: Callable[[], None]) -> None:
@@ -100,14 +125,8 @@ def _answer(words: list[str]) -> list[str]:
     """Do what an event asks for, and return what is to be printed, if anything."""
     deadline = time.monotonic() + CODE_SECONDS
     plain, flags = split_options(words)
-    host, name = plain if len(plain) == 2 else ("", "")
-    deed = events.action_for(name)
-    if host not in clients.BY_NAME or deed is None:
-        raise Invalid("no such host or event", "`cortex install --hooks` writes those that there are")
-    event = events.read(host, name, _standard_input(), os.environ)
-    if deed == "shell":
-        _try(words, lambda: _keep_work(event, flags, deadline))
-        return [_NO_DECISION] if event.host == "cursor" else []
+    event = _read_event(plain, _standard_input)
+    deed = events.action_for(event.name) or ""
     texts: list[str] = []
     if deed != "edit":
         _try(words, lambda: texts.extend(_act(event, deed, flags, keep=NO_KEEP not in words)))
@@ -118,6 +137,19 @@ def _answer(words: list[str]) -> list[str]:
     # Afterwards, so that the new process does not compete with the answer.
     _try(words, lambda: hub_sync.start_for_event(flags, event.folder, always=deed not in {"prompt", "turn", "edit"}))
     return [output.format_reply(event, "\n\n".join(texts))] if texts else []
+
+
+def _read_event(plain: list[str], read_input: Callable[[], bytes]) -> events.Event:
+    host, name = plain if len(plain) == 2 else ("", "")
+    if host not in clients.BY_NAME or events.action_for(name) is None:
+        raise Invalid("no such host or event", "`cortex install --hooks` writes those that there are")
+    return events.read(host, name, read_input(), os.environ)
+
+
+def _note_miss(flags: dict[str, str]) -> None:
+    from cortex.code.versions import coverage  # only a failed hook needs it
+
+    coverage.note_missed_hook(settings.load(flags=flags).code_folder)
 
 
 def _keep_work(event: events.Event, flags: dict[str, str], deadline: float) -> None:
