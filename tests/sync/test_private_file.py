@@ -10,7 +10,7 @@ from sites import Site, Sites
 
 import cortex
 from cortex import requests as ask
-from cortex.errors import Conflict, Invalid, NotFound
+from cortex.errors import Conflict, Forbidden, Invalid, NotFound
 from cortex.integrations.hooks import events, recall
 from cortex.maintenance import back_up_all
 from cortex.maintenance.full_restore import restore_all
@@ -122,7 +122,8 @@ def test_api_keys_never_reach_the_private_file(laptop: Site, hub: Site, tmp_path
         with pytest.raises(NotFound):
             visitor.show(fact.id)
         visitor.backup(str(tmp_path / "copy.db"))
-        visitor.store("I like wombat soup", project="user")
+        with pytest.raises(Forbidden, match="private"):
+            visitor.store("I like wombat soup", project="user")
     laptop.sync()
 
     assert b"quokka" not in (tmp_path / "copy.db").read_bytes()
@@ -182,6 +183,50 @@ def test_a_backup_holds_both_files(sites: Sites, laptop: Site, tmp_path: Path, e
 
     assert {MINE, SHARED} == search(other)
     assert b"quokka" not in raw(other)
+
+
+@pytest.mark.parametrize("encrypted", [False, True])
+def test_a_damaged_private_file_is_left_out_of_a_backup(sites: Sites, tmp_path: Path, encrypted: bool) -> None:
+    laptop, other, target = sites("laptop"), sites("other"), tmp_path / "backup"
+    laptop.store(SHARED)
+    laptop.settings.private_db.write_bytes(b"damaged" * 1_000)
+
+    if encrypted:
+        result = back_up_all(laptop.settings, str(target), "a long passphrase", silent)
+        restore_all(other.settings, target, "a long passphrase", silent)
+    else:
+        result = laptop.call(ask.Backup(target=str(target)))
+        restore(other.settings, target, silent)
+
+    assert 1 == result.exit_code
+    assert "memory.db.private" in str(result.private_error)
+    assert [SHARED] == other.texts()
+
+
+def test_a_restore_keeps_user_private_and_forgotten_facts_gone(sites: Sites, hub: Site, tmp_path: Path) -> None:
+    laptop = sites("laptop")
+    fact = laptop.store("My wombat tea account", private=True)
+    laptop.call(ask.Backup(target=str(tmp_path / "backup")))
+    laptop.join(hub).call(ask.ForgetFact(id=fact.id))
+
+    restore(laptop.settings, tmp_path / "backup", silent)
+    laptop = sites("laptop")
+    laptop.store(MINE, project="user")
+
+    assert {MINE} == search(laptop)
+    assert b"quokka" not in raw(laptop)
+
+
+def test_a_backup_of_a_node_holds_the_private_file_of_the_client(sites: Sites, hub: Site, tmp_path: Path) -> None:
+    hub.store(SHARED)
+    with cortex.open(hub.url, key=hub.make_key(scopes=["admin"]), project="work") as client:
+        client.store(MINE, private=True)
+        client.backup(str(tmp_path / "backup"))
+    other = sites("other")
+
+    restore(other.settings, tmp_path / "backup", silent)
+
+    assert {MINE, SHARED} == search(other)
 
 
 def test_a_client_of_a_node(hub: Site, tmp_path: Path) -> None:

@@ -52,7 +52,7 @@ def _repeat_backups(settings: Settings, target: str, passphrase: str, stop: thre
         try:
             result = back_up_all(settings, target, passphrase, abort_if_stopped)
             logger.info("backed up to %s", result.path)
-            for problem in result.workspace_errors:
+            for problem in result.list_errors():
                 logger.warning("the backup is incomplete: %s", problem)
             delay = interval
         except CortexError as error:

@@ -4,9 +4,8 @@ Names say what a file is, not where it was: `database`, `setting/NAME` for a fil
 `beside/PATH` for `<db>.PATH`. So it can be restored under another home or database name.
 """
 
-from collections.abc import Generator, Iterator
+from collections.abc import Callable, Generator, Iterator
 from contextlib import closing, contextmanager
-from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
@@ -43,13 +42,19 @@ class BackupContent:
         self.files = 0
         self.missing: list[str] = []
         self.workspace_errors: list[str] = []
+        self.private_error: str | None = None
+
+    def _add_side_files(self, copy: Tx) -> None:
+        settings = self._settings
+        add_work_files(settings, self.workspace_errors, copy)
+        self.private_error = pack_private_file(settings.private_db, copy, settings.busy_timeout_ms)
 
     def read_entries(self) -> Generator[tuple[str, Path | BinaryIO]]:
         """Receipts before the database and keys after it: every receipt has its vote, and every agent its key."""
         settings = self._settings
         receipts = [entry for entry in _list_files(settings) if entry[0].endswith(RECEIPTS)]
         yield from receipts
-        with _copy_database(settings, self.workspace_errors) as copy:
+        with _copy_database(settings, self._add_side_files) as copy:
             yield DATABASE, copy
         named = {name: path for name in CARRIED_SETTINGS if (path := setting_path(settings, name)) is not None}
         others = [entry for entry in _list_files(settings) if not entry[0].endswith(RECEIPTS)]
@@ -71,17 +76,12 @@ def open_database(settings: Settings) -> Iterator[Tx]:
 
 
 @contextmanager
-def _copy_database(settings: Settings, workspace_errors: list[str]) -> Iterator[BinaryIO]:
+def _copy_database(settings: Settings, extend: Callable[[Tx], None]) -> Iterator[BinaryIO]:
     with open_database(settings) as source, make_work_folder(settings.db) as folder:
         backup.check_integrity(source, source.filename)
-        with backup.open_unnamed_copy(source, folder, partial(_add_side_files, settings, workspace_errors)) as copy:
+        with backup.open_unnamed_copy(source, folder, extend) as copy:
             source.release_memory()
             yield copy
-
-
-def _add_side_files(settings: Settings, workspace_errors: list[str], copy: Tx) -> None:
-    add_work_files(settings, workspace_errors, copy)
-    pack_private_file(settings, copy)
 
 
 def setting_path(settings: Settings, name: str) -> Path | None:

@@ -112,7 +112,7 @@ def restore(settings: Settings, source: Path, progress: Progress, *, restore_for
     known = _compared(settings, kept, sound=sound)
     if is_member:  # no change of agents, keys or rules is undone: the cluster still has them
         known = RestoreDiff(forgotten=known.forgotten, forgotten_ids=known.forgotten_ids, untold=known.untold)
-    restored = Restored(
+    result = Restored(
         path=str(settings.db),
         source=str(source),
         before=None if kept is None else str(kept),
@@ -132,7 +132,7 @@ def restore(settings: Settings, source: Path, progress: Progress, *, restore_for
         files_before=[str(path) for path, _ in installed if path is not None],
         workspace_notes=[note for _, note in installed if note is not None],
     )
-    return _report_carried(settings, restored, carry, known, restore_forgotten=restore_forgotten)
+    return _report_carried(settings, result, carry, known, restore_forgotten=restore_forgotten)
 
 
 def _check_source(settings: Settings, source: Path) -> None:

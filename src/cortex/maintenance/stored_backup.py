@@ -35,11 +35,16 @@ class FullBackup(Struct, frozen=True, kw_only=True):
     missing: list[str]
     deleted: list[str] = []
     workspace_errors: list[str] = []
+    private_error: str | None = None
+
+    def list_errors(self) -> list[str]:
+        """Why parts were left out."""
+        return [*self.workspace_errors, *filter(None, [self.private_error])]
 
     @property
     def exit_code(self) -> int:
-        """1 when a workspace was left out."""
-        return 1 if self.workspace_errors else 0
+        """1 when a workspace or the private file was left out."""
+        return 1 if self.list_errors() else 0
 
 
 class ListedFile(Struct, frozen=True):
@@ -73,8 +78,8 @@ def back_up_all(settings: Settings, target: Path | str, passphrase: str, progres
             record.mount_points[storage.locate()] = _require_mounted(settings, storage, record.mount_points)
         result = _write_backup(settings, storage, name, passphrase, progress)
         record.status.path = result.path
-        if result.workspace_errors:
-            record.status.error = "; ".join(result.workspace_errors)
+        if errors := result.list_errors():
+            record.status.error = "; ".join(errors)
     return result
 
 
@@ -98,8 +103,8 @@ def _write_backup(
         chunks = encrypt_files(entries, passphrase, progress, low_memory=settings.edge_mode == "on")
         size = write_verified(storage, name, chunks)
     path = storage.locate(name)
-    # Only older backups have a sound copy of a workspace that was left out.
-    keep = 0 if content.workspace_errors else settings.backup_keep
+    # Only older backups have a sound copy of a part that was left out.
+    keep = 0 if content.workspace_errors or content.private_error else settings.backup_keep
     try:
         deleted = series.delete_old_backups(storage, writer, keep) if writer else []
     except CortexError as error:
@@ -111,6 +116,7 @@ def _write_backup(
         missing=content.missing,
         deleted=deleted,
         workspace_errors=content.workspace_errors,
+        private_error=content.private_error,
     )
 
 

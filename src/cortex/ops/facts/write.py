@@ -31,6 +31,7 @@ from cortex.ops.facts import nearest, preferences
 from cortex.ops.facts.commands import FactRetracted, FactRevised, FactsStored
 from cortex.ops.facts.erase import erase_fact
 from cortex.ops.operation import Cli, Request, Tool, operation
+from cortex.ops.private.api_keys import refuse_user_facts
 from cortex.ops.sync import write_guard
 
 _REVISE_ATTEMPTS_MAX = 8
@@ -115,6 +116,7 @@ async def store(ctx: Context, request: StoreFact) -> StoredFact:
         place = await preferences.place_preference(ctx, request.project, request.type, request.key)
         request, note = structs.replace(request, project=place.project, type=place.type), place.note
     command = await refuse_secrets.in_thread_if_long(request, _stored, ctx, [request], request.allow_secret)
+    await refuse_user_facts(ctx, command.facts)
     command, anchor_notes = await anchoring.anchor_new(ctx, command, [request.at])
     compare = nearest.should_compare(ctx, command.facts[0], command.at) if request.compare is None else request.compare
     method = nearest.choose_method(ctx, request.content) if compare else None
@@ -181,6 +183,7 @@ class StoredFacts(Struct, frozen=True, kw_only=True):
 async def store_batch(ctx: Context, request: StoreFacts) -> StoredFacts:
     """Store several facts in one transaction: all of them, or none and the wrong one named."""
     command = await asyncio.to_thread(_stored, ctx, list(request.facts), request.allow_secret)
+    await refuse_user_facts(ctx, command.facts)
     command, anchor_notes = await anchoring.anchor_new(ctx, command, [fact.at for fact in request.facts])
     stored = await attach_to_all(ctx, await ctx.journal.commit(command))
     for number, note in anchor_notes.items():

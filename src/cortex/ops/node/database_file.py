@@ -243,11 +243,12 @@ class BackedUp(Struct, frozen=True, kw_only=True):
     path: str
     bytes: int
     workspace_errors: Annotated[list[str], Meta(description="Why workspaces were left out.")] = []
+    private_error: Annotated[str | None, Meta(description="Why the private file was left out.")] = None
 
     @property
     def exit_code(self) -> int:
-        """1 when a workspace was left out."""
-        return 1 if self.workspace_errors else 0
+        """1 when a workspace or the private file was left out."""
+        return 1 if self.workspace_errors or self.private_error else 0
 
 
 class Backup(Request[BackedUp], frozen=True, kw_only=True):
@@ -273,14 +274,18 @@ async def make_backup(ctx: Context, request: Backup) -> BackedUp:
 
 def _copy(tx: Tx, target: Path, ctx: Context) -> BackedUp:
     errors: list[str] = []
+    private_error = None
 
     def extend(copy: Tx) -> None:
+        nonlocal private_error
         code_files.add_work_files(ctx.settings, errors, copy)
         if ctx.caller.grant.key is None:  # an API key never gets the private file
-            pack_private_file(ctx.settings, copy)
+            private_error = pack_private_file(ctx.settings.private_db, copy, ctx.settings.busy_timeout_ms)
 
     backup.copy_to(tx, target, extend)
-    return BackedUp(path=str(target.absolute()), bytes=_bytes(target), workspace_errors=errors)
+    return BackedUp(
+        path=str(target.absolute()), bytes=_bytes(target), workspace_errors=errors, private_error=private_error
+    )
 
 
 class Reindexed(Struct, frozen=True, kw_only=True):

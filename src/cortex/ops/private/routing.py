@@ -1,7 +1,9 @@
 """Which file each operation works on. Only the owner is routed: an API key never reaches the private file."""
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 from msgspec import structs
@@ -11,7 +13,7 @@ from cortex.memory import private_facts
 from cortex.ops.catalog import BY_REQUEST
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation
-from cortex.ops.private import reading, writing
+from cortex.ops.private import backups, reading, writing
 from cortex.ops.private.files import BothFiles, Run
 
 Route = Callable[[BothFiles, Any], Awaitable[Any]]
@@ -21,7 +23,8 @@ async def route_locally(
     ctx: Context, operation: Operation, request: Any, run: Callable[[Context, Operation, Any], Awaitable[Any]]
 ) -> Any:
     """Route a request between the private file and the shared file of `ctx`, which `run` works on."""
-    if operation.name not in ROUTES:
+    # A local backup must also work when the private file cannot be opened.
+    if ROUTES.get(operation.name) in (None, _back_up):
         return await run(ctx, operation, request)
     private = await ctx.private.open(ctx)
     shared = replace(ctx, hides_user=await private.database.read(private_facts.keeps_user))
@@ -62,6 +65,14 @@ async def _import(both: BothFiles, request: Any) -> Any:
             "export and import one project at a time, or import on the node's machine",
         )
     return await _by_project(both, request)
+
+
+async def _back_up(both: BothFiles, request: Any) -> Any:
+    """Add the private file to a node's backup. A local backup packs it by itself."""
+    result = await both.shared(request)
+    target = Path(request.target)
+    error = await asyncio.to_thread(backups.add_to_node_backup, both.ctx.settings, target)
+    return structs.replace(result, bytes=(await asyncio.to_thread(target.stat)).st_size, private_error=error)
 
 
 async def _refuse_votes(both: BothFiles, request: Any) -> Any:
@@ -115,6 +126,7 @@ ROUTES: dict[str, Route] = {
     "project.list": reading.list_projects,
     "transfer.export": reading.export,
     "transfer.import": _import,
+    "node.backup": _back_up,
     "node.status": _read_status,
     "node.doctor": _diagnose,
     "ledger.verify": _verify,
