@@ -103,6 +103,26 @@ def test_a_watched_folder_is_kept_in_step(vault: Path) -> None:
     assert ["B: one", "C: one", "D: new"] == believed()
 
 
+@pytest.mark.skipif(sys.platform == "win32", reason="signals to one process of a console")
+def test_an_unrelated_edit_under_watch_undoes_no_decision(vault: Path) -> None:
+    text = "# One\nPort 8080.\n# Two\nHost alpha.\n# Three\nAnn is ill.\n"
+    Path("s.md").write_text(text)
+    line = [sys.executable, "-m", "cortex", "import", "s.md", "--watch"]
+    with subprocess.Popen(line, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as watching:
+        try:
+            assert any("watching" in said for said in watching.stdout)
+            ids = {fact["content"].partition(":")[0]: fact["id"] for fact in run(["list", "--json"]).body["facts"]}
+            drive(["revise", ids["One"], "One: Port 9090."])
+            drive(["retract", ids["Two"]])
+            drive(["forget", ids["Three"]])
+            Path("s.md").write_text(f"{text}# Four\nNew.\n")
+            assert "1 stored" in next(said for said in watching.stdout if " stored" in said)
+        finally:
+            watching.kill()
+
+    assert ["Four: New.", "One: Port 9090."] == believed()
+
+
 def test_progress_is_logged_without_a_terminal(vault: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("cortex.cli.progress.LOG_STEPS_MIN", 2)
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import queue
 import shutil
 from contextlib import closing
 
@@ -12,10 +13,12 @@ from tests.repositories import CodeHome
 
 from cortex import maintenance
 from cortex.app import open_app
+from cortex.code.flush.jobs import ListCommands, SetCommand, UnsetCommand
 from cortex.code.trees.blobs import hash_blob
 from cortex.code.workspaces import work_file
 from cortex.code.workspaces.jobs import IndexCode, ListWorkspaces
 from cortex.errors import Corrupt
+from cortex.maintenance import backup_schedule
 from cortex.maintenance.workspace_restore import restore_workspace
 from cortex.ops.node.database_file import Backup
 from cortex.ops.node.doctor import Diagnose
@@ -113,6 +116,28 @@ def test_forgotten_file_versions_stay_forgotten_after_a_restore(repository, work
     maintenance.restore(repository.home.settings, tmp_path / "copy.db", silent)
 
     assert not holds(work_path, b"old = 1\n")
+
+
+def test_a_command_that_was_unset_is_reported_and_closed_to_remote_callers(repository, work_path, tmp_path):
+    repository.ask(SetCommand(name="deploy", command="true", allow_remote=True))
+    call(repository, Backup(target=str(tmp_path / "copy.db")))
+    repository.ask(UnsetCommand(name="deploy"))
+
+    restored = maintenance.restore(repository.home.settings, tmp_path / "copy.db", silent)
+
+    assert "deploy" in restored.workspace_notes[0]
+    assert [False] == [command.allow_remote for command in repository.ask(ListCommands()).commands]
+
+
+def test_a_scheduled_backup_warns_of_a_damaged_workspace(repository, work_path, tmp_path, monkeypatch):
+    work_path.write_bytes(b"junk" * 4096)
+    warnings = queue.SimpleQueue()
+    monkeypatch.setattr(backup_schedule, "START_DELAY_SECONDS", 0)
+    monkeypatch.setattr(backup_schedule.logger, "warning", lambda text, *values: warnings.put(text % values))
+    schedule = {"backup_target": f"{tmp_path}/", "backup_passphrase": "a long passphrase", "backup_every_seconds": 999}
+
+    with backup_schedule.schedule_backups(structs.replace(repository.home.settings, **schedule)):
+        assert f"incomplete: workspace {work_path.parent.name}" in warnings.get(timeout=120)
 
 
 def test_a_work_file_that_cannot_be_installed_is_reported_and_the_memory_is_restored(repository, work_path, tmp_path):

@@ -71,8 +71,8 @@ def load(memory, name="s.md", text=None, **options):
     return memory.import_files([name], **options)
 
 
-def restore(**options):
-    return maintenance.restore(settings.load(flags={"db": Path("a.db").absolute()}), Path("b.db"), silent, **options)
+def restore(source="b.db", **options):
+    return maintenance.restore(settings.load(flags={"db": Path("a.db").absolute()}), Path(source), silent, **options)
 
 
 def test_every_writing_operation_is_classified():
@@ -92,6 +92,25 @@ def test_a_removal_survives_a_restore_and_an_import(memory, operation):
     assert (1, []) == (load(memory).skipped, believed(memory))
     restore(restore_forgotten=True)
     assert [f"Port: {TEXT}"] == believed(memory)
+
+
+def test_a_fact_forgotten_after_one_backup_does_not_return_with_a_newer_one(memory):
+    memory.backup("b.db")
+    load(memory)
+    memory.backup("newer.db")
+    memory.forget(fact_id(memory))
+
+    first, second = restore(), restore("newer.db")
+
+    assert ["forget", "forget"] == [change.kind for change in first.carried_over + second.carried_over]
+    assert ([], 1) == (believed(memory), load(memory).skipped)
+
+
+def test_an_api_key_keeps_its_expiry(memory):
+    key = memory.create_key(name="guest", expires="90d")
+    memory.backup("b.db")
+    restore()
+    assert [key.expires_at] == [each.expires_at for each in memory.keys().keys] != [None]
 
 
 def test_revoked_credentials_stay_revoked_and_newer_facts_are_counted(memory):
@@ -136,7 +155,8 @@ def test_a_forgotten_part_leaves_no_plain_hash_and_can_be_stored_on_request(memo
     memory.forget(fact_id(memory))
     memory.backup("b.db")
 
-    assert hashlib.sha256(TEXT.encode()).digest()[:8] not in Path("b.db").read_bytes()
+    for text in (TEXT, FILES["s.txt"]):
+        assert hashlib.sha256(text.encode()).digest()[:8] not in Path("b.db").read_bytes()
     assert 1 == load(memory, "s.txt", restore_forgotten=True).stored
 
 

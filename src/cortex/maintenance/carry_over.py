@@ -19,13 +19,13 @@ from cortex.errors import CortexError
 from cortex.index import full_text
 from cortex.ledger import chain, checkpoint_signing
 from cortex.ledger.node_key import NodeKey
-from cortex.memory import change_order, change_versions, erasure, lookup
+from cortex.memory import change_order, change_versions, erasure, lookup, projects
 from cortex.memory.changes import bulk_erase, facts
 from cortex.memory.model import RevisionContent
 from cortex.ops import fields, journal
 from cortex.ops.agents import signing
 from cortex.ops.node import restore_diff
-from cortex.ops.sync import hub_state
+from cortex.ops.sync import hub, hub_state
 from cortex.settings import Settings
 from cortex.system import random_bytes
 from cortex.trust import checkpoint_signing as votes_signing
@@ -38,9 +38,12 @@ from cortex.trust.keys.keyring import sign
 class CarriedChange(Struct, frozen=True):
     """A revocation, retraction or erasure of the replaced file that also holds after the restore."""
 
-    kind: Annotated[str, Meta(description="api_key, trust, key, forget, retract, end or file_versions.")]
+    kind: Annotated[str, Meta(description="api_key, trust, key, forget, retract, end or hub.")]
     subject: str
     what: str
+
+
+HUB_UNSET = CarriedChange("hub", "hub", "the backup's hub stays unset; `cortex hub set URL` connects it again")
 
 
 class Dropped(Struct, frozen=True, kw_only=True):
@@ -48,7 +51,7 @@ class Dropped(Struct, frozen=True, kw_only=True):
 
     facts: int = 0
     revisions: Annotated[int, Meta(description="Newer revisions of facts that the backup has.")] = 0
-    unsynced_facts: Annotated[int, Meta(description="New or revised facts that the hub never received.")] = 0
+    unsynced_facts: Annotated[int, Meta(description="New, revised or retracted facts that the hub never received.")] = 0
     api_keys: int = 0
 
 
@@ -70,6 +73,7 @@ class CarryOver:
         self.votes_origin = log.origin if (log := logs.state(tx)) else None
         steps: dict[str, Callable[[Tx], Iterator[CarriedChange]]] = {"revoked API keys": _revoke_api_keys}
         steps["revoked agents"] = self._revoke_agents
+        steps["the hub"] = self._unset_hub
         if not self._restore_forgotten:
             steps |= {"forgotten facts": self._erase_facts, "retracted facts": self._retract_facts}
         try:
@@ -108,19 +112,24 @@ class CarryOver:
         info: Any = value(tx, "SELECT value ->> '$.have' FROM replaced.hub_state WHERE name = 'info'")
         heads: Any = tx.execute("SELECT key, value FROM json_each(?)", (info or "{}",)).fetchall()
         sent = {origin: parse_size(head) for origin, head in heads}
-        is_device = info is not None or Path(f"{self._settings.db}.hub", "hub.json").exists()
+        is_device = info is not None or self._settings.hub_file.exists()
         rows: Any = tx.execute(
             "SELECT o.fact_id, l.origin, o.idx, EXISTS (SELECT 1 FROM main.fact WHERE id = o.fact_id)"
             " FROM replaced.revision AS o JOIN replaced.ledger_log AS l ON l.id = o.log"
             " WHERE NOT EXISTS (SELECT 1 FROM main.revision WHERE rev = o.rev)"
         ).fetchall()
+        retractions: Any = tx.execute(
+            "SELECT o.fact_id, l.origin, o.retired_idx FROM replaced.revision AS o"
+            " JOIN replaced.ledger_log AS l ON l.id = o.retired_log WHERE o.fact_id NOT IN (SELECT id FROM main.fact)"
+        ).fetchall()
+        unsynced = {fact for fact, origin, idx, *_ in rows + retractions if idx >= sent.get(origin, 0)}
         keys = (
             "SELECT count(*) FROM replaced.api_key WHERE revoked_at IS NULL AND id NOT IN (SELECT id FROM main.api_key)"
         )
         self.dropped = Dropped(
             facts=len({fact for fact, _, _, known in rows if not known}),
             revisions=sum(known for *_, known in rows),
-            unsynced_facts=len({fact for fact, origin, idx, _ in rows if is_device and idx >= sent.get(origin, 0)}),
+            unsynced_facts=len(unsynced) if is_device else 0,
             api_keys=integer(tx, keys),
         )
 
@@ -148,6 +157,11 @@ class CarryOver:
                 yield CarriedChange("trust", old.agent, f"agent {old.agent} stays {old.trust}")
             journal.EventsOrdered(at=at, events=(sign(event, admin),)).apply(tx, log)
 
+    def _unset_hub(self, tx: Tx) -> Iterator[CarriedChange]:
+        if hub_state.read_info(tx) is not None and not self._settings.hub_file.exists():
+            hub.forget_hub(tx)
+            yield HUB_UNSET
+
     def _erase_facts(self, tx: Tx) -> Iterator[CarriedChange]:
         if tx.table_exists("replaced", "forgotten_part"):
             tx.execute("INSERT OR IGNORE INTO main.forgotten_part SELECT * FROM replaced.forgotten_part")
@@ -156,6 +170,7 @@ class CarryOver:
             " WHERE o.erased_at IS NOT NULL AND n.erased_at IS NULL ORDER BY o.id"
         )
         erased = [fact_id for (fact_id,) in rows]
+        erased += _add_forgotten_ids(tx)
         bulk_erase.drop_segments(tx, erased)
         for fact_id in erased:
             self._record(tx, partial(facts.erase, fact_id=fact_id))
@@ -200,6 +215,17 @@ class CarryOver:
             from cortex.memory.replication.settle import settle_own_entries  # a single node never needs it
 
             settle_own_entries(tx, state.id, log.opened.size)
+
+
+def _add_forgotten_ids(tx: Tx) -> list[str]:
+    """Add the ids of forgotten facts that the backup lacks. Once erased, no newer backup or peer can fill them."""
+    rows: Any = tx.execute(
+        "SELECT o.id, p.name FROM replaced.fact AS o JOIN replaced.project AS p ON p.id = o.project_id"
+        " WHERE o.erased_at IS NOT NULL AND o.id NOT IN (SELECT id FROM main.fact) ORDER BY o.id"
+    ).fetchall()
+    for fact_id, project in rows:
+        tx.execute(facts.INSERT_FACT, (fact_id, projects.find_or_create(tx, project)))
+    return [fact_id for fact_id, _ in rows]
 
 
 def _revoke_api_keys(tx: Tx) -> Iterator[CarriedChange]:

@@ -10,20 +10,23 @@ from msgspec import structs
 from cortex import times
 from cortex.db import migrate
 from cortex.db.connect import connect
-from cortex.errors import Corrupt, Invalid, Unavailable
+from cortex.errors import Corrupt, CortexError, Invalid, Unavailable
 from cortex.maintenance import full_backup
 from cortex.maintenance.archive import decrypt_files, read_chunks
+from cortex.maintenance.carry_over import HUB_UNSET
 from cortex.maintenance.encrypted_export import EXPORT_NAMES
 from cortex.maintenance.restore_database import Restored, restore
 from cortex.maintenance.storage import series
 from cortex.maintenance.storage.locations import Storage, open_location
 from cortex.maintenance.work_folder import make_work_folder
+from cortex.ops.sync import hub_state
 from cortex.progress import Progress
 from cortex.settings import CONFIG_FILE, SETTINGS, Settings, toml_file
 from cortex.settings.settings import SETTINGS_FILE_BYTES_MAX
 from cortex.system import files, private_files
 
 _CONFIG = f"home/{CONFIG_FILE}"
+_HUB = "beside/hub/"
 _ROOTS = (
     *(f"home/{name}" for name in full_backup.IN_HOME),
     *(f"beside/{name}" for name in full_backup.BESIDE_DATABASE),
@@ -47,6 +50,8 @@ def restore_all(
         with make_work_folder(settings.db) as folder, ExitStack() as undo:
             staged = unpack_archive(storage, archive, passphrase, folder, progress)
             database = staged.pop(full_backup.DATABASE)
+            keeps_unset = _was_hub_unset(settings, staged)
+            staged = {name: path for name, path in staged.items() if not (keeps_unset and name.startswith(_HUB))}
             carried = [name for name in full_backup.CARRIED_SETTINGS if f"setting/{name}" in staged]
             unset = [name for name in carried if full_backup.setting_path(settings, name) is None]
             settings = structs.replace(settings, **{name: settings.home / "keys" / name for name in unset})
@@ -56,8 +61,21 @@ def restore_all(
             undo.pop_all()
     except OSError as error:
         raise Unavailable(f"{error.filename or source}: {error.strerror}", "mend that, then restore again") from None
+    if keeps_unset and HUB_UNSET not in restored.carried_over:
+        restored = structs.replace(restored, carried_over=[HUB_UNSET, *restored.carried_over])
     replaced = [str(path) for path in kept if path is not None] + restored.files_before
     return structs.replace(restored, source=str(source), files=count, files_before=replaced, settings_changed=changes)
+
+
+def _was_hub_unset(settings: Settings, staged: dict[str, Path]) -> bool:
+    """Whether the backup has a hub that this same memory has left since. `hub unset` leaves the hub's folder."""
+    if f"{_HUB}hub.json" not in staged or settings.hub_file.exists():
+        return False
+    if not (settings.hub_folder.exists() and settings.db.exists()):
+        return False
+    with suppress(CortexError, apsw.Error), full_backup.open_database(settings) as tx:
+        return hub_state.read_info(tx) is None
+    return False
 
 
 def _refuse_foreign_file(settings: Settings) -> None:

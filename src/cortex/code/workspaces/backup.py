@@ -114,6 +114,8 @@ def install_work_file(code_folder: Path, unpacked: Path, *, restore_forgotten: b
         note = None if existed else f"workspace {unpacked.name} was missing or deleted here, and is back"
         if existed and not restore_forgotten:
             note = _erase_forgotten(path, source)
+        if existed:
+            note = "; ".join(filter(None, [note, _compare_commands(path, source)])) or None
         if not (existed and _overwrite(path, source, kept)):
             for suffix in ("-wal", "-shm", ""):
                 if (part := Path(f"{path}{suffix}")).exists():
@@ -138,6 +140,24 @@ def _erase_forgotten(path: Path, source: Tx) -> str | None:
     with transaction(source) as tx:
         work_file.erase_contents(tx, blobs)
     return f"workspace {workspace}: {counted(len(blobs), 'forgotten file version')} not restored"
+
+
+def _compare_commands(path: Path, source: Tx) -> str | None:
+    """Name the commands in `source` that were unset or changed since. Remote callers may no longer run them."""
+    query = "SELECT name, command, allow_remote FROM command"
+    try:
+        with closing(_open(path)) as current, work_file.translate_errors(path):
+            changed = set(source.execute(query)).difference(current.execute(query))
+    except Corrupt:
+        return None  # the report already says that the workspace was damaged
+    if not (names := sorted(str(name) for name, *_ in changed)):
+        return None
+    with transaction(source) as tx:
+        tx.executemany("UPDATE command SET allow_remote = 0 WHERE name = ?", [(name,) for name in names])
+    return (
+        f"workspace {path.parent.name}: commands that were unset or changed are back, for local use only:"
+        f" {', '.join(names)} (see `cortex command list`)"
+    )
 
 
 def _overwrite(path: Path, source: Tx, kept: Path) -> bool:

@@ -13,7 +13,7 @@ from cortex.memory.model import RevisionContent
 
 
 class ImportRun(Struct, frozen=True, kw_only=True):
-    """One import of one file. `digest` is SHA-256 of its bytes, `position` how many of its items are dealt with."""
+    """One import of one file. `digest` is a keyed hash of its bytes, `position` how many items are dealt with."""
 
     id: str
     project: str

@@ -320,7 +320,7 @@ _UNRECORDED = (
         "no entry recorded fact {}",
         (
             "SELECT f.id FROM fact AS f NOT INDEXED WHERE NOT EXISTS (SELECT 1 FROM transactions AS t"
-            f" WHERE t.subject = f.id AND (t.kind = 'fact' OR t.kind IN ('revise', 'erase') AND {_MERGED}))"
+            f" WHERE t.subject = f.id AND (t.kind IN ('fact', 'erase') OR t.kind = 'revise' AND {_MERGED}))"
         ),
     ),
     (

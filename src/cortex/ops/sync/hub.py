@@ -91,7 +91,7 @@ async def _connect(ctx: Context, request: SetHub, *, makes_private: bool) -> Hub
 
     def remember(tx: Tx) -> None:
         if (read_device_status(tx, ctx) or HubStatus()).url != address.url:
-            _forget_hub(tx)
+            forget_hub(tx)
         if info is not None:
             hub_state.write_info(tx, info)
 
@@ -184,7 +184,8 @@ def _advise(tx: Tx, ctx: Context, address: HubAddress, info: HubInfo | None) -> 
     return notes
 
 
-def _forget_hub(tx: Tx) -> None:
+def forget_hub(tx: Tx) -> None:
+    """Delete what the file remembers of its hub."""
     verdicts.clear_verdicts(tx)
     tx.execute("DELETE FROM hub_state WHERE name NOT GLOB 'device *'")
     for table in ("sync_fork", "sync_log"):
@@ -227,7 +228,7 @@ async def unset_hub(ctx: Context, request: UnsetHub) -> HubStatus:
     await asyncio.to_thread(ctx.sync.refresh)
 
     def clear(tx: Tx) -> None:
-        _forget_hub(tx)
+        forget_hub(tx)
         tx.execute("DELETE FROM hub_ballot")
 
     await ctx.database.write(clear)

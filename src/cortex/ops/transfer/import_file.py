@@ -69,7 +69,7 @@ async def _import_entries(task: ImportTask) -> None:
     if document is not None:
         entries = document.compare(entries)
     writer = _BatchWriter(task, await _begin_run(task))
-    damage = None if task.request.dry_run else await _read_trust(task, writer.run)
+    damage = None if task.request.dry_run else await _read_trust(task)
     await writer.write_all(entries)
     if damage is not None:
         raise damage
@@ -189,7 +189,7 @@ def _identity(fact: RevisionContent) -> int:
     return hash((fact.project, fact.type, fact.key, fact.thread, fact.seq, fact.content, times))
 
 
-async def _read_trust(task: ImportTask, run: ImportRun) -> CortexError | None:
+async def _read_trust(task: ImportTask) -> CortexError | None:
     """Read the agents and votes of an earlier Cortex's file. What is wrong with them does not keep its facts out."""
     if task.format != "cortex4":
         return None
@@ -202,7 +202,7 @@ async def _read_trust(task: ImportTask, run: ImportRun) -> CortexError | None:
     except CortexError as error:
         return error
     if found.agents or found.skips or found.chains:
-        task.trust = VotesImport(found, run.digest, task.path.name, task.request.allow_secret)
+        task.trust = VotesImport(found, task.file_digest, task.path.name, task.request.allow_secret)
     return None
 
 

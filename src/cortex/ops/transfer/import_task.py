@@ -13,6 +13,7 @@ from cortex.errors import CortexError, Invalid, Sensitive, Unavailable
 from cortex.importers.items import Entry, Item, Notice, Passage, Skip
 from cortex.importers.sources.collect import SourceFile
 from cortex.ledger.fact_fields import FACT_FIELDS
+from cortex.memory import import_marks
 from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.model import RevisionContent
 from cortex.ops import refuse_secrets
@@ -45,6 +46,8 @@ class ImportTask:
         self.projects: set[str] = set()
         # By project, the facts from other memories by their ids there. The files of an import share it.
         self.copies, self.decisions = copies, decisions
+        # The SHA-256 of the file, once a run has begun. It is never stored.
+        self.file_digest = b""
         self.skips: list[Skipped] = []
         # The agents and votes of an earlier Cortex's file.
         self.trust: VotesImport | None = None
@@ -131,11 +134,12 @@ class ImportTask:
         """A run of this file from its beginning. `variant` sets it apart from other runs in the same format."""
         try:
             with self.path.open("rb") as file:
-                digest = hashlib.file_digest(file, "sha256").digest()
+                self.file_digest = hashlib.file_digest(file, "sha256").digest()
         except OSError as error:
             raise Unavailable(
                 f"{self.path} cannot be read ({error.strerror})", "give a file that you can read"
             ) from None
+        digest = import_marks.hide_digest(self.ctx.node_key, self.file_digest)
         return ImportRun(
             id=self.ctx.new_id(), project=self.project, name=self.name, digest=digest, salt=self.ctx.new_salt(),
             format=f"{self.format}:{hashlib.sha256(variant.encode()).hexdigest()[:16]}",
