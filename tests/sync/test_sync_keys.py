@@ -125,8 +125,11 @@ def test_without_admin_a_device_renames_only_its_own_projects(hub: Site, laptop:
 
 def test_a_hub_that_refuses_personal_data_refuses_it_from_devices(sites: Sites) -> None:
     hub = sites("hub", store_personal="refuse").serve()
-    laptop = sites("laptop").join(hub)
+    laptop = sites("laptop")
     fact = laptop.store("Her IBAN is DE89 3704 0044 0532 0130 00")
+    with pytest.raises(Forbidden, match="its hub refuses"):
+        laptop.join(hub).store("His IBAN is DE89 3704 0044 0532 0130 00")
+    assert [fact.content] == laptop.texts()
     laptop.store("harmless")
 
     with pytest.raises(Forbidden, match=fact.id):

@@ -106,3 +106,54 @@ def test_forget_promises_nothing_for_a_revoked_device(hub: Site, laptop: Site) -
 
     assert "revoked" in note
     assert "next sync" not in note
+
+
+@pytest.mark.parametrize("has_hub", [True, False])
+def test_the_repair_dates_an_unsent_rename_again(sites: Sites, hub: Site, has_hub: bool) -> None:
+    site = sites("laptop").join(hub) if has_hub else sites("laptop")
+    fact = site.store("first", project="draft")
+    if has_hub:
+        site.sync()
+    call_next_year(site, r.RenameProject(old="draft", new="final"))
+    call_next_year(site, r.StoreFact(content="second", project="final"))
+    assert "ahead of the clock" in site.call(r.ReviseFact(id=fact.id, content="first, revised")).notes[0]
+    assert site.call(r.VerifyLedger()).ok
+    if has_hub:
+        with pytest.raises(Forbidden, match="in the future"):
+            site.sync()
+
+    site.call(r.RepairClock())
+    site.call(r.RenameProject(old="final", new="draft"))
+    if has_hub:
+        site.sync()
+
+    for one in (site, hub) if has_hub else (site,):
+        assert [("draft", 2)] == [(project.name, project.facts) for project in one.call(r.ListProjects()).projects]
+        assert ["first, revised", "second"] == sorted(
+            fact.content for fact in one.call(r.ListFacts(project="draft")).facts
+        )
+        assert max(one.column("SELECT ts FROM transactions")) <= times.now()
+        assert one.call(r.VerifyLedger()).ok
+        assert [] == failed_checks(one)
+
+
+def test_a_hub_skips_retractions_erasures_and_renames(sites: Sites, hub: Site) -> None:
+    retracted, erased = hub.store("retracted there"), hub.store("erased there")
+    laptop = sites("laptop").join(hub, name="first", scopes=["admin"])
+    laptop.sync()
+    hub.online = False
+    laptop.call(r.RetractFact(id=retracted.id))
+    laptop.call(r.ForgetFact(id=erased.id))
+    laptop.call(r.RenameProject(old="work", new="play"))
+    hub.online = True
+    with pytest.raises(Forbidden):
+        laptop.join(hub, agent="ana").sync()
+
+    assert 3 == hub.call(r.AdmitEntries(device="laptop", skip=True)).skipped
+    laptop.sync()
+    laptop.sync()
+
+    for site in (hub, laptop):
+        assert ["erased there", "retracted there"] == site.texts()
+        assert [("work", 2)] == [(project.name, project.facts) for project in site.call(r.ListProjects()).projects]
+        assert site.call(r.VerifyLedger()).ok

@@ -98,6 +98,7 @@ class ChangedFact(Fact, frozen=True, kw_only=True):
 
     slot_before: Annotated[str | None, Meta(description="The same before this change.")] = None
     slot_now: SlotNow = None
+    notes: list[str] = []
 
 
 class WrittenFact(ChangedFact, frozen=True, kw_only=True):
@@ -129,7 +130,6 @@ class StoredFact(WrittenFact, frozen=True, kw_only=True):
     compared_by: Annotated[
         ComparedBy | None, Meta(description="How `nearest` was searched for; null where it was not.")
     ] = None
-    notes: list[str] = []
 
 
 class RevisionContent(FactFields[str, str], frozen=True, kw_only=True):

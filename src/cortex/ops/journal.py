@@ -268,6 +268,8 @@ class _End:
             log = self._log = chain.LogAppender(state)
         log.begin(command.at, command.actor)
         result = command.apply(self._tx, log)
+        if self._hub_key is not None:
+            write_guard.check_texts(self._tx, self._hub_key, log)
         log.end()
         if key_id is not None and log.entries:
             first, last = log.entries[0].placed.idx, log.entries[-1].placed.idx

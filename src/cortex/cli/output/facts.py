@@ -113,6 +113,7 @@ def revised(fact: WrittenFact, screen: Screen) -> Iterator[str]:
 
 def changed(fact: ChangedFact, screen: Screen) -> Iterator[str]:
     yield line(fact, screen, "" if fact.retired_at is not None else f"revision {fact.revision}  ")
+    yield from (f"  {one_line(note)}" for note in fact.notes)
     yield from _slot_of(fact)
 
 

@@ -1,23 +1,51 @@
-"""Continuing a log that is dated in the future under a new origin at the true time. No entry is changed or removed."""
+"""Continuing a log that is dated in the future under a new origin at the true time."""
 
+from collections.abc import Mapping
 from typing import Any
+
+from msgspec import structs
 
 from cortex import limits, times
 from cortex.db.connect import Tx, value
-from cortex.ledger import chain, checkpoint_signing
+from cortex.ledger import chain, checkpoint_signing, merkle
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.node_key import NodeKey
 from cortex.memory import lookup
 from cortex.memory.changes import facts
 from cortex.memory.model import RevisionContent
-from cortex.memory.replication import rule, settle
+from cortex.memory.replication import placement, rejoin, rule, settle
 from cortex.memory.replication.rule import MergeEntry
 
 _CONTENT = f"SELECT {lookup.SAID}, r.salt FROM revision AS r WHERE r.rev = ?"
 _OWN = "SELECT {} FROM transactions AS t JOIN ledger_log AS l ON l.id = t.log WHERE l.origin GLOB ? AND {}"
 
 
-def repair_clock(tx: Tx, key: NodeKey, *, now: str, actor: str) -> int | None:
+def find_cuts(tx: Tx, now: str, shared: Mapping[str, int]) -> dict[str, int]:
+    """Where to cut this node's logs, oldest first, to take back a rename dated ahead that no other node holds.
+
+    A hub refuses such a rename, and it would move every fact stored under the old name until that date.
+    `shared` has the number of entries of each origin that others hold.
+    """
+    bound, state = times.later(now, seconds=limits.CLOCK_STEP_SECONDS), chain.active_log(tx)
+    logs: list[chain.LogState] = []
+    while state is not None and state.ts > bound:
+        logs.insert(0, state)
+        parent = value(tx, "SELECT parent FROM transactions WHERE log = ? AND idx = 0", (state.id,))
+        state = chain.find_log(tx, str(parent).partition(" ")[0])
+    cuts: dict[str, int] = {}
+    first_rename = "SELECT min(batch) FROM transactions WHERE kind = 'rename' AND log = ? AND idx >= ? AND ts > ?"
+    for log in logs:
+        held = shared.get(log.origin, 0)
+        if cuts and held <= 1:
+            cuts[log.origin] = 1
+        else:
+            # Entries that others hold may name the revisions of an earlier log, which must then stay as it is.
+            cut = value(tx, first_rename, (log.id, held, bound))
+            cuts = {log.origin: cut} if isinstance(cut, int) else {}
+    return cuts
+
+
+def repair_clock(tx: Tx, key: NodeKey, cuts: dict[str, int], *, now: str, actor: str) -> int | None:
     """Begin the new origin, and record each fact whose newest revision is dated ahead again. Returns their number.
 
     None if the log is not ahead. The true time of those revisions is unknown, so they get the earliest possible one:
@@ -26,29 +54,53 @@ def repair_clock(tx: Tx, key: NodeKey, *, now: str, actor: str) -> int | None:
     bound, before = times.later(now, seconds=limits.CLOCK_STEP_SECONDS), chain.active_log(tx)
     if before is None or before.ts <= bound:
         return None
-    node = chain.node_name(before.origin)
-    own = f"*/{node}/*"
+    own = f"*/{chain.node_name(before.origin)}/*"
     since = min(str(value(tx, _OWN.format("max(t.ts)", "t.ts <= ?"), (own, bound)) or now), now)
     ahead = _OWN.format("t.subject", "t.ts > ? AND t.rev IS NOT NULL GROUP BY 1 ORDER BY min(t.rev)")
     fact_ids = [str(fact_id) for (fact_id,) in tx.execute(ahead, (own, bound))]
+    plans = [plan for fact_id in fact_ids if (plan := _choose_winner(tx, fact_id, since, bound))]
+    contents = [(at, _read_content(tx, winner, bound)) for at, winner in sorted(plans, key=lambda plan: plan[0])]
+    log = _begin_origin(tx, before, key, cuts.get(before.origin, before.size), at=since, actor=actor)
+    # The logs no longer follow each other in time, so the merge rule applies from now on.
+    tx.execute("UPDATE member SET seen = ?1 WHERE seen IS NULL OR seen > ?2", (since, bound))
+    if cuts:
+        _move_tails(tx, cuts, log, key, bound)
+    for at, content in contents:
+        log.begin(times.later(max(at, log.ts), seconds=1e-6), actor)
+        facts.revise(tx, log, content if content.dated else structs.replace(content, valid_from=log.ts), None)
+        log.end()
+    checkpoint_signing.seal(tx, log.flush(tx), key)
+    if cuts:
+        renamed = tx.execute("SELECT subject FROM transactions WHERE kind = 'rename' AND log = ?", (log.opened.id,))
+        placement.settle_projects(tx, {str(name) for (name,) in renamed}, rule.Renames(tx))
+    settle.settle_own_entries(tx, log.opened.id, 1)
+    return len(contents)
+
+
+def _begin_origin(tx: Tx, before: chain.LogState, key: NodeKey, size: int, *, at: str, actor: str) -> chain.LogAppender:
+    """Unlike `chain.start_log`, this does not keep the time of the log before, of which `size` entries stay."""
     if key.vkey(before.origin) == before.vkey:
         checkpoint_signing.seal(tx, before, key)
     tx.execute("UPDATE ledger_log SET active = 0 WHERE id = ?", (before.id,))
-    origin = chain.new_origin(node)
-    log = chain.LogAppender(chain.create_log(tx, origin, key.vkey(origin), at=since, active=True))
-    log.begin(since, actor)
-    log.add("origin", subject=key.vkey(origin), parent=f"{before.origin} {before.size} {before.root.hex()}")
+    origin, root = chain.new_origin(chain.node_name(before.origin)), merkle.root_at(chain.nodes(tx, before.id), size)
+    log = chain.LogAppender(chain.create_log(tx, origin, key.vkey(origin), at=at, active=True))
+    log.begin(at, actor)
+    log.add("origin", subject=key.vkey(origin), parent=f"{before.origin} {size} {root.hex()}")
     log.end()
-    # The logs no longer follow each other in time, so the merge rule applies from now on.
-    tx.execute("UPDATE member SET seen = ?1 WHERE seen IS NULL OR seen > ?2", (since, bound))
-    plans = [plan for fact_id in fact_ids if (plan := _choose_winner(tx, fact_id, since, bound))]
-    for at, winner in sorted(plans, key=lambda plan: plan[0]):
-        log.begin(times.later(max(at, log.ts), seconds=1e-6), actor)
-        facts.revise(tx, log, _read_content(tx, winner, log.ts, bound), None)
-        log.end()
-    checkpoint_signing.seal(tx, log.flush(tx), key)
-    settle.settle_own_entries(tx, log.opened.id, 1)
-    return len(plans)
+    return log
+
+
+def _move_tails(tx: Tx, cuts: dict[str, int], log: chain.LogAppender, key: NodeKey, bound: str) -> None:
+    # After every fact that a rename has moved, or those would go back to the old name.
+    renamed = "SELECT subject FROM transactions WHERE kind = 'rename' AND ts > ?1"
+    newest = f"SELECT max(ts) FROM transactions WHERE kind = 'fact' AND ts <= ?1 AND project IN ({renamed})"
+    rejoin.copy_tails(tx, cuts, log, key, at=str(value(tx, newest, (bound,)) or log.ts))
+    for state in chain.logs(tx):
+        if state.origin in cuts:
+            rejoin.truncate_log(tx, state, cuts[state.origin])
+    for state in chain.logs(tx):
+        if state.origin in cuts and key.vkey(state.origin) == state.vkey:
+            checkpoint_signing.seal(tx, state, key)
 
 
 def _choose_winner(tx: Tx, fact_id: str, since: str, bound: str) -> tuple[str, MergeEntry] | None:
@@ -62,11 +114,10 @@ def _choose_winner(tx: Tx, fact_id: str, since: str, bound: str) -> tuple[str, M
     return max([since, *(entry.ts for entry in ordered if entry.ts <= bound)]), max(later, default=head)
 
 
-def _read_content(tx: Tx, entry: MergeEntry, at: str, bound: str) -> RevisionContent:
-    """The salt is kept, and with it the votes, unless `valid_from` came from the wrong clock."""
+def _read_content(tx: Tx, entry: MergeEntry, bound: str) -> RevisionContent:
+    """The same salt keeps the votes, unless `valid_from` came from the wrong clock: then not `dated`."""
     row: Any = tx.execute(_CONTENT, (entry.rev,)).fetchone()
     fields = dict(zip((*FACT_FIELDS, "salt"), row, strict=True))
     is_from_clock = "SELECT 1 FROM transactions WHERE subject = ? AND kind = 'fact' AND ts = ?"
-    if fields["valid_from"] > bound and value(tx, is_from_clock, (entry.subject, fields["valid_from"])):
-        fields["valid_from"] = at
-    return RevisionContent(id=entry.subject, project=entry.project, dated=True, **fields)
+    is_wrong = fields["valid_from"] > bound and value(tx, is_from_clock, (entry.subject, fields["valid_from"]))
+    return RevisionContent(id=entry.subject, project=entry.project, dated=not is_wrong, **fields)

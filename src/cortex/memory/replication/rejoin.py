@@ -28,8 +28,8 @@ def rejoin_log(tx: Tx, origin: str, common: int, key: NodeKey, *, at: str, actor
     # The forked log, or one that names its dropped end as its predecessor, may be the active one.
     own = checkpoint_signing.begin_origin(tx, chain.active_log(tx), key, at=at, actor=actor)
     copy = _record_again(tx, forked.id, common, chain.new_origin(chain.node_name(own.origin)), key, actor)
-    _copy_api_keys(tx, forked, max(common, 1), copy, key)
-    _truncate(tx, forked, common)
+    _copy_api_keys(tx, forked, max(common, 1), copy, key, 1)
+    truncate_log(tx, forked, common)
     checkpoint_signing.begin_origin(tx, own, key, at=at, actor=actor)
     tx.execute("UPDATE member SET seen = coalesce(seen, ?)", (times.later(at, seconds=-1),))
     tx.execute("DELETE FROM sync_fork WHERE origin = ?", (origin,))
@@ -39,6 +39,20 @@ def rejoin_log(tx: Tx, origin: str, common: int, key: NodeKey, *, at: str, actor
             placement.settle_projects(tx, renamed, renames)
         settle.settle_facts(tx, {row[2] for row in rows if row[1] != "rename"}, renames)
     return forked.size - common
+
+
+def copy_tails(tx: Tx, cuts: dict[str, int], log: chain.LogAppender, key: NodeKey, *, at: str) -> None:
+    """Record the entries of each origin from its cut on again in `log`, dated from `at` on. Cut the logs afterwards."""
+    new_revs: dict[str, str] = {}
+    for origin, cut in cuts.items():
+        state = chain.find_log(tx, origin)
+        assert state is not None
+        start = log.flush(tx).size
+        for rows in _read_chunks(tx, state.id, cut):
+            for row in rows:
+                _copy_entry(tx, log, (*row[:-1], times.later(max(at, log.ts), seconds=1e-6)), new_revs)
+            log.flush(tx)
+        _copy_api_keys(tx, state, cut, log.opened.id, key, start)
 
 
 def _read_chunks(tx: Tx, log: int, start: int) -> Iterator[list[Any]]:
@@ -70,11 +84,11 @@ def _record_again(tx: Tx, forked: int, common: int, origin: str, key: NodeKey, a
     return log.opened.id
 
 
-def _copy_api_keys(tx: Tx, forked: chain.LogState, first: int, copy: int, key: NodeKey) -> None:
-    """Give the copies, which start at index 1, the API keys of their originals."""
+def _copy_api_keys(tx: Tx, forked: chain.LogState, first: int, copy: int, key: NodeKey, start: int) -> None:
+    """Give the copies, which start at index `start`, the API keys of their originals."""
     origin = str(value(tx, "SELECT origin FROM ledger_log WHERE id = ?", (copy,)))
     spans = attribution.list_spans(tx, forked.origin, first, forked.size - 1)
-    moved = [attribution.KeySpan(origin, one.first - first + 1, one.last - first + 1, one.key) for one in spans]
+    moved = [attribution.KeySpan(origin, one.first - first + start, one.last - first + start, one.key) for one in spans]
     attribution.append(tx, moved, key)
 
 
@@ -87,14 +101,14 @@ def _copy_entry(tx: Tx, log: chain.LogAppender, row: tuple[Any, ...], new_revs: 
     if placed.rev is not None:
         new_revs[rev] = placed.rev
         tx.execute(
-            "UPDATE revision SET rev = ?, parent = ?, log = ?, idx = ? WHERE rev = ?",
-            (placed.rev, parent, placed.log, placed.idx, rev),
+            "UPDATE revision SET rev = ?, parent = ?, log = ?, idx = ?, recorded_at = ? WHERE rev = ?",
+            (placed.rev, parent, placed.log, placed.idx, placed.ts, rev),
         )
     elif kind == "import":
         tx.execute("UPDATE import_run SET log = ?, idx = ? WHERE id = ?", (placed.log, placed.idx, subject))
 
 
-def _truncate(tx: Tx, state: chain.LogState, size: int) -> None:
+def truncate_log(tx: Tx, state: chain.LogState, size: int) -> None:
     """The only place where entries leave a ledger; the trigger against that is restored in the same transaction."""
     trigger = str(value(tx, "SELECT sql FROM sqlite_schema WHERE name = 'transactions_stay'"))
     tx.execute("DROP TRIGGER transactions_stay")

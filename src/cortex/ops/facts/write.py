@@ -120,9 +120,7 @@ async def store(ctx: Context, request: StoreFact) -> StoredFact:
     command, anchor_notes = await anchoring.anchor_new(ctx, command, [request.at])
     compare = nearest.should_compare(ctx, command.facts[0], command.at) if request.compare is None else request.compare
     method = nearest.choose_method(ctx, request.content) if compare else None
-    warn = partial(write_guard.find_warnings, settings=ctx.settings, now=command.at)
-    warnings = ctx.database.try_read_now(warn)
-    warnings = await ctx.database.read(warn) if warnings is None else warnings
+    warnings = await write_guard.read_warnings(ctx)
     if method or note or anchor_notes or warnings:
         notes = tuple(filter(None, (note, *anchor_notes.values(), *warnings)))
         command = structs.replace(command, compared_by=method, notes=notes)
@@ -185,9 +183,11 @@ async def store_batch(ctx: Context, request: StoreFacts) -> StoredFacts:
     command = await asyncio.to_thread(_stored, ctx, list(request.facts), request.allow_secret)
     await refuse_user_facts(ctx, command.facts)
     command, anchor_notes = await anchoring.anchor_new(ctx, command, [fact.at for fact in request.facts])
+    warnings = await write_guard.read_warnings(ctx)
     stored = await attach_to_all(ctx, await ctx.journal.commit(command))
     for number, note in anchor_notes.items():
         stored[number] = structs.replace(stored[number], notes=[note])
+    stored[-1] = write_guard.add_notes(stored[-1], warnings)
     if len(stored) == 1:
         stored = [structs.replace(stored[0], nearest=[], replaces=None)]  # as in a batch of any other size
     duplicates = sum(fact.duplicate for fact in stored)
@@ -268,7 +268,7 @@ async def revise(ctx: Context, request: ReviseFact) -> WrittenFact:
             actor=ctx.caller.actor, at=ctx.now(), new=after, if_revision=request.if_revision or before.revision
         )
         try:
-            return await attach_anchors(ctx, await ctx.journal.commit(command))
+            return await attach_anchors(ctx, await write_guard.commit_with_warnings(ctx, command))
         except RevisionConflict:
             if request.if_revision is not None:
                 raise
@@ -299,7 +299,7 @@ async def retract(ctx: Context, request: RetractFact) -> ChangedFact:
     """Stop believing a fact that turned out wrong. Its history stays; search and recall no longer show it."""
     fact_id = await resolve_id(ctx, request.id)
     command = FactRetracted(actor=ctx.caller.actor, at=ctx.now(), fact_id=fact_id, if_revision=request.if_revision)
-    return await attach_anchors(ctx, await ctx.journal.commit(command))
+    return await attach_anchors(ctx, await write_guard.commit_with_warnings(ctx, command))
 
 
 class ForgetFact(Request[ForgetReceipt], frozen=True, kw_only=True):

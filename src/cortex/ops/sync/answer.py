@@ -6,7 +6,7 @@ from cortex.db.connect import Tx, value
 from cortex.ledger.exchange.messages import SyncMessage
 from cortex.memory.replication import digests
 from cortex.ops.context import Context
-from cortex.ops.sync import admit, devices, key_rules, round_log
+from cortex.ops.sync import devices, key_rules, round_log, skipping
 from cortex.ops.sync.exchange import ExchangeSide, decode_message, encode_message
 from cortex.system import machine
 
@@ -32,12 +32,13 @@ async def answer_message(ctx: Context, message: SyncMessage, *, member: bool) ->
     if not member and message.logs:
         refusals = await ctx.database.read(lambda tx: key_rules.find_refusals(tx, ctx, key_name, message.logs))
         side.refuse({origin: refusal.cause for origin, refusal in refusals.items()})
+        await skipping.rescue_facts(ctx, key_name, [one for one in message.logs if one.origin not in side.refused])
         if begun := [one.origin for one in message.logs if one.start == 0 and one.origin not in side.refused]:
             await ctx.database.write(lambda tx: key_rules.claim_origins(tx, begun, key_name))
     reply = await side.compose(message, await side.receive(message))
     side.count_sent(reply.logs)
     if not member:
-        await admit.undo_skipped(ctx, key_name)
+        await skipping.undo_skipped(ctx, key_name)
         invalid = {origin: devices.Refusal(cause) for origin, cause in side.refused.items()}
         await devices.record_sync(ctx, key_name, message, reply, invalid | refusals)
     if (loop := ctx.sync.current_loop()) is not None and not member and side.result.received:

@@ -19,13 +19,22 @@ from cortex.ops.sync import hub_state, write_guard
 IDLE_WRITE_SECONDS = 300
 
 
+class SkippableEntry(Struct, frozen=True, array_like=True):
+    """A refused entry that the hub can undo. `target` is the revision that it writes or ends, or the new name."""
+
+    origin: str
+    idx: int
+    kind: str
+    subject: str
+    target: str
+
+
 class Refusal(Struct, frozen=True):
     """Why a log is held back, and the fingerprints of the refused entries that an admin can admit."""
 
     cause: str
     entries: list[str] = []
-    # Those among them that can be skipped, by the name of their revision.
-    revisions: list[str] = []
+    skippable: list[SkippableEntry] = []
 
 
 class DeviceRecord(Struct, frozen=True):
@@ -36,7 +45,7 @@ class DeviceRecord(Struct, frozen=True):
     sizes: dict[str, int] = {}
     refusals: dict[str, Refusal] = {}
     admitted: list[str] = []
-    skipped: list[str] = []
+    skipped: list[SkippableEntry] = []
 
 
 class DeviceState(Struct, frozen=True, kw_only=True):

@@ -16,6 +16,7 @@ from cortex.ledger.exchange import heads
 from cortex.ops import fields
 from cortex.ops.client import http
 from cortex.ops.context import Context
+from cortex.ops.node.api_key_expiry import expires_soon
 from cortex.ops.operation import Cli, Operation, Request, operation
 from cortex.ops.private import enable, moving
 from cortex.ops.sync import admit, devices, hub_file, hub_state, repair_clock, verdicts
@@ -92,8 +93,8 @@ async def _connect(ctx: Context, request: SetHub, *, makes_private: bool) -> Hub
     def remember(tx: Tx) -> None:
         if (read_device_status(tx, ctx) or HubStatus()).url != address.url:
             forget_hub(tx)
-        if info is not None:
-            hub_state.write_info(tx, info)
+        if (known := info or _recall_info(tx, ctx, address)) is not None:
+            hub_state.write_info(tx, known)
 
     await ctx.database.write(remember)
     await asyncio.to_thread(hub_file.write_address, ctx.settings, address)
@@ -101,6 +102,15 @@ async def _connect(ctx: Context, request: SetHub, *, makes_private: bool) -> Hub
     notes = user_notes + await ctx.database.read(lambda tx: _advise(tx, ctx, address, info))
     error = None if info is not None else str(answer)
     return structs.replace(await _read_status(ctx), reachable=info is not None, last_error=error, notes=notes)
+
+
+def _recall_info(tx: Tx, ctx: Context, address: HubAddress) -> HubInfo | None:
+    """What an unreachable hub said last, without the limits of an API key that is being replaced."""
+    known = hub_state.read_info(tx)
+    with suppress(Unavailable):  # a damaged hub file
+        if (hub_file.read_address(ctx.settings) or address).key == address.key:
+            return known
+    return None if known is None else structs.replace(known, agent=None, taken=[], expires_at=None)
 
 
 async def apply_hub_settings(ctx: Context) -> None:
@@ -309,6 +319,9 @@ async def diagnose_hub(ctx: Context) -> tuple[str, str]:
         return found, "cortex cluster rejoin"
     if status.reachable and status.last_error is not None and not status.in_step:
         return f"{found}; {status.last_error}", "`cortex hub sync` tries again; `cortex hub set` changes the key"
+    info = await ctx.database.read(hub_state.read_info)
+    if info is not None and expires_soon(info.expires_at, ctx.now()):
+        return f"{found}; its API key expires at {info.expires_at}", "run `cortex hub set` with a new key"
     return found, ""
 
 
@@ -340,6 +353,7 @@ class ReadHubInfo(Request[HubInfo], frozen=True, kw_only=True):
 @operation("hub.info", effect="read", order="local", method="hub_info", http=("POST /v1/hub/info",), scope="write")
 async def read_hub_info(ctx: Context, request: ReadHubInfo) -> HubInfo:
     """Say what this node holds and what the key may bring, for a device."""
+    is_unlimited = ctx.caller.grant.allows("admin") and ctx.caller.grant.agent is None
 
     def read(tx: Tx) -> HubInfo:
         own, log = hub_file.identify_database(ctx.settings), votes_log.state(tx)
@@ -350,8 +364,9 @@ async def read_hub_info(ctx: Context, request: ReadHubInfo) -> HubInfo:
             votes_head=None if log is None else log.head.hex(),
             admin=ctx.caller.grant.allows("admin"),
             agent=ctx.caller.grant.agent,
-            taken=[] if ctx.caller.grant.allows("admin") else sorted(ctx.caller.grant.taken),
+            taken=[] if is_unlimited else sorted(ctx.caller.grant.taken),
             expires_at=ctx.caller.grant.expires_at,
+            refuses_personal=ctx.settings.store_personal == "refuse" and not is_unlimited,
         )
         above = hub_state.read_info(tx) if files.stat_or_none(ctx.settings.hub_file) else None
         if above is None or own in above.route:

@@ -20,6 +20,7 @@ class HubInfo(Struct, frozen=True, kw_only=True):
     agent: Annotated[str | None, Meta(description="The one agent that the key acts as.")]
     taken: Annotated[list[str], Meta(description="Agents that have other API keys, in lower case.")] = []
     expires_at: Annotated[str | None, Meta(description="When the key expires.")] = None
+    refuses_personal: Annotated[bool, Meta(description="Whether personal data from this key is refused.")] = False
 
 
 def read_value(tx: Tx, name: str) -> str | None:

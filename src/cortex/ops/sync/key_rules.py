@@ -7,6 +7,7 @@ from cortex.db.connect import Tx, integer, value
 from cortex.errors import Corrupt, Forbidden, Invalid
 from cortex.ledger import checkpoint
 from cortex.ledger.exchange.messages import LogRange, WireLeaf, WireText
+from cortex.memory import projects
 from cortex.ops.context import Context
 from cortex.ops.permissions import Permissions
 from cortex.ops.sync import bulk_rules, devices
@@ -35,15 +36,7 @@ def find_refusals(tx: Tx, ctx: Context, key_name: str, ranges: list[LogRange]) -
         if refused := [entry for entry in causes if entry not in admitted]:
             more = f" (and {len(refused) - 1} more entries)" if len(refused) > 1 else ""
             cause = f"{causes[refused[0]]}{more}; on the hub, `cortex hub admit {key_name}` accepts this"
-            waiting, refuses_personal = set(refused), ctx.settings.store_personal == "refuse"
-            revisions = [
-                leaf.rev
-                for at, leaf in enumerate(part.leaves)
-                if leaf.rev
-                and devices.fingerprint_entry(part, at) in waiting
-                and not (refuses_personal and _has_personal_data(part.texts.get(at)))
-            ]
-            refusals[part.origin] = devices.Refusal(cause, refused, revisions)
+            refusals[part.origin] = devices.Refusal(cause, refused, list(_find_skippable(tx, ctx, part, set(refused))))
     return refusals
 
 
@@ -82,6 +75,20 @@ def _find_causes(tx: Tx, ctx: Context, key_name: str, part: LogRange) -> Iterato
             yield position, f"renaming {str(leaf.subject)[:60]!r}, {why}, needs 'admin'"
         if ctx.settings.store_personal == "refuse" and _has_personal_data(part.texts.get(position)):
             yield position, f"fact {leaf.subject} holds personal data, which `store.personal` refuses; forget it"
+
+
+def _find_skippable(tx: Tx, ctx: Context, part: LogRange, refused: set[str]) -> Iterator[devices.SkippableEntry]:
+    """A skipped text stays in the history, so refused personal data cannot be skipped. Nor can a join of projects."""
+    bound = times.later(ctx.now(), seconds=limits.CLOCK_STEP_SECONDS)
+    for position, leaf in enumerate(part.leaves):
+        if devices.fingerprint_entry(part, position) not in refused:
+            continue
+        if ctx.settings.store_personal == "refuse" and _has_personal_data(part.texts.get(position)):
+            continue
+        if leaf.kind == "rename" and (leaf.ts > bound or projects.find_number(tx, str(leaf.project)) is not None):
+            continue
+        target = leaf.rev or leaf.parent or leaf.project
+        yield devices.SkippableEntry(part.origin, part.start + position, leaf.kind, str(leaf.subject), str(target))
 
 
 def _may_extend(tx: Tx, key_name: str, part: LogRange) -> bool:

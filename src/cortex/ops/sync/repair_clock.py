@@ -1,16 +1,20 @@
 """`cortex doctor --repair-clock`: going on at the true time after writes under a clock that was far ahead."""
 
+import asyncio
 from functools import partial
 from typing import Annotated
 
-from msgspec import Meta, Struct
+from msgspec import Meta, Struct, structs
 
 from cortex import limits, times
+from cortex.db.connect import Tx, value
 from cortex.errors import ClockAhead
+from cortex.ledger import chain, verified_state
+from cortex.ledger.exchange import heads
 from cortex.ledger.exchange.messages import Probe, SyncMessage
 from cortex.ops.context import Context
 from cortex.ops.operation import Request, operation
-from cortex.ops.sync import write_guard
+from cortex.ops.sync import hub_state, write_guard
 
 
 class RepairedClock(Struct, frozen=True, kw_only=True):
@@ -46,7 +50,34 @@ async def repair_clock(ctx: Context, request: RepairClock) -> RepairedClock:
     await ctx.sync.sync_now(ctx.progress)  # the repair has to know the edits of other nodes
     key = await ctx.database.read(partial(write_guard.read_limits, settings=ctx.settings))
     actor = (key and key.agent) or ctx.caller.actor
-    facts = await ctx.database.write(partial(clock_repair.repair_clock, key=ctx.node_key, now=ctx.now(), actor=actor))
+
+    def find_cuts(tx: Tx) -> dict[str, int]:
+        return clock_repair.find_cuts(tx, ctx.now(), _count_shared(tx, ctx))
+
+    def repair(tx: Tx) -> int | None:
+        return clock_repair.repair_clock(tx, ctx.node_key, find_cuts(tx), now=ctx.now(), actor=actor)
+
+    cuts = await ctx.database.read(find_cuts)
+    # Before, in case of a crash; and after, in case a verification ran meanwhile.
+    await _forget_verified(ctx, cuts)
+    facts = await ctx.database.write(repair)
+    await _forget_verified(ctx, cuts)
     ctx.semantic_index.committed()
     await ctx.sync.sync_now(ctx.progress)
     return RepairedClock(repaired=facts is not None, facts=facts or 0)
+
+
+def _count_shared(tx: Tx, ctx: Context) -> dict[str, int]:
+    """How many entries of each origin others may hold: all, if the file has devices, members or witnesses."""
+    if ctx.settings.witnesses or hub_state.list_devices(tx) or value(tx, "SELECT cluster FROM member"):
+        return {log.origin: log.size for log in chain.logs(tx)}
+    info = hub_state.read_info(tx)
+    return {} if info is None else {origin: heads.parse_size(head) for origin, head in info.have.items()}
+
+
+async def _forget_verified(ctx: Context, cuts: dict[str, int]) -> None:
+    def drop(state: verified_state.VerifiedState) -> verified_state.VerifiedState:
+        return structs.replace(state, logs=[log for log in state.logs if log.origin not in cuts])
+
+    if cuts:
+        await asyncio.to_thread(verified_state.update, ctx.settings.home, ctx.database.path, drop)

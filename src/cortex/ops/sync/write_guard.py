@@ -1,13 +1,25 @@
 """Checks of a local write: whether the device's API key can bring it to the hub, and what the writer should know."""
 
+from functools import partial
+from typing import TYPE_CHECKING, TypeVar
+
 import msgspec
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from cortex import limits, times
 from cortex.db.connect import Tx, value
 from cortex.errors import Forbidden
+from cortex.ledger.chain import LogAppender
+from cortex.memory.model import ChangedFact
 from cortex.ops.sync import hub_state
+from cortex.sensitive import personal
 from cortex.settings import Settings
+
+if TYPE_CHECKING:
+    from cortex.ops.context import Context
+    from cortex.ops.journal import Command
+
+F = TypeVar("F", bound=ChangedFact)
 
 # The name in `hub_state` of the hub's last refusal. It is deleted by the next complete round.
 REFUSAL = "refusal"
@@ -19,6 +31,7 @@ class KeyLimits(Struct, frozen=True):
     agent: str | None = None
     taken: list[str] = []
     expires_at: str | None = None
+    refuses_personal: bool = False
 
 
 def read_limits(tx: Tx, settings: Settings) -> KeyLimits | None:
@@ -36,8 +49,33 @@ def check_actor(key: KeyLimits, actor: str) -> None:
         raise Forbidden(f"{fault}: that agent has its own API key on the hub", "set CORTEX_AGENT to another name")
 
 
-def find_warnings(tx: Tx, settings: Settings, now: str) -> list[str]:
-    """Warnings for a write at `now`: a clock that jumped, and a log that does not reach the hub."""
+def check_texts(tx: Tx, key: KeyLimits, log: LogAppender) -> None:
+    """Raise Forbidden if the command that was just applied wrote personal data that the hub refuses."""
+    query = "SELECT content, meta, source, key, thread, tags, type FROM revision WHERE rev = ?"
+    for entry in log.entries if key.refuses_personal else ():
+        if any(personal.find(str(text)) for row in tx.execute(query, (entry.placed.rev,)) for text in row if text):
+            raise Forbidden("cannot store personal data on this device: its hub refuses it", "leave that data out")
+
+
+async def read_warnings(ctx: "Context") -> list[str]:
+    """Warnings for the write that follows: a clock that jumped, and a log that does not reach the hub."""
+    find = partial(_find_warnings, settings=ctx.settings, now=ctx.now())
+    warnings = ctx.database.try_read_now(find)
+    return await ctx.database.read(find) if warnings is None else warnings
+
+
+def add_notes(fact: F, notes: list[str]) -> F:
+    """The fact with further notes."""
+    return structs.replace(fact, notes=[*fact.notes, *notes]) if notes else fact
+
+
+async def commit_with_warnings(ctx: "Context", command: "Command[F]") -> F:
+    """Commit a change of one fact, and put the warnings into its notes."""
+    warnings = await read_warnings(ctx)
+    return add_notes(await ctx.journal.commit(command), warnings)
+
+
+def _find_warnings(tx: Tx, settings: Settings, now: str) -> list[str]:
     warnings = []
     last = value(tx, "SELECT ts FROM ledger_log WHERE active = 1 AND log = 'transactions'")
     if isinstance(last, str) and times.is_stored(last):

@@ -1,0 +1,127 @@
+"""Undoing the entries that an admin chose to skip. They stay in their log, so that every node can verify it."""
+
+from typing import Any, ClassVar
+
+from msgspec import structs
+
+from cortex.db.connect import Tx, value
+from cortex.ledger.chain import LogAppender
+from cortex.ledger.encoding import fact_digest
+from cortex.ledger.exchange.messages import LogRange
+from cortex.ledger.fact_fields import FACT_FIELDS
+from cortex.memory import lookup, projects
+from cortex.memory.changes import facts, merge_projects
+from cortex.memory.model import RevisionContent, said_by
+from cortex.ops.context import Context
+from cortex.ops.journal import Command
+from cortex.ops.operation import Order
+from cortex.ops.sync import devices
+from cortex.ops.sync.devices import SkippableEntry
+
+ACTOR = "hub"
+BATCH_FACTS = 500
+
+_REVISIONS = (
+    f"SELECT r.rev, r.retired_at, p.name, {lookup.SAID}, r.salt FROM revision AS r JOIN project AS p"
+    " ON p.id = r.project_id WHERE r.fact_id = ? ORDER BY r.number DESC"
+)
+
+
+async def rescue_facts(ctx: Context, device: str, ranges: list[LogRange]) -> None:
+    """Before skipped erasures are taken in, copy their facts: every node obeys an erasure, so the ids are lost."""
+    ends = {part.origin: part.start + len(part.leaves) for part in ranges}
+    skipped = (await ctx.database.read(lambda tx: devices.read_record(tx, device))).skipped if ranges else []
+    doomed = [one for one in skipped if one.kind == "erase" and one.idx < ends.get(one.origin, 0)]
+    for start in range(0, len(doomed), BATCH_FACTS):
+        copies = tuple((one, ctx.new_id(), ctx.new_salt()) for one in doomed[start : start + BATCH_FACTS])
+        await ctx.journal.commit(FactsRescued(actor=ACTOR, at=ctx.now(), device=device, copies=copies))
+
+
+async def undo_skipped(ctx: Context, device: str) -> None:
+    """Reverse the other skipped entries once they have arrived."""
+    while await ctx.database.read(lambda tx: _find_arrived(tx, device)):
+        await ctx.journal.commit(SkipsUndone(actor=ACTOR, at=ctx.now(), device=device))
+
+
+class FactsRescued(Command[None], frozen=True, kw_only=True, tag="facts_rescued"):
+    """The current text of each fact that a skipped entry erases, stored again with a new id and salt."""
+
+    order: ClassVar[Order] = "gossip"
+
+    device: str
+    copies: tuple[tuple[SkippableEntry, str, bytes], ...]
+
+    def apply(self, tx: Tx, log: LogAppender) -> None:
+        waiting = set(devices.read_record(tx, self.device).skipped)
+        for entry, new_id, salt in self.copies:
+            row: Any = tx.execute(_REVISIONS, (entry.subject,)).fetchone()
+            if entry in waiting and row is not None and row[1] is None:
+                facts.retract(tx, log, entry.subject, None)  # or the copy would be dropped as a duplicate
+                facts.insert(tx, log, structs.replace(_to_content(new_id, row), salt=salt))
+        _mark_done(tx, self.device, {entry for entry, _, _ in self.copies})
+
+
+class SkipsUndone(Command[None], frozen=True, kw_only=True, tag="skips_undone"):
+    """One batch of skipped stores, revisions, retractions and renames reversed."""
+
+    order: ClassVar[Order] = "gossip"
+
+    device: str
+
+    def apply(self, tx: Tx, log: LogAppender) -> None:
+        by_subject: dict[str, list[SkippableEntry]] = {}
+        for entry in reversed(_find_arrived(tx, self.device)):
+            by_subject.setdefault(entry.subject, []).append(entry)
+        batch = list(by_subject.values())[:BATCH_FACTS]
+        for entries in batch:
+            if entries[0].kind == "rename":
+                _undo_rename(tx, log, entries[0])
+            else:
+                _undo_changes(tx, log, entries)
+        _mark_done(tx, self.device, {entry for entries in batch for entry in entries})
+
+
+def _undo_rename(tx: Tx, log: LogAppender, entry: SkippableEntry) -> None:
+    if projects.find_number(tx, entry.target) is not None:
+        if projects.find_number(tx, entry.subject) is not None:
+            merge_projects.join(tx, entry.target, entry.subject)
+        projects.rename(tx, log, entry.target, entry.subject)
+
+
+def _undo_changes(tx: Tx, log: LogAppender, entries: list[SkippableEntry]) -> None:
+    """Give a fact its last text that was not skipped, or retract it if it had none."""
+    fact_id = entries[0].subject
+    rows: list[Any] = tx.execute(_REVISIONS, (fact_id,)).fetchall()
+    if not rows:
+        return
+    head, is_retracted = rows[0][0], rows[0][1] is not None
+    written = {entry.target for entry in entries if entry.kind in {"fact", "revise"}}
+    retracted = {entry.target for entry in entries if entry.kind == "retract"}
+    if head not in (retracted if is_retracted else written):
+        return
+    earlier = next((row for row in rows if row[0] not in written), None)
+    if earlier is None:
+        if not is_retracted:
+            facts.retract(tx, log, fact_id, None)
+        return
+    content = _to_content(fact_id, earlier)
+    tx.execute("UPDATE revision SET retired_at = NULL WHERE rev = ?", (head,))  # the merge rule sets it again
+    facts.revise(tx, log, content, None)
+    if is_retracted:  # a settlement, so that overruling the retraction is not listed as a conflict
+        digest = fact_digest(content.salt, said_by(content))
+        log.add("retract", subject=fact_id, project=content.project, parent=head, digest=digest)
+
+
+def _to_content(fact_id: str, row: Any) -> RevisionContent:
+    fields = dict(zip(("project", *FACT_FIELDS, "salt"), row[2:], strict=True))
+    return RevisionContent(id=fact_id, dated=True, **fields)
+
+
+def _find_arrived(tx: Tx, device: str) -> list[SkippableEntry]:
+    query = "SELECT 1 FROM ledger_log WHERE origin = ? AND size > ?"
+    return [one for one in devices.read_record(tx, device).skipped if value(tx, query, (one.origin, one.idx))]
+
+
+def _mark_done(tx: Tx, device: str, done: set[SkippableEntry]) -> None:
+    record = devices.read_record(tx, device)
+    devices.write_record(tx, device, structs.replace(record, skipped=[e for e in record.skipped if e not in done]))
