@@ -99,8 +99,12 @@ def test_a_fact_forgotten_after_one_backup_does_not_return_with_a_newer_one(memo
     load(memory)
     memory.backup("newer.db")
     memory.forget(fact_id(memory))
+    memory.store("Something to rename.")
+    memory.rename_project("here", "there")
 
-    first, second = restore(), restore("newer.db")
+    first = restore()
+    assert 1 == load(memory).skipped
+    second = restore("newer.db")
 
     assert ["forget", "forget"] == [change.kind for change in first.carried_over + second.carried_over]
     assert ([], 1) == (believed(memory), load(memory).skipped)

@@ -81,7 +81,8 @@ def find_forgotten(tx: Tx, mark: bytes, project: str) -> list[str]:
     """The forgotten facts of a project with this mark. One that a restore dropped counts for every project."""
     rows = tx.execute(
         "SELECT m.fact_id FROM forgotten_part AS m LEFT JOIN fact AS f ON f.id = m.fact_id WHERE m.mark = ? AND"
-        " (f.id IS NULL OR f.erased_at IS NOT NULL AND f.project_id = (SELECT id FROM project WHERE name = ?))",
+        " (f.erased_at IS NOT NULL AND f.project_id = (SELECT id FROM project WHERE name = ?)"
+        " OR NOT EXISTS (SELECT 1 FROM transactions WHERE subject = m.fact_id AND kind IN ('fact', 'revise')))",
         (mark, project),
     )
     return [str(fact_id) for (fact_id,) in rows]
