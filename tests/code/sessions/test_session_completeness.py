@@ -11,6 +11,7 @@ from tests.code.sessions.shop import BILLING, NOTES, list_conflicts, merge, read
 from tests.repositories import Repository
 
 from cortex import errors, requests
+from cortex.code.versions import coverage
 from cortex.code.workspaces import work_file
 
 MARKERS = "<<<<<<< HEAD\none\n=======\ntwo\n>>>>>>> other\n"
@@ -206,6 +207,19 @@ def test_a_change_that_later_commits_lack_needs_a_decision(shop: Repository) -> 
     assert ["scratch.txt"] == [one.path for one in shop.ask(requests.PreviewFlush(tree="task")).conflicts]
     assert [("scratch.txt", "unconfirmed")] == list_conflicts(merge(shop))
     assert ["a.txt"] == [file.path for file in merge(shop, strategy="ours").files]
+
+
+def test_only_commits_are_trusted_if_a_folder_was_removed_while_nothing_watched(shop: Repository) -> None:
+    task, empty = start(shop).write({"a.txt": "committed"}).commit().write({"b.txt": "stale"}), start(shop, "empty")
+    task.ask(requests.DiffSession())
+    (path,) = shop.home.settings.code_folder.glob("*/work.db")
+    coverage.note_start(path.parent)  # as the next worker does
+    for folder in (task, empty):
+        shutil.rmtree(folder.write({"b.txt": "current"}).root)
+
+    assert [("b.txt", "unconfirmed")] == list_conflicts(merge(shop))
+    with pytest.raises(errors.Conflict, match="not watching"):
+        merge(shop, "empty")
 
 
 def test_an_edit_after_the_last_commit_outlives_the_removal(shop: Repository) -> None:

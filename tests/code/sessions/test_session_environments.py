@@ -5,13 +5,14 @@ import shutil
 import subprocess
 import venv
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from tests.code.sessions.shop import merge, read, start
 from tests.kills import describe_folder
 from tests.repositories import Repository
 
-from cortex import requests
+from cortex import errors, requests
 from cortex.code.sessions import environments
 
 FINDER = """import importlib.util, sys
@@ -44,22 +45,33 @@ def install(shop: Repository, environment: Path, kind: str) -> None:
     (environment / "bin/verify").chmod(0o755)
 
 
+def test_a_check_runs_the_merged_code_of_an_editable_install(shop: Repository) -> None:
+    check_broken_and_fixed_code(shop, "shop", "path file", "verify")
+
+
+@pytest.mark.system("package managers")
 @pytest.mark.parametrize(
     ("place", "kind", "command"),
     [
-        ("shop", "path file", "verify"),
         ("shop", "finder", "python -I .venv/bin/verify"),
         ("shop", "plain", "verify"),
         ("shop", "finder", "cd {root} && PYTHONPATH={root}/src {root}/.venv/bin/verify"),
         ("shop", "finder", '"$WORKSPACE_ROOT/.venv/bin/verify"'),
         ("outside", "plain", "verify"),
         ("off PATH", "path file", "{environment}/bin/verify"),
-        ("off PATH", "finder", "{environment}/bin/verify"),
+        ("off PATH", "plain", "{environment}/bin/python -I {environment}/bin/verify"),
+        ("off PATH", "finder", 'env -i "$WORKSPACE_ROOT"/../environment/bin/verify'),
+        ("off PATH", "finder", "PYTHONPATH=. sh run.sh"),
+        ("off PATH", "plain", "sh run.sh"),
     ],
 )
 def test_a_check_runs_the_merged_code(shop: Repository, place: str, kind: str, command: str) -> None:
+    check_broken_and_fixed_code(shop, place, kind, command)
+
+
+def check_broken_and_fixed_code(shop: Repository, place: str, kind: str, command: str) -> None:
     environment = shop.root / ".venv" if place == "shop" else shop.root.parent / "environment"
-    install(shop, environment, kind)
+    install(shop.write({"run.sh": f"{environment}/bin/verify\n"}), environment, kind)
     search_path = os.defpath if place == "off PATH" else f"{environment}/bin:{os.defpath}"
     line = command.format(root=shop.root, environment=environment)
     shop.ask(requests.SetCommand(name="test", command=line, search_path=search_path))
@@ -68,9 +80,37 @@ def test_a_check_runs_the_merged_code(shop: Repository, place: str, kind: str, c
     report = merge(shop, check_with="test")
 
     assert (False, True) == (report.merged, "AssertionError: broken" in str(report.check))
-    assert not shop.ask(requests.RunFlush(tree="task", checks=("test",))).flushed
+    assert kind != "path file" or not shop.ask(requests.RunFlush(tree="task", checks=("test",))).flushed
     task.write({"src/pay.py": "OK = 1\n"})
     assert merge(shop, check_with="test").merged
+
+
+@pytest.mark.system("package managers")
+def test_a_python_that_cannot_be_copied_runs_the_merged_code_or_nothing(shop: Repository, tmp_path: Path) -> None:
+    install(shop, tmp_path / "environment", "path file")
+    (tmp_path / "shims").mkdir()
+    (tmp_path / "shims/python").write_text(f'#!/bin/sh\nexec {tmp_path}/environment/bin/python "$@"\n')
+    (tmp_path / "shims/python").chmod(0o755)
+    shop.ask(requests.SetCommand(name="test", command="sh run.sh", search_path=f"{tmp_path}/shims:{os.defpath}"))
+    task = start(shop).write({"src/pay.py": "raise SystemExit('broken')\n"})
+
+    for call, output in (("PYTHONPATH=. python", "broken"), ("python -X dev -I", "ignore PYTHONPATH")):
+        task.write({"run.sh": f"{call} -c 'import pay'\n"})
+        report = merge(shop, check_with="test")
+        assert (False, True) == (report.merged, output in str(report.check))
+
+    shop.ask(requests.SetCommand(name="test", command="poetry run python -I -m pytest", search_path=os.defpath))
+    with pytest.raises(errors.Unavailable, match="ignore PYTHONPATH"):
+        merge(shop, check_with="test")
+
+
+def test_a_session_without_its_environments_names_the_commands_that_install_them(
+    shop: Repository, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(environments, "clone_file", Mock(side_effect=OSError))
+    shop.write({"uv.lock": "", ".venv/pyvenv.cfg": "", "web/yarn.lock": "", "web/node_modules/a.js": ""}).commit()
+
+    assert "Run `uv sync && (cd web && yarn install)`" in shop.ask(requests.StartSession(name="task")).notes[1]
 
 
 def test_a_program_that_is_linked_into_the_checkout_runs_from_the_copy(shop: Repository, tmp_path: Path) -> None:
@@ -113,8 +153,24 @@ def test_installed_packages_go_with_the_folder_unless_they_were_edited(shop: Rep
     assert [str(task.root)] == shop.ask(requests.CleanSessions()).removed
 
 
-@pytest.mark.system
-@pytest.mark.skipif(shutil.which("npm") is None, reason="needs npm")
+@pytest.mark.system("package managers", found=bool(shutil.which("npm")))
+def test_npm_install_in_a_session_leaves_the_originals_scoped_package_alone(shop: Repository, tmp_path: Path) -> None:
+    def run_npm(folder: Path, *words: str) -> None:
+        subprocess.run(["npm", *words, "--offline", "--no-audit"], cwd=folder, env=shop.home.environ, check=True)
+
+    package = Repository(tmp_path / "package", shop.home, git=False)
+    run_npm(package.write({"package.json": '{"name": "@scope/left", "version": "1.0.0"}'}).root, "pack")
+    run_npm(shop.write({"package.json": "{}"}).root, "install", str(package.root / "scope-left-1.0.0.tgz"))
+    task = start(shop.commit(), folder=str(shop.root.with_name("task")))
+    before = describe_folder(shop.root / "node_modules")
+
+    run_npm(task.root, "install")
+
+    assert (task.root / "node_modules/@scope/left/package.json").is_file()
+    assert before == describe_folder(shop.root / "node_modules")
+
+
+@pytest.mark.system("package managers", found=bool(shutil.which("npm")))
 def test_a_check_runs_the_merged_package_of_an_npm_workspace(shop: Repository) -> None:
     manifests = {
         "package.json": '{"workspaces": ["pay"]}',

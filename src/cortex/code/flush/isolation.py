@@ -8,8 +8,9 @@ import shutil
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
+from string import Template
 
-from cortex.code.flush import import_redirect
+from cortex.code.flush import import_redirect, interpreters
 from cortex.code.sessions import environments
 from cortex.code.sessions.environments import PathMap
 from cortex.code.trees.git_layout import real_path
@@ -17,6 +18,8 @@ from cortex.code.trees.git_layout import real_path
 # Each makes a package manager install into an environment other than the folder's own.
 _ENVIRONMENT_VARIABLES = ("VIRTUAL_ENV", "UV_PROJECT_ENVIRONMENT")
 _REDIRECTION = re.compile(r"(>\s*\S+)")
+# What comes before `/bin/` in an absolute path, which may start with `~` or a variable.
+_NAMED_ENVIRONMENT = re.compile(r"""(?<![\w.}/-])(?:~|\$\{?\w+\}?"?|/)[^\s'":;&|()]*?(?=/bin/)""")
 
 
 def isolate_command(
@@ -38,14 +41,39 @@ def isolate_command(
         for number, entry in enumerate(environ["PATH"].split(os.pathsep))
         for new in _replace_entry(Path(entry), paths, originals, spare / str(number))
     ]
+    redirect = _write_redirect(paths, spare)
     variables["PATH"] = os.pathsep.join(search_path)
-    variables["PYTHONPATH"] = os.pathsep.join(
-        filter(None, [_write_redirect(paths, spare), variables.get("PYTHONPATH")])
-    )
+    variables["PATH"] = interpreters.guard_search_path(variables, folder, originals, redirect)
+    variables["PYTHONPATH"] = os.pathsep.join(filter(None, [str(redirect), variables.get("PYTHONPATH")]))
+    command = _replace_named_environments(command, environ, paths, originals, spare)
+    interpreters.require_redirectable(command, originals)
     # Files that the folder lacks, such as ignored data, are still read from the original. Output still goes there.
     parts = _REDIRECTION.split(command)
     parts[::2] = [paths.map_text(part, os.path.lexists) for part in parts[::2]]
-    return "".join(parts), variables
+    return interpreters.keep_redirect("".join(parts), redirect), variables
+
+
+def _replace_named_environments(
+    command: str, environ: Mapping[str, str], paths: PathMap, originals: set[Path], spare: Path
+) -> str:
+    """Point a command that names a program of a virtual environment with the project at a private copy of that."""
+    copies: dict[Path, Path] = {}
+
+    def replace_match(match: re.Match[str]) -> str:
+        named = Template(re.sub("^~", "${HOME}", match[0]).replace('"', "")).safe_substitute(environ)
+        environment = real_path(Path(named))
+        if not (Path(named).is_absolute() and (environment / "pyvenv.cfg").is_file()):
+            return match[0]
+        if not any(environments.loads_code_from(environment, one) for one in originals):
+            return match[0]
+        if environment not in copies:
+            copies[environment] = paths.map_path(Path(named))
+            if copies[environment] == Path(named) or not copies[environment].exists():
+                copies[environment] = spare / f"named-{len(copies)}"
+                environments.copy_environment(environment, copies[environment], paths, environments.copy_file)
+        return str(copies[environment]) + '"' * match[0].count('"')
+
+    return _NAMED_ENVIRONMENT.sub(replace_match, command)
 
 
 def _replace_entry(entry: Path, paths: PathMap, originals: set[Path], spare: Path) -> Iterator[Path]:
@@ -81,10 +109,10 @@ def _shadow_links(entry: Path, paths: PathMap, spare: Path) -> list[Path]:
     return [spare] if spare.exists() else []
 
 
-def _write_redirect(paths: PathMap, spare: Path) -> str:
+def _write_redirect(paths: PathMap, spare: Path) -> Path:
     """For the interpreters that are not in a copied environment: those of Poetry, Hatch, conda or the system."""
     folder = spare / "python"
     folder.mkdir()
     shutil.copyfile(import_redirect.__file__, folder / "sitecustomize.py")
     (folder / "folders.json").write_text(json.dumps(list(paths.folders.items()), default=str), encoding="utf-8")
-    return str(folder)
+    return folder

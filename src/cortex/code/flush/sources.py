@@ -135,7 +135,7 @@ def _list_doubts(
 ) -> dict[str, str]:
     discarded = sides.list_discarded(workspace, trees.base, trees.tree, changes) if session.folder else []
     unconfirmed = sides.list_unconfirmed(workspace, session, trees.tree)
-    doubts = dict.fromkeys(unconfirmed, "the removed folder had this change, but its later commits do not")
+    doubts = dict.fromkeys(unconfirmed, sides.UNCONFIRMED_REASON)
     return doubts | dict.fromkeys(discarded, "the session dropped uncommitted work that it began with")
 
 

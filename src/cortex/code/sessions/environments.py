@@ -127,11 +127,13 @@ def loads_code_from(environment: Path, source: Path) -> bool:
         return any(
             link.is_relative_to(source) and "node_modules" not in link.relative_to(source).parts for link in links
         )
-    return any(
-        place.is_relative_to(source) and not place.is_relative_to(environment)
-        for packages in _list_site_packages(environment)
-        for place in map(real_path, _list_install_sources(packages))
-    )
+    return any(is_installed_in(packages, source, environment) for packages in _list_site_packages(environment))
+
+
+def is_installed_in(packages: Path, source: Path, environment: Path) -> bool:
+    """Whether the project in `source` is installed in one `site-packages` folder of an environment."""
+    places = map(real_path, _list_install_sources(packages))
+    return any(place.is_relative_to(source) and not place.is_relative_to(environment) for place in places)
 
 
 def list_hand_edits(environment: Path) -> Iterator[Path]:

@@ -2,6 +2,7 @@
 
 import fnmatch
 import os
+import shlex
 import shutil
 from collections.abc import Iterable, Iterator
 from pathlib import Path
@@ -28,6 +29,21 @@ _SETTINGS_NAMES = (
 )
 # Git names only the folder if all of it is ignored.
 _NESTED_SETTINGS = (".claude/settings.local.json", ".codex/config.toml", ".cursor/mcp.json", ".vscode/settings.json")
+_SUGGESTIONS_MAX = 3
+_NODE_INSTALLS = {
+    "pnpm-lock.yaml": "pnpm install",
+    "yarn.lock": "yarn install",
+    "bun.lock": "bun install",
+    "bun.lockb": "bun install",
+    "package-lock.json": "npm ci",
+}
+_PYTHON_INSTALLS = {
+    "uv.lock": "uv sync",
+    "poetry.lock": "poetry install",
+    "pdm.lock": "pdm install",
+    "Pipfile.lock": "pipenv sync",
+}
+_PIP_ARGUMENTS = {"requirements.txt": "-r requirements.txt", "pyproject.toml": "-e .", "setup.py": "-e ."}
 
 
 class LocalFiles(NamedTuple):
@@ -70,11 +86,34 @@ def bring_local_files(local: LocalFiles, folder: Path, *, link: bool = False) ->
     if cloned:
         notes.append(f"Cloned, so installing packages there leaves the original alone: {name_some(cloned)}.")
     if missing:
-        notes.append(
-            f"Not brought along, since {'a link would load the original code and ' * link}it cannot be cloned here: "
-            f"{name_some(missing)}. Install into a new one in the folder, or let the command `setup` do that."
-        )
+        notes += _explain_missing(folder, missing, link=link)
     return notes + describe_links(folder, local.environments)
+
+
+def _explain_missing(folder: Path, missing: list[str], *, link: bool) -> list[str]:
+    reason = "a link would load the original's code" if link else "sharing would let an install change the original"
+    command = " && ".join(_suggest_install(folder, Path(path)) for path in missing[:_SUGGESTIONS_MAX])
+    notes = [
+        f"The folder starts without {name_some(missing)}: {reason}, and cloning is not possible here.",
+        f"Run `{command}` in the folder. To automate that: `cortex command set setup {shlex.quote(command)}`.",
+    ]
+    if any(Path(path).name != "node_modules" for path in missing):
+        notes.append("If your shell has the original's Python environment activated, run `deactivate` first.")
+    return notes
+
+
+def _suggest_install(folder: Path, environment: Path) -> str:
+    """The command that most likely creates an environment, judging by the files next to it."""
+    project, name = folder / environment.parent, shlex.quote(environment.name)
+    if environment.name == "node_modules":
+        choices, fallback = _NODE_INSTALLS, "npm install"
+    else:
+        fallback = f"python3 -m venv {name}"
+        choices = _PYTHON_INSTALLS | {
+            file: f"{fallback} && {name}/bin/pip install {arguments}" for file, arguments in _PIP_ARGUMENTS.items()
+        }
+    command = next((command for file, command in choices.items() if (project / file).is_file()), fallback)
+    return command if project == folder else f"(cd {shlex.quote(str(environment.parent))} && {command})"
 
 
 def fill_scratch_folder(local: LocalFiles, folder: Path) -> list[str]:

@@ -57,6 +57,8 @@ def plan_merge(
     for side in (tree, target):
         require_finished(side, "merge")
     selected = select_changes(workspace, opened, sides.list_changes(workspace, base, tree))
+    if not any(selected):
+        sides.require_known_work(workspace, session, tree)
     changes = _decide_changes(workspace, session, opened, selected, decisions)
     notes = sides.describe_removal(workspace, session, tree)
     check_markers(opened._replace(base=base), changes, decisions)
@@ -134,7 +136,7 @@ def _decide_changes(
             reason = f"the session may write only {', '.join(session.write)}; ours leaves this change out"
             decisions.decide(change.path, "out_of_scope", reason, change, choices=("ours",))
         elif change.path in unconfirmed:
-            reason = "the removed folder had this change, but its later commits do not; theirs merges it anyway"
+            reason = f"{sides.UNCONFIRMED_REASON}; theirs merges it anyway"
             resolution = decisions.decide(change.path, "unconfirmed", reason, change)
             changes += [change] if resolution and resolution.choice == "theirs" else []
         else:

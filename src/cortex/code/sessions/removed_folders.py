@@ -8,7 +8,7 @@ from cortex.code.trees import git_layout
 from cortex.code.trees.git import Git, GitHead
 from cortex.code.trees.model import PathChange, compare_files
 from cortex.code.trees.tree import Tree
-from cortex.code.versions import rows
+from cortex.code.versions import coverage, rows
 from cortex.code.versions.model import StoredTree
 from cortex.code.workspaces.workspace import Workspace
 
@@ -21,8 +21,9 @@ class LastFiles(NamedTuple):
     put_back: list[str]
     # Files that are taken from commits which Cortex did not see being made.
     committed: list[str]
-    # Changes that Cortex saw before such commits, and that these do not include. They may have been discarded.
+    # Uncommitted changes that Cortex saw before such commits or before it stopped watching. They may be outdated.
     unconfirmed: list[str]
+    was_unwatched: bool
 
 
 def rebuild_last_files(workspace: Workspace, session: CodeSession, base: StoredTree) -> LastFiles:
@@ -38,8 +39,27 @@ def rebuild_last_files(workspace: Workspace, session: CodeSession, base: StoredT
     tree.apply([PathChange(path, None, taken[path].entry) for path in put_back])
     git = workspace.trees.git
     tip = _find_last_commit(git, session, row) if git else None
-    if git is None or tip is None or tip == tree.head.commit:
-        return LastFiles(tree, put_back, [], [])
+    committed = _apply_commits(workspace, tree, row, base, tip) if tip and tip != tree.head.commit else []
+    was_unwatched = _was_unwatched(workspace, session, row)
+    unconfirmed = []
+    if committed or was_unwatched:
+        after = workspace.trees.open_commit(tip).files
+        changes = compare_files(started, tree.files)
+        unconfirmed = [change.path for change in changes if tip is None or change.new != after.get(change.path)]
+    return LastFiles(tree, sorted({*put_back} - {*committed}), committed, unconfirmed, was_unwatched)
+
+
+def _was_unwatched(workspace: Workspace, session: CodeSession, row: StoredTree | None) -> bool:
+    """Whether the watcher has paused since the last change that was seen in the folder."""
+    since, until, _ = coverage.read_gap(workspace.folder)
+    seen_at = row and workspace.work_db.execute("SELECT max(at) FROM version WHERE tree = ?", (row.id,)).get
+    return until > (seen_at or session.started_at) if until else since is not None
+
+
+def _apply_commits(workspace: Workspace, tree: Tree, row: StoredTree | None, base: StoredTree, tip: str) -> list[str]:
+    """Bring the last seen files up to the commit `tip`. Returns the paths that this changes."""
+    git = workspace.trees.git
+    assert git is not None
     before = workspace.trees.open_commit(git.find_commit(tree.head.commit or "") or base.commit).files
     after, second = workspace.trees.open_commit(tip).files, int(git.run("log", "-1", "--format=%ct", tip).split()[-1])
     unseen = [
@@ -49,9 +69,7 @@ def rebuild_last_files(workspace: Workspace, session: CodeSession, base: StoredT
     ]
     tree.apply([PathChange(change.path, None, change.new) for change in unseen])
     tree.head = GitHead(None, tip)
-    uncommitted = (change.path for change in compare_files(started, tree.files) if change.new != after.get(change.path))
-    committed = [change.path for change in unseen]
-    return LastFiles(tree, sorted({*put_back} - {*committed}), committed, list(uncommitted) if unseen else [])
+    return [change.path for change in unseen]
 
 
 def _find_last_commit(git: Git, session: CodeSession, row: StoredTree | None) -> str | None:

@@ -28,6 +28,8 @@ from cortex.merge.deadline import limit_time
 from cortex.merge.diff import merge_lines
 from cortex.merge.versions import Three
 
+UNCONFIRMED_REASON = "this uncommitted change may be outdated, since Cortex did not see the removed folder's last state"
+
 _LINE_MERGE_SECONDS_MAX = 2
 
 
@@ -113,15 +115,26 @@ def describe_removal(workspace: Workspace, session: CodeSession, tree: Tree) -> 
         return []
     state = "is no worktree of this repository any more" if _is_orphaned(session) else "is gone"
     notes = [f"Its folder {state}. These are the files that Cortex last saw there, and those of later commits."]
+    if last.was_unwatched:
+        notes.append("Cortex was not watching all the time, so uncommitted edits may have been lost with the folder.")
     if last.put_back:
         notes.append(f"Deleted last, perhaps by the folder's removal, and so kept: {name_some(last.put_back)}.")
     return notes
 
 
 def list_unconfirmed(workspace: Workspace, session: CodeSession, tree: Tree) -> list[str]:
-    """The changes in a removed folder that may have been discarded while Cortex was not watching."""
+    """The changes in a removed folder that may have been edited or discarded while Cortex was not watching."""
     last = _find_last_files(workspace, session, tree)
     return last.unconfirmed if last else []
+
+
+def require_known_work(workspace: Workspace, session: CodeSession, tree: Tree) -> None:
+    """For a session without changes: raise Conflict if its folder may have been removed with changes unseen."""
+    if (last := _find_last_files(workspace, session, tree)) and last.was_unwatched:
+        raise Conflict(
+            f"cannot merge: {session.folder} is gone, and Cortex was not watching and knows of no changes there",
+            f"put the folder back if you have a copy, or run `cortex session abandon {session.name}`",
+        )
 
 
 def require_current(session: CodeSession, tree: Tree, action: str) -> None:
