@@ -7,6 +7,8 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from functools import cache, partial
 
+from msgspec.structs import replace
+
 from cortex.code.answers.impact import list_direct_users, list_further_users
 from cortex.code.answers.inquiry import Inquiry, is_anonymous
 from cortex.code.answers.steps import GUESSES_FOLLOWED_MAX, step_back
@@ -19,6 +21,7 @@ from cortex.code.search.documents import UNIT_RECORD
 from cortex.code.units import MODULE_UNIT, UnitId
 from cortex.code.versions import rows as version_rows
 from cortex.code.versions.model import FileVersion
+from cortex.code.versions.secret_files import is_secret_file, mask_hash
 from cortex.code.versions.store import MAIN_TREE_NAME
 from cortex.code.worker.context import JobContext
 from cortex.code.workspaces.access import OpenedTree, ask_tree
@@ -96,6 +99,8 @@ def _list_sources(opened: OpenedTree, after: str, model: str | None) -> Iterator
         if path in base:
             versions.append(FileVersion(path, 1, base[path].blob, base[path].mode))
         blob = view.files[path].blob if path in view.files else None
+        if is_secret_file(path) or any(version.omitted == "secret" for version in versions):
+            blob, versions = mask_hash(blob), [replace(each, blob=mask_hash(each.blob)) for each in versions]
         units = _list_units(view, path, model) if path in view.sources else []
         yield jobs.ExportedSource(path, blob, view.language(path), versions, units)
 

@@ -18,6 +18,8 @@ from cortex.code.trees import paths
 from cortex.code.trees.git_layout import real_path
 from cortex.code.trees.model import FileEntry, PathChange, compare_files
 from cortex.code.trees.tree import ReadBlob, Tree
+from cortex.code.versions import rows
+from cortex.code.versions.model import OMISSION_TEXTS
 from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.vfs import writing
 from cortex.code.vfs.writing import FileWrite, WriteBatch
@@ -27,7 +29,7 @@ from cortex.code.workspaces.access import expand_folder
 from cortex.code.workspaces.locating import locate_root
 from cortex.code.workspaces.workspace import Workspace
 from cortex.db.connect import Tx
-from cortex.errors import Forbidden, Invalid, NotFound, OutOfScope, TooLarge
+from cortex.errors import Conflict, Forbidden, Invalid, NotFound, OutOfScope, TooLarge
 
 
 class FlushOrder(NamedTuple):
@@ -45,6 +47,8 @@ class Destination(ABC):
     """The target of a flush as one job sees it. `name` is its folder or reference, `tree` what it holds."""
 
     branch: str | None = None
+    # The snapshot in which `write` kept files that nothing else has.
+    snapshot: str | None = None
 
     def __init__(self, workspace: Workspace, source: FlushSource, name: str, tree: Tree) -> None:
         self.workspace, self.source, self.name, self.tree = workspace, source, name, tree
@@ -158,9 +162,32 @@ class ExportDestination(_Folder):
     def is_untouched(self, path: str, entry: FileEntry | None) -> bool:
         return entry in {None, self.source.base.files.get(path)}
 
+    def check(self, order: FlushOrder) -> None:
+        super().check(order)
+        self._open_unkept(order)
+
     def write(self, order: FlushOrder) -> None:
+        if (unkept := self._open_unkept(order)).files:
+            self.snapshot = f"replaced-{unkept.revision}"
+            if not rows.find_tree(self.workspace.work_db, self.snapshot):
+                self.workspace.store.fork_tree(unkept, self.snapshot, order.actor, "snapshot")
         record = partial(self._save_marks, order=order, result=self.source.content)
         journal.write_files(self.workspace, self.root, order.changes, self._make_reader(order), record)
+
+    def _open_unkept(self, order: FlushOrder) -> Tree:
+        """The replaced files whose content neither git nor Cortex has. Raises Conflict for one that cannot be kept."""
+        read_blob = self.workspace.trees.read_blob
+        entries = {each.path: each.old for each in order.changes if each.old and read_blob(each.old.blob) is None}
+        for path in entries:
+            _, content = targets.read_file(self.root, path, self.workspace.trees.algorithm)
+            if content is None or is_secret_file(path, content):
+                reason = OMISSION_TEXTS["too_large" if content is None else "secret"]
+                message = f"cannot replace {self.root / path}: its content cannot be kept ({reason})"
+                raise Conflict(message, "move it away first")
+        by_blob = {entry.blob: path for path, entry in entries.items()}
+        tree = Tree("replaced", self.name, "virtual", lambda blob: self.read(by_blob[blob]))
+        tree.replace_files(entries)
+        return tree
 
 
 class BranchDestination(Destination):

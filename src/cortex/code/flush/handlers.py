@@ -41,7 +41,9 @@ def run_flush(ctx: JobContext, job: jobs.RunFlush) -> FlushReport:
             raise SyncConflict("the tree or the target changed during the checks; nothing was written", "try again")
         ctx.check_cancelled()
         commit = plan.target.write(order._replace(message=job.message or f"Flush {plan.source.name}"))
-        return replace(plan.make_report(order), checks=checks, flushed=True, commit=commit)
+        return replace(
+            plan.make_report(order), checks=checks, flushed=True, commit=commit, snapshot=plan.target.snapshot
+        )
 
 
 def set_command(ctx: JobContext, job: jobs.SetCommand) -> WorkspaceCommands:

@@ -92,6 +92,8 @@ class FlushReport(Struct, frozen=True, kw_only=True):
     checks: list[CommandRun] = []
     flushed: bool = False
     commit: str | None = None
+    # Holds the files that were replaced in a folder that is no worktree, if nothing else has their content.
+    snapshot: str | None = None
 
     @property
     def ok(self) -> bool:

@@ -1,7 +1,7 @@
 """Resolving a conflict: the tree gets the version that is wanted, and the target's version counts as seen."""
 
 import posixpath
-from contextlib import closing
+from contextlib import closing, suppress
 
 from cortex.code.flush.jobs import ResolveFlush
 from cortex.code.flush.marks import FlushMark
@@ -11,12 +11,13 @@ from cortex.code.merging.file_merger import FileMerger
 from cortex.code.merging.merge_orders import MergeOrder
 from cortex.code.storage import transaction
 from cortex.code.trees.model import LINK, PathChange
+from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.vfs.opening import is_at_or_below
 from cortex.code.vfs.writing import FileWrite, WriteBatch, write_files
 from cortex.code.worker.context import JobContext
 from cortex.code.workspaces.access import find_target
 from cortex.db.connect import Tx
-from cortex.errors import MergeFailed, NotFound
+from cortex.errors import Forbidden, MergeFailed, NotFound, TooLarge
 
 _CHOOSE_HINT = "use `tree` (after editing it there, if need be) or `target` for this file"
 
@@ -27,6 +28,8 @@ def resolve_flush(ctx: JobContext, job: ResolveFlush) -> ResolvedFlush:
         chosen = [change for change in plan.diverged if is_at_or_below(change.path, top)]
         if not chosen:
             raise NotFound(f"no file at {job.path} was changed on both sides", "see `cortex flush preview`")
+        for change in () if ctx.caller.may_read_secrets else chosen:
+            _refuse_hidden(plan, change)
         marks = {change.path: FlushMark(change.old, change.old) for change in chosen}
 
         def record(tx: Tx) -> None:
@@ -41,6 +44,19 @@ def resolve_flush(ctx: JobContext, job: ResolveFlush) -> ResolvedFlush:
             batch = WriteBatch(files, ctx.caller.actor, "resolve", revision, job.lock_tokens, record=record)
             write_files(plan.workspace, plan.source.tree, batch)
         return ResolvedFlush(list(marks), FlushPlan(plan.target).conflicts)
+
+
+def _refuse_hidden(plan: FlushPlan, change: PathChange) -> None:
+    """A resolution copies, quotes or replaces the target's file, so the caller must be allowed to read that."""
+    if change.old and (change.path not in plan.target.tree.files or _is_secret(plan, change.path)):
+        message = f"{change.path} is a secrets file or an ignored file in the target"
+        raise Forbidden(message, "over the network, only an admin of all projects resolves those")
+
+
+def _is_secret(plan: FlushPlan, path: str) -> bool:
+    with suppress(TooLarge):  # then its name decides
+        return is_secret_file(path, plan.target.read(path))
+    return is_secret_file(path)
 
 
 def _copy(plan: FlushPlan, change: PathChange) -> FileWrite:
@@ -61,5 +77,7 @@ def _merge(plan: FlushPlan, merger: FileMerger, change: PathChange) -> FileWrite
         raise MergeFailed(f"merging {path} takes too much time or memory", _CHOOSE_HINT)
     if merge.content is None:
         first = merge.conflicts[0]
-        raise MergeFailed(f"{path}:{first.theirs_lines.start} cannot be merged: {first.reason}", _CHOOSE_HINT)
+        is_secret = _is_secret(plan, path) or is_secret_file(path, tree.read(path))
+        reason = "both sides changed this secrets file" if is_secret else first.reason
+        raise MergeFailed(f"{path}:{first.theirs_lines.start} cannot be merged: {reason}", _CHOOSE_HINT)
     return FileWrite(path, merge.content, change.old.mode if ancestor and ancestor.mode == change.new.mode else None)

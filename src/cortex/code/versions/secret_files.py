@@ -33,6 +33,11 @@ _KEY_FILE = re.compile(rb'(?:\A\s*|"private_key":\s*")-----BEGIN [A-Z ]*PRIVATE 
 _SEARCHED_BYTES = 1_024
 
 
+def mask_hash(blob: str | None) -> str | None:
+    """Zeros in place of the hash of a hidden file, against which guesses of a short password could be tested."""
+    return blob and "0" * len(blob)
+
+
 def is_secret_file(path: str, content: bytes = b"") -> bool:
     """Whether the name or the beginning of a file marks it as one of secrets."""
     parts = _BACKUP_ENDING.sub("", path.lower()).split("/")

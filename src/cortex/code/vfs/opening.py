@@ -32,6 +32,7 @@ READ_GUARDS: tuple[ReadGuard, ...] = (guard_read,)
 
 # The causes of versions that were read from disk, not written through Cortex.
 _OBSERVED_CAUSES = {"found", "seen", "hook", "shell"}
+_UNKEPT_NOTE = "replaced and deleted content is not kept, because code.versions_mb is 0"
 
 
 class VersionedTree:
@@ -48,6 +49,7 @@ class VersionedTree:
     def info(self) -> TreeInfo:
         """What every answer says about its tree."""
         tree = self.tree
+        is_unkept = tree.root is not None and not self.store.budget.megabytes
         return TreeInfo(
             workspace=self.workspace.record.name,
             name=tree.name,
@@ -57,7 +59,7 @@ class VersionedTree:
             commit=tree.head.commit,
             revision=tree.revision,
             files=len(tree.files),
-            notes=tree.list_notes(),
+            notes=[*tree.list_notes(), *([_UNKEPT_NOTE] if is_unkept else [])],
         )
 
     @cached_property

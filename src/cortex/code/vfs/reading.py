@@ -13,6 +13,7 @@ from cortex.code.trees.model import LINK
 from cortex.code.versions import rows
 from cortex.code.versions.model import FileVersion, StoredTree
 from cortex.code.versions.moments import parse_moment
+from cortex.code.versions.secret_files import is_secret_file, mask_hash
 from cortex.code.versions.store import MAIN_TREE_NAME
 from cortex.code.vfs import jobs, results
 from cortex.code.vfs.opening import VersionedTree, open_versions, rebase_path
@@ -119,8 +120,14 @@ def _list_versions(
         found.append(base)
     # Content that was dropped is back if the same bytes were written again.
     found = [replace(each, omitted=None) if work_file.has_content(db, each.blob or "") else each for each in found]
+    if not opened.ctx.caller.may_read_secrets:
+        found = [replace(each, blob=mask_hash(each.blob)) if _is_hidden(opened, each) else each for each in found]
     name = opened.workspace.record.root if row.name == MAIN_TREE_NAME else row.name
     return [results.TreeFileVersion(**asdict(each), tree=name) for each in found]
+
+
+def _is_hidden(opened: VersionedTree, version: FileVersion) -> bool:
+    return version.omitted == "secret" or is_secret_file(version.path) or opened.is_withheld(version)
 
 
 def _open_content(opened: VersionedTree, version: FileVersion) -> BinaryIO:

@@ -15,12 +15,13 @@ from cortex.code.storage import hold_lock, transaction
 from cortex.code.trees import paths
 from cortex.code.trees.blobs import CONTENT_BYTES_MAX, hash_blob
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.model import REGULAR, PathChange
+from cortex.code.trees.model import LINK, REGULAR, PathChange
 from cortex.code.trees.tree import Tree
 from cortex.code.versions import recording
 from cortex.code.versions.model import OMISSION_TEXTS, FileVersion, StoredTree
 from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.versions.store import VirtualTree
+from cortex.code.vfs.exposure import refuse_exposure
 from cortex.code.workspaces import work_file
 from cortex.code.workspaces.workspace import Workspace
 from cortex.db.connect import Tx
@@ -183,6 +184,8 @@ def _write_to_disk(workspace: Workspace, tree: DiskTree, batch: WriteBatch) -> l
     _refuse_ignored(workspace, tree, row, batch.files)
     steps = _plan_steps(workspace, batch, recording.keep_current(store, tree, row, names))
     _refuse_unkept(workspace, tree, batch, steps)
+    if not workspace.may_read_secrets and batch.cause != "follow":  # following copies what the target already has
+        refuse_exposure(tree, {new.path: b"" if new.mode == LINK else content or b"" for _, new, content in steps})
     if not store.budget.megabytes:
         steps = [step._replace(new=replace(step.new, omitted="budget")) if step.content else step for step in steps]
     written: list[FileVersion] = []

@@ -89,6 +89,7 @@ def use_workspace(ctx: JobContext, record: WorkspaceRecord) -> Iterator[Workspac
         if resident.is_outdated(record):
             ctx.discard(key)
         with ctx.use(key, open_resident) as workspace, workspace.serve_job(record, ctx.settings):
+            workspace.may_read_secrets = ctx.caller.may_read_secrets
             if ctx.in_worker:
                 WATCHERS.watch(key, ctx.settings.versions_mb)
             yield workspace

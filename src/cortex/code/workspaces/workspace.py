@@ -59,6 +59,8 @@ class Workspace(Resident):
         self.settings = settings
         self.folder = settings.folder / record.id
         self.listeners = listeners
+        # Whether the caller of the current job may read secrets files and ignored files.
+        self.may_read_secrets = True
         with ExitStack() as on_failure:
             self.work_db = work_file.open_work_file(self.folder / work_file.WORK_FILE_NAME)
             on_failure.callback(self.work_db.close)

@@ -31,15 +31,18 @@ class IgnoreFile(NamedTuple):
 
 def read_ignore_files(folder: Path) -> list[IgnoreFile]:
     """The rules of one folder, the weakest first. Raises CortexError or OSError if they cannot be read."""
-    found = []
-    for path in filter(os.path.isfile, (folder / ".git/info/exclude", folder / ".gitignore")):
-        spec = importlib.import_module("pathspec").GitIgnoreSpec
-        patterns = []
-        for line in os.fsdecode(files.read_whole(path, _SETTINGS_BYTES_MAX)).splitlines():
-            with suppress(ValueError):  # in git, too, an invalid pattern matches nothing
-                patterns += spec.from_lines([line]).patterns
-        found.append(IgnoreFile(folder, spec(patterns)))
-    return found
+    present = filter(os.path.isfile, (folder / ".git/info/exclude", folder / ".gitignore"))
+    return [parse_ignore_file(folder, files.read_whole(path, _SETTINGS_BYTES_MAX)) for path in present]
+
+
+def parse_ignore_file(folder: Path, content: bytes) -> IgnoreFile:
+    """The rules that a file with this content sets for a folder."""
+    spec = importlib.import_module("pathspec").GitIgnoreSpec
+    patterns = []
+    for line in os.fsdecode(content).splitlines():
+        with suppress(ValueError):  # in git, too, an invalid pattern matches nothing
+            patterns += spec.from_lines([line]).patterns
+    return IgnoreFile(folder, spec(patterns))
 
 
 def inherit_ignore_files(folder: Path) -> list[IgnoreFile]:

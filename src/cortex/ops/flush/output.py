@@ -33,6 +33,8 @@ def format_flush(report: FlushReport) -> Iterator[str]:
         "Includes uncommitted work that the tree began with": report.uncommitted,
     }
     yield from (f"{remark}: {name_some(paths)}" for remark, paths in remarks.items() if paths)
+    if report.snapshot:
+        yield f"To get the replaced files back: cortex vfs restore --source {report.snapshot} --folder NEW_FOLDER"
     if report.commit and report.files:
         yield f"Commit {report.commit} by {', '.join(map(label, report.authors))}"
     yield from _format_conflicts(report.conflicts)
