@@ -31,7 +31,7 @@ class ScriptedModel:
         if len(results) >= len(self.calls):
             return None
         name, arguments = self.calls[len(results)]
-        return next(tool["name"] for tool in ours if tool["name"].endswith(name)), arguments
+        return next(tool["name"] for tool in tools if tool["name"].endswith(name)), arguments
 
 
 def text_of(result: str | list[Json]) -> str:
@@ -41,7 +41,7 @@ def text_of(result: str | list[Json]) -> str:
 def anthropic_events(model: ScriptedModel, request: Json) -> list[Json]:
     blocks = [block for turn in request["messages"] if isinstance(turn["content"], list) for block in turn["content"]]
     called = {block["id"]: block["name"] for block in blocks if block["type"] == "tool_use"}
-    results = [block["content"] for block in blocks if "cortex_" in called.get(block.get("tool_use_id"), "")]
+    results = [block["content"] for block in blocks if called.get(block.get("tool_use_id")) not in {None, "ToolSearch"}]
     tools = request.get("tools", [])
     call = model.next_call(tools, results)
     if tools and not model.tools and len(called) < TOOL_SEARCHES_MAX:
@@ -68,8 +68,10 @@ def openai_events(model: ScriptedModel, request: Json) -> list[Json]:
     results = [item["output"] for item in request["input"] if item.get("type") == "function_call_output"]
     group = next((tool for tool in request["tools"] if "cortex" in tool.get("name", "")), {})
     item: Json = {"type": "message", "role": "assistant", "content": [{"type": "output_text", "text": "Done."}]}
-    if call := model.next_call(group.get("tools", []), results):
-        item = {"type": "function_call", "call_id": f"call_{len(results)}", "namespace": group["name"]}
+    own = [tool for tool in request["tools"] if tool.get("type") == "function"]
+    if call := model.next_call([*group.get("tools", []), *own], results):
+        item = {"type": "function_call", "call_id": f"call_{len(results)}"}
+        item |= {"namespace": group["name"]} if "cortex_" in call[0] else {}
         item |= {"name": call[0], "arguments": json.dumps(call[1])}
     return [
         {"type": "response.output_item.done", "item": item},

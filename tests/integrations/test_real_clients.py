@@ -14,6 +14,7 @@ from tests.cli.argv import drive
 from tests.integrations.model_apis import serve_model
 
 from cortex import token_count
+from repositories import CodeHome, Repository
 from suites import needs
 
 CLIENTS = Path(sys.prefix) / "clients" / "node_modules" / ".bin"
@@ -102,9 +103,9 @@ def test_codex_reads_its_server(home: Path) -> None:
     assert before == config.read_bytes()
 
 
-def run_claude(home: Path, url: str, **variables: str) -> None:
-    cortex("install", "--client", "claude-code")
-    words = ("claude", "-p", "Go on", "--allowedTools", "mcp__cortex")
+def run_claude(home: Path, url: str, *options: str, **variables: str) -> None:
+    cortex("install", "--client", "claude-code", *options)
+    words = ("claude", "-p", "Go on", "--allowedTools", "mcp__cortex", "Bash(git reset:*)")
     ask(home, *words, ANTHROPIC_BASE_URL=url, ANTHROPIC_API_KEY="mock", **variables)
 
 
@@ -121,11 +122,11 @@ def run_codex(home: Path, url: str, **variables: str) -> None:
     ask(home, "codex", "exec", "--skip-git-repo-check", *(f"--config={each}" for each in options), "Go on", **variables)
 
 
-def run_gemini(home: Path, url: str, **variables: str) -> None:
+def run_gemini(home: Path, url: str, *options: str, **variables: str) -> None:
     chosen = {"security": {"auth": {"selectedType": "gemini-api-key"}}, "privacy": {"usageStatisticsEnabled": False}}
     (home / ".gemini").mkdir()
     (home / ".gemini" / "settings.json").write_text(json.dumps(chosen))
-    cortex("install", "--client", "gemini")
+    cortex("install", "--client", "gemini", *options)
     words = ("gemini", "--model", "gemini-2.5-flash", "--approval-mode", "yolo", "-p", "Go on")
     ask(home, *words, GOOGLE_GEMINI_BASE_URL=url, GEMINI_API_KEY="mock", **variables)
 
@@ -162,6 +163,33 @@ def test_what_a_client_sends_to_its_model_is_within_the_budgets(home: Path, run:
     assert 1_200 < token_count.count(briefing) <= 1_500
     assert "Invoices of branch" in short
     assert token_count.count(short) <= 200
+
+
+@pytest.mark.parametrize(
+    ("client", "run", "tool"),
+    [
+        pytest.param("claude-code", run_claude, "Bash", marks=needs_client("claude")),
+        pytest.param("gemini", run_gemini, "run_shell_command", marks=[needs_client("gemini"), pytest.mark.soak]),
+    ],
+)
+def test_work_that_a_shell_command_destroys_is_restored(
+    home: Path, monkeypatch: pytest.MonkeyPatch, client: str, run: Callable[..., None], tool: str
+) -> None:
+    monkeypatch.setenv("CORTEX_CODE_WORKER", "off")
+    # A busy machine must not reach the hook's time limit.
+    (home / "sitecustomize.py").write_text("import cortex.limits\ncortex.limits.HOOK_SECONDS = 9\n")
+    variables = {"CORTEX_CODE_WORKER": "off", "PYTHONPATH": str(home), "NO_PROXY": "127.0.0.1"}
+    with CodeHome(home / "git") as git_home:
+        shop = Repository(home / "shop", git_home).write({"pay.py": "old"}).commit().write({"pay.py": "edited"})
+
+    with serve_model([(tool, {"command": "git reset --hard"})]) as model:
+        run(home, model.url, "--code", HTTPS_PROXY=model.url, **variables)
+    destroyed = (shop.root / "pay.py").read_text()
+    cortex("vfs", "restore", ".")
+
+    assert ("old", "edited") == (destroyed, (shop.root / "pay.py").read_text()), model.results
+    # Other hooks may have seen the file too, so check that this one ran to its end.
+    assert list(home.glob(".cortex/code/*/hook-kept"))
 
 
 def inspect(home: Path, *words: str) -> Any:
