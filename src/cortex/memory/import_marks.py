@@ -12,7 +12,6 @@ import msgspec
 
 from cortex.db.connect import Tx, value
 from cortex.ledger.node_key import NodeKey
-from cortex.system import random_bytes
 
 # A shorter text, such as "ok", is common enough to need its context to be recognised.
 DISTINCT_CHARS_MIN = 24
@@ -59,7 +58,7 @@ def compute_mark(secret: bytes, part: FilePart) -> bytes:
 
 def hide_digest(key: NodeKey, digest: bytes) -> bytes:
     """A file's digest as it is stored: keyed, since the plain one would confirm a guess at a small file's text."""
-    return hmac.digest(derive_secret(key) or random_bytes.random_block(), digest, "sha256")
+    return hmac.digest(key.read_seed(""), b"cortex-import-digest/v1" + digest, "sha256")
 
 
 def mark_forgotten(tx: Tx, key: NodeKey, fact_ids: Iterable[str]) -> None:

@@ -139,7 +139,7 @@ class ImportTask:
             raise Unavailable(
                 f"{self.path} cannot be read ({error.strerror})", "give a file that you can read"
             ) from None
-        digest = import_marks.hide_digest(self.ctx.node_key, self.file_digest)
+        digest = b"" if self.request.dry_run else import_marks.hide_digest(self.ctx.node_key, self.file_digest)
         return ImportRun(
             id=self.ctx.new_id(), project=self.project, name=self.name, digest=digest, salt=self.ctx.new_salt(),
             format=f"{self.format}:{hashlib.sha256(variant.encode()).hexdigest()[:16]}",
