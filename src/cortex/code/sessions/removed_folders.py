@@ -51,9 +51,9 @@ def rebuild_last_files(workspace: Workspace, session: CodeSession, base: StoredT
 
 def _was_unwatched(workspace: Workspace, session: CodeSession, row: StoredTree | None) -> bool:
     """Whether the watcher has paused since the last change that was seen in the folder."""
-    since, until, _ = coverage.read_gap(workspace.folder)
+    gap = coverage.read_gap(workspace.folder)
     seen_at = row and workspace.work_db.execute("SELECT max(at) FROM version WHERE tree = ?", (row.id,)).get
-    return until > (seen_at or session.started_at) if until else since is not None
+    return gap.until > (seen_at or session.started_at) if gap.until else gap.since is not None
 
 
 def _apply_commits(workspace: Workspace, tree: Tree, row: StoredTree | None, base: StoredTree, tip: str) -> list[str]:
