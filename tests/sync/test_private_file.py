@@ -23,6 +23,31 @@ from cortex.progress import silent
 
 MINE = "I prefer quokka tea in the morning"
 SHARED = "The office orders tea on Mondays"
+SHARED_ONLY = {
+    "admin": "lock rotate show unlock",
+    "agent": "add history key list revoke rotate show trust",
+    "cluster": "check conflicts init join leave nodes rejoin settle status token",
+    "code": "callees callers cycles dependencies embed graph hierarchy impact index list_units map outline"
+    " paths references search show similar status stop tests unused",
+    "command": "list results run set unset",
+    "edge": "health invalidate metrics",
+    "event": "submit",
+    "flush": "preview resolve run",
+    "hub": "admit info set status sync unset verdicts",
+    "key": "create list revoke",
+    "ledger": "accept checkpoint checkpoints export verify_external",
+    "lock": "list release take",
+    "model": "pull status",
+    "node": "health init repair_clock",
+    "policy": "confirm_clock set",
+    "private": "enable",
+    "search": "semantic",
+    "session": "abandon clean diff extend list merge preview resolve show start status update use",
+    "vfs": "copy create_file delete diff drop edit forget history list move read restore snapshot status"
+    " update_file watch write",
+    "vote_ledger": "accept checkpoint export exports init prove resubmit verify",
+    "workspace": "create delete fork import list show verify",
+}
 
 
 def raw(site: Site) -> bytes:
@@ -33,13 +58,14 @@ def search(site: Site, query: str = "tea") -> set[str]:
     return {hit.fact.content for hit in site.call(ask.SearchFacts(query=query)).hits}
 
 
-def test_every_operation_on_facts_is_routed() -> None:
-    # Their `id` is not that of a fact.
-    shared_only = {"key.revoke", "cluster.settle", "command.results"}
+def test_every_operation_is_routed_or_known_to_be_shared() -> None:
+    """A new operation gets a route, or is listed above as one that has nothing to do with private facts."""
+    shared_only = {f"{group}.{name}" for group, names in SHARED_ONLY.items() for name in names.split()}
     naming = {one.name for one in OPERATIONS if {"id", "ids", "fact", "project"} & set(one.request.__struct_fields__)}
 
-    assert shared_only == naming - ROUTES.keys()
+    assert shared_only == {one.name for one in OPERATIONS} - ROUTES.keys()
     assert ROUTES.keys() <= {one.name for one in OPERATIONS}
+    assert {"key.revoke", "cluster.settle", "command.results"} == naming & shared_only  # their `id` is not a fact's
 
 
 def test_hub_set_moves_facts_with_their_history(sites: Sites, hub: Site) -> None:
@@ -156,6 +182,39 @@ def test_a_private_fact_about_a_shared_project(sites: Sites, hub: Site, tmp_path
     assert 2 == laptop.call(ask.ForgetFacts(ids=[stored[0].id, stored[1].id], yes=True, if_digest=preview.digest)).facts
     assert b"Note 0" not in laptop.settings.private_db.read_bytes()
     assert 3 == len(laptop.call(ask.ListFacts(project="job")).facts)
+
+
+@pytest.mark.parametrize("form", ["jsonl", "csv", "markdown"])
+def test_private_facts_stay_private_through_an_export(sites: Sites, hub: Site, tmp_path: Path, form: str) -> None:
+    hub.store("I prefer green tea", project="user")
+    laptop, other = sites("laptop").join(hub), sites("other").join(hub)
+    note = 'My "wombat" tea,\r\naccount'
+    fact = laptop.store("An earlier wombat", private=True, meta={"page": 3})
+    note = laptop.call(ask.ReviseFact(id=fact.id, content=note)).content
+    laptop.store(MINE, project="user")
+    laptop.store(SHARED)
+    laptop.sync()
+    target = str(tmp_path / f"all.{form}")
+    assert 3 == laptop.call(ask.ExportFacts(output=target, format=form, all_projects=True)).facts
+
+    first, again = (other.call(ask.ImportFiles(paths=[target], all_projects=True)) for _ in range(2))
+
+    assert (3, 0, 0, 3) == (first.stored, first.exit_code, again.stored, again.duplicates)
+    assert {MINE, SHARED, note} == search(other)
+    assert not any(word in raw(other) for word in (b"wombat", b"quokka"))
+    assert b"cortex_private" not in other.settings.private_db.read_bytes()
+    with cortex.open(hub.url, key=hub.make_key(), project="work") as client, pytest.raises(Invalid, match="private"):
+        client.import_files([target])
+
+
+def test_imported_user_facts_never_enter_the_shared_file(laptop: Site, tmp_path: Path) -> None:
+    lines = [{"content": MINE, "project": "user"}, {"content": SHARED, "project": "work"}]
+    (tmp_path / "all.jsonl").write_text("\n".join(map(json.dumps, lines)))
+
+    assert 2 == laptop.call(ask.ImportFiles(paths=[str(tmp_path / "all.jsonl")], all_projects=True)).stored
+
+    assert {MINE, SHARED} == search(laptop)
+    assert b"quokka" not in raw(laptop)
 
 
 def test_a_write_key_suffices_to_move_and_forget_many_private_facts(sites: Sites, hub: Site) -> None:

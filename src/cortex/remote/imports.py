@@ -10,6 +10,7 @@ from msgspec import structs
 from cortex.errors import Invalid
 from cortex.importers import document_names
 from cortex.importers.sources.collect import SourceFile
+from cortex.ops.private import marks
 from cortex.ops.transfer.documents import EndDocuments, list_all_names
 from cortex.ops.transfer.import_request import FileImported, ImportFiles, ImportReport
 from cortex.ops.transfer.import_sources import import_sources
@@ -38,6 +39,12 @@ class _NodeTarget:
         self.last_report: ImportReport | None = None
 
     async def import_files(self, sources: Sequence[SourceFile]) -> list[FileImported]:
+        for source in sources:
+            if await asyncio.to_thread(marks.has_mark, Path(source.path)):
+                raise Invalid(
+                    f"cannot import into a node: {source.shown} holds private facts",
+                    "export and import one shared project at a time",
+                )
         reports: list[FileImported] = []
         one, many = (self._progress, silent) if len(sources) == 1 else (silent, self._progress)
         for group in _group_sources(sources):

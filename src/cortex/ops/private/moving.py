@@ -135,7 +135,7 @@ def _list_steps(ctx: Context, histories: dict[str, list[Fact]]) -> tuple[_Step, 
 async def withhold_user_facts(ctx: Context, message: SyncMessage) -> SyncMessage:
     """The message without the texts of new `user` facts of this machine, which are moved instead.
 
-    They reach the shared file by an import of several projects, an API key, or a store that raced with the move.
+    They reach the shared file by a store that raced with the move, an interrupted move, or a restore.
     """
     own = (part for part in message.logs if ctx.node_key.vkey(part.origin) == part.vkey)
     strays = {

@@ -2,6 +2,7 @@
 
 import asyncio
 import heapq
+import itertools
 import shutil
 import tempfile
 from collections import Counter
@@ -21,6 +22,7 @@ from cortex.memory.search.relevance import FAR_NOTE
 from cortex.memory.search.search import Hit
 from cortex.ops.facts.projects import ListProjects, Projects, ProjectSummary
 from cortex.ops.facts.read import FactPage, ListFacts
+from cortex.ops.private import marks
 from cortex.ops.private.files import BothFiles
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts, SearchResult
@@ -153,12 +155,10 @@ async def export(both: BothFiles, request: "ExportFacts") -> Any:
 
 def _copy_lines(request: "ExportFacts", parts: tuple[Path, Path], write: Any) -> None:
     write(b"")  # an empty memory is a stream too
-    for part in parts:
-        with part.open("rb") as lines:
-            if part is parts[1] and request.choose_format() == "csv":
-                lines.readline()  # the second header
-            for line in lines:
-                write(line)
+    mark = marks.mark_csv_rows if request.choose_format() == "csv" else marks.mark_json_lines
+    with parts[0].open("rb") as lines:
+        for line in itertools.chain(lines, mark(parts[1])):
+            write(line)
 
 
 def _join_exports(both: BothFiles, request: "ExportFacts", parts: tuple[Path, Path]) -> str | None:
@@ -168,9 +168,10 @@ def _join_exports(both: BothFiles, request: "ExportFacts", parts: tuple[Path, Pa
     target = Path(request.output)
     if request.format == "markdown":
         with files.new_folder(target) as folder:
-            for part, suffix in zip(parts, ("", ".private"), strict=True):
-                for page in part.iterdir():
-                    shutil.copy(page, folder / f"{page.stem}{suffix}.md")
+            for page in parts[0].iterdir():
+                shutil.copy(page, folder)
+            for page in parts[1].iterdir():
+                files.write_whole(folder / f"{page.stem}.private.md", marks.mark_page(page.read_bytes()))
     else:
         with files.new_file(target) as file:
             _copy_lines(request, parts, file.write)

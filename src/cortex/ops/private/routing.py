@@ -59,7 +59,7 @@ async def _by_project(both: BothFiles, request: Any) -> Any:
 
 async def _import(both: BothFiles, request: Any) -> Any:
     if request.all_projects and both.is_remote and both.keeps_user:
-        # The node reads the files, so `user` facts in them could not be held back. A device moves them before it syncs.
+        # The node reads the files, so `user` facts in them could not be held back.
         raise Invalid(
             "cannot import all projects into a node: the files may hold private `user` facts",
             "export and import one project at a time, or import on the node's machine",

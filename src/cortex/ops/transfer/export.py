@@ -17,12 +17,14 @@ from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, operation
 from cortex.ops.transfer import export_markdown
 from cortex.ops.transfer.export_retired import RetiredRevisions
+from cortex.settings.project_detection import USER
 from cortex.system import files
 
 EXPORT_PROGRESS_FACTS = 1_000
 
 # Cortex wrote these itself, and a spreadsheet leaves them as they are.
 _UNGUARDED_COLUMNS = frozenset({"id", "seq", "revision", "valid_from", "valid_until", "recorded_at", "retired_at"})
+_OTHER_PROJECTS = "SELECT name FROM project WHERE name != ?"
 _IS_LAST_REVISION = (
     "r.id = (SELECT o.id FROM revision AS o WHERE o.fact_id = r.fact_id"
     " ORDER BY o.retired_at IS NULL DESC, o.number DESC LIMIT 1)"
@@ -94,9 +96,10 @@ async def export_facts(ctx: Context, request: ExportFacts) -> ExportReport:
 
     Everything that is believed, past and future facts too: what `import` reads back.
     """
-    narrow = fields.filters(
-        ctx, fields.list_projects(ctx, request.project, every=request.all_projects), request.types, request.tags
-    )
+    names = fields.list_projects(ctx, request.project, every=request.all_projects)
+    if names is None and ctx.hides_user:  # other people's `user` facts, which an import would take for the owner's
+        names = await ctx.database.read(lambda tx: tuple(str(name) for (name,) in tx.execute(_OTHER_PROJECTS, (USER,))))
+    narrow = fields.filters(ctx, names, request.types, request.tags)
     if request.output is not None:
         target = Path(request.output)
         return await ctx.database.read(

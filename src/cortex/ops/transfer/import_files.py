@@ -15,12 +15,10 @@ from cortex.memory import projects
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, operation
+from cortex.ops.private.importing import FileRouter
 from cortex.ops.transfer import document_updates, documents
-from cortex.ops.transfer.import_decisions import UserDecisions
-from cortex.ops.transfer.import_file import import_file
 from cortex.ops.transfer.import_request import FileImported, ImportFiles, ImportReport, Skipped
 from cortex.ops.transfer.import_sources import import_sources
-from cortex.ops.transfer.import_task import ImportTask
 
 __all__ = ["FileImported", "ImportFiles", "ImportReport", "Skipped", "import_files"]
 
@@ -73,10 +71,9 @@ class _LocalTarget:
         if len(sources) > 1:  # each label is a bar on the screen
             ctx = replace(ctx, progress=lambda done, total, _: show(done, total, "entries of this file"))
         reports = []
-        copies: dict[str, dict[str, str]] = {}
-        decisions = UserDecisions(ctx.node_key, ctx.caller.actor)
+        router = FileRouter(ctx, self._project, self._request)
         for source in sources:
-            reports.append(await import_file(ImportTask(ctx, source, self._project, self._request, copies, decisions)))
+            reports.append(await router.import_file(source))
             if len(sources) > 1:
                 show(len(reports), len(sources), "files")
         return reports

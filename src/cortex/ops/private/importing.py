@@ -1,0 +1,92 @@
+"""Importing a file whose facts may be private: one pass for the shared file, and a second if any are."""
+
+import asyncio
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+from msgspec import structs
+
+from cortex.importers.items import Entry, Item, Skip
+from cortex.importers.sources.collect import SourceFile
+from cortex.memory.model import RevisionContent
+from cortex.ops.context import Context
+from cortex.ops.private import marks, moving
+from cortex.ops.transfer.import_decisions import UserDecisions
+from cortex.ops.transfer.import_file import import_file
+from cortex.ops.transfer.import_request import FileImported, ImportFiles
+from cortex.ops.transfer.import_task import ImportTask
+from cortex.settings.project_detection import USER
+
+_NO_API_KEY = "it is private, and an API key cannot store a private fact; import it on your own machine"
+_COUNTS = ("parts", "stored", "revised", "duplicates", "skipped", "lost", "ended", "personal")
+
+
+class _WholeTask(ImportTask):
+    """Takes every entry of the file."""
+
+    def decide(self, item: Item, now: str) -> RevisionContent:
+        return super().decide(marks.remove_mark(item), now)
+
+
+class _PartTask(_WholeTask):
+    """Takes the private items of the file, or all other entries."""
+
+    takes_private = keeps_user = is_private_page = left_private = False
+
+    def count_remarks(self, entries: Iterable[Entry]) -> Iterator[Item | Skip]:
+        return super().count_remarks(self._select(entries))
+
+    def _select(self, entries: Iterable[Entry]) -> Iterator[Entry]:
+        for entry in entries:
+            is_private = isinstance(entry, Item) and self._is_private(entry)
+            if is_private == self.takes_private:
+                yield entry
+            elif isinstance(entry, Item) and self.ctx.caller.grant.key is not None:
+                yield Skip(entry.where, _NO_API_KEY)
+            elif is_private:
+                self.left_private = True
+
+    def _is_private(self, item: Item) -> bool:
+        return self.is_private_page or marks.is_marked(item) or (self.keeps_user and self.choose_project(item) == USER)
+
+
+class FileRouter:
+    """Imports the files of one request."""
+
+    def __init__(self, ctx: Context, project: str, request: ImportFiles) -> None:
+        self._ctx, self._project, self._request = ctx, project, request
+        # What the files of an import share, for the shared file and for the private one.
+        self._state: list[tuple[dict[str, dict[str, str]], UserDecisions]] = [
+            ({}, UserDecisions(ctx.node_key, ctx.caller.actor)) for _ in range(2)
+        ]
+
+    async def import_file(self, source: SourceFile) -> FileImported:
+        """Import each fact of a file where it belongs."""
+        ctx, arguments = self._ctx, (source, self._project, self._request)
+        if ctx.settings.db.suffix == ".private":
+            return await import_file(_WholeTask(ctx, *arguments, *self._state[1]))
+        shared = _PartTask(ctx, *arguments, *self._state[0])
+        shared.keeps_user = await moving.keeps_user(ctx)
+        header = await asyncio.to_thread(marks.read_page_header, Path(source.path))
+        is_user_page = shared.keeps_user and self._request.project is None and header.get("project") == USER
+        shared.is_private_page = is_user_page or header.get(marks.MARK) is True
+        if shared.is_private_page and ctx.caller.grant.key is None:
+            return await import_file(_WholeTask(await ctx.private.open(ctx), *arguments, *self._state[1]))
+        report = await import_file(shared)
+        if not shared.left_private:
+            return report
+        private = _PartTask(await ctx.private.open(ctx), *arguments, *self._state[1])
+        private.takes_private, private.keeps_user = True, shared.keeps_user
+        return _add_reports(report, await import_file(private))
+
+
+def _add_reports(shared: FileImported, private: FileImported) -> FileImported:
+    notices = [*(shared.notices if shared.parts else ()), *private.notices, "its private facts stay on this machine"]
+    return structs.replace(
+        shared,
+        **{name: getattr(shared, name) + getattr(private, name) for name in _COUNTS},
+        skips=[*shared.skips, *private.skips],
+        notices=list(dict.fromkeys(notices)),
+        projects=sorted({*shared.projects, *private.projects}),
+        error=shared.error or private.error,
+    )

@@ -1,0 +1,89 @@
+"""The mark that private facts carry in an export, so that an import keeps them private."""
+
+import csv
+import io
+import mmap
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import msgspec
+from msgspec import structs
+
+from cortex.importers.items import Item
+from cortex.importers.records import exported_facts
+
+# A key of `meta`, or of the header of a Markdown file. It exists only in exports.
+MARK = "cortex_private"
+
+_HEADER = b"<!-- cortex export {"
+_MARKED = re.compile(rb'"%b"+ ?: ?true' % MARK.encode())
+
+
+def mark_json_lines(path: Path) -> Iterator[bytes]:
+    """The lines of an export, with each fact and each nested revision marked."""
+    with path.open("rb") as lines:
+        for line in lines:
+            fact = msgspec.json.decode(line)
+            for revision in (fact, *fact.get(exported_facts.RETIRED, ())):
+                revision["meta"] = (revision["meta"] or {}) | {MARK: True}
+            yield msgspec.json.encode(fact) + b"\n"
+
+
+def mark_csv_rows(path: Path) -> Iterator[bytes]:
+    """The rows of an export without its header, each marked."""
+    column = exported_facts.CSV_COLUMNS.index("meta")
+    for row in _read_rows(path):
+        meta = msgspec.json.decode(exported_facts.unguard_cell(row[column]) or "{}") | {MARK: True}
+        row[column] = exported_facts.guard_cell(msgspec.json.encode(meta).decode())
+        text = io.StringIO()
+        csv.writer(text, quoting=csv.QUOTE_ALL).writerow(row)
+        yield text.getvalue().encode()
+
+
+def _read_rows(path: Path) -> Iterator[list[str]]:
+    """Every cell is quoted. The csv module would refuse long cells, and its limit is global."""
+    with path.open("rb") as lines:
+        lines.readline()
+        row = b""
+        for line in lines:
+            row += line
+            if row.count(b'"') % 2 == 0:
+                yield [cell.replace('""', '"') for cell in re.findall(r'"((?:[^"]++|"")*+)"', row.decode())]
+                row = b""
+
+
+def mark_page(page: bytes) -> bytes:
+    """A Markdown file of an export, marked as a whole."""
+    return page.replace(_HEADER, b'%b"%b":true,' % (_HEADER, MARK.encode()), 1)
+
+
+def read_page_header(path: Path) -> dict[str, Any]:
+    """The header of a Markdown file of an export; empty for any other file."""
+    try:
+        with path.open("rb") as file:
+            found = re.search(rb"^%b(.*\}) -->" % re.escape(_HEADER), file.read(1 << 16), re.MULTILINE)
+        return msgspec.json.decode(b"{" + found[1], type=dict[str, Any]) if found else {}
+    except (OSError, ValueError, msgspec.DecodeError):  # the import reports a file that cannot be read
+        return {}
+
+
+def has_mark(path: Path) -> bool:
+    """Whether a file holds marked facts."""
+    try:
+        with path.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as data:
+            return _MARKED.search(data) is not None
+    except (OSError, ValueError):  # unreadable or empty, which the import reports
+        return False
+
+
+def is_marked(item: Item) -> bool:
+    """Whether an item was private where it was exported."""
+    return (item.meta or {}).get(MARK) is True
+
+
+def remove_mark(item: Item) -> Item:
+    """The item as it is stored."""
+    meta = {key: value for key, value in (item.meta or {}).items() if key != MARK}
+    return structs.replace(item, meta=meta or None) if is_marked(item) else item
