@@ -157,6 +157,11 @@ class Settings(Struct, frozen=True, kw_only=True):
         """The second database, for facts that never leave this machine. Most memories have none."""
         return self.db.with_name(self.db.name + ".private")
 
+    @property
+    def is_private_file(self) -> bool:
+        """Whether `db` is itself the private file of another database."""
+        return self.db.suffix == ".private"
+
     def for_private_file(self) -> "Settings":
         """These settings for the private file, which shares the signing key and uses no service of the shared one."""
         unused = dict.fromkeys(("url", "redis_url", "timestamp_url", "alert_webhook", "backup_target", "hub_url"))

@@ -63,7 +63,7 @@ class FileRouter:
     async def import_file(self, source: SourceFile) -> FileImported:
         """Import each fact of a file where it belongs."""
         ctx, arguments = self._ctx, (source, self._project, self._request)
-        if ctx.settings.db.suffix == ".private":
+        if ctx.settings.is_private_file:
             return await import_file(_WholeTask(ctx, *arguments, *self._state[1]))
         shared = _PartTask(ctx, *arguments, *self._state[0])
         shared.keeps_user = await moving.keeps_user(ctx)

@@ -193,6 +193,9 @@ async def _read_trust(task: ImportTask) -> CortexError | None:
     """Read the agents and votes of an earlier Cortex's file. What is wrong with them does not keep its facts out."""
     if task.format != "cortex4":
         return None
+    if task.ctx.settings.is_private_file:
+        task.notice("private facts take no votes, so none are imported for them")
+        return None
     if task.ctx.reach.limited or task.ctx.caller.grant.agent is not None:
         # Agents are those of the whole memory, and their votes are not this agent's.
         task.skip("agents and votes", "they come with a key to all projects that is no agent's", loss=False)
