@@ -3,6 +3,7 @@
 import pytest
 
 from cortex import maintenance
+from cortex import requests as ask
 from cortex.ops.facts.write import ForgetFact, RetractFact
 from cortex.ops.node.api_keys import RevokeKey
 from cortex.ops.node.database_file import Backup
@@ -87,3 +88,18 @@ def test_an_encrypted_backup_brings_back_a_lost_hub_but_not_an_unset_one(laptop,
 
     assert ["hub"] * is_unset == [change.kind for change in restored.carried_over]
     assert is_unset != laptop.settings.hub_file.exists()
+
+
+def test_facts_that_became_private_after_the_backup_are_restored_as_private(sites, hub):
+    laptop = sites("laptop")
+    laptop.store("A private note", private=True)
+    kept, forgotten = (laptop.store(text, project="user") for text in ("I like tea", "I am ill"))
+    back_up(laptop)
+    laptop.join(hub).call(ForgetFact(id=forgotten.id))
+
+    restored = restore(laptop)
+
+    listed = laptop.call(ask.ListFacts(all_projects=True)).facts
+    assert {"A private note", kept.content} == {fact.content for fact in listed}
+    assert ([], 0) == (laptop.texts(), restored.exit_code)
+    assert (0, 0) == (restored.private.dropped.facts, restored.private.dropped.revisions)

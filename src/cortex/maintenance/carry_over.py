@@ -5,6 +5,7 @@ partly damaged file still contributes what can be read.
 """
 
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
@@ -14,17 +15,18 @@ from msgspec import Meta, Struct, structs
 
 from cortex import ids, times
 from cortex.app import actor_of
-from cortex.db.connect import Tx, integer, value
+from cortex.db.connect import Tx, connect, integer, value
 from cortex.errors import CortexError
 from cortex.index import full_text
 from cortex.ledger import chain, checkpoint_signing
 from cortex.ledger.node_key import NodeKey
 from cortex.memory import change_order, change_versions, erasure, lookup, projects
 from cortex.memory.changes import bulk_erase, facts
-from cortex.memory.model import RevisionContent
+from cortex.memory.model import Fact, RevisionContent
 from cortex.ops import fields, journal
 from cortex.ops.agents import signing
 from cortex.ops.node import restore_diff
+from cortex.ops.private import moving
 from cortex.ops.sync import hub, hub_state
 from cortex.settings import Settings
 from cortex.system import random_bytes
@@ -58,8 +60,10 @@ class Dropped(Struct, frozen=True, kw_only=True):
 class CarryOver:
     """Carries one file's decisions into a backup's copy, and collects the report."""
 
-    def __init__(self, settings: Settings, *, restore_forgotten: bool) -> None:
-        self._settings, self._restore_forgotten = settings, restore_forgotten
+    def __init__(self, settings: Settings, *, restore_forgotten: bool, shared: Path | None = None) -> None:
+        """For a private file, `shared` is the shared file of the same backup."""
+        self._shared = shared
+        self._settings, self.restore_forgotten = settings, restore_forgotten
         self.changes: list[CarriedChange] = []
         self.dropped: Dropped | None = Dropped()
         # Why something that was revoked or forgotten is, or may be, back.
@@ -74,14 +78,16 @@ class CarryOver:
         steps: dict[str, Callable[[Tx], Iterator[CarriedChange]]] = {"revoked API keys": _revoke_api_keys}
         steps["revoked agents"] = self._revoke_agents
         steps["the hub"] = self._unset_hub
-        if not self._restore_forgotten:
+        if not self.restore_forgotten:
             steps |= {"forgotten facts": self._erase_facts, "retracted facts": self._retract_facts}
         try:
             restore_diff.attach_replaced(tx, replaced)
         except apsw.Error:
             self._warn_of_api_keys(tx)
             return
-        self._attempt(tx, "the count of newer facts", partial(self._count_dropped, tx))
+        moved: dict[str, list[Fact]] = {}
+        self._attempt(tx, "facts that became private", lambda: moved.update(self._repeat_moves(tx)))
+        self._attempt(tx, "the count of newer facts", partial(self._count_dropped, tx, moved))
         for name, step in steps.items():
             if not self._attempt(tx, name, partial(self._collect, step, tx)) and step is _revoke_api_keys:
                 self._warn_of_api_keys(tx)
@@ -106,7 +112,18 @@ class CarryOver:
                 " check them, and run `cortex key revoke NAME`"
             )
 
-    def _count_dropped(self, tx: Tx) -> None:
+    def _repeat_moves(self, tx: Tx) -> dict[str, list[Fact]]:
+        """Copy the facts that moved into the private file since the backup, because the shared file erases them."""
+        if self._shared is None:
+            return {}
+        newer = tx.execute("SELECT id FROM replaced.fact EXCEPT SELECT id FROM main.fact").fetchall()
+        with closing(connect(self._shared, busy_timeout_ms=self._settings.busy_timeout_ms)) as shared:
+            histories = {str(one): history for (one,) in newer if (history := lookup.history(shared, str(one)))}
+        if steps := moving.list_steps(histories, actor_of(self._settings), random_bytes.random_block):
+            self._record(tx, moving.FactsCopied(actor=steps[0].actor, at=steps[0].at, steps=steps).apply)
+        return histories
+
+    def _count_dropped(self, tx: Tx, moved: dict[str, list[Fact]]) -> None:
         from cortex.ledger.exchange.heads import parse_size  # only a restore over a file needs it
 
         info: Any = value(tx, "SELECT value ->> '$.have' FROM replaced.hub_state WHERE name = 'info'")
@@ -114,10 +131,11 @@ class CarryOver:
         sent = {origin: parse_size(head) for origin, head in heads}
         is_device = info is not None or self._settings.hub_file.exists()
         rows: Any = tx.execute(
-            "SELECT o.fact_id, l.origin, o.idx, EXISTS (SELECT 1 FROM main.fact WHERE id = o.fact_id)"
+            "SELECT o.fact_id, l.origin, o.idx, EXISTS (SELECT 1 FROM main.fact WHERE id = o.fact_id), o.number"
             " FROM replaced.revision AS o JOIN replaced.ledger_log AS l ON l.id = o.log"
             " WHERE NOT EXISTS (SELECT 1 FROM main.revision WHERE rev = o.rev)"
         ).fetchall()
+        rows = [row[:-1] for row in rows if row[-1] > len(moved.get(row[0], ()))]
         retractions: Any = tx.execute(
             "SELECT o.fact_id, l.origin, o.retired_idx FROM replaced.revision AS o"
             " JOIN replaced.ledger_log AS l ON l.id = o.retired_log WHERE o.fact_id NOT IN (SELECT id FROM main.fact)"

@@ -90,8 +90,12 @@ def restore(settings: Settings, source: Path, progress: Progress, *, restore_for
     Revocations are carried over, and so are erasures and retractions unless `restore_forgotten`.
     Raises Corrupt for a backup that is damaged or was tampered with; then nothing is changed.
     """
+    return _restore(settings, source, progress, CarryOver(settings, restore_forgotten=restore_forgotten))
+
+
+def _restore(settings: Settings, source: Path, progress: Progress, carry: CarryOver) -> Restored:
     _check_source(settings, source)
-    carry = CarryOver(settings, restore_forgotten=restore_forgotten)
+    restore_forgotten = carry.restore_forgotten
     try:
         with ExitStack() as stack:
             copy, votes_note = _copied(stack, settings, source, progress)
@@ -173,11 +177,10 @@ def _restore_private_file(
 ) -> Restored | None:
     """Restore the private file that a backup holds. If it holds none, the current one stays."""
     unpacked = unpack_private_file(settings, copy)
-    return (
-        None
-        if unpacked is None
-        else restore(settings.for_private_file(), unpacked, progress, restore_forgotten=restore_forgotten)
-    )
+    if unpacked is None:
+        return None
+    private = settings.for_private_file()
+    return _restore(private, unpacked, progress, CarryOver(private, restore_forgotten=restore_forgotten, shared=copy))
 
 
 def _unpack_work_files(

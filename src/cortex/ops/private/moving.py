@@ -1,6 +1,6 @@
 """Moving the `user` facts into the private file: copy first, then erase, so that a crash loses nothing."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from typing import Any, ClassVar
 
@@ -102,7 +102,7 @@ async def move_facts(ctx: Context, fact_ids: Collection[str], *, keep: Collectio
     private, left = await ctx.private.open(), list(fact_ids)
     while left:
         histories = await ctx.database.read(partial(_read_histories, fact_ids=left))
-        if steps := _list_steps(ctx, histories):
+        if steps := list_steps(histories, ctx.caller.actor, ctx.new_salt):
             await private.journal.commit(FactsCopied(actor=steps[0].actor, at=steps[0].at, steps=steps))
         leaving, left = [one for one in histories if one not in keep], []
         for start in range(0, len(leaving), ERASE_BATCH_FACTS):
@@ -116,8 +116,8 @@ def _read_histories(tx: Tx, fact_ids: list[str]) -> dict[str, list[Fact]]:
     return {one: history for one in fact_ids if (history := lookup.history(tx, one))}
 
 
-def _list_steps(ctx: Context, histories: dict[str, list[Fact]]) -> tuple[_Step, ...]:
-    """In the order of time, since the times in a ledger never run back."""
+def list_steps(histories: dict[str, list[Fact]], actor: str, new_salt: Callable[[], bytes]) -> tuple[_Step, ...]:
+    """The steps that copy these facts, in the order of time, since the times in a ledger never run back."""
     steps = []
     for fact_id, history in histories.items():
         at = ""
@@ -125,10 +125,10 @@ def _list_steps(ctx: Context, histories: dict[str, list[Fact]]) -> tuple[_Step, 
         revisions = sorted(history, key=lambda one: one.retired_at is None)
         for number, fact in enumerate(revisions, 1):
             at = max(at, fact.recorded_at)
-            said = RevisionContent(id=fact_id, project=USER, salt=ctx.new_salt(), dated=True, **fields.as_stored(fact))
+            said = RevisionContent(id=fact_id, project=USER, salt=new_salt(), dated=True, **fields.as_stored(fact))
             steps.append(_Step(at, fact.actor, fact_id, number, said))
         if (ended := revisions[-1].retired_at) is not None:
-            steps.append(_Step(max(at, ended), ctx.caller.actor, fact_id, len(revisions) + 1, None))
+            steps.append(_Step(max(at, ended), actor, fact_id, len(revisions) + 1, None))
     return tuple(sorted(steps, key=lambda step: step.at))
 
 
