@@ -140,6 +140,20 @@ def test_an_existing_device_keeps_sharing_until_it_is_changed(sites: Sites, hub:
     assert [] == hub.texts()
 
 
+def test_forgetting_by_tag_erases_the_hubs_copy_but_not_other_peoples(sites: Sites, hub: Site) -> None:
+    hub.store("I prefer green tea", project="user", tags=["t"])
+    laptop = sites("laptop")
+    laptop.call(ask.SetHub(url=hub.url, key=hub.make_key(name="laptop"), share_user=True))
+    laptop.store(MINE, project="user", tags=["t"])
+    laptop.sync()
+    laptop.call(ask.EnablePrivate())
+
+    assert 1 == laptop.call(ask.ForgetFacts(tags=["t"], project="user", yes=True)).facts
+
+    assert ["I prefer green tea"] == hub.texts() == laptop.texts()
+    assert set() == search(laptop)
+
+
 def test_api_keys_never_reach_the_private_file(laptop: Site, hub: Site, tmp_path: Path) -> None:
     fact = laptop.store(MINE, project="user")
     key = laptop.make_key(scopes=["admin"])

@@ -9,13 +9,16 @@ from msgspec import structs
 from cortex.errors import Conflict, Invalid, NotFound, Unavailable
 from cortex.ids import plain
 from cortex.memory import projects, slots
+from cortex.memory.changes import bulk_erase
 from cortex.memory.personal_preferences import is_about_person
+from cortex.ops import fields
 from cortex.ops.facts import preferences
 from cortex.ops.facts.projects import RenameProject
 from cortex.ops.facts.read import ShowFact
 from cortex.ops.facts.selection import PREVIEW_FACTS
 from cortex.ops.facts.write import ForgetFact, StoreFact, StoreFacts
 from cortex.ops.private.files import BothFiles, Run
+from cortex.settings.project_detection import USER
 
 _FULL_ID_DIGITS = 32
 STORED_NOTE = "Private: it stays on this machine."
@@ -86,6 +89,8 @@ async def remove_many(both: BothFiles, request: Any) -> Any:
         raise Conflict("the facts have changed since the preview; nothing was done", "look at a new preview")
     # An empty shared part is left out: a device's key may not be allowed to confirm it.
     previews = [one for one in previews if one[2].facts] or previews[-1:]
+    if request.yes and not both.is_remote and "Retract" not in type(request).__name__:
+        await _forget_shared_copies(both, request)
     results = [
         await run(structs.replace(part, yes=True, if_digest=preview.digest)) if request.yes else preview
         for run, part, preview in previews
@@ -94,6 +99,27 @@ async def remove_many(both: BothFiles, request: Any) -> Any:
     # The result that has most to report: raw files that are not clean yet, else the first with facts.
     main = min(results, key=lambda one: (one.state != "erased", not one.facts))
     return structs.replace(main, facts=sum(one.facts for one in results), digest=digest, newest=newest[:PREVIEW_FACTS])
+
+
+async def _forget_shared_copies(both: BothFiles, request: Any) -> None:
+    """Erase the copies that the hub has of the selected `user` facts, and none of other people's.
+
+    A selection by ids or of all projects has them in its shared part.
+    """
+    if getattr(request, "ids", None) or not _is_only_private(both, request):
+        return
+    filters = fields.filters(both.ctx, (USER,), [], getattr(request, "tags", []))
+    source = getattr(request, "source", None)
+    selected = await both.ctx.database.read(
+        lambda tx: bulk_erase.select_facts(tx, filters, ids=[], source=source, believed_only=False)
+    )
+    for fact_id in selected:
+        with suppress(NotFound):
+            await both.shared(ForgetFact(id=(await both.shared(ShowFact(id=fact_id))).id))
+
+
+def _is_only_private(both: BothFiles, request: Any) -> bool:
+    return both.is_private_project(request.name) if hasattr(request, "name") else both.is_only_private(request)
 
 
 async def _split_selection(both: BothFiles, request: Any) -> list[tuple[Run, Any]]:
@@ -107,7 +133,7 @@ async def _split_selection(both: BothFiles, request: Any) -> list[tuple[Run, Any
                 shared.append((await both.shared(ShowFact(id=fact_id))).id)
         parts = ((both.shared, shared), (both.private, private))
         return [(run, structs.replace(request, ids=ids)) for run, ids in parts if ids]
-    if both.is_private_project(request.name) if hasattr(request, "name") else both.is_only_private(request):
+    if _is_only_private(both, request):
         return [(both.private, request)]
     return [(both.shared, request), (both.private, request)]
 
