@@ -15,7 +15,7 @@ from sites import Site, Sites
 from cortex.cluster.sync import device_log
 from cortex.errors import Forbidden, Unauthenticated
 from cortex.ops.sync import compression
-from cortex.requests import ForgetFact, ListProjects, RenameProject, RevokeKey, UnsetHub
+from cortex.requests import ForgetFact, ImportFiles, ListProjects, RenameProject, RevokeKey, UnsetHub
 from cortex.rest import openapi
 
 HELLO = b'{"v":1,"node":"n","at":"2026-01-01T00:00:00.000000Z","have":{}}'
@@ -88,6 +88,8 @@ def test_store_reports_a_revoked_key(hub: Site, laptop: Site) -> None:
         laptop.sync()
 
     assert "on this device only" in laptop.store("a fact").notes[0]
+    (notes := laptop.folder / "notes.md").write_text("# Port\nThe API listens on 8080.\n")
+    assert "on this device only" in str(laptop.call(ImportFiles(paths=[str(notes)])))
 
 
 def test_another_key_extends_a_log_only_with_the_signature_of_its_origin(hub: Site, laptop: Site) -> None:

@@ -23,6 +23,7 @@ from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.model import RevisionContent
 from cortex.ops import fields
 from cortex.ops.facts.commands import ImportAdvanced
+from cortex.ops.sync import write_guard
 from cortex.ops.transfer import document_updates, import_cortex4_votes, import_edits
 from cortex.ops.transfer.import_cortex4_votes import VotesImport
 from cortex.ops.transfer.import_request import FileImported
@@ -32,6 +33,8 @@ from cortex.ops.transfer.import_task import ImportTask
 async def import_file(task: ImportTask) -> FileImported:
     """Import a file. What goes wrong with it is in its report, and stops no other file."""
     try:
+        for warning in [] if task.request.dry_run else await write_guard.read_warnings(task.ctx):
+            task.notice(warning)
         if task.request.end_missing and files.is_missing(task.path):
             task.ended = await document_updates.end_document(
                 task.ctx, task.name, task.project, dry_run=task.request.dry_run
