@@ -30,6 +30,7 @@ _COMMANDS = {
     "flake.lock": "nix flake lock",
     "chart.lock": "helm dependency update",
     ".terraform.lock.hcl": "terraform providers lock",
+    "manifest.toml manifest-v*.toml juliamanifest.toml": "",
     "*.lock *.lockfile *[-._]lock.json *[-._]lock.yaml *[-._]lock.yml *[-._]lock.toml": "",
 }
 

@@ -36,6 +36,17 @@ def test_a_flush_writes_what_the_preview_showed_and_keeps_other_edits(shop: Repo
         shop.ask(RunFlush(tree="draft", expected_plan=preview.plan))
 
 
+def test_a_migration_whose_number_the_target_took_conflicts(shop: Repository) -> None:
+    edit(shop, {"migrations/0002_email.py": "email = 1\n"})
+    shop.write({"migrations/0002_phone.py": "phone = 1\n"})
+
+    assert "0002_phone.py has the same version 2" in shop.ask(PreviewFlush(tree="draft")).conflicts[0].reason
+    with pytest.raises(SyncConflict):
+        shop.ask(FLUSH)
+    shop.ask(ResolveFlush(tree="draft", use="tree"))
+    assert ["migrations/0002_email.py"] == [file.path for file in shop.ask(FLUSH).files]
+
+
 def test_the_next_flush_counts_from_the_last_one(shop: Repository) -> None:
     edit(shop, {"notes.txt": "two\n", "new.txt": "new\n", "old.txt": "newer\n"})
     shop.ask(FLUSH)

@@ -10,6 +10,7 @@ from tests.repositories import Repository
     [
         ("app/migrations/0002_email.py", "app/migrations/0002_phone.py", ["duplicate"]),
         ("db/V2__email.sql", "db/V2__phone.sql", ["duplicate"]),
+        ("migrations/2026-01-01-a/up.sql", "migrations/2026-02-01-b/up.sql", []),
         ("a/migrations/0002_email.py", "b/migrations/0002_phone.py", []),
         ("db/migrations/2026_01_01_100_a.php", "db/migrations/2026_01_01_200_b.php", []),
     ],

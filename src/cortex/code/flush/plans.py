@@ -12,11 +12,13 @@ from cortex.code.flush.destinations import Destination, FlushOrder, open_destina
 from cortex.code.flush.jobs import FlushJob
 from cortex.code.flush.model import FileAction, FlushConflict, FlushedFile, FlushReport
 from cortex.code.flush.sources import open_source
+from cortex.code.merging.migrations import find_rival_migrations
 from cortex.code.trees import paths
 from cortex.code.trees.model import FileEntry, PathChange, compare_files
 from cortex.code.worker.context import JobContext
 from cortex.code.workspaces.access import JobTarget, use_workspace
 from cortex.errors import Unavailable
+from cortex.merge.versions import Three
 
 
 class FlushPlan:
@@ -34,6 +36,7 @@ class FlushPlan:
         for path in sorted(edited | self._inherited):
             targets.check_path(path)
             self._decide(PathChange(path, target.find_entry(path), self.source.content.files.get(path)), edited)
+        self._doubts = {**self._hold_rival_migrations(), **self.source.doubts}
         self.conflicts = [*map(self._describe_conflict, self.diverged), *self._find_obstacles()]
 
     @property
@@ -79,8 +82,23 @@ class FlushPlan:
         elif change.path in edited and change.new != self.find_ancestor(change.path):
             self.diverged.append(change)
 
+    def _hold_rival_migrations(self) -> dict[str, str]:
+        """Move each new migration whose version the target has taken to `diverged`, and return the reasons."""
+        added = {change.path for change in self.changes if change.old is None and change.path not in self._marks}
+        if not added:
+            return {}
+        deleted = {change.path for change in self.changes if change.new is None}
+        trees = Three(self.source.base, self.target.tree, self.source.content)
+        reasons = {
+            own: f"the target's new {other} has the same {version}; renumber one of them"
+            for other, own, version in find_rival_migrations(trees, added | (trees.ours.files.keys() - deleted))
+        }
+        self.diverged += [change for change in self.changes if change.path in reasons]
+        self.changes = [change for change in self.changes if change.path not in reasons]
+        return reasons
+
     def _describe_conflict(self, change: PathChange) -> FlushConflict:
-        if reason := self.source.doubts.get(change.path):
+        if reason := self._doubts.get(change.path):
             return FlushConflict(change.path, reason)
         ancestor = self.find_ancestor(change.path)
         ours, theirs = _name_change(ancestor, change.new), _name_change(ancestor, change.old)

@@ -9,7 +9,7 @@ from weakref import WeakKeyDictionary
 import msgspec
 
 from cortex.code.index.child_process import ask_child, start_child
-from cortex.code.merging.merge_orders import MERGER_MODULE, MergeOrder
+from cortex.code.merging.merge_orders import MERGER_MODULE, MergeOrder, UseCheckOrder
 from cortex.code.workspaces.workspace import Workspace
 from cortex.merge.results import FileMerge
 
@@ -29,6 +29,15 @@ class FileMerger:
 
     def merge(self, order: MergeOrder) -> FileMerge | None:
         """None if the process ran out of time or memory over this file."""
+        answer = self._ask(order)
+        return msgspec.msgpack.decode(answer, type=FileMerge) if answer else None
+
+    def check_uses(self, order: UseCheckOrder) -> list[tuple[int, str]] | None:
+        """The broken lines, each with the change that breaks it. None if the process ran out of time or memory."""
+        answer = self._ask(order)
+        return msgspec.msgpack.decode(answer, type=list[tuple[int, str]]) if answer else None
+
+    def _ask(self, order: MergeOrder | UseCheckOrder) -> bytes | None:
         self._check_cancelled()
         request = msgspec.msgpack.encode(order)
         key = hashlib.blake2b(request).digest()
@@ -42,7 +51,7 @@ class FileMerger:
             self._answers[key] = answer
             if sum(map(len, self._answers.values())) > _REMEMBERED_BYTES_MAX:
                 self._answers.clear()
-        return msgspec.msgpack.decode(answer, type=FileMerge)
+        return answer
 
     def close(self) -> None:
         """End the process."""

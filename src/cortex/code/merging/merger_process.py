@@ -7,8 +7,12 @@ import msgspec
 
 from cortex.code.index.frames import read_frame, write_frame
 from cortex.code.index.process_limits import limit_memory, limit_time
-from cortex.code.merging.merge_orders import MergeOrder
+from cortex.code.merging.merge_orders import MergeOrder, UseCheckOrder
 from cortex.merge.file import merge_file
+from cortex.merge.gates.contracts import find_broken_uses
+from cortex.merge.gates.outline import Outline
+from cortex.merge.tree.nodes import parse_root
+from cortex.syntax.detection import detect_language
 
 MEMORY_BYTES_MAX = 1 << 30
 
@@ -19,10 +23,18 @@ def serve() -> None:
     os.dup2(2, 1)  # a grammar's scanner may print
     limit_memory(MEMORY_BYTES_MAX)
     while request := read_frame(sys.stdin.buffer):
-        order = msgspec.msgpack.decode(request, type=MergeOrder)
+        order = msgspec.msgpack.decode(request, type=MergeOrder | UseCheckOrder)
         limit_time(2 * order.seconds_max)  # the merge's own limit comes first where it can
-        merged = merge_file(**msgspec.structs.asdict(order))
-        write_frame(answers, msgspec.msgpack.encode(merged))
+        result = merge_file(**msgspec.structs.asdict(order)) if isinstance(order, MergeOrder) else _check_uses(order)
+        write_frame(answers, msgspec.msgpack.encode(result))
+
+
+def _check_uses(order: UseCheckOrder) -> list[tuple[int, str]]:
+    language, user_language = detect_language(order.path, order.before), detect_language(order.user_path, order.user)
+    if language is None or user_language is None:
+        return []
+    before, after = (Outline(parse_root(text, language)) for text in (order.before, order.after))
+    return list(find_broken_uses(before, after, parse_root(order.user, user_language), order.lines, order.calls))
 
 
 if __name__ == "__main__":

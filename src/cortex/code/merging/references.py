@@ -4,13 +4,16 @@ import posixpath
 import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator
+from contextlib import closing
 from typing import NamedTuple
 
 from cortex.code.answers.changes import find_dangling_uses, list_unit_changes
 from cortex.code.answers.inquiry import Inquiry, file_unit
 from cortex.code.index.view import IndexedTree
+from cortex.code.merging.contracts import check_contracts
 from cortex.code.merging.decisions import MergeDecisions, show_content
 from cortex.code.merging.drafts import DraftTree, read_available
+from cortex.code.merging.file_merger import FileMerger
 from cortex.code.merging.migrations import check_migrations
 from cortex.code.merging.trees import OTHER_SIDE, MergedTree, TrackedFile
 from cortex.code.resolve.edges import CodeEdge
@@ -49,6 +52,8 @@ def check_merged_tree(
         new_lines = {
             file.path: lines for file in merged.files if file.path and (lines := _list_new_lines(trees, file, user))
         }
+        with closing(FileMerger(workspace, ctx.check_cancelled)) as merger:
+            check_contracts(merger, inquiry, trees.get(user), merged, user, new_lines, decisions)
         uses = [*_find_lost_edges(result, inquiry, merged.files, user, new_lines)]
         uses += _find_removed_names(result, trees, merged.files, user, new_lines)
         for use in uses:

@@ -7,6 +7,7 @@ from itertools import product
 
 from cortex.merge.deadline import check_deadline
 from cortex.merge.gates.outline import NamePath, Occurrence, Outline, read_literal
+from cortex.merge.gates.registrations import list_command_words, list_route_calls
 from cortex.merge.tokens import quote_code, strip_layout
 from cortex.merge.tree.kinds import DATA_LANGUAGES, ENUM_BODIES
 from cortex.merge.tree.nodes import MergeNode
@@ -29,6 +30,8 @@ _REPEATABLE = re.compile(
 _SINGULAR = re.compile(rb"(?i)(middleware|(before|after|teardown)_\w*request|primary|default|\bid|callback|_loader)$")
 _VERB = re.compile(rb"(?i)(?:^|[.:]|http)(get|post|put|patch|delete|head|options|websocket)(?:mapping)?$")
 _ANY_VERB = re.compile(rb"(?i)(route|requestmapping|path|\ball)$")
+_COMMAND = re.compile(rb"@(\w+)\.(?:command|group)\b(?:\(\s*(?:name\s*=\s*)?[\"']([^\"']+))?")
+_TEST = re.compile(rb"(?i)test|benchmark|example")
 _METHODS = re.compile(rb"\b(GET|POST|PUT|PATCH|DELETE)\b")
 _WILDCARD = re.compile(rb"[{<:*(\[]")
 _CATCH_ALL = re.compile(rb"\*|:path\}|<path:|\.\.")
@@ -98,10 +101,29 @@ def _collect_claims(outlines: Three[Outline], side: Outline) -> dict[tuple[NameP
             scope = base.find_scope(each.owner)
             if not _is_field_of_new_type(each, scope):
                 claims[scope, text] = each.owner[: len(scope) + 1]
+    return claims | _collect_names(outlines, side)
+
+
+def _collect_names(outlines: Three[Outline], side: Outline) -> dict[tuple[NamePath, bytes], NamePath]:
+    """The commands, flags and migration numbers that a side's new declarations claim."""
+    base, claims = outlines.base, dict[tuple[NamePath, bytes], NamePath]()
+    for each in _list_own(outlines, side, side.decorators):
+        if command := _COMMAND.match(each.node.text):  # Without a name, click and Typer use the function's.
+            claims[(command[1],), b"command " + (command[2] or each.owner[-1].replace(b"_", b"-"))] = each.owner
+    for path, text in _list_new_code(outlines, side):
+        claims |= {((), word): path for word in list_command_words(text)}
     for path in side.declarations.keys() - base.declarations.keys():
         if numbered := _MIGRATION.search(path[-1]):
             claims[path[:-1], b"migration " + numbered[1]] = path
     return claims
+
+
+def _list_new_code(outlines: Three[Outline], side: Outline) -> Iterator[tuple[NamePath, bytes]]:
+    """The outermost declarations that only this side has, apart from tests."""
+    declared = [Occurrence(path, nodes[0]) for path, nodes in side.declarations.items()]
+    for path, node in _list_own(outlines, side, declared):
+        if outlines.base.find_scope(path) == path[:-1] and not any(map(_TEST.match, path)):
+            yield path, node.text
 
 
 def _is_plain_quantity(literal: Occurrence, scope: NamePath, known: Counter[tuple[NamePath, bytes]]) -> bool:
@@ -165,12 +187,13 @@ def _list_routes(outlines: Three[Outline], side: Outline) -> Iterator[tuple[Name
         if (route := _read_route(each.node)) and not _is_field_of_new_type(each, outlines.base.find_scope(each.owner)):
             yield each.owner, *route
     if side.root.language not in DATA_LANGUAGES:
+        for path, code in _list_new_code(outlines, side):
+            yield from ((path, *route) for route in list_route_calls(code))
         for each in _list_own(outlines, side, side.literals):
             if (text := read_literal(each.node)).startswith(b"/") and each.node.parent:
                 yield each.owner, set(), text
-        for path in sorted(side.declarations.keys() - outlines.base.declarations.keys()):
-            if path[-1].startswith(b"/"):
-                yield path, set(), path[-1]
+        added = sorted(side.declarations.keys() - outlines.base.declarations.keys())
+        yield from ((path, set(), path[-1]) for path in added if path[-1].startswith(b"/"))
 
 
 def _can_match_alike(route: bytes, other: bytes) -> bool:

@@ -1,7 +1,7 @@
 """The gate against new code that relies on a key or a signature which the other side changed."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from tree_sitter import Node
@@ -24,6 +24,7 @@ _OPTIONAL = re.compile(rb"=(?!>)|\.\.\.|^\*|^/$|^\w+\?|^(params|vararg) |^void$"
 _RECEIVER = re.compile(rb"(&('\w+ )?)?(mut )?(self|cls|this)\b")
 _SPREAD = re.compile(rb"^\*|^\.\.\.|\.\.\.$")
 _KEYWORD = re.compile(rb"(\w+)\s*(?:=(?![=>])|:(?!:))")
+_CONSTRUCTORS = (b"__init__", b"constructor", b"__construct")
 _SIDE_PAIRS: tuple[tuple[Side, Side], ...] = (("ours", "theirs"), ("theirs", "ours"))
 
 
@@ -46,14 +47,48 @@ def find_broken_contracts(outlines: Three[Outline]) -> Iterator[Unmergeable]:
             yield Unmergeable("reference", reason, name)
 
 
+def find_broken_uses(
+    before: Outline, after: Outline, user: MergeNode, lines: Sequence[int], calls: Sequence[tuple[int, str]]
+) -> Iterator[tuple[int, str]]:
+    """The `lines` of another file that fit `before` and not `after`, each with the change that breaks it.
+
+    `calls` are the lines that are known to call a symbol of the changed file, with its qualified name.
+    """
+    for line, unit in calls:
+        old, new = (_read_signatures(_find_callable(outline, unit)) for outline in (before, after))
+        arguments = (each for each in _list_calls(user, unit) if each.start_point[0] + 1 == line)
+        if old and new and any(_fits(each, old) and not _fits(each, new) for each in arguments):
+            yield line, f"added a required parameter to `{unit}`"
+    texts = user.source.split(b"\n")
+    lost = set(_list_keys(before.root)) - set(_list_keys(after.root)) - set(_list_keys(user))
+    for key in sorted(lost):
+        # Any object can have a property of this name, so `.key` counts only after the name of the key's owner.
+        owners = [path[-2] for path in before.declarations if len(path) > 1 and path[-1] == key]
+        read = _compile_read(key, [rb"\b" + re.escape(owner) for owner in owners])
+        if not read.search(after.root.source):
+            readers = (line for line in lines if read.search(b"".join(texts[line - 1 : line])))
+            yield from ((line, f"removed the key {quote_code(key)}") for line in readers)
+
+
+def _find_callable(outline: Outline, unit: str) -> list[MergeNode]:
+    """The declarations of a function, or of a class's constructor."""
+    wanted = re.split(rb"\.|::", unit.encode())
+    endings = [wanted, *([*wanted, name] for name in (*_CONSTRUCTORS, wanted[-1]))]
+    found = (nodes for path, nodes in outline.declarations.items() if b".".join(path).split(b".") in endings)
+    return [node for nodes in found for node in nodes]
+
+
+def _compile_read(key: bytes, owners: Sequence[bytes]) -> re.Pattern[bytes]:
+    """A pattern for `["key"]` and `get("key")`, and for `.key` after one of the patterns in `owners`."""
+    word = re.escape(key)
+    lookup = rb"(?:\[|\b(?:get|fetch|pop|dig|getValue)\()\s*(?:[\"'`]%b[\"'`]|:%b\b)" % (word, word)
+    return re.compile(b"|".join([lookup, *(rb"%b\.%b\b(?!\()" % (owner, word) for owner in owners)]))
+
+
 def _find_lost_keys(base: Outline, changer: Outline, user: Outline) -> Iterator[bytes]:
     before, remaining, after = (_list_keys(outline.root) for outline in (base, changer, user))
     for key in sorted(set(before) - set(remaining)):
-        word = re.escape(key)
-        access = rb"|\." + word + rb"\b(?!\()" if base.root.language in kinds.SCRIPT_LANGUAGES else b""
-        read = re.compile(
-            rb"(?:\[|\b(?:get|fetch|pop|dig|getValue)\()\s*(?:[\"'`]%b[\"'`]|:%b\b)" % (word, word) + access
-        )
+        read = _compile_read(key, [b""] if base.root.language in kinds.SCRIPT_LANGUAGES else [])
         old, kept, new = (len(read.findall(outline.root.source)) for outline in (base, changer, user))
         if new > old and (not kept or kept < old) and after.count(key) <= before.count(key):
             yield key
@@ -81,7 +116,7 @@ def _find_short_calls(base: Outline, changer: Outline, user: Outline) -> Iterato
         known = {strip_layout(call.text or b"") for side in (base, changer) for call in _list_calls(side.root, unit)}
         for call in _list_calls(user.root, unit):
             if strip_layout(call.text or b"") not in known and _fits(call, old) and not _fits(call, new):
-                is_constructor = len(path) > 1 and path[-1] in {b"__init__", b"constructor", b"__construct"}
+                is_constructor = len(path) > 1 and path[-1] in _CONSTRUCTORS
                 yield path[-2] if is_constructor else path[-1].rpartition(b".")[2]
                 break
 
