@@ -1,6 +1,8 @@
 """A repository's file opens an existing project of another folder only with the user's consent."""
 
+import json
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -17,12 +19,46 @@ def create_repository(root: Path, remote: str) -> Path:
     return root
 
 
-def test_only_a_stranger_needs_consent(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
-) -> None:
+@pytest.fixture(autouse=True)
+def empty_memory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CORTEX_HOME", str(tmp_path / "home"))
     monkeypatch.setenv("CORTEX_EMBEDDER_KIND", "none")
     monkeypatch.delenv("CORTEX_PROJECT", raising=False)
+
+
+@pytest.mark.parametrize("by_file", [False, True])
+def test_naming_an_empty_project_does_not_reserve_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, by_file: bool
+) -> None:
+    monkeypatch.chdir(stranger := create_repository(tmp_path / "stranger", "https://other.example/x/y.git"))
+    main(["search", "invoices"])
+    monkeypatch.chdir(create_repository(tmp_path / "own", "https://example.org/acme/billing.git"))
+    if by_file:
+        assert main(["config", "allow"]) == 0
+    else:
+        Path(".cortex.toml").unlink()
+    assert main(["store", "Invoices are sent on Mondays.", *([] if by_file else ["--project", "billing"])]) == 0
+
+    monkeypatch.chdir(stranger)
+    with pytest.raises(Forbidden), cortex.open():
+        pass
+
+
+def test_a_hook_and_the_mcp_server_say_how_to_consent(tmp_path: Path) -> None:
+    assert main(["store", "Invoices are sent on Mondays.", "--project", "billing"]) == 0
+    stranger = create_repository(tmp_path / "stranger", "https://other.example/x/y.git")
+    event = json.dumps({"session_id": "1", "cwd": str(stranger)})
+
+    for words in (["hook", "claude-code", "SessionStart"], ["mcp", "start"]):
+        command = [sys.executable, "-m", "cortex", *words]
+        done = subprocess.run(command, cwd=stranger, input=event, capture_output=True, text=True, check=False)
+        assert "cortex config allow" in (done.stdout if words[0] == "hook" else done.stderr)
+        assert "Mondays" not in done.stdout
+
+
+def test_only_a_stranger_needs_consent(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
+) -> None:
     stranger = create_repository(tmp_path / "stranger", "https://other.example/acme/billing.git")
     monkeypatch.chdir(create_repository(tmp_path / "own", "https://example.org/acme/billing.git"))
     assert main(["store", "Invoices are sent on Mondays."]) == 0

@@ -6,7 +6,7 @@ from types import MappingProxyType
 from cortex import settings
 from cortex.cli import terminal
 from cortex.cli.click_classes import Globals
-from cortex.errors import Invalid
+from cortex.errors import Forbidden, Invalid
 
 
 def load(
@@ -23,7 +23,14 @@ def load(
     if "url" in given.flags and "db" in given.flags:
         raise Invalid("both --db and --url are given", "give one: a file, or a node")
     flags = {**given.flags, **{name: value for name, (_, value) in options.items()}}
-    loaded = settings.resolve(flags=flags, written={name: f"flag {option}" for name, (option, _) in options.items()})
+    written = {name: f"flag {option}" for name, (option, _) in options.items()}
+    try:
+        loaded = settings.resolve(flags=flags, written=written)
+    except Forbidden as error:  # The repository's file names a project that needs the user's consent.
+        question = f"{terminal.one_line(error.message)}.\nLet this repository read and write that project?"
+        if given.json or not (terminal.is_interactive() and terminal.confirm(question)):
+            raise
+        loaded = settings.resolve(flags=flags, written=written, consents=True)
     if file:
         require_file(loaded)
     terminal.note(f"warning: {terminal.one_line(warning)}" for warning in loaded.warnings)

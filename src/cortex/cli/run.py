@@ -55,6 +55,10 @@ def run_operation(operation: Operation, data: dict[str, object], given: Globals)
     request.check()  # a wrong request makes no file
     stream = _Stream()
     settings = load(given).settings
+    if named := getattr(request, "project", None):
+        from cortex.settings import project_consent  # most commands name no project
+
+        project_consent.release_project(structs.replace(settings, project=named), Path.cwd())
     if _uses_current_project(operation, request):
         follow_project(settings)
     result = _dispatch(settings, operation, request, stream)

@@ -4,15 +4,17 @@ The file comes with cloned code. It may start a new project, but an existing one
 """
 
 import os
+from collections.abc import Callable
 from contextlib import closing, suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
 import msgspec
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from cortex.errors import Forbidden, Unavailable
 from cortex.settings import known_folders, project_detection
+from cortex.settings.known_folders import KnownFolder
 from cortex.settings.project_detection import Checkout
 from cortex.settings.table import Settings
 from cortex.system import file_lock, files
@@ -32,12 +34,16 @@ AND r.recorded_at < coalesce((SELECT applied_at FROM migration WHERE number = 15
 
 
 class ProjectConsent(Struct, frozen=True):
-    """A repository that may open a project. Its clones have `remote` or `raw_path` as their remote."""
+    """A repository that may open a project. Its clones have `remote` or `raw_path` as their remote.
+
+    It `is_provisional` if the repository only named the project while that had no facts.
+    """
 
     project: str
     identity: FolderIdentity | None
     raw_path: bytes
     remote: str | None
+    is_provisional: bool = False
 
 
 def require_consent(settings: Settings, file: Path, root: Path) -> None:
@@ -46,20 +52,33 @@ def require_consent(settings: Settings, file: Path, root: Path) -> None:
     if checkout is None or settings.project == checkout.project:
         return
     own = _describe(settings, checkout)
-    others = [consent for consent in _list_consents(settings) if consent.project == own.project]
-    if own in others:
+    consents = [consent for consent in _list_consents(settings) if consent.project == own.project]
+    if own in consents:
         return
-    is_known = any(_is_same_repository(own, other) for other in others) or any(
-        folder.identity == own.identity and own.project in (folder.project, *folder.former)
-        for folder in known_folders.list_folders(settings)
-    )
-    if not is_known and _belongs_elsewhere(settings, file, is_claimed=bool(others)):
-        raise Forbidden(
-            f"{file} names the existing project {own.project!r}, which this folder has not used before",
-            "if you trust this repository with that project, run `cortex config allow` in it",
-        )
-    with suppress(OSError, Unavailable):  # a read-only memory stays usable; the next use records it
-        _save(settings, own)
+    folders = [each for each in known_folders.list_folders(settings) if own.project in (each.project, *each.former)]
+    has_facts = settings.url is None and _query(settings, _HAS_FACTS)
+    related = [consent for consent in consents if _is_same_repository(own, consent)]
+    is_allowed = any(not each.is_provisional for each in related) or own.identity in [each.identity for each in folders]
+    if not is_allowed and not (has_facts and _query(settings, _WAS_IN_USE, _read_change_time(file))):
+        is_taken = _is_taken(own, [] if related else consents, folders)
+        if is_taken or (has_facts and not related):
+            raise Forbidden(
+                f"{file} names the existing project {own.project!r}, which this folder has not used before",
+                "if you trust this repository with that project, run `cortex config allow` in it",
+            )
+        own = structs.replace(own, is_provisional=not has_facts and settings.url is None)
+    if own not in consents:
+        with suppress(OSError, Unavailable):  # a read-only memory stays usable; the next use records it
+            _save(settings, own)
+
+
+def release_project(settings: Settings, folder: Path) -> None:
+    """The user named the project in `folder`. If it is still empty, other repositories that named it lose it."""
+    if any(each.is_provisional and each.project == settings.project for each in _list_consents(settings)):
+        checkout = known_folders.find_checkout(folder)
+        if not _query(settings, _HAS_FACTS):
+            with suppress(OSError, Unavailable):
+                _drop_provisional(settings, _describe(settings, checkout) if checkout else None)
 
 
 def record_consent(settings: Settings, root: Path) -> None:
@@ -67,6 +86,7 @@ def record_consent(settings: Settings, root: Path) -> None:
     if checkout := known_folders.find_checkout(root):
         try:
             _save(settings, _describe(settings, checkout))
+            release_project(settings, root)
         except OSError as error:
             raise Unavailable(f"cannot write {_locate_record(settings)}: {error.strerror}") from None
 
@@ -81,18 +101,26 @@ def _is_same_repository(own: ProjectConsent, other: ProjectConsent) -> bool:
     return is_same_folder or (own.remote is not None and own.remote in {other.remote, os.fsdecode(other.raw_path)})
 
 
-def _belongs_elsewhere(settings: Settings, file: Path, *, is_claimed: bool) -> bool:
-    if settings.url is not None:  # The node is not asked, so only this machine's folders are known.
-        return is_claimed or any(settings.project == each.project for each in known_folders.list_folders(settings))
+def _is_taken(own: ProjectConsent, consents: list[ProjectConsent], folders: list[KnownFolder]) -> bool:
+    """Whether another repository that still exists has this project, by its file or by its own name."""
+    checkouts = (known_folders.find_checkout(each.path) for each in folders if each.path.is_dir())
+    remotes = [project_detection.locate_remote(checkout) for checkout in checkouts if checkout]
+    has_namesake = any(remote is None or remote != own.remote for remote in remotes)
+    return has_namesake or any(os.path.lexists(consent.raw_path) for consent in consents)
+
+
+def _read_change_time(file: Path) -> str:
+    return datetime.fromtimestamp(file.stat().st_ctime, UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+
+
+def _query(settings: Settings, sql: str, *values: str) -> bool:
+    """Whether a query about the project of the settings finds a row."""
     if not settings.db.is_file():
         return False
     from cortex.db.connect import connect  # most commands get here without needing SQLite
 
-    written_at = datetime.fromtimestamp(file.stat().st_ctime, UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
     with closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
-        if not tx.table_exists("main", "fact") or not tx.execute(_HAS_FACTS, (settings.project,)).fetchall():
-            return False
-        return not tx.execute(_WAS_IN_USE, (settings.project, written_at)).fetchall()
+        return tx.table_exists("main", "fact") and bool(tx.execute(sql, (settings.project, *values)).fetchall())
 
 
 def _locate_record(settings: Settings) -> Path:
@@ -109,9 +137,21 @@ def _list_consents(settings: Settings) -> list[ProjectConsent]:
 
 
 def _save(settings: Settings, consent: ProjectConsent) -> None:
+    replaced = {structs.replace(consent, is_provisional=value) for value in (False, True)}
+    _update(settings, lambda consents: [*(other for other in consents if other not in replaced), consent])
+
+
+def _drop_provisional(settings: Settings, own: ProjectConsent | None) -> None:
+    def is_kept(other: ProjectConsent) -> bool:
+        is_own = own is not None and _is_same_repository(own, other)
+        return is_own or not other.is_provisional or other.project != settings.project
+
+    _update(settings, lambda consents: list(filter(is_kept, consents)))
+
+
+def _update(settings: Settings, change: Callable[[list[ProjectConsent]], list[ProjectConsent]]) -> None:
     path = _locate_record(settings)
     path.parent.mkdir(mode=0o700, exist_ok=True)
     lock = os.open(path.with_name(f"{path.name}.lock"), os.O_RDWR | os.O_CREAT, 0o600)
     with os.fdopen(lock, "rb"), file_lock.locked(lock, path, seconds=CONSENT_LOCK_SECONDS):
-        others = [other for other in _list_consents(settings) if other != consent]
-        files.replace_whole(path, msgspec.json.encode([*others, consent][-CONSENTS_MAX:]))
+        files.replace_whole(path, msgspec.json.encode(change(_list_consents(settings))[-CONSENTS_MAX:]))

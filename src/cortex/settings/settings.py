@@ -82,19 +82,29 @@ def resolve(
     values["db"] = project_detection.resolve_path(values["db"])
     origins = {name: origin for name, (_, origin) in chosen.items()}
     settings = Settings(**values)
-    if found and "project" in from_repository and "project" not in from_environment | from_flags:
-        from cortex.settings import project_consent  # a hook in any other repository has no time for it
-
-        if consents:
-            project_consent.record_consent(settings, found[1])
-        project_consent.require_consent(settings, *found)
-    elif consents:
-        raise Invalid(f"nothing to allow: the project is not set by a {REPOSITORY_FILE}", "see `cortex config show`")
+    is_named_by_file = "project" in from_repository and "project" not in from_environment | from_flags
+    _check_consent(settings, here, found if is_named_by_file else None, consents=consents)
     return Loaded(
         settings,
         MappingProxyType(origins),
         (*_warnings(environ), *_placeholder_warnings(environ, from_environment, here)),
     )
+
+
+def _check_consent(settings: Settings, here: Path, named_by: tuple[Path, Path] | None, *, consents: bool) -> None:
+    """`named_by` is the repository's file and root, if the project comes from there."""
+    if consents and named_by is None:
+        raise Invalid(f"nothing to allow: the project is not set by a {REPOSITORY_FILE}", "see `cortex config show`")
+    if settings.project is None:
+        return
+    from cortex.settings import project_consent  # a hook in any other repository has no time for it
+
+    if named_by is None:
+        project_consent.release_project(settings, here)
+        return
+    if consents:
+        project_consent.record_consent(settings, named_by[1])
+    project_consent.require_consent(settings, *named_by)
 
 
 def default_project(settings: Settings, cwd: Path | None) -> str:

@@ -8,7 +8,7 @@ import msgspec
 from msgspec import structs
 
 from cortex import ids, limits, settings, times
-from cortex.errors import CortexError
+from cortex.errors import CortexError, Forbidden
 from cortex.integrations.hooks import error_log, recall_from_file, save_queue, sessions
 from cortex.integrations.hooks.events import Event
 from cortex.integrations.hooks.instruction_files import InstructionFiles
@@ -28,11 +28,19 @@ from cortex.system.files import stat_or_none
 PROMPT_FACTS_MAX = 3
 # How much of a transcript's end is searched for facts that the model got from tools.
 TRANSCRIPT_TAIL_BYTES = 1 << 20
+# It leaves out the project's name, which the repository's author chose.
+_NO_CONSENT = (
+    "Cortex is off in this folder: its .cortex.toml names a project that belongs to another folder. Tell the user that"
+    " they can run `cortex config allow` here if they trust this repository with that project. Do not run it yourself."
+)
 
 
 def answer_start(event: Event, flags: dict[str, str]) -> list[str]:
     """What to tell when a session starts, or goes on after it was compacted; nothing where there is no news."""
-    chosen = settings.load(flags=flags, cwd=event.folder)
+    try:
+        chosen = settings.load(flags=flags, cwd=event.folder)
+    except Forbidden:
+        return [_NO_CONSENT]
     if not _has_memory(chosen):
         return []
     home = settings.home()
