@@ -223,6 +223,20 @@ def test_a_flush_to_a_plain_folder_keeps_what_it_overwrites(repository, tmp_path
     assert ["new", MARK] == [(tmp_path / folder / "notes.txt").read_text() for folder in ("out", "back")]
 
 
+def test_a_resolved_flush_keeps_an_ignored_file_and_hides_it_from_keys(repository, tmp_path):
+    shop = Repository(tmp_path / "work" / "shop", repository.home).write({".gitignore": "local.py\n"}).commit()
+    shop.write({"local.py": MARK}).ask(CreateWorkspace(name="shop"))
+    shop.ask(BY_NAME["workspace.fork"].request(name="draft"))
+    shop.ask(jobs.WriteFile(tree="draft", path="local.py", content="new"))
+    shop.ask(BY_NAME["flush.resolve"].request(tree="draft", use="tree"))
+
+    shop.ask(BY_NAME["flush.run"].request(tree="draft"))
+
+    assert MARK == shop.ask(jobs.ReadFile(path="local.py", version=1)).content
+    for request in (jobs.ReadFile, BY_NAME["vfs.diff"].request):
+        assert MARK not in ask_with_key(shop, request(path="local.py", version=1))
+
+
 def test_a_write_says_that_nothing_is_kept_without_a_budget(tmp_path):
     with CodeHome(tmp_path / "home", code_versions_mb=0) as home:
         tree = Repository(tmp_path / "shop", home).write({"notes.txt": MARK})

@@ -181,7 +181,8 @@ def _write_to_disk(workspace: Workspace, tree: DiskTree, batch: WriteBatch) -> l
     workspace.refresh(tree)
     journal.check_destinations(workspace, tree.root, [PathChange(name, None, None) for name in names])
     row = recording.record_tree(store, tree)
-    _refuse_ignored(workspace, tree, row, batch.files)
+    if batch.cause != "flush":  # a flush conflicts with an ignored file until a caller who may read it resolves that
+        _refuse_ignored(workspace, tree, row, batch.files)
     steps = _plan_steps(workspace, batch, recording.keep_current(store, tree, row, names))
     _refuse_unkept(workspace, tree, batch, steps)
     if not workspace.may_read_secrets and batch.cause != "follow":  # following copies what the target already has
