@@ -24,6 +24,8 @@ def test_every_process_on_the_file_refuses_until_it_leaves(memory: Memory) -> No
     asyncio.run(database.write(tables.mark_removed))
 
     assert 503 == web.ask("GET", "/v1/facts").status_code
+    status = web.ask("GET", "/v1/cluster/status").json()
+    assert ("removed", None, None, []) == (status["state"], status["cluster"], status["node"], status["members"])
     assert "failed" == memory.call(ReadHealth()).status
     with pytest.raises(Unavailable, match="removed"):
         memory.store("reaches nobody")

@@ -157,3 +157,27 @@ def test_a_hub_skips_retractions_erasures_and_renames(sites: Sites, hub: Site) -
         assert ["erased there", "retracted there"] == site.texts()
         assert [("work", 2)] == [(project.name, project.facts) for project in site.call(r.ListProjects()).projects]
         assert site.call(r.VerifyLedger()).ok
+
+
+def test_after_the_repair_the_conflict_shows_the_edit_that_lost(hub: Site, laptop: Site) -> None:
+    fact = hub.store("original")
+    laptop.sync()
+    call_next_year(laptop, r.ReviseFact(id=fact.id, content="older edit"))
+    hub.call(r.ReviseFact(id=fact.id, content="newer edit"))
+
+    laptop.call(r.RepairClock())
+
+    for site in (hub, laptop):
+        [conflict] = site.call(r.ListConflicts()).conflicts
+        assert ("newer edit", "older edit") == (conflict.kept.content, conflict.other.content)
+
+
+def test_show_names_the_api_key_and_doctor_its_expiry(sites: Sites, hub: Site) -> None:
+    laptop = sites("laptop").join(hub, expires="3d")
+    fact = laptop.store("from the laptop")
+    laptop.sync()
+
+    [change] = hub.call(r.ShowFact(id=fact.id, history=True)).changes
+    assert change.api_key is not None
+    assert "laptop" == change.api_key.name
+    assert ["hub"] == failed_checks(laptop)

@@ -25,6 +25,7 @@ from cortex.memory.model import (
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.recall.fact_lines import age
 from cortex.memory.search.search import Hit
+from cortex.ops.facts.authors import FactChange
 from cortex.ops.facts.projects import Projects, ProjectSummary
 from cortex.ops.facts.read import FactHistory, FactPage, FactView
 from cortex.ops.facts.write import StoredFacts
@@ -127,6 +128,7 @@ def fact_details(fact: FactView, screen: Screen) -> Iterator[str]:
     if fact.revisions:
         yield "revisions:"
         yield from _revisions(fact.revisions, screen)
+    yield from _changes(fact.changes)
     if fact.slot:
         yield f"values of {one_line(fact.key or '')}:"
         yield from _slot(fact.slot, screen)
@@ -156,15 +158,19 @@ def page(found: FactPage, screen: Screen) -> Iterator[str]:
 
 def history(found: FactHistory, screen: Screen) -> Iterator[str]:
     yield from _revisions(found.revisions, screen)
-    if any(change.api_key for change in found.changes):
-        yield "changes:"
-        for change in found.changes:
-            what = change.kind if change.revision is None else f"r{change.revision}"
-            api_key = "" if change.api_key is None else f", {change.api_key.describe()} ({short(change.api_key.id)})"
-            yield f"  {what:<7}  {change.at[:19]}Z  {one_line(change.actor + api_key)}"
+    yield from _changes(found.changes)
     if found.slot:
         yield "values of the slot:"
         yield from _slot(found.slot, screen)
+
+
+def _changes(changes: list[FactChange]) -> Iterator[str]:
+    if any(change.api_key for change in changes):
+        yield "changes:"
+        for change in changes:
+            what = change.kind if change.revision is None else f"r{change.revision}"
+            api_key = "" if change.api_key is None else f", {change.api_key.describe()} ({short(change.api_key.id)})"
+            yield f"  {what:<7}  {change.at[:19]}Z  {one_line(change.actor + api_key)}"
 
 
 def search_results(result: SearchResult, screen: Screen) -> Iterator[str]:

@@ -5,7 +5,7 @@ the losing revision and, unlike a plain retraction, carries the digest of the te
 """
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from itertools import pairwise
 
 from cortex.db.connect import Tx, value
@@ -45,12 +45,24 @@ def _find_conflicts(tx: Tx, entries: Sequence[MergeEntry]) -> Iterator[tuple[str
     ordered = rule.order_revisions(entries)
     retracted, settled = find_retractions(entries), find_retractions(entries, settling=True)
     lost = _find_lost_branches(tx, ordered)
+    _follow_clock_repairs(tx, ordered, lost, settled)
     for other, following in pairwise(ordered):
         kept = ordered[-1].rev
         disagrees = kept not in retracted if other.rev in retracted else other.rev in lost
         if disagrees or other.rev in settled:
             arose_at = max(retracted.get(other.rev, other).ts, following.ts)
             yield kept, other.rev, arose_at, settled[other.rev].ts if other.rev in settled else None
+
+
+def _follow_clock_repairs(tx: Tx, ordered: Sequence[MergeEntry], lost: set[str], settled: Container[str]) -> None:
+    """A repair writes a lost branch's text over a revision that was dated ahead. That revision is then the loser."""
+    dates = {entry.rev: entry.ts for entry in ordered}
+    for entry in ordered:
+        if entry.ts < dates.get(entry.parent, ""):
+            revived = {rev for rev in lost if rev not in settled and value(tx, _SAME_TEXT, (rev, entry.rev))}
+            if revived := revived - {entry.rev}:
+                lost -= revived
+                lost.add(entry.parent)
 
 
 def _find_lost_branches(tx: Tx, ordered: Sequence[MergeEntry]) -> set[str]:

@@ -7,6 +7,7 @@ from cortex.db.connect import Tx, integer
 from cortex.ledger.exchange import heads
 from cortex.ops.cluster.model import ClusterNode, ClusterNodes, ClusterStatus
 from cortex.ops.context import Context
+from cortex.ops.node.removed_member import MemberRemoved, is_removed
 from cortex.ops.operation import Cli, Request, operation
 from cortex.trust import log as votes_log
 
@@ -29,7 +30,11 @@ class ListClusterNodes(Request[ClusterNodes], frozen=True, kw_only=True):
 )
 async def show_status(ctx: Context, request: ReadClusterStatus) -> ClusterStatus:
     """Show the cluster's members, leader and lag, and whether votes work."""
-    return await read_status(ctx)
+    status = await read_status(ctx)
+    if ctx.caller.grant.key is not None and await ctx.database.read(is_removed):
+        # The key may have been revoked since, so it learns nothing but the removal.
+        return ClusterStatus(state="removed", summary=MemberRemoved().message)
+    return status
 
 
 @operation(

@@ -57,6 +57,7 @@ class FactView(Fact, frozen=True, kw_only=True):
     resolution: AdminResolution | None
     revisions: list[Fact]
     slot: list[SlotValue]
+    changes: list[FactChange] = []
 
 
 class ShowFact(Request[FactView], frozen=True, kw_only=True):
@@ -101,6 +102,7 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
             **_voted(tx, fact),
             revisions=lookup.history(tx, fact.id) if request.history else [],
             slot=slot,
+            changes=list_changes(tx, fact.id) if request.history else [],
         )
 
     shown = await attach_anchors(ctx, await ctx.database.read(read))

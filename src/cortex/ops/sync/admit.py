@@ -44,13 +44,15 @@ async def admit_entries(ctx: Context, request: AdmitEntries) -> AdmittedEntries:
         entries = [entry for refusal in record.refusals.values() for entry in refusal.entries]
         if not entries:
             raise NotFound(f"no entry of {request.device!r} can be admitted", "`cortex hub status` lists the devices")
-        skips = [one for refusal in record.refusals.values() for one in refusal.skippable] if request.skip else []
+        skips = dict.fromkeys(one for refusal in record.refusals.values() for one in refusal.skippable)
         if request.skip and len(skips) < len(entries):
             raise Conflict(
                 "cannot skip: the refused entries include personal data, or a rename that cannot be reversed",
                 "admit them without --skip, or revoke the device's API key",
             )
-        record = structs.replace(record, skipped=list(dict.fromkeys([*record.skipped, *skips])))
+        # The last decision counts: admitting takes back an earlier `--skip` of the same entries.
+        others = [one for one in record.skipped if one not in skips]
+        record = structs.replace(record, skipped=[*others, *skips] if request.skip else others)
         admitted = sorted({*record.admitted, *entries})
         devices.write_record(tx, request.device, structs.replace(record, admitted=admitted))
         return len(entries)

@@ -6,7 +6,9 @@ The hub decides, since a device may be of any version. The device checks first, 
 import itertools
 import json
 from collections.abc import Iterable
+from typing import Any
 
+from cortex import times
 from cortex.db.connect import Tx, value
 from cortex.errors import Forbidden
 from cortex.ledger.exchange.messages import LogRange, WireLeaf
@@ -16,6 +18,14 @@ from cortex.ops.sync import hub_state
 from cortex.plurals import counted
 from cortex.system.files import stat_or_none
 
+# A device of any version commits a bulk removal in batches of this size, so the last one may hold a single fact.
+FULL_BATCH_FACTS = 250
+BATCH_GAP_SECONDS = 60
+
+_ENTRY = (
+    "SELECT t.kind, t.batch_n, t.ts FROM ledger_log AS l JOIN transactions AS t ON t.log = l.id"
+    " WHERE l.origin = ? AND t.idx = ?"
+)
 _HAS_TEXT = "SELECT 1 FROM revision WHERE fact_id IN (SELECT value FROM json_each(?)) AND type <> ? LIMIT 1"
 _IS_FROM_OTHERS = (
     "SELECT 1 FROM revision AS r JOIN ledger_log AS l ON l.id = r.log"
@@ -30,7 +40,8 @@ def find_bulk_removals(tx: Tx, key_name: str, part: LogRange, first_new: int) ->
     erased: dict[str | None, str] = {}
     for _, group in itertools.groupby(enumerate(part.leaves[first_new:], first_new), key=lambda item: item[1].batch):
         batch = dict(group)
-        if (cause := _judge_batch(tx, key_name, batch.values())) is not None:
+        earlier = _count_continued(tx, part, min(batch))
+        if (cause := _judge_batch(tx, key_name, batch.values(), earlier)) is not None:
             causes |= dict.fromkeys(batch, cause)
             erased |= {leaf.subject: cause for leaf in batch.values() if leaf.kind == "erase"}
     # An earlier revision of such a fact arrives without its text, which would erase the fact too.
@@ -41,17 +52,28 @@ def find_bulk_removals(tx: Tx, key_name: str, part: LogRange, first_new: int) ->
     return causes
 
 
-def _judge_batch(tx: Tx, key_name: str, leaves: Iterable[WireLeaf]) -> str | None:
+def _count_continued(tx: Tx, part: LogRange, position: int) -> int:
+    """The size of the full batch that the entry at `position` continues; 0 if it begins a command of its own."""
+    leaf, before = part.leaves[position], part.leaves[position - 1]
+    row: Any = (before.kind, before.batch_n, before.ts)
+    if position == 0:
+        row = tx.execute(_ENTRY, (part.origin, part.start - 1)).fetchone()
+    if row is None or (row[0], row[1]) != (leaf.kind, FULL_BATCH_FACTS) or not times.is_stored(row[2]):
+        return 0
+    return FULL_BATCH_FACTS if leaf.ts <= times.later(row[2], seconds=BATCH_GAP_SECONDS) else 0
+
+
+def _judge_batch(tx: Tx, key_name: str, leaves: Iterable[WireLeaf], earlier: int) -> str | None:
     leaves = list(leaves)
     erased = [leaf.subject for leaf in leaves if leaf.kind == "erase"]
     # Forgetting one episode also erases the patterns that quote it. Facts that never arrived here are no loss.
-    if len(erased) > 1 and value(tx, _HAS_TEXT, (json.dumps(erased), PATTERN)):
-        return f"erasing {counted(len(erased), 'fact')} at once needs 'admin'"
+    if earlier + len(erased) > 1 and value(tx, _HAS_TEXT, (json.dumps(erased), PATTERN)):
+        return f"erasing {counted(earlier + len(erased), 'fact')} at once needs 'admin'"
     retracted = [leaf.subject for leaf in leaves if leaf.kind == "retract" and leaf.digest is None]
     # An import may retract too, and a device's log may hold retractions of its own facts from before it had a hub.
-    is_bulk = len(retracted) > 1 and all(leaf.kind != "import" for leaf in leaves)
+    is_bulk = earlier + len(retracted) > 1 and all(leaf.kind != "import" for leaf in leaves)
     if is_bulk and value(tx, _IS_FROM_OTHERS, (json.dumps(retracted), key_name)):
-        return f"retracting {counted(len(retracted), 'fact')} at once needs 'admin'"
+        return f"retracting {counted(earlier + len(retracted), 'fact')} at once needs 'admin'"
     return None
 
 

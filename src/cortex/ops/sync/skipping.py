@@ -1,5 +1,6 @@
 """Undoing the entries that an admin chose to skip. They stay in their log, so that every node can verify it."""
 
+from functools import partial
 from typing import Any, ClassVar
 
 from msgspec import structs
@@ -32,6 +33,8 @@ async def rescue_facts(ctx: Context, device: str, ranges: list[LogRange]) -> Non
     ends = {part.origin: part.start + len(part.leaves) for part in ranges}
     skipped = (await ctx.database.read(lambda tx: devices.read_record(tx, device))).skipped if ranges else []
     doomed = [one for one in skipped if one.kind == "erase" and one.idx < ends.get(one.origin, 0)]
+    if doomed:
+        doomed = await ctx.database.read(partial(_sort_as_recorded, entries=doomed))
     for start in range(0, len(doomed), BATCH_FACTS):
         copies = tuple((one, ctx.new_id(), ctx.new_salt()) for one in doomed[start : start + BATCH_FACTS])
         await ctx.journal.commit(FactsRescued(actor=ACTOR, at=ctx.now(), device=device, copies=copies))
@@ -79,6 +82,12 @@ class SkipsUndone(Command[None], frozen=True, kw_only=True, tag="skips_undone"):
             else:
                 _undo_changes(tx, log, entries)
         _mark_done(tx, self.device, {entry for entries in batch for entry in entries})
+
+
+def _sort_as_recorded(tx: Tx, entries: list[SkippableEntry]) -> list[SkippableEntry]:
+    """Oldest first: of a slot's values with the same `valid_from`, the one recorded last is current."""
+    query = "SELECT ifnull(min(rev), '') FROM revision WHERE fact_id = ?"
+    return sorted(entries, key=lambda entry: str(value(tx, query, (entry.subject,))))
 
 
 def _undo_rename(tx: Tx, log: LogAppender, entry: SkippableEntry) -> None:

@@ -1,0 +1,87 @@
+"""A hub skips the bulk removal of a device that does not check its own scope, as those of earlier releases."""
+
+import pytest
+from sites import Site
+
+from cortex import requests as r
+from cortex.errors import Forbidden
+from cortex.memory.replication import outgoing
+from cortex.ops.facts import selection
+from cortex.ops.facts.erase import ERASE_BATCH_FACTS
+from cortex.ops.facts.retract_many import RETRACT_BATCH_FACTS
+from cortex.ops.facts.write import NewFact
+from cortex.ops.sync.bulk_rules import FULL_BATCH_FACTS
+
+
+@pytest.fixture(autouse=True)
+def _unchecked(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def skip_check(*_: object, **__: object) -> str:
+        return ""
+
+    monkeypatch.setattr(selection, "check_bulk_removal", skip_check)
+
+
+def fill(hub: Site, laptop: Site, count: int) -> list[str]:
+    hub.call(r.StoreFacts(facts=[NewFact(content=f"fact {number}") for number in range(count)]))
+    laptop.sync()
+    return hub.texts()
+
+
+@pytest.mark.parametrize(
+    "removal", [r.DeleteProject(name="work", yes=True), r.RetractFacts(whole_project=True, yes=True)]
+)
+def test_a_last_batch_of_one_fact_is_skipped_too(hub: Site, laptop: Site, removal: r.DeleteProject) -> None:
+    assert FULL_BATCH_FACTS == ERASE_BATCH_FACTS == RETRACT_BATCH_FACTS
+    texts = fill(hub, laptop, FULL_BATCH_FACTS + 1)
+    laptop.call(removal)
+    with pytest.raises(Forbidden):
+        laptop.sync()
+
+    assert len(texts) == hub.call(r.AdmitEntries(device="laptop", skip=True)).skipped
+    laptop.sync()
+    laptop.sync()
+
+    assert texts == hub.texts() == laptop.texts()
+
+
+def test_a_last_batch_in_a_later_message_is_refused(hub: Site, laptop: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    texts = fill(hub, laptop, FULL_BATCH_FACTS + 1)
+    monkeypatch.setitem(outgoing.read_ranges.__kwdefaults__ or {}, "entries_max", FULL_BATCH_FACTS)
+    laptop.call(r.DeleteProject(name="work", yes=True))
+
+    for count in (FULL_BATCH_FACTS, 1):
+        with pytest.raises(Forbidden):
+            laptop.sync()
+        assert count == hub.call(r.AdmitEntries(device="laptop", skip=True)).skipped
+    laptop.sync()
+
+    assert texts == hub.texts()
+
+
+@pytest.mark.parametrize("skips", [(True, False), (False, True)])
+def test_the_last_decision_counts(hub: Site, laptop: Site, skips: tuple[bool, bool]) -> None:
+    texts = fill(hub, laptop, 2)
+    laptop.call(r.DeleteProject(name="work", yes=True))
+    with pytest.raises(Forbidden):
+        laptop.sync()
+
+    for skip in skips:
+        hub.call(r.AdmitEntries(device="laptop", skip=skip))
+    laptop.sync()
+
+    assert (texts if skips[-1] else []) == hub.texts()
+
+
+def test_skipping_keeps_every_value_of_a_slot(hub: Site, laptop: Site) -> None:
+    hub.call(r.StoreFacts(facts=[NewFact(content=f"port {number}", key="port") for number in (1, 2, 3)]))
+    laptop.sync()
+    texts = hub.texts()
+    laptop.call(r.DeleteProject(name="work", yes=True))
+    with pytest.raises(Forbidden):
+        laptop.sync()
+
+    hub.call(r.AdmitEntries(device="laptop", skip=True))
+    laptop.sync()
+
+    assert texts == hub.texts()
+    assert ["port 3"] == [fact.content for fact in hub.call(r.ListFacts()).facts]
