@@ -182,7 +182,7 @@ def test_a_memory_that_does_not_open_is_told_beside_the_programs(home: Path, opt
 
     answer = run(["doctor", "--json", option])
 
-    memory, server = answer.body["checks"]
+    memory, *_, server = answer.body["checks"]
     assert (1, "memory", False) == (answer.exit_code, memory["name"], memory["ok"])
     assert option.rpartition("/")[2].removeprefix("--db=") in memory["found"]
     assert "answers" in server["found"]

@@ -38,10 +38,10 @@ class DoctorCommand(OperationCommand):
         about = "First repair a ledger that is dated in the future. Check this machine's clock before."
         self.params.append(click.Option(["--repair-clock"], is_flag=True, help=about))
 
-    def _run(self, **_given: object) -> int:
+    def _run(self, **options: object) -> int:
         given = globals_of(click.get_current_context())
         settings = load(given).settings
-        repairs = [_repair_clock(settings)] if _given.get("repair_clock") else []
+        repairs = [_repair_clock(settings)] if options.get("repair_clock") else []
         checks = [*repairs, *_memory(settings), *_check_private(settings), *_hosts(settings), *_renamed(settings)]
         return print_result(Diagnosis(ok=all(check.ok for check in checks), checks=checks), as_json=given.json)
 

@@ -10,11 +10,12 @@ from cortex.errors import Unavailable
 class MemberRemoved(Unavailable):
     """The file belongs to a member that was removed from its cluster."""
 
-    def __init__(self) -> None:
-        super().__init__(
-            "this node was removed from its cluster",
-            "use another member, or run `cortex cluster leave` here to make it a single node",
-        )
+    def __init__(
+        self,
+        message: str = "this node was removed from its cluster",
+        hint: str = "use another member, or run `cortex cluster leave` here to make it a single node",
+    ) -> None:
+        super().__init__(message, hint)
 
 
 def is_removed(tx: Tx) -> bool:
