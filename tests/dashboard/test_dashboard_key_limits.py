@@ -1,0 +1,23 @@
+"""The expiry and the scope of the API key that somebody signed in with."""
+
+from visiting import Visitor
+
+from cortex.requests import ListKeys
+from opened import Clock, Memory
+
+
+def test_a_write_key_cannot_revoke_a_key(memory: Memory) -> None:
+    visitor = Visitor(memory).enter(scopes=["write"])
+    [key] = memory.call(ListKeys()).keys
+
+    assert 403 == visitor.post("/keys/revoke", id=key.id).status_code
+    assert [key.id] == [one.id for one in memory.call(ListKeys()).keys]
+
+
+def test_a_sign_in_ends_when_its_key_expires(memory: Memory, clock: Clock) -> None:
+    visitor = Visitor(memory).enter(expires="30s")
+    assert 200 == visitor.get("/keys").status_code
+
+    clock.advance(seconds=30)
+
+    assert visitor.get("/keys").headers["location"].startswith("/login")
