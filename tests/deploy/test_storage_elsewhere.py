@@ -32,6 +32,7 @@ from cortex.progress import silent
 from cortex.system import file_lock
 
 pytestmark = pytest.mark.xdist_group("seaweed")
+IN_S3 = pytest.mark.system("S3")
 PASSPHRASE = "olive tram kettle"
 
 
@@ -72,7 +73,7 @@ def folder():
     return "disk/"
 
 
-@pytest.fixture(params=["folder", pytest.param("prefix", marks=pytest.mark.system("S3"))])
+@pytest.fixture(params=["folder", pytest.param("prefix", marks=IN_S3)])
 def target(request):
     return request.getfixturevalue(request.param)
 
@@ -155,7 +156,9 @@ def test_an_empty_replacement_neither_deletes_nor_hides_the_backups_of_a_lost_no
 
 
 @pytest.mark.parametrize(
-    ("target", "form"), [("prefix", "jsonl"), ("prefix", "markdown"), ("folder", "csv")], indirect=["target"]
+    ("target", "form"),
+    [pytest.param("prefix", "jsonl", marks=IN_S3), pytest.param("prefix", "markdown", marks=IN_S3), ("folder", "csv")],
+    indirect=["target"],
 )
 def test_the_newest_export_is_imported(target, form, monkeypatch):
     export = f"export --format {form} --output {target} {'' if '://' in target else '--encrypt'}"
