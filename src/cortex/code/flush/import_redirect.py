@@ -93,7 +93,8 @@ class CopyFinder:
             return spec
         copied = importlib.util.spec_from_file_location(name, origin)
         if copied and copied.submodule_search_locations and not _INSTALLED.isdisjoint(Path(spec.origin).parts):
-            copied.submodule_search_locations += spec.submodule_search_locations  # which has the compiled modules
+            # The installed folder has the compiled modules.
+            copied.submodule_search_locations += spec.submodule_search_locations or []
         return copied
 
 
