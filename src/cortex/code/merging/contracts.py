@@ -37,7 +37,7 @@ def check_contracts(
     }
     for file in merged.files if changed else ():
         place = file.places.get(user)
-        if place is None or file.path not in new_lines or place not in side.view.sources:
+        if not (place and file.path) or file.path not in new_lines or place not in side.view.sources:
             continue
         kept = (read_shareable(merged.tree, file.path) or b"").decode(errors="replace").split("\n")
         wanted = new_lines[file.path].intersection(map(str.strip, kept))
