@@ -107,6 +107,13 @@ def test_no_class_is_an_engine_a_manager_or_a_mixin() -> None:
     assert [] == [name for name in names if re.search(r"(Engine|Manager|Mixin|V\d+)$", name) and name != "CortexEngine"]
 
 
+def test_a_possessive_group_ends_with_a_failing_branch() -> None:
+    """Before Python 3.11.5, `(?:a+b)*+` goes on from where its last, failed round stopped. `|(?!)` resets the position."""
+    unguarded = re.compile(r"(?<!\|\(\?!\))(?<![^\\]\\)\)(?:[*+?]|\{\{?[\d,]*\}?\})\+")
+
+    assert [] == [path for path in modules() if unguarded.search((ROOT / path).read_text())]
+
+
 def test_no_request_takes_a_bare_datetime() -> None:
     for operation in OPERATIONS:
         for field in msgspec.structs.fields(operation.request):

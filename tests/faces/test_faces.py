@@ -56,7 +56,9 @@ from cortex.ops.search.hook_facts import SelectHookFacts
 from cortex.ops.search.model import PullModel, ReadModelStatus
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
+from cortex.ops.sync.admit import AdmitEntries
 from cortex.ops.sync.hub import ReadHubInfo, ReadHubStatus, SetHub, SyncHub, UnsetHub
+from cortex.ops.sync.repair_clock import RepairClock
 from cortex.ops.sync.verdicts import ListHubVerdicts
 from cortex.ops.transfer.documents import EndDocuments, ListDocuments
 from cortex.ops.transfer.export import ExportFacts
@@ -423,7 +425,8 @@ def test_the_scenario_covers_every_operation(tmp_path: Path) -> None:
 
     covered = {type(step(scene)) for step in STEPS}
 
-    assert {operation.request for operation in MEMORY_OPERATIONS} - {EnablePrivate} == covered  # see tests/sync
+    in_sync_tests = {AdmitEntries, EnablePrivate, RepairClock}
+    assert {operation.request for operation in MEMORY_OPERATIONS} - in_sync_tests == covered
 
 
 def test_python_and_the_command_line_answer_alike(folder: Path) -> None:

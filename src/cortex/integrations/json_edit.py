@@ -19,12 +19,12 @@ Json: TypeAlias = "dict[str, Json] | list[Json] | str | int | float | bool | Non
 
 # Strings come first, so that what looks like a comment in one is none. What nothing closes is taken to the end, and
 # stays: looking for an end again behind each quote or slash in it would take ages.
-_STRING = r'"(?:[^"\\]++|\\.)*+"?'
+_STRING = r'"(?:[^"\\]++|\\.|(?!))*+"?'
 _COMMENTS = re.compile(rf"{_STRING}|(//[^\r\n]*|/\*.*?\*/)|/\*.*", re.DOTALL)
 _TRAILING = re.compile(rf"{_STRING}|(,)(?=[ \t\r\n]*[}}\]])", re.DOTALL)
 _SPACE = re.compile(r"[ \t\r\n]*")
 # What ends a line: a comment there speaks of what stands before it.
-_LINE_REST = re.compile(r"[ \t]*(?:/\*[^\r\n]*?\*/[ \t]*)*+(?://[^\r\n]*)?(?=\r?\n)")
+_LINE_REST = re.compile(r"[ \t]*(?:/\*[^\r\n]*?\*/[ \t]*|(?!))*+(?://[^\r\n]*)?(?=\r?\n)")
 _INDENTED = re.compile(r"\n([ \t]+)(?=[^ \t\r\n])")
 _DECODER = json.JSONDecoder()
 

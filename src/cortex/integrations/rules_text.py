@@ -10,7 +10,7 @@ from cortex.mcp.initialize import compose_instructions
 _BEGIN, _END = "<!-- cortex: begin", "<!-- cortex: end -->"
 _WARNING = " (each `cortex install` writes this anew: add yours outside) -->"
 # No other marker is within one: a beginning without an end is no section of ours.
-_SECTION = re.compile(rf"(?:(?<=\n)\r?\n)?{_BEGIN}(?:(?!<!-- cortex: ).)*+{_END}\r?\n?", re.DOTALL)
+_SECTION = re.compile(rf"(?:(?<=\n)\r?\n)?{_BEGIN}(?:(?!<!-- cortex: ).|(?!))*+{_END}\r?\n?", re.DOTALL)
 
 # What makes a host read a rule at every start, by the end of the file's name.
 _HEADS = {

@@ -27,7 +27,7 @@ Outgoing = JSONRPCMessage | list[JSONRPCMessage]
 ANSWERS = (JSONRPCResponse, JSONRPCError, list)
 
 # A text in JSON. It matches whatever begins like one, so that nothing is read twice.
-_TEXT = re.compile(rb'"(?:[^"\\]++|\\.)*+"?', re.DOTALL)
+_TEXT = re.compile(rb'"(?:[^"\\]++|\\.|(?!))*+"?', re.DOTALL)
 
 
 class NotAMessage(Exception):

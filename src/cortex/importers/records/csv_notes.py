@@ -118,5 +118,5 @@ def _split_rows(file: TextIO, separator: str) -> Iterator[TableRow | Skip]:
 def _split_typed_line(line: str, separator: str) -> list[str]:
     """Split a line in which spaces follow a quoted cell, or a text begins with a quotation."""
     mark = re.escape(separator)
-    cells = re.findall(rf'(?: *+"((?:[^"]|"")*+)"[ \t]*?|([^{mark}]*+)){mark}', line + separator)
+    cells = re.findall(rf'(?: *+"((?:[^"]|""|(?!))*+)"[ \t]*?|([^{mark}]*+)){mark}', line + separator)
     return [plain or quoted.replace('""', '"') for quoted, plain in cells]

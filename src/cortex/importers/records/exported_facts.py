@@ -29,7 +29,7 @@ _ID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 # Text that a spreadsheet would run as a formula, or turn into a number, a date, a truth value or an error.
 _NOT_TEXT = re.compile(
     r"[\s\0'=+\-@＝＋－＠]|(?:true|false|#\S+)\s*\Z|(?=\D*\d)"
-    r"(?:[\W\d]|[ap]m|(?:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]{0,6}|[etz])++\Z",
+    r"(?:[\W\d]|[ap]m|(?:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]{0,6}|[etz]|(?!))++\Z",
     re.IGNORECASE,
 )
 # A spreadsheet that expects semicolons does not see our quotes, and begins cells inside ours.

@@ -7,9 +7,9 @@ MESSAGE_LISTS = ("messages", "conversations", "conversation", "history", "turns"
 SPEAKERS = ("speaker", "role", "from", "sender", "author")
 UTTERANCES = ("content", "text", "value", "parts", "message")
 
-_START = re.compile(r'\s*(?:\{\s*["}]|\[\s*(?:[{\]]|\[\s*\{|"(?:[^"\\\n]|\\.)*+"\s*(?:,|\]\s*$)))')
+_START = re.compile(r'\s*(?:\{\s*["}]|\[\s*(?:[{\]]|\[\s*\{|"(?:[^"\\\n]|\\.|(?!))*+"\s*(?:,|\]\s*$)))')
 # A string that nothing closes goes to the end: looking for its end again behind each quote in it would take ages.
-_TOKEN = re.compile(r'"(?:[^"\\\n]|\\.)*+"?|[{}\[\]:]')
+_TOKEN = re.compile(r'"(?:[^"\\\n]|\\.|(?!))*+"?|[{}\[\]:]')
 
 
 class JsonKeys(NamedTuple):

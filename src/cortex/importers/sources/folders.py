@@ -22,7 +22,7 @@ PROGRAM_FOLDERS = frozenset({"node_modules", "site-packages", "venv", "__pycache
 
 _MARKDOWN_SUFFIXES = (".md", ".markdown", ".mdown", ".mkd", ".mdc", ".cursorrules", ".windsurfrules", ".clinerules")
 _TEMPLATE_FOLDER = re.compile(r"(?i)[\W\d_]*templates?")
-_RECORD_TEMPLATE = re.compile(r"(?i)(?:adr|[\W0_xn])*+template(?:-(?:bare|minimal|full))*\.md|templates?")
+_RECORD_TEMPLATE = re.compile(r"(?i)(?:adr|[\W0_xn]|(?!))*+template(?:-(?:bare|minimal|full))*\.md|templates?")
 _CORTEX_RULE = re.compile(r"cortex(?:\.instructions)?\.mdc?")
 
 

@@ -8,7 +8,7 @@ from cortex.syntax.parsing import count_broken_bytes, parse_source
 
 # A generic call signature on a line of its own, after a member without a semicolon.
 _CALL_SIGNATURE = re.compile(
-    rb"(?m)^(?![ \t]*(?://|/?\*))(.*[\w>\])'\"}]\n(?:[ \t]*+(?://.*|/?\*.*)?\n)*+[ \t]*)[ \t](?=<)"
+    rb"(?m)^(?![ \t]*(?://|/?\*))(.*[\w>\])'\"}]\n(?:[ \t]*+(?://.*|/?\*.*)?\n|(?!))*+[ \t]*)[ \t](?=<)"
 )
 # The `type` of `export type *`, and the variance of a type parameter.
 _NEWER_KEYWORD = re.compile(

@@ -58,7 +58,9 @@ _SOFT_KEYWORD = re.compile(
 )
 _NOT_CODE = re.compile(rb"""%s|//.*|/\*(?s:.*?)(?:\*/|\Z)|"(?:\\.|[^"\n])*"?|'\\?.'""" % _DIRECTIVE, re.MULTILINE)
 # From the brace that opens a function to the one in the first column, if there is one. Labels need no indentation.
-_INDENTED_BODY = re.compile(rb"(?:(?<=\) )|(?<=const )|(?<=[\n)]))\{\r?\n(?:(?:[ \t\r#/].*|\w+:\r?|)\n)*+(\}(?!;))?")
+_INDENTED_BODY = re.compile(
+    rb"(?:(?<=\) )|(?<=const )|(?<=[\n)]))\{\r?\n(?:(?:[ \t\r#/].*|\w+:\r?|)\n|(?!))*+(\}(?!;))?"
+)
 _MEMBER_HEADER = re.compile(rb"[ \t]++(?:\{|\w[^(\n]*\()")
 _EMPTY_DEFAULT = re.compile(rb"= \{\}(?=[,)])")
 _CLOSING_SPACE = re.compile(rb"(?<=[^\s{;,]) (?=\})")
