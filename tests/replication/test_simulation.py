@@ -11,7 +11,7 @@ import pytest
 from tests.replication.simulation import run_seed
 
 CHUNK = 25
-QUICK_SEEDS, SOAK_SEEDS = 50, 5_000
+QUICK_SEEDS, PLANTED_SEEDS, SOAK_SEEDS = 50, 200, 5_000
 CHUNKS = [
     pytest.param(first, marks=[pytest.mark.soak] * (first >= QUICK_SEEDS)) for first in range(0, SOAK_SEEDS, CHUNK)
 ]
@@ -74,7 +74,7 @@ def plant_error(monkeypatch: pytest.MonkeyPatch, name: str, right: str, wrong: s
 
 
 @pytest.mark.parametrize("error", PLANTED)
-def test_a_planted_error_is_found_by_the_quick_seeds(
+def test_a_planted_error_is_found_by_the_first_seeds(
     error: str, node_keys: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     name, right, wrong, first = PLANTED[error]
