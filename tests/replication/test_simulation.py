@@ -81,4 +81,4 @@ def test_a_planted_error_is_found_by_the_first_seeds(
     plant_error(monkeypatch, name, right, wrong)
 
     with pytest.raises((AssertionError, apsw.ConstraintError)):
-        [run_seed((first + step) % QUICK_SEEDS, node_keys) for step in range(QUICK_SEEDS)]
+        [run_seed((first + step) % PLANTED_SEEDS, node_keys) for step in range(PLANTED_SEEDS)]
