@@ -17,7 +17,7 @@ def named() -> list[str]:
     """The one that runs this test, and one for each minor version that seems to be installed. None is started."""
     homes = Path(os.environ.get("PYENV_ROOT", Path.home() / ".pyenv")) / "versions"
     found = {minor: path for minor in MINORS if (path := shutil.which(f"python3.{minor}"))}
-    for path in sorted(homes.glob("3.*/bin/python")):
+    for path in sorted(homes.glob("3.*/bin/python")) if os.access(homes, os.R_OK) else ():
         minor = int(re.sub(r"^3\.(\d+).*", r"\1", path.parent.parent.name))
         if minor in MINORS:
             found[minor] = str(path)
