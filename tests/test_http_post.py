@@ -54,6 +54,11 @@ def post(url: str, *, most: int = 100, seconds: float = 20, body: bytes = b"aske
     return http_post.post(url, body, kind="a/b", most=most, seconds=seconds, headers={"Authorization": "Bearer k"})
 
 
+def test_a_response_that_is_cut_short_is_a_failure() -> None:
+    with serving(replying(409, b"1", ("Content-Length", "3"))) as url:
+        assert HttpFailure("unreachable", "IncompleteRead") == post(url)
+
+
 def test_what_is_sent_arrives_with_its_type_and_headers() -> None:
     seen: list[tuple[object, ...]] = []
 

@@ -289,7 +289,7 @@ def test_roots_are_read_up_to_their_limit(authority: Authority) -> None:
         (answering(b"<html>moved</html>", header="Content-Type: text/html"), "no timestamp"),
         (answering(b""), "no timestamp"),
         (answering(b"0" * (timestamp.TIMESTAMP_BYTES_MAX + 1)), f"more than {timestamp.TIMESTAMP_BYTES_MAX} bytes"),
-        (answering(b"0", header="Content-Length: 5000000"), "no timestamp"),
+        (answering(b"0", header="Content-Length: 5000000"), "IncompleteRead"),
         (answering(b"", 302, "Location: http://127.0.0.1:1/"), "answers 302"),
         (answering(b"", 429, "Retry-After: 1"), "answers 429"),
         (answering(b"", 500, "A: b"), "answers 500"),

@@ -242,6 +242,8 @@ def _read(answer: http.client.HTTPResponse, most: int, ends: float) -> bytes | N
             return None
         if time.monotonic() > ends:
             raise TimeoutError
+    if answer.length:  # read1 does not notice that the connection ended before Content-Length
+        raise http.client.IncompleteRead(b"".join(parts), answer.length)
     return b"".join(parts)
 
 
