@@ -14,11 +14,11 @@ WORKERS = $(shell $(BIN)/python -c 'import os; print(min(4, (os.cpu_count() or 1
 PYTEST = $(BIN)/python -m pytest -q -n $(WORKERS) --dist loadgroup
 
 test: environment model
-	$(PYTEST) -m "not soak and not system"
+	$(PYTEST) -m "not (system or slow or soak)"
 
-# The tests that need other programs. make/ adds to this list. Under CI, a test that lacks its program fails.
+# The tests that need other programs, and the slow ones. make/ adds to this list. Under CI, a test that lacks its program fails.
 test-system: environment model large-models browser redis etcd clients
-	$(PYTEST) -m "system and not soak"
+	$(PYTEST) -m "(system or slow) and not soak"
 
 # Lint, types, the import contract, unused and missing dependencies, spelling, tidiness.
 check: environment

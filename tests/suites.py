@@ -11,6 +11,29 @@ import pytest
 NO_PRIVILEGE = "missing privilege"
 # A test that uses one of these fixtures is a system test.
 SYSTEM_FIXTURES = {"podman": "containers", "seaweed": "S3", "small_disk": "mounts"}
+# These repeat one check over many cases, or wait for many processes. `make test-system` runs them, so that `make test` stays
+# within eight minutes on two cores.
+SLOW_PATHS = (
+    "tests/attacks/",
+    "tests/bench/",
+    "tests/deploy/",
+    "tests/faces/",
+    "tests/system/",
+    "tests/cli/test_cli_doctor.py",
+    "tests/cli/test_cli_process.py",
+    "tests/code/test_code_upkeep.py",
+    "tests/code/test_code_worker.py",
+    "tests/db/test_db_faults.py",
+    "tests/index/test_sidecar.py",
+    "tests/mcp/test_mcp_network.py",
+    "tests/mcp/test_mcp_stdio_proxy.py",
+    "tests/ops/test_answer_cache.py",
+    "tests/replication/test_simulation.py",
+    "tests/rest/test_rest_conformance.py",
+    "tests/serving/test_connections.py",
+    "tests/trust/test_vote_integrity.py",
+    "tests/trust/test_watched_runs.py",
+)
 
 
 def needs(what: str, found: object) -> pytest.MarkDecorator:
@@ -36,6 +59,8 @@ class Suites:
         self.skipped = 0
 
     def pytest_itemcollected(self, item: pytest.Item) -> None:
+        if item.nodeid.startswith(SLOW_PATHS):
+            item.add_marker(pytest.mark.slow)
         for fixture in SYSTEM_FIXTURES.keys() & set(getattr(item, "fixturenames", ())):
             item.add_marker(pytest.mark.system(SYSTEM_FIXTURES[fixture]))
 
@@ -46,6 +71,8 @@ class Suites:
             elif marks := list(item.iter_markers("system")):
                 self.left_out["system"] += 1
                 self.needed.update(what for mark in marks for what in mark.args)
+            elif item.get_closest_marker("slow"):
+                self.left_out["slow"] += 1
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_setup(self, item: pytest.Item) -> None:
@@ -82,8 +109,9 @@ class Suites:
     def describe_left_out(self) -> str:
         needed = ", ".join(sorted(self.needed, key=str.lower))
         parts = {
-            f"that `make test-system` runs ({needed})": self.left_out["system"],
-            "that `make soak` runs": self.left_out["soak"],
+            f"that need {needed} (make test-system)": self.left_out["system"],
+            "slow (make test-system)": self.left_out["slow"],
+            "long (make soak)": self.left_out["soak"],
             "skipped on this machine (see above)": self.skipped,
         }
         return "Tests left out: " + "; ".join(f"{count:,} {text}" for text, count in parts.items() if count) + "."

@@ -28,7 +28,7 @@ def run_sample(folder, *options, ci=""):
     (folder / "conftest.py").write_text(CONFTEST)
     (folder / "test_sample.py").write_text(SAMPLE)
     environ = os.environ | {"CI": ci, "PYTHONPATH": str(ROOT / "tests"), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
-    command = [sys.executable, "-m", "pytest", "-q", "-p", "xdist.plugin", *options]
+    command = [sys.executable, "-m", "pytest", "-q", "-p", "xdist.plugin", f"--basetemp={folder}/temporary", *options]
     return subprocess.run(command, cwd=folder, env=environ, capture_output=True, text=True, check=False)
 
 
@@ -37,7 +37,7 @@ def test_last_line_names_the_tests_left_out(tmp_path):
 
     assert 0 == done.returncode
     assert done.stdout.splitlines()[-1] == (
-        "Tests left out: 2 that `make test-system` runs (containers, no-such-program); 1 that `make soak` runs."
+        "Tests left out: 2 that need containers, no-such-program (make test-system); 1 long (make soak)."
     )
 
 

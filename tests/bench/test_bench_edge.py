@@ -29,7 +29,6 @@ LOADS = [
 
 
 @needs_model
-@pytest.mark.system("benchmark runs")
 def test_a_quick_run_loads_nodes_and_no_request_fails(tmp_path: Path) -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("CORTEX_EMBEDDER_KIND", "local")

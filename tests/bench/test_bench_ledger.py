@@ -49,20 +49,17 @@ def ran(tmp_path_factory: pytest.TempPathFactory) -> Benchmark:
     return found
 
 
-@pytest.mark.system("benchmark runs")
 def test_a_quick_run_measures_everything(ran: Benchmark) -> None:
     assert NAMES == [figure.name for figure in ran.figures]
     assert [] == [figure.note for figure in ran.figures if figure.verdict == "not measured"]
 
 
-@pytest.mark.system("benchmark runs")
 def test_votes_that_were_acknowledged_are_in_the_ledger_once(ran: Benchmark) -> None:
     kept = next(figure for figure in ran.figures if figure.name.endswith("there once"))
 
     assert (160, "met") == (kept.value, kept.verdict)
 
 
-@pytest.mark.system("benchmark runs")
 def test_people_see_all_that_programs_get(ran: Benchmark) -> None:
     shown = "\n".join(lines(ran))
 
@@ -70,7 +67,6 @@ def test_people_see_all_that_programs_get(ran: Benchmark) -> None:
     assert {code for row in ran.attacks for code in row.owner} <= set(shown.split())
 
 
-@pytest.mark.system("benchmark runs")
 def test_the_attacks_stand_in_a_table_and_none_goes_unfound(ran: Benchmark) -> None:
     flipped = [row for row in ran.attacks if (row.attack, row.level) == ("a vote flipped", "witness keys")]
 

@@ -104,21 +104,18 @@ def surroundings(temporary: Path, home: Path) -> dict[str, str]:
     return dict(os.environ) | {"HOME": str(home), "TMPDIR": str(temporary)} | broken
 
 
-@pytest.mark.system("benchmark runs")
 def test_a_quick_run_measures_everything(ran: Ran) -> None:
     assert NAMES == [figure.name for figure in ran.result.figures]
     assert [] == [figure.name for figure in ran.result.figures if figure.verdict == "not measured"]
     assert all(figure.low <= figure.value <= figure.high for figure in ran.result.figures)  # type: ignore[operator]
 
 
-@pytest.mark.system("benchmark runs")
 def test_what_several_processes_store_is_kept(ran: Ran) -> None:
     kept = next(figure for figure in ran.result.figures if figure.name.endswith("kept"))
 
     assert (80, "met", "") == (kept.value, kept.verdict, kept.note)
 
 
-@pytest.mark.system("benchmark runs")
 def test_the_machine_is_named_with_the_result(ran: Ran) -> None:
     machine = ran.result.machine
 
@@ -127,7 +124,6 @@ def test_the_machine_is_named_with_the_result(ran: Ran) -> None:
     assert all(speed.value is not None and speed.value > 0 for speed in (machine.sync, machine.loop))
 
 
-@pytest.mark.system("benchmark runs")
 def test_a_peer_has_figures_and_ratios_or_is_not_installed(ran: Ran) -> None:
     assert list(PEERS) == [peer.name for peer in ran.result.peers]
     for peer in ran.result.peers:
@@ -136,13 +132,11 @@ def test_a_peer_has_figures_and_ratios_or_is_not_installed(ran: Ran) -> None:
         assert {ratio.name for ratio in peer.ratios} <= {figure.name for figure in peer.figures}
 
 
-@pytest.mark.system("benchmark runs")
 def test_nothing_is_left_on_the_disk_and_nothing_of_the_user_is_touched(ran: Ran) -> None:
     assert [] == list(ran.temporary.iterdir())
     assert [] == list(ran.home.iterdir())
 
 
-@pytest.mark.system("benchmark runs")
 def test_people_see_all_that_programs_get(ran: Ran) -> None:
     shown = "\n".join(lines(ran.result))
 

@@ -46,7 +46,6 @@ def _fonts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
         yield
 
 
-@pytest.mark.system("benchmark runs")
 def test_a_quick_run_simulates_every_scenario(ran: Benchmark) -> None:
     simulated = {figure.name.rpartition(": ")[0] for figure in ran.figures}
 
@@ -54,7 +53,6 @@ def test_a_quick_run_simulates_every_scenario(ran: Benchmark) -> None:
     assert {"", "there were none"} == {figure.note for figure in ran.figures}
 
 
-@pytest.mark.system("benchmark runs")
 def test_people_see_each_scenario_in_a_row(ran: Benchmark) -> None:
     shown = list(lines(ran))
 
@@ -154,7 +152,6 @@ def test_unanimous_facts_are_decided_rightly_and_unvoted_ones_are_open() -> None
 @pytest.mark.parametrize(
     ("form", "begins"), [("svg", b"<?xml"), pytest.param("png", b"\x89PNG", marks=pytest.mark.soak)]
 )
-@pytest.mark.system("benchmark runs")
 def test_a_picture_of_the_same_runs_has_the_same_bytes(tmp_path: Path, form: str, begins: bytes) -> None:
     for key in ("nobody", "liars on each target, mixed", "many camouflaged", "slow"):
         runs = [simulation.simulate(QUICK[key], 0, FEW)]

@@ -56,7 +56,6 @@ def run(temporary: Path, folder: Path, against: tuple[str, ...] = ()) -> Benchma
     return found
 
 
-@pytest.mark.system("benchmark runs")
 def test_without_a_model_vectors_alone_are_measured_and_the_rest_says_why(tmp_path: Path) -> None:
     found = run(tmp_path, tmp_path / "no models")
 

@@ -11,7 +11,7 @@ import pytest
 from tests.replication.simulation import run_seed
 
 CHUNK = 25
-QUICK_SEEDS, PLANTED_SEEDS, SOAK_SEEDS = 50, 200, 5_000
+QUICK_SEEDS, SOAK_SEEDS = 200, 5_000
 CHUNKS = [
     pytest.param(first, marks=[pytest.mark.soak] * (first >= QUICK_SEEDS)) for first in range(0, SOAK_SEEDS, CHUNK)
 ]
@@ -81,4 +81,4 @@ def test_a_planted_error_is_found_by_the_first_seeds(
     plant_error(monkeypatch, name, right, wrong)
 
     with pytest.raises((AssertionError, apsw.ConstraintError)):
-        [run_seed((first + step) % PLANTED_SEEDS, node_keys) for step in range(PLANTED_SEEDS)]
+        [run_seed((first + step) % QUICK_SEEDS, node_keys) for step in range(QUICK_SEEDS)]
