@@ -11,7 +11,7 @@ import pytest
 NO_PRIVILEGE = "missing privilege"
 # A test that uses one of these fixtures is a system test.
 SYSTEM_FIXTURES = {"podman": "containers", "seaweed": "S3", "small_disk": "mounts"}
-# These repeat one check over many cases, or wait for many processes. `make test-system` runs them, so that `make test` stays
+# These repeat one check over many cases, or start many processes. `make test-system` runs them, so that `make test` stays
 # within eight minutes on two cores.
 SLOW_PATHS = (
     "tests/attacks/",
@@ -19,18 +19,40 @@ SLOW_PATHS = (
     "tests/deploy/",
     "tests/faces/",
     "tests/system/",
+    "tests/cli/test_cli_discover.py",
     "tests/cli/test_cli_doctor.py",
     "tests/cli/test_cli_process.py",
+    "tests/cli/test_cli_renamed.py",
+    "tests/code/search/test_code_search.py",
+    "tests/code/sessions/test_session_merges.py",
+    "tests/code/sessions/test_sessions_by_face.py",
+    "tests/code/test_anchors.py",
+    "tests/code/test_code_access_by_face.py",
     "tests/code/test_code_upkeep.py",
     "tests/code/test_code_worker.py",
+    "tests/code/trees/test_code_index.py",
+    "tests/code/trees/test_tree_freshness.py",
+    "tests/code/versions/test_files_by_face.py",
+    "tests/dashboard/test_dashboard_code.py",
     "tests/db/test_db_faults.py",
+    "tests/db/test_db_forget.py",
     "tests/index/test_sidecar.py",
+    "tests/index/test_vectors.py",
+    "tests/integrations/test_hook_episodes.py",
+    "tests/integrations/test_hook_recall.py",
+    "tests/mcp/test_mcp_cancelling.py",
     "tests/mcp/test_mcp_network.py",
+    "tests/mcp/test_mcp_stdio.py",
     "tests/mcp/test_mcp_stdio_proxy.py",
+    "tests/mcp/test_mcp_tools.py",
+    "tests/mcp/test_mcp_votes.py",
+    "tests/memory/test_kept_sessions.py",
     "tests/ops/test_answer_cache.py",
     "tests/replication/test_simulation.py",
     "tests/rest/test_rest_conformance.py",
     "tests/serving/test_connections.py",
+    "tests/sync/test_sync_devices.py",
+    "tests/test_tidy.py",
     "tests/trust/test_vote_integrity.py",
     "tests/trust/test_watched_runs.py",
 )
