@@ -1,7 +1,6 @@
 """A member that its cluster has removed is not ready, acknowledges no writes and accepts no API keys."""
 
 import asyncio
-import shutil
 from pathlib import Path
 
 import httpx2
@@ -13,6 +12,7 @@ from cortex.cluster.membership import tables
 from cortex.errors import CortexError, Unavailable
 from cortex.requests import ReadHealth
 from opened import Memory
+from suites import needs_program
 from web import Web
 
 
@@ -35,7 +35,7 @@ def test_every_process_on_the_file_refuses_until_it_leaves(memory: Memory) -> No
 
 
 @pytest.mark.system
-@pytest.mark.skipif(not shutil.which("etcd"), reason="needs etcd")
+@needs_program("etcd")
 def test_members_share_keys_until_one_is_removed(tmp_path: Path) -> None:
     with start_cluster(tmp_path) as cluster:
         one, two, three = cluster.nodes
