@@ -27,6 +27,8 @@ _OPTIONS = ("--home", "--db", "--url", "--project")
 NO_KEEP = "--no-keep"
 # In the command of hooks that also speak of the code.
 CODE = "--code"
+# In the command of hooks that also follow the memory folders of Claude Code and Codex.
+FOLLOW_MEMORY = "--follow-memory"
 # What code memory has not answered by then is left out, so that the rest is still in time.
 CODE_SECONDS = 0.75 * limits.HOOK_SECONDS
 # Cursor also runs the hooks of Claude Code. Before a command it takes exit code 0 for a permission decision, and
@@ -184,7 +186,7 @@ def split_options(words: Iterable[str]) -> tuple[list[str], dict[str, str]]:
         option, given, value = word.partition("=")
         if option in _OPTIONS:
             flags[option[2:]] = value if given else next(rest, "")
-        elif word not in (NO_KEEP, CODE):
+        elif word not in (NO_KEEP, CODE, FOLLOW_MEMORY):
             plain.append(word)
     return plain, flags
 
