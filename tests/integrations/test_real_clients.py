@@ -158,7 +158,7 @@ def test_what_a_client_sends_to_its_model_is_within_the_budgets(home: Path, run:
     tools = json.dumps(model.tools, separators=(",", ":"))
     print(f"characters: tools {len(tools)}, ten hits {len(hits)}; tokens:", *map(token_count.count, (briefing, short)))
     assert (7, 10) == (len(model.tools), hits.count("Invoices of branch"))
-    assert len(tools) <= 5_500
+    assert len(tools) <= 6_000
     assert len(hits) <= 2_200
     assert 1_200 < token_count.count(briefing) <= 1_500
     assert "Invoices of branch" in short

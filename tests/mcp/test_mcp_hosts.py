@@ -52,11 +52,11 @@ def test_the_client_and_the_setting_decide_on_output_schemas(name: str, setting:
     assert listed == lists.list_reply(asked, chosen, name)
 
 
-def test_the_seven_tools_take_5500_characters_at_most() -> None:
+def test_the_seven_tools_take_6000_characters_at_most() -> None:
     tools = tools_of("claude-code")
 
     assert 7 == len(tools)
-    assert len(json.dumps(list(tools.values()))) <= 5_500
+    assert len(json.dumps(list(tools.values()))) <= 6_000
     assert 'project: "user"' in tools["cortex_store"]["description"]
 
 

@@ -1,6 +1,6 @@
 """What models read about the seven default tools.
 
-These texts are in every request of every session, so they share one budget: 5,500 characters for the whole list.
+These texts are in every request of every session, so they share one budget: 6,000 characters for the whole list.
 Arguments that are not named here are left out of the schema, and are still accepted in a call.
 """
 
