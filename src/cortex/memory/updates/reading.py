@@ -1,0 +1,256 @@
+"""Read status, repeats and links to later facts. Hooks import this, so it needs no model and little else.
+
+Every function takes the files that are read together: the shared one, and the private one if there is one.
+"""
+
+from collections.abc import Iterable, Sequence
+from typing import Any, NamedTuple
+
+import msgspec
+
+from cortex.db.connect import Tx, value
+from cortex.memory import lookup
+from cortex.memory.lookup import Filters
+from cortex.memory.model import Fact
+from cortex.memory.time_view import TimeView
+
+# The values of `revision_trait.trait`.
+STATUS, MAYBE_STATUS, BOILERPLATE = 1, 2, 3
+
+# Conditions over a revision aliased `r`. LASTING is neither status nor minor.
+NOT_STATUS = f"NOT EXISTS (SELECT 1 FROM revision_trait AS t WHERE t.revision_id = r.id AND t.trait = {STATUS})"
+LASTING = "NOT EXISTS (SELECT 1 FROM revision_trait AS t WHERE t.revision_id = r.id)"
+
+# How many wordings of one statement are read, the latest first.
+WORDINGS_MAX = 50
+# A fact is shown with its likeliest successors, and with the end of the likeliest chain from each of them.
+SUCCESSORS_MAX = 2
+CHAIN_STEPS_MAX = 12
+# How many linked facts are looked at for one step, including those that the reader may not see.
+LOOKED_AT_MAX = 24
+# From this score, to repeat a statement after its update counts as a way back to it.
+WAY_BACK_SCORE_MIN = 0.0
+
+_EMPTY_TABLES = (
+    "CREATE TEMP TABLE IF NOT EXISTS revision_trait (revision_id INTEGER PRIMARY KEY, trait);"
+    " CREATE TEMP TABLE IF NOT EXISTS fact_repeat (fact_id PRIMARY KEY, group_id, since);"
+    " CREATE TEMP TABLE IF NOT EXISTS fact_link (earlier, later, score, repeats);"
+    " CREATE TEMP TABLE IF NOT EXISTS link_progress AS SELECT 'unread_up_to' AS name, 1 << 62 AS value"
+)
+
+
+class Source(NamedTuple):
+    """One file, and which of its facts the reader may be shown."""
+
+    tx: Tx
+    filters: Filters
+
+
+class Traits(NamedTuple):
+    """What is derived for one fact.
+
+    `status` reports how a task stands. `minor` may do so, or is boilerplate. `latest` is the latest visible fact that
+    says the same, which is the same for all of a group and may be the fact itself. `count` is how many are visible.
+    """
+
+    status: bool
+    minor: bool
+    latest: Fact
+    count: int
+
+
+def stand_in_for_missing_tables(tx: Tx) -> None:
+    """Let a connection read a file that was not migrated yet, as one without links."""
+    if value(tx, "SELECT 1 FROM sqlite_schema WHERE name = 'fact_link'") is None:
+        tx.execute(_EMPTY_TABLES)
+
+
+def latest_wording_only(filters: Filters, view: TimeView) -> tuple[str, dict[str, Any]]:
+    """SQL over `r` that leaves out a fact if a later visible one of its file says the same, and the bindings."""
+    visible, bindings = _visible(filters, view)
+    return (
+        "NOT EXISTS (SELECT 1 FROM fact_repeat AS own CROSS JOIN fact_repeat AS other"
+        " ON other.group_id = own.group_id AND (other.since, other.fact_id) > (own.since, own.fact_id)"
+        f" WHERE own.fact_id = r.fact_id AND EXISTS (SELECT 1 {lookup.FROM} WHERE r.fact_id = other.fact_id"
+        f" AND {visible}))"
+    ), bindings
+
+
+def read_traits(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> dict[str, Traits]:
+    """The traits of each of these facts, by its id."""
+    graph = _Graph(sources, view, facts)
+    marks = _read_marks(sources, facts)
+    traits = {}
+    for fact in facts:
+        wordings, mark = graph.list_wordings(fact.id) or [fact], marks.get(fact.id)
+        traits[fact.id] = Traits(mark == STATUS, mark in {MAYBE_STATUS, BOILERPLATE}, wordings[0], len(wordings))
+    return traits
+
+
+def find_later(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> dict[str, list[Fact]]:
+    """The visible facts on the same subject that are dated after each of these, the newest first.
+
+    Facts without any are not in the result.
+    """
+    graph = _Graph(sources, view, facts)
+    found = {fact.id: [one for one in graph.follow(fact.id) if date_order(one) > date_order(fact)] for fact in facts}
+    return {fact_id: later for fact_id, later in found.items() if later}
+
+
+def with_later(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> dict[str, list[Fact]]:
+    """For each fact, its latest wording together with the facts that may update it, the newest first.
+
+    The latest wording is the last of its list, unless it was said again after an update.
+    """
+    graph = _Graph(sources, view, facts)
+    groups = {}
+    for fact in facts:
+        latest = (graph.list_wordings(fact.id) or [fact])[0]
+        groups[fact.id] = sorted([latest, *graph.follow(fact.id)], key=date_order, reverse=True)
+    return groups
+
+
+def date_order(fact: Fact) -> tuple[str, str]:
+    """The sort key of "later": the fact's own date, then its id, which grows with time."""
+    return fact.valid_from, fact.id
+
+
+def _visible(filters: Filters, view: TimeView) -> tuple[str, dict[str, Any]]:
+    narrow, given = filters.condition()
+    valid, bindings = view.condition()
+    return f"{narrow} AND {valid}", given | bindings
+
+
+def _as_json(values: Iterable[Any]) -> str:
+    return msgspec.json.encode(list(values)).decode()
+
+
+def _read_marks(sources: Sequence[Source], facts: Sequence[Fact]) -> dict[str, int | None]:
+    """The stored trait of each fact. After an upgrade, texts that no pass has read yet are judged here."""
+    revisions = _as_json((fact.id, fact.revision) for fact in facts)
+    rows: list[Any] = [row for source in sources for row in source.tx.execute(_MARKS, (revisions,))]
+    marks = {fact_id: trait for fact_id, trait, _ in rows}
+    if unread := {fact_id for fact_id, trait, is_unread in rows if is_unread and trait is None}:
+        from cortex.memory.updates import status  # its patterns take a millisecond or two to compile
+
+        sure = (
+            one for one in facts if one.id in unread and status.is_status(one.content, one.type, one.key, one.thread)
+        )
+        marks |= {fact.id: STATUS for fact in sure}
+    return marks
+
+
+_MARKS = (
+    "SELECT r.fact_id, t.trait, r.id <= (SELECT value FROM link_progress WHERE name = 'unread_up_to')"
+    " FROM json_each(?) AS j CROSS JOIN revision AS r ON r.fact_id = j.value ->> 0 AND r.number = j.value ->> 1"
+    " LEFT JOIN revision_trait AS t ON t.revision_id = r.id"
+)
+_CONNECTED = (
+    "SELECT j.value FROM json_each(?) AS j WHERE EXISTS (SELECT 1 FROM fact_repeat WHERE fact_id = j.value)"
+    " OR EXISTS (SELECT 1 FROM fact_link WHERE earlier = j.value)"
+    " OR EXISTS (SELECT 1 FROM fact_link WHERE later = j.value)"
+)
+_GROUP = (
+    "SELECT fact_id FROM fact_repeat WHERE group_id = (SELECT group_id FROM fact_repeat WHERE fact_id = ?)"
+    f" ORDER BY since DESC LIMIT {WORDINGS_MAX}"
+)
+_LINKS = (
+    "SELECT l.later, l.score, l.repeats, 1 FROM json_each(?1) AS j CROSS JOIN fact_link AS l ON l.earlier = j.value"
+    " UNION ALL"
+    " SELECT l.earlier, l.score, l.repeats, 0 FROM json_each(?1) AS j CROSS JOIN fact_link AS l ON l.later = j.value"
+)
+
+
+class _Statement(NamedTuple):
+    """The facts that say the same, visible or not, and the score of each fact that is linked to one of them."""
+
+    members: frozenset[str]
+    successors: dict[str, float]
+    predecessors: dict[str, float]
+
+
+class _Graph:
+    """The links of all files, read as they are needed. A walk passes through facts that the reader may not see."""
+
+    def __init__(self, sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> None:
+        self._sources = [(source.tx, *_visible(source.filters, view)) for source in sources]
+        self._facts: dict[str, Fact | None] = {fact.id: fact for fact in facts}
+        ids = _as_json(self._facts)
+        connected = {fact_id for source in sources for (fact_id,) in source.tx.execute(_CONNECTED, (ids,))}
+        self._statements = {one: _Statement(frozenset([one]), {}, {}) for one in self._facts if one not in connected}
+
+    def list_wordings(self, fact_id: str) -> list[Fact]:
+        """The visible facts that say what this one says, the latest first."""
+        members = self._read_statement(fact_id).members
+        if missing := [member for member in members if member not in self._facts]:
+            self._facts |= dict.fromkeys(missing)
+            for tx, visible, bindings in self._sources:
+                rows = tx.execute(
+                    f"SELECT {lookup.COLUMNS} FROM json_each(:linked) AS j CROSS JOIN revision AS r"
+                    f" ON r.fact_id = j.value CROSS JOIN project AS p ON p.id = r.project_id WHERE {visible}",
+                    {**bindings, "linked": _as_json(missing)},
+                )
+                self._facts |= {fact.id: fact for fact in map(lookup.fact_of_row, rows)}
+        return sorted(filter(None, map(self._facts.get, members)), key=date_order, reverse=True)
+
+    def follow(self, fact_id: str) -> list[Fact]:
+        """The latest wordings of a fact's likeliest successors and of the ends of their chains, the newest first."""
+        seen = set(self._read_statement(fact_id).members)
+        found = self._step(fact_id, seen, SUCCESSORS_MAX)
+        for first in found[:]:
+            chain = [first]
+            while len(chain) <= CHAIN_STEPS_MAX and (following := self._step(chain[-1].id, seen, 1)):
+                chain += following
+            # The second is kept in case that a later link of the chain is false.
+            found += {fact.id: fact for fact in chain[1:2] + chain[1:][-1:]}.values()
+        return sorted(found, key=date_order, reverse=True)
+
+    def _step(self, fact_id: str, seen: set[str], most: int) -> list[Fact]:
+        """The likeliest visible successors that are not in `seen`, which grows."""
+        own = self._read_statement(fact_id)
+        waiting = dict(own.successors)
+        for earlier, score in own.predecessors.items():
+            if score >= WAY_BACK_SCORE_MIN and self._was_said_again(earlier, after=fact_id):
+                waiting[earlier] = score
+        found: list[Fact] = []
+        for _ in range(LOOKED_AT_MAX):
+            waiting = {other: score for other, score in waiting.items() if other not in seen}
+            if not waiting or len(found) == most:
+                break
+            best = max(waiting, key=lambda other: (waiting[other], other))
+            statement, wordings = self._read_statement(best), self.list_wordings(best)
+            seen |= statement.members
+            if wordings:
+                found.append(wordings[0])
+            else:
+                waiting = {other: min(score, waiting[best]) for other, score in statement.successors.items()} | waiting
+        return found
+
+    def _was_said_again(self, fact_id: str, *, after: str) -> bool:
+        if len(self._read_statement(fact_id).members) == 1:
+            return False
+        theirs, ours = self.list_wordings(fact_id), self.list_wordings(after)
+        return bool(theirs and ours) and date_order(theirs[0]) > date_order(ours[0])
+
+    def _read_statement(self, fact_id: str) -> _Statement:
+        if fact_id in self._statements:
+            return self._statements[fact_id]
+        members: set[str] = set()
+        linked: tuple[dict[str, float], dict[str, float]] = ({}, {})
+        waiting = [fact_id]
+        while waiting and len(members) < 2 * WORDINGS_MAX:
+            if (member := waiting.pop()) in members:
+                continue
+            group = {member, *(other for (other,) in self._query(_GROUP, member))} - members
+            members |= group
+            for other, score, repeats, is_later in self._query(_LINKS, _as_json(group)):
+                if repeats:
+                    waiting.append(other)
+                else:
+                    linked[is_later][other] = max(score, linked[is_later].get(other, score))
+        statement = _Statement(frozenset(members), linked[True], linked[False])
+        self._statements |= dict.fromkeys(members, statement)
+        return statement
+
+    def _query(self, sql: str, argument: str) -> list[Any]:
+        return [row for tx, _, _ in self._sources for row in tx.execute(sql, (argument,))]
