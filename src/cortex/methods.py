@@ -27,6 +27,7 @@ from cortex.ops.facts.audit import AuditFacts, AuditReport
 from cortex.ops.facts.day_counts import CountDays, DayCounts
 from cortex.ops.facts.forget_many import DeleteProject, ForgetFacts, ForgetTagged, ForgottenFacts
 from cortex.ops.facts.graph import EntityPath, FindPath, ListEntities, Neighbourhood, RelateEntities, ShowGraph
+from cortex.ops.facts.pin import PinFact, PinResult, UnpinFact
 from cortex.ops.facts.projects import ListProjects, ProjectSummary, RenameProject
 from cortex.ops.facts.read import FactHistory, FactView, ListFacts, ReadHistory, ShowFact
 from cortex.ops.facts.retract_many import RetractedFacts, RetractFacts
@@ -378,6 +379,7 @@ class Methods:
         key: str | None = None,
         thread: str | None = None,
         verdicts: list[Literal["contested", "verified", "disputed"]] | None = None,
+        pinned: bool | None = None,
         as_of: Time | None = None,
         known_at: Time | None = None,
         every: bool | None = None,
@@ -417,6 +419,17 @@ class Methods:
         Every revision is kept. `if_revision` refuses the change when somebody else revised the fact meanwhile.
         """
         return await self.call(ReviseFact(**_given(locals())))
+
+    async def pin(self, id: str) -> PinResult:
+        """Pin a fact, so that it comes first in every briefing of its project.
+
+        Its text, author, date and votes stay as they are. A fact that replaces it takes over the pin.
+        """
+        return await self.call(PinFact(**_given(locals())))
+
+    async def unpin(self, id: str) -> PinResult:
+        """Remove a fact's pin."""
+        return await self.call(UnpinFact(**_given(locals())))
 
     async def retract(self, id: str, *, if_revision: int | None = None) -> ChangedFact:
         """Stop believing a fact that turned out wrong. Its history stays; search and recall no longer show it."""

@@ -17,6 +17,7 @@ from cortex.ops.facts.audit import AuditFacts
 from cortex.ops.facts.day_counts import CountDays
 from cortex.ops.facts.forget_many import DeleteProject, ForgetFacts, ForgetTagged
 from cortex.ops.facts.graph import FindPath, ListEntities, RelateEntities, ShowGraph
+from cortex.ops.facts.pin import PinFact, UnpinFact
 from cortex.ops.facts.projects import ListProjects, RenameProject
 from cortex.ops.facts.read import ListFacts, ReadHistory, ShowFact
 from cortex.ops.facts.retract_many import RetractFacts
@@ -256,6 +257,7 @@ __all__ = [
     "NewFact",
     "NewVote",
     "OutlineCode",
+    "PinFact",
     "PreviewFlush",
     "PreviewMerge",
     "ProveFact",
@@ -327,6 +329,7 @@ __all__ = [
     "TakeLock",
     "TrustAgent",
     "UnlockAdmin",
+    "UnpinFact",
     "UnsetCommand",
     "UnsetHub",
     "UpdateFile",

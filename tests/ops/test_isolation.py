@@ -34,6 +34,7 @@ from cortex.ops.facts.audit import AuditFacts
 from cortex.ops.facts.day_counts import CountDays
 from cortex.ops.facts.forget_many import DeleteProject, ForgetFacts, ForgetTagged
 from cortex.ops.facts.graph import FindPath, ListEntities, RelateEntities, ShowGraph
+from cortex.ops.facts.pin import PinFact, UnpinFact
 from cortex.ops.facts.projects import ListProjects, RenameProject
 from cortex.ops.facts.read import ListFacts, ReadHistory, ShowFact
 from cortex.ops.facts.retract_many import RetractFacts
@@ -271,6 +272,8 @@ ASKED: dict[str, list[Request[Any]]] = {
         *(ReviseFact(id=name, content=TEXTS[1]) for name in NAMES),
         ReviseFact(id=hidden(1), content="x", if_revision=7),
     ],
+    "fact.pin": [PinFact(id=name) for name in NAMES],
+    "fact.unpin": [UnpinFact(id=name) for name in NAMES],
     "fact.retract": [RetractFact(id=name) for name in NAMES],
     "fact.forget": [ForgetFact(id=name) for name in NAMES],
     "memory.relate": [

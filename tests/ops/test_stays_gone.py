@@ -45,7 +45,7 @@ ROLLED_BACK = {
     "admin.lock", "admin.unlock", "agent.add", "agent.key", "cluster.init", "cluster.join", "cluster.leave",
     "cluster.rejoin", "cluster.settle", "cluster.token", "code.index", "code.stop", "command.run", "command.set",
     "command.unset", "edge.invalidate", "episode.record", "fact.revise", "fact.store", "fact.store_batch",
-    "hub.admit", "node.repair_clock",
+    "hub.admit", "node.repair_clock", "fact.pin", "fact.unpin",
     "flush.resolve", "flush.run", "hub.set", "hub.sync", "hub.unset", "key.create", "ledger.checkpoint",
     "ledger.export", "ledger.prove", "lock.release", "lock.take", "memory.embed", "memory.relate", "node.init",
     "node.reindex", "pattern.draw", "policy.confirm_clock", "private.enable", "project.rename", "session.abandon",

@@ -215,6 +215,12 @@ class LogAppender:
         self.entries.append(_Entry(kind, subject, project, digest, parent, placed))
         return placed
 
+    def list_unwritten_digests(self, subject: str) -> list[bytes]:
+        """The digests of the entries about `subject` that are not in the table yet."""
+        digests = [row[8] for row in self._rows if row[4] == subject]
+        digests += [entry.digest for entry in self.entries if entry.subject == subject]
+        return [digest for digest in digests if isinstance(digest, bytes)]
+
     def end(self) -> None:
         """Hash the entries of the command."""
         if not self.entries:

@@ -13,7 +13,7 @@ from cortex.db.connect import Tx, integer
 from cortex.errors import Conflict, Invalid, NotFound
 from cortex.ids import dashed, plain
 from cortex.ledger.fact_fields import FACT_FIELDS
-from cortex.memory import change_order, fact_numbers, kept_sessions
+from cortex.memory import change_order, fact_numbers, kept_sessions, pins
 from cortex.memory.model import Fact, NearbyFact, Objection
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.memory.tally_sql import select_tally
@@ -49,7 +49,7 @@ _VERDICT = select_tally("iif(v.resolved, iif(v.resolved > 0, 'verified', 'disput
 # What a revision says: its FACT_FIELDS in their order.
 SAID = ", ".join(f"r.{name}" for name in FACT_FIELDS)
 
-COLUMNS = f"r.fact_id, p.name, {SAID}, r.recorded_at, r.retired_at, r.number, r.actor, {_VOTES}"
+COLUMNS = f"r.fact_id, p.name, {SAID}, r.recorded_at, r.retired_at, r.number, r.actor, {pins.IS_PINNED}, {_VOTES}"
 
 
 def columns(chars: int) -> str:
@@ -64,7 +64,7 @@ _decode_tags = msgspec.json.Decoder(list[str]).decode
 _decode_meta = msgspec.json.Decoder(dict[str, Any]).decode
 
 
-_ROW = ("id", "project", *FACT_FIELDS, "recorded_at", "retired_at", "revision", "actor")
+_ROW = ("id", "project", *FACT_FIELDS, "recorded_at", "retired_at", "revision", "actor", "pinned")
 
 
 def fact_of_row(row: tuple[Any, ...]) -> Fact:
@@ -75,7 +75,7 @@ def fact_of_row(row: tuple[Any, ...]) -> Fact:
 def decode_row(row: tuple[Any, ...]) -> dict[str, Any]:
     """A row of COLUMNS as the fields of a Fact."""
     shown = dict(zip(_ROW, row))  # noqa: B905 - the last column, what votes came to, has no name
-    shown["tags"] = _decode_tags(shown["tags"])
+    shown["tags"], shown["pinned"] = _decode_tags(shown["tags"]), bool(shown["pinned"])
     if shown["meta"] is not None:
         shown["meta"] = _decode_meta(shown["meta"])
     if row[-1] is not None:
@@ -206,6 +206,7 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
     sessions: kept_sessions.Sessions = "with"
     hide_false: bool = False
     without_documents: tuple[str, ...] = ()
+    pinned: bool = False
 
     def without_false(self, known_at: str | None = None) -> "Filters":
         """These filters for search and recall. Asked what was believed at `known_at`, those show false facts too."""
@@ -227,6 +228,8 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
         parts += [f"EXISTS (SELECT 1 FROM json_each(r.tags) WHERE value = :{name})" for name in names]
         if self.verdicts:
             parts.append(f"{_VERDICT} IN ({_named('verdict', self.verdicts, bindings)})")
+        if self.pinned:
+            parts.append(f"r.fact_id IN ({pins.PINNED_IDS})")
         parts += self._exclusions(bindings)
         for column, wanted in (("key", self.key), ("thread", self.thread)):
             if wanted is not None:

@@ -73,6 +73,7 @@ class Fact(FactFields[list[str], dict[str, Any]], frozen=True, kw_only=True):
     consensus_score: Annotated[float, Meta(description="From 0 to 2; 1 is neutral, also without votes.")] = 1.0
     objection: Objection | None = None
     anchors: list[Anchor] = []
+    pinned: Annotated[bool, Meta(description="Whether it comes first in briefings.")] = False
 
 
 def is_resolved_false(fact: Fact) -> bool:

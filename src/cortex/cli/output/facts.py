@@ -26,6 +26,7 @@ from cortex.memory.recall.briefings import Briefing
 from cortex.memory.recall.fact_lines import age
 from cortex.memory.search.search import Hit
 from cortex.ops.facts.authors import FactChange
+from cortex.ops.facts.pin import PinResult
 from cortex.ops.facts.projects import Projects, ProjectSummary
 from cortex.ops.facts.read import FactHistory, FactPage, FactView
 from cortex.ops.facts.write import StoredFacts
@@ -40,6 +41,8 @@ def line(fact: Fact, screen: Screen, before: str = "", content: Spans | None = N
     """A fact on one line: `7f3a9c2e  billing  decision  Invoices are sent on the 3rd  (claude-code, 2d)`."""
     head = f"{before}{short(fact.id)}  {one_line(fact.project)}  {one_line(fact.type)}  "
     retracted = ", retracted" if fact.retired_at is not None else ""
+    if fact.pinned:
+        retracted += ", pinned"
     if fact.verdict != "none":
         retracted += f", {fact.verdict}{' (resolved)' if fact.resolved else ''}"
     if fact.anchors:
@@ -116,6 +119,12 @@ def changed(fact: ChangedFact, screen: Screen) -> Iterator[str]:
     yield line(fact, screen, "" if fact.retired_at is not None else f"revision {fact.revision}  ")
     yield from (f"  {one_line(note)}" for note in fact.notes)
     yield from _slot_of(fact)
+
+
+def pin_result(fact: PinResult, screen: Screen) -> Iterator[str]:
+    done = ("pinned", "already pinned") if fact.pinned else ("unpinned", "not pinned")
+    yield line(structs.replace(fact, pinned=False), screen, f"{done[not fact.changed]}  ")
+    yield from (f"  {one_line(note)}" for note in fact.notes)
 
 
 def fact_details(fact: FactView, screen: Screen) -> Iterator[str]:

@@ -13,6 +13,7 @@ from cortex.cli.terminal import Screen, block
 from cortex.memory.model import ChangedFact, ForgetReceipt, StoredFact, WrittenFact
 from cortex.memory.recall.briefings import Briefing
 from cortex.ops.catalog import find_output
+from cortex.ops.facts.pin import PinResult
 from cortex.ops.facts.projects import Projects, ProjectSummary
 from cortex.ops.facts.read import FactHistory, FactPage, FactView
 from cortex.ops.facts.write import StoredFacts
@@ -24,6 +25,7 @@ _FACT_RENDERERS: dict[type[Struct], Callable[[Any, Screen], Iterable[str]]] = {
     StoredFacts: facts.stored_batch,
     WrittenFact: facts.revised,
     ChangedFact: facts.changed,
+    PinResult: facts.pin_result,
     FactView: facts.fact_details,
     FactPage: facts.page,
     FactHistory: facts.history,

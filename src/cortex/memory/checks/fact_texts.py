@@ -11,7 +11,7 @@ from cortex.ids import plain
 from cortex.ledger.encoding import fact_digest
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.findings import Findings
-from cortex.memory import change_order, lookup
+from cortex.memory import change_order, lookup, marks
 from cortex.memory.changes import facts
 from cortex.progress import Progress
 
@@ -204,7 +204,7 @@ def _check_entry(tx: Tx, entry: _Entry, rule: _Rule, gone: Erasures) -> tuple[st
         return rule.check_entry(entry)
     if entry.kind == "erase":
         return _check_erased(tx, entry) or rule.check_entry(entry)
-    if entry.kind == "import":
+    if entry.kind == "import" and not marks.is_mark(entry.kind, entry.subject):
         return _check_import(tx, entry)
     return None
 

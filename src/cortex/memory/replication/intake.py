@@ -16,7 +16,7 @@ from cortex.ledger.exchange import foreign_log
 from cortex.ledger.exchange.foreign_log import CheckedRange, HashedLeaf, require
 from cortex.ledger.exchange.messages import LogRange, WireText
 from cortex.ledger.node_key import NodeKey
-from cortex.memory import change_versions, erasure, import_marks, projects
+from cortex.memory import change_versions, erasure, import_marks, marks, projects
 from cortex.memory.changes import bulk_erase, derived_data, facts
 from cortex.memory.replication import erasures, placement, rule, settle
 
@@ -179,6 +179,10 @@ class _SliceWriter:
             import_marks.mark_forgotten(self._tx, self._key, [fact_id])
             self.result.erased += erasures.make_tombstone(self._tx, fact_id, str(leaf.project), at)
             return True
+        if marks.is_mark(leaf.kind, leaf.subject) and leaf.digest:
+            marked = marks.read_fact_id(bytes.fromhex(leaf.digest))
+            name = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?"
+            change_versions.mark_changed(self._tx, [str(value(self._tx, name, (marked,)) or leaf.project)])
         return self._store_revision(log, entry, sent.texts[place]) if leaf.rev else leaf.kind == "retract"
 
     def _store_revision(self, log: int, entry: HashedLeaf, text: WireText) -> bool:

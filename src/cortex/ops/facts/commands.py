@@ -92,7 +92,7 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
 def _answer_bulk(tx: Tx, log: LogAppender, result: bulk_insert.BulkResult) -> StoredFact:
     new = result.written
     if result.duplicate_of is None:
-        shown = lookup.decode_row((new.id, new.project, *said_by(new), log.ts, None, 1, log.actor, None))
+        shown = lookup.decode_row((new.id, new.project, *said_by(new), log.ts, None, 1, log.actor, False, None))
     else:
         shown = structs.asdict(lookup.get_revision(tx, result.duplicate_of))
     shown["duplicate"], shown["new_project"] = result.duplicate_of is not None, result.new_project

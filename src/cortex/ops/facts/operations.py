@@ -1,6 +1,6 @@
 """What can be done with facts."""
 
-from cortex.ops.facts import audit, day_counts, forget_many, graph, projects, read, retract_many, write
+from cortex.ops.facts import audit, day_counts, forget_many, graph, pin, projects, read, retract_many, write
 from cortex.ops.operation import Operation
 
 STORING: tuple[Operation, ...] = (
@@ -15,6 +15,8 @@ KEEPING: tuple[Operation, ...] = (
     read.list_facts,
     read.history,
     write.revise,
+    pin.pin,
+    pin.unpin,
     write.retract,
     retract_many.retract_many,
     write.forget,

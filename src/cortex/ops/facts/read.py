@@ -209,6 +209,7 @@ class ListFacts(Request[FactPage], frozen=True, kw_only=True):
         list[Literal["contested", "verified", "disputed"]],
         Meta(description="Only facts that the votes came to one of these verdicts on.", max_length=3),
     ] = []
+    pinned: Annotated[bool, Meta(description="Only pinned facts.")] = False
     as_of: fields.AsOf | None = None
     known_at: fields.KnownAt | None = None
     every: Annotated[bool, Meta(description="Also what is not true now: past, future and superseded facts.")] = False
@@ -251,7 +252,7 @@ async def list_facts(ctx: Context, request: ListFacts) -> FactPage:
     """List facts, the last changed first. Pages go on at what was believed when the first one was read."""
     names = fields.list_projects(ctx, request.project, every=request.all_projects)
     narrow = fields.filters(ctx, names, request.types, request.tags, request.key, request.thread)
-    narrow = structs.replace(narrow, verdicts=tuple(request.verdicts))
+    narrow = structs.replace(narrow, verdicts=tuple(request.verdicts), pinned=request.pinned)
     place = _place(request.cursor)
     asked, now = _asked(request, names or ctx.reach.patterns), ctx.now()
     if place is not None:

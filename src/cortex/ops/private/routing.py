@@ -137,6 +137,7 @@ ROUTES: dict[str, Route] = {
     **dict.fromkeys(
         ("fact.show", "fact.history", "fact.revise", "fact.retract", "ledger.history", "ledger.prove"), _by_id
     ),
+    **dict.fromkeys(("fact.pin", "fact.unpin"), _by_id),
     **dict.fromkeys(
         ("vote.cast", "vote.cast_batch", "vote.read", "vote.resolve", "vote_ledger.history"), _refuse_votes
     ),

@@ -163,6 +163,7 @@ def _join_cells(cells: Iterable[str]) -> bytes:
 def _encode_line(fact: Fact, retired: RetiredRevisions | None) -> bytes:
     exported = msgspec.structs.asdict(fact)
     del exported["objection"]  # votes have an export of their own, and older versions skip a line with an unknown key
+    del exported["pinned"]
     del exported["anchors"]  # their state is computed; what they cite is in `meta`
     if retired is not None and (revisions := retired.take(fact)):
         exported[exported_facts.RETIRED] = revisions

@@ -1,0 +1,85 @@
+"""Marks: a user's decisions about a fact, such as a pin, that leave the fact itself as it is.
+
+A revision would give the fact a new author and reset its votes. So a mark is a ledger entry and nothing else. It has
+the kind `import`, which every version syncs and verifies without touching a fact.
+
+- Its subject is the fact's id with the first eight digits replaced by the kind of mark. The index on subjects, which
+  every schema has, therefore finds one fact's marks and all marks of a kind.
+- Its digest is the fact's id, a counter and a value. The greatest digest holds, so all nodes agree without a clock.
+- Marks by an agent that nobody vouches for do not count.
+"""
+
+from typing import TYPE_CHECKING
+
+from cortex.db.connect import Tx, value
+from cortex.errors import Conflict
+from cortex.ids import dashed, plain
+from cortex.memory.unvouched import unvouched_sql
+
+if TYPE_CHECKING:
+    from cortex.ledger.chain import LogAppender
+
+ENTRY_KIND = "import"
+# The id of a real import is a UUIDv7, which begins with a time and so never with this.
+PREFIX = "fffffc"
+PIN = f"{PREFIX}01"
+
+_COUNTER = slice(16, 24)
+_COUNTER_MAX = 2**64 - 1
+_COUNTS = f"m.kind = '{ENTRY_KIND}' AND NOT {unvouched_sql('m.actor')}"
+
+
+def is_mark(kind: str, subject: str | None) -> bool:
+    """Whether a ledger entry is a mark."""
+    return kind == ENTRY_KIND and str(subject).startswith(PREFIX)
+
+
+def read_fact_id(digest: bytes) -> str:
+    """The id of the fact that a mark with this digest is about."""
+    return dashed(digest[:16].hex())
+
+
+def may_mark(tx: Tx, actor: str) -> bool:
+    """Whether the marks of an agent count."""
+    return not value(tx, f"SELECT {unvouched_sql(':actor')}", {"actor": actor})
+
+
+def write_mark(tx: Tx, log: "LogAppender", mark: str, fact_id: str, project: str, state: int) -> None:
+    """Give a fact's mark a new value. 0 removes the mark."""
+    subject = mark + fact_id[8:]
+    last = value(tx, "SELECT max(digest) FROM transactions WHERE subject = ?", (subject,))
+    # Entries of the same transaction are not in the table yet.
+    digests = [last if isinstance(last, bytes) else b"", *log.list_unwritten_digests(subject)]
+    counter = int.from_bytes(max(digests)[_COUNTER]) + 1
+    if counter > _COUNTER_MAX:
+        raise Conflict(f"cannot mark fact {fact_id}: another node wrote an invalid mark", "store the fact again")
+    digest = bytes.fromhex(plain(fact_id)) + counter.to_bytes(8) + state.to_bytes(8)
+    log.add(ENTRY_KIND, subject=subject, project=project, digest=digest)
+
+
+def read_mark(tx: Tx, log: "LogAppender", mark: str, fact_id: str) -> int:
+    """The value of a fact's mark, including changes of the current transaction; 0 without one."""
+    subject = mark + fact_id[8:]
+    last = value(tx, f"SELECT max(m.digest) FROM transactions AS m WHERE m.subject = ? AND {_COUNTS}", (subject,))
+    return int.from_bytes(max([last if isinstance(last, bytes) else b"", *log.list_unwritten_digests(subject)])[24:])
+
+
+def is_marked_sql(mark: str) -> str:
+    """SQL: whether the fact of a revision (aliased `r`) has a mark. Without any such mark, no row pays for it."""
+    latest = f"SELECT max(m.digest) FROM transactions AS m WHERE m.subject = '{mark}' || substr(r.fact_id, 9)"
+    return (
+        f"iif(EXISTS (SELECT 1 FROM transactions AS m WHERE {_of_kind(mark)}),"
+        f" ifnull(substr(({latest} AND {_COUNTS}), 25) > zeroblob(8), 0), 0)"
+    )
+
+
+def select_marked_sql(mark: str) -> str:
+    """SQL: a query for the ids of the facts that have a mark. It reads only the marks."""
+    return (
+        f"SELECT lower(hex(substr(max(m.digest), 1, 4))) || substr(m.subject, 9) FROM transactions AS m"
+        f" WHERE {_of_kind(mark)} AND {_COUNTS} GROUP BY m.subject HAVING substr(max(m.digest), 25) > zeroblob(8)"
+    )
+
+
+def _of_kind(mark: str) -> str:
+    return f"m.subject > '{mark}' AND m.subject < '{mark}.'"

@@ -1,0 +1,123 @@
+"""Operations that pin a fact to the top of the briefing, and unpin it."""
+
+from typing import Annotated, ClassVar
+
+from msgspec import Meta, structs
+
+from cortex.db.connect import Tx
+from cortex.errors import Conflict, Forbidden
+from cortex.ids import short
+from cortex.ledger.chain import LogAppender
+from cortex.memory import lookup, marks, pins, slots, unvouched
+from cortex.memory.model import ChangedFact, Fact, is_resolved_false
+from cortex.memory.project_access import EVERYWHERE
+from cortex.ops import fields
+from cortex.ops.anchors.reading import attach_anchors
+from cortex.ops.context import Context
+from cortex.ops.journal import Command
+from cortex.ops.operation import Cli, Order, Request, Tool, operation
+from cortex.ops.sync import write_guard
+
+
+class PinResult(ChangedFact, frozen=True, kw_only=True):
+    """A fact that was just pinned or unpinned."""
+
+    changed: Annotated[bool, Meta(description="False if it was pinned, or not pinned, already.")]
+
+
+class PinChanged(Command[PinResult], frozen=True, kw_only=True, tag="pin_changed"):
+    """A fact pinned or unpinned."""
+
+    order: ClassVar[Order] = "gossip"
+
+    fact_id: str
+    pinned: bool
+
+    def apply(self, tx: Tx, log: LogAppender) -> PinResult:
+        # Another process may have forgotten it meanwhile.
+        fact = lookup.current(tx, lookup.resolve(tx, self.fact_id, EVERYWHERE))
+        if not marks.may_mark(tx, log.actor):
+            raise Forbidden(
+                f"cannot pin or unpin as {log.actor!r}: nobody vouches for that agent",
+                "ask an admin to trust it with `cortex agent trust`",
+            )
+        if self.pinned and fact.retired_at is not None:
+            raise Conflict(f"cannot pin fact {short(fact.id)}: it was retracted", "store it again if it is true")
+        changed = pins.set_pinned(tx, log, fact.id, fact.project, pinned=self.pinned)
+        holder = slots.current(tx, fact.project, fact.key, log.ts)
+        reason = _explain_absence(tx, fact, holder, log.ts) if self.pinned else None
+        return PinResult(
+            **structs.asdict(structs.replace(fact, pinned=self.pinned)),
+            changed=changed,
+            slot_before=holder,
+            slot_now=holder,
+            notes=[f"It is not in briefings: {reason}."] if reason else [],
+        )
+
+
+def _explain_absence(tx: Tx, fact: Fact, key_holder: str | None, now: str) -> str | None:
+    """Why a briefing leaves a fact out although it is pinned."""
+    if is_resolved_false(fact):
+        return "a person resolved it as false"
+    if fact.valid_until is not None and fact.valid_until <= now:
+        return f"it ended at {fact.valid_until}"
+    if fact.valid_from > now:
+        return f"it holds only from {fact.valid_from}"
+    if fact.key is not None and key_holder != fact.id:
+        return "a newer fact has its key"
+    if unvouched.unvouched_ids(tx, [fact]):
+        return "nobody vouches for its author, so it is only listed apart until it gets a trusted vote"
+    return None
+
+
+class PinFact(Request[PinResult], frozen=True, kw_only=True):
+    """Pin a fact."""
+
+    id: fields.FactId
+
+
+@operation(
+    "fact.pin",
+    effect="write",
+    order="gossip",
+    file="needed",
+    method="pin",
+    cli=(Cli("pin ID", group="Memory"),),
+    mcp=Tool("all", title="Pin a fact", idempotent=True),
+    http=("POST /v1/facts/{id}/pin",),
+    confined=True,
+)
+async def pin(ctx: Context, request: PinFact) -> PinResult:
+    """Pin a fact, so that it comes first in every briefing of its project.
+
+    Its text, author, date and votes stay as they are. A fact that replaces it takes over the pin.
+    """
+    return await _change_pin(ctx, request.id, pinned=True)
+
+
+class UnpinFact(Request[PinResult], frozen=True, kw_only=True):
+    """Unpin a fact."""
+
+    id: fields.FactId
+
+
+@operation(
+    "fact.unpin",
+    effect="write",
+    order="gossip",
+    file="needed",
+    method="unpin",
+    cli=(Cli("unpin ID", group="Memory"),),
+    mcp=Tool("all", title="Unpin a fact", idempotent=True),
+    http=("POST /v1/facts/{id}/unpin",),
+    confined=True,
+)
+async def unpin(ctx: Context, request: UnpinFact) -> PinResult:
+    """Remove a fact's pin."""
+    return await _change_pin(ctx, request.id, pinned=False)
+
+
+async def _change_pin(ctx: Context, name: str, *, pinned: bool) -> PinResult:
+    fact_id = await ctx.database.read(lambda tx: lookup.resolve(tx, name, ctx.reach))
+    command = PinChanged(actor=ctx.caller.actor, at=ctx.now(), fact_id=fact_id, pinned=pinned)
+    return await attach_anchors(ctx, await write_guard.commit_with_warnings(ctx, command))
