@@ -30,7 +30,7 @@ class _Sizes(click.ParamType[tuple[int, ...]]):
     "--suite",
     default="memory",
     metavar="NAME",
-    help="What to measure: memory, vectors, retrieval, trust, ledger, edge, cluster, code.",
+    help="What to measure: memory, vectors, retrieval, month, trust, ledger, edge, cluster, code.",
 )
 @click.option(
     "--against",
@@ -42,10 +42,16 @@ class _Sizes(click.ParamType[tuple[int, ...]]):
 @click.option("--entries", type=_Sizes(), default=(), metavar="LIST", help="Ledger sizes to verify: 10000,100000.")
 @click.option("--files", type=_Sizes(), default=(), metavar="LIST", help="Sizes of the projects of code: 1500,15000.")
 @click.option("--repository", default="", metavar="PATH", help="Measure code on a clone of this git repository.")
-@click.option("--data", default="", metavar="PATH", help="Questions for retrieval: LoCoMo, JSONL, or a folder of BEIR.")
 @click.option(
-    "--results", default="", metavar="FILE", help="Write what each question of retrieval found to a new file."
+    "--data",
+    default="",
+    metavar="PATH",
+    help="Questions for retrieval: LoCoMo, JSONL, or a folder of BEIR. For month: a story.",
 )
+@click.option(
+    "--results", default="", metavar="FILE", help="Write the details of each question (retrieval, month) to a new file."
+)
+@click.option("--agent", default="", metavar="KIND", help="Play month with one agent only: noisy, tidy or silent.")
 @click.option("--plot", default="", metavar="FILE", help="Draw the runs of trust to a new file, .svg or .png.")
 @click.option("--quick", is_flag=True, help="Seconds instead of minutes: shows that it works, measures little.")
 @click.pass_context
@@ -64,4 +70,4 @@ def benchmark(ctx: click.Context, /, **given: Any) -> int:
         terminal.say_json(msgspec.json.encode(result).decode())
     else:
         terminal.say(table.lines(result))
-    return 0
+    return int(isinstance(result, bench.MonthResult) and any(run.problems for run in result.runs))

@@ -35,6 +35,7 @@ class Options(Struct, frozen=True, kw_only=True):
     repository: str = ""
     data: str = ""
     results: str = ""
+    agent: str = ""
     plot: str = ""
     quick: bool = False
 

@@ -14,6 +14,8 @@ from cortex.bench import figures, machine, steps
 from cortex.bench.attacks import matrix
 from cortex.bench.figures import AttackRow, Benchmark, Figure
 from cortex.bench.memory import peers
+from cortex.bench.month import suite as month
+from cortex.bench.month.suite import MonthResult
 from cortex.bench.retrieval import suite
 from cortex.bench.retrieval.suite import Retrieval, RetrievalSets
 from cortex.bench.steps import Counted, Options, Step
@@ -50,6 +52,7 @@ _BELONGS = MappingProxyType(
         "memory": {"against", "facts", "entries"},
         "vectors": {"against", "facts"},
         "retrieval": {"data", "results"},
+        "month": {"data", "results", "agent"},
         "trust": {"plot"},
         "ledger": {"entries"},
         "edge": {"facts", "entries"},
@@ -61,7 +64,7 @@ _BELONGS = MappingProxyType(
 SUITES = tuple(_BELONGS)
 
 
-def run(options: Options, progress: Progress = silent) -> Benchmark | Retrieval | RetrievalSets:
+def run(options: Options, progress: Progress = silent) -> Benchmark | Retrieval | RetrievalSets | MonthResult:
     """Measure on a throwaway folder, which is gone at the end, also after Ctrl-C. Blocks for minutes unless `quick`.
 
     Raises Invalid for options that name nothing known or do not belong to the suite, Unavailable where the disk has too
@@ -70,6 +73,8 @@ def run(options: Options, progress: Progress = silent) -> Benchmark | Retrieval 
     _check(options)
     _check_plot(options)
     _check_repository(options)
+    if options.suite == "month":
+        return month.run(options, progress)
     return suite.run(options, progress) if options.suite == "retrieval" else _figures(_sized(options), progress)
 
 
@@ -102,7 +107,7 @@ def _figures(chosen: Options, progress: Progress) -> Benchmark:
 def _check(options: Options) -> None:
     if options.suite not in SUITES:
         raise Invalid(f"there is no suite {options.suite!r}", f"there is {', '.join(SUITES)}")
-    for name in ("against", "facts", "entries", "files", "repository", "data", "results", "plot"):
+    for name in ("against", "facts", "entries", "files", "repository", "data", "results", "agent", "plot"):
         if getattr(options, name) and name not in _BELONGS[options.suite]:
             owners = [suite for suite, owned in _BELONGS.items() if name in owned]
             raise Invalid(f"the suite {options.suite} takes no --{name}", f"--suite {' or '.join(owners)} does")

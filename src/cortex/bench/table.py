@@ -1,8 +1,10 @@
 """A benchmark as lines for people."""
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from itertools import groupby
 
 from cortex.bench.figures import AttackRow, Benchmark, Figure, Machine, PeerProduct
+from cortex.bench.month.suite import MonthResult, MonthScore
 from cortex.bench.node.rates import OF_A_LOAD
 from cortex.bench.retrieval.scores import MEASURES, NAMES, Measures, Scores, Spread
 from cortex.bench.retrieval.suite import MODES, Measured, Retrieval, RetrievalSets
@@ -11,9 +13,12 @@ from cortex.cli import terminal
 
 _GAP = "  "
 _HEAD = ("", "median", "low to high", "n", "target", "")
+_MONTH_HEAD = (
+    "agent", "right", "only outdated", "outdated alone", "lines", "noise", "captured", "start tokens", "prompt tokens",
+)  # fmt: skip
 
 
-def lines(result: Benchmark | Retrieval | RetrievalSets) -> Iterator[str]:
+def lines(result: Benchmark | Retrieval | RetrievalSets | MonthResult) -> Iterator[str]:
     """Everything that the result holds."""
     yield f"Suite {result.suite}, {result.started_at[:10]}, {result.seconds:g} s"
     yield _machine(result.machine)
@@ -25,6 +30,30 @@ def lines(result: Benchmark | Retrieval | RetrievalSets) -> Iterator[str]:
         case RetrievalSets():
             for one in result.sets:
                 yield from _scored(one)
+        case MonthResult():
+            for _, runs in groupby(result.runs, key=lambda run: run.story):
+                yield from format_month(list(runs))
+
+
+def format_month(runs: Sequence[MonthScore]) -> Iterator[str]:
+    """The runs of one story, a row for each agent."""
+    first = runs[0]
+    yield ""
+    yield f"{first.story}: {first.sessions} sessions, {first.questions} questions. {terminal.printable(first.origin)}"
+    rows = [
+        (
+            run.agent,
+            *map(str, (run.right, run.only_outdated, run.outdated_alone, run.lines)),
+            *(f"{count / run.lines:.0%}" if run.lines else "-" for count in (run.noise_lines, run.captured_lines)),
+            *(f"{tokens:.0f}" for tokens in (run.start_tokens, run.prompt_tokens)),
+        )
+        for run in runs
+    ]
+    yield from _table([_MONTH_HEAD, *rows], right=range(1, len(_MONTH_HEAD)))
+    if first.embedder is None:
+        yield "Played without an embedding model. `cortex model pull` installs one."
+    for run in runs:
+        yield from (f"{run.agent}: {terminal.printable(problem)}" for problem in run.problems)
 
 
 def _figures(result: Benchmark) -> Iterator[str]:

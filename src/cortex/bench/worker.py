@@ -37,6 +37,8 @@ _PROBES = MappingProxyType(
         "store questions": ("cortex.bench.retrieval.probes", "store"),
         "embed questions": ("cortex.bench.retrieval.probes", "embed"),
         "ask questions": ("cortex.bench.retrieval.probes", "ask"),
+        "play month": ("cortex.bench.month.player", "play"),
+        "ask month": ("cortex.bench.month.player", "ask"),
         "embedder": ("cortex.bench.vectors.index", "embedder"),
         "make vectors": ("cortex.bench.vectors.index", "make"),
         "fill vectors": ("cortex.bench.vectors.index", "fill"),

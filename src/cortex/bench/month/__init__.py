@@ -1,0 +1,1 @@
+"""The suite `month`: what hooks show after a month of agent sessions."""

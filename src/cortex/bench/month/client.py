@@ -1,0 +1,111 @@
+"""A stand-in for Claude Code and Codex: it runs the hooks and the MCP server that `cortex install` configured."""
+
+import json
+import shlex
+import tomllib
+import uuid
+from pathlib import Path
+from typing import Any
+
+from cortex.bench.mcp_client import HANDSHAKE
+from cortex.bench.month.processes import SimulatedUser
+from cortex.bench.month.story import ClientName
+from cortex.bench.month.transcripts import ClaudeCodeTranscript, CodexTranscript
+from cortex.errors import Unavailable
+
+
+class SimulatedClient:
+    """One agent session. Creating it starts the MCP server and runs the start hook, whose text is `briefing`."""
+
+    def __init__(self, user: SimulatedUser, name: ClientName, repository: Path) -> None:
+        self._user, self._repository, self._session_id = user, repository, str(uuid.uuid4())
+        self._is_codex = name == "codex"
+        self._env = {} if self._is_codex else {"CLAUDE_PROJECT_DIR": str(repository)}
+        writer = CodexTranscript if self._is_codex else ClaudeCodeTranscript
+        self.transcript = writer(user.home, repository, self._session_id, user.read_clock)
+        server, self._hooks = self._read_configuration()
+        arguments = server["args"][server["args"].index("cortex") + 1 :]
+        self._server = user.start(arguments, repository, self._env | server.get("env", {}))
+        self._requests = 0
+        identity = {"name": "codex-mcp-client" if self._is_codex else name, "version": "1"}
+        self._request("initialize", HANDSHAKE | {"clientInfo": identity})
+        self._send({"method": "notifications/initialized"})
+        self._tools = {tool["name"]: tool["inputSchema"] for tool in self._request("tools/list", {})["tools"]}
+        self.briefing = self._run_hooks("SessionStart", source="startup")
+
+    def submit_prompt(self, prompt: str) -> str:
+        """Run the prompt hook, and return the text that it adds."""
+        shown = self._run_hooks("UserPromptSubmit", prompt=prompt)
+        self.transcript.add_prompt(prompt)
+        return shown
+
+    def finish_turn(self, answer: str) -> None:
+        """Record the agent's last message and run the stop hook."""
+        self.transcript.add_answer(answer)
+        self._run_hooks("Stop", last_assistant_message=answer, stop_hook_active=False)
+
+    def has_argument(self, tool: str, argument: str) -> bool:
+        """Whether the tool list offers this argument."""
+        return argument in self._tools[tool]["properties"]
+
+    def call_tool(self, tool: str, arguments: dict[str, Any]) -> tuple[str, bool]:
+        """The text of a tool's reply, and whether the call succeeded."""
+        result = self._request("tools/call", {"name": tool, "arguments": arguments})
+        reply = "\n".join(part.get("text", "") for part in result["content"])
+        self.transcript.add_tool_call(tool, arguments, reply)
+        return reply, not result.get("isError")
+
+    def stop_server(self) -> None:
+        """Close the MCP server's input and wait for its exit."""
+        self._server.finish()
+        self._user.run_background_commands()
+
+    def end_session(self) -> None:
+        """Exit as the client does: run the end hook and stop the server."""
+        self._run_hooks("SessionEnd", reason="other")
+        self.stop_server()
+
+    def _read_configuration(self) -> tuple[dict[str, Any], dict[str, Any]]:
+        """The entry of the MCP server, and the hooks by event."""
+        home = self._user.home
+        if self._is_codex:
+            servers = tomllib.loads((home / ".codex" / "config.toml").read_text(encoding="utf-8"))["mcp_servers"]
+            hooks_file = home / ".codex" / "hooks.json"
+        else:
+            servers = json.loads((home / ".claude.json").read_bytes())["mcpServers"]
+            hooks_file = home / ".claude" / "settings.json"
+        return servers["cortex"], json.loads(hooks_file.read_bytes())["hooks"]
+
+    def _run_hooks(self, event: str, **fields: object) -> str:
+        common = {"session_id": self._session_id, "transcript_path": str(self.transcript.path)}
+        data = json.dumps({**common, "cwd": str(self._repository), "hook_event_name": event, **fields}).encode()
+        texts = []
+        for group in self._hooks.get(event, []):
+            for hook in group["hooks"]:
+                arguments = shlex.split(hook["command"].partition(" -m cortex ")[2])
+                texts.append(_extract_context(self._user.run(arguments, self._repository, self._env, data)))
+        if shown := "\n".join(filter(None, texts)):
+            self.transcript.add_context(event, shown)
+        return shown
+
+    def _send(self, message: dict[str, Any]) -> None:
+        self._server.input.write(json.dumps({"jsonrpc": "2.0", **message}).encode() + b"\n")
+        self._server.input.flush()
+
+    def _request(self, method: str, params: dict[str, Any]) -> dict[str, Any]:
+        self._requests += 1
+        self._send({"id": self._requests, "method": method, "params": params})
+        for message in map(json.loads, self._server.output):
+            if message.get("id") == self._requests and "method" not in message:
+                if "error" in message:
+                    raise Unavailable(f"the MCP server refused {method}: {message['error']['message']}")
+                return dict(message["result"])
+        self._server.finish()
+        raise Unavailable(f"the MCP server exited before it answered {method}")
+
+
+def _extract_context(output: str) -> str:
+    """The part of a hook's output that reaches the model."""
+    if not output.startswith("{"):
+        return output.strip()
+    return str(json.loads(output).get("hookSpecificOutput", {}).get("additionalContext", ""))

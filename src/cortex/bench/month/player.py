@@ -1,0 +1,186 @@
+"""Play a story with one kind of agent, and ask its questions. Both run in a worker process."""
+
+import re
+import shlex
+import subprocess
+import sys
+import time
+from collections import Counter
+from contextlib import closing
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+import apsw
+import msgspec
+
+from cortex import settings
+from cortex.bench.figures import Figure
+from cortex.bench.month import processes, records
+from cortex.bench.month.client import SimulatedClient
+from cortex.bench.month.processes import SimulatedUser
+from cortex.bench.month.records import HookTexts, PlayRecord
+from cortex.bench.month.story import LAST_DAY, StoryStore, StoryTurn
+from cortex.bench.task import Task
+from cortex.embed import choose
+from cortex.errors import Unavailable
+from cortex.integrations.hooks import error_log
+
+MONTH_EMBEDDING_SECONDS = 120
+
+# A fixed Monday makes runs comparable. It is in the past because files keep their real modification times, and hooks
+# drop queued sessions whose files look old.
+_FIRST_MORNING = datetime(2025, 9, 1, 9, tzinfo=UTC)
+_WORKING_DAY = timedelta(hours=9)
+_POLL_SECONDS = 0.005
+_INSTALL = ("install", "--client", "claude-code", "--client", "codex", "--hooks", "--yes")
+_FACT_ID = re.compile(r"\[([0-9a-f]{8})\b")
+
+
+def play(task: Task) -> list[Figure]:
+    """Play the order in the subfolder `task.mode`, and leave the record there."""
+    folder = task.path / task.mode
+    record = _Player(folder).play_month()
+    (folder / records.PLAYED).write_bytes(msgspec.json.encode(record))
+    return []
+
+
+def ask(task: Task) -> list[Figure]:
+    """Ask the questions in the subfolder `task.mode`, and leave the hooks' texts there."""
+    folder = task.path / task.mode
+    texts = _Player(folder).ask_questions()
+    (folder / records.ASKED).write_bytes(msgspec.json.encode(texts))
+    return []
+
+
+class _Player:
+    def __init__(self, folder: Path) -> None:
+        order = records.read_order(folder)
+        self._story, self._agent = order.story, order.agent
+        # On macOS, system libraries may crash in a forked process.
+        self._user = SimulatedUser(folder / "home", forks=order.may_fork and sys.platform == "linux")
+        self._repository = folder / "work" / order.story.name
+        self._settings = settings.load(environ=self._user.env, cwd=folder)
+        self._has_embedder = choose.why_unavailable(self._settings) is None
+        self._labels: dict[str, StoryStore] = {}
+        self._problems: list[str] = []
+        self._replaced = self._edits = 0
+        self._hook_errors = set(error_log.read_lines(self._settings.home))
+        if self._user.forks:
+            processes.preload_modules()
+
+    def play_month(self) -> PlayRecord:
+        self._user.home.mkdir()
+        self._repository.mkdir(parents=True)
+        self._user.set_clock(_FIRST_MORNING - timedelta(hours=1))
+        self._run_git("init", "--initial-branch=main")
+        self._run_git("commit", "--allow-empty", "-m", "Start the project")
+        self._user.run(_INSTALL, self._repository, {})
+        per_day = Counter(session.day for session in self._story.sessions)
+        played: Counter[int] = Counter()
+        for session in self._story.sessions:
+            since_morning = _WORKING_DAY * played[session.day] / per_day[session.day]
+            self._user.set_clock(_FIRST_MORNING + timedelta(days=session.day - 1) + since_morning)
+            played[session.day] += 1
+            client = SimulatedClient(self._user, session.client, self._repository)
+            for turn in session.turns:
+                self._play_turn(client, turn)
+            client.end_session()
+            self._problems += self._read_hook_errors()
+        embedder = choose.embedder_name(self._settings) if self._has_embedder else None
+        return PlayRecord(labels=self._labels, replaced=self._replaced, embedder=embedder, problems=self._problems)
+
+    def ask_questions(self) -> list[HookTexts]:
+        """Ask each question in a new session, every third in Codex. No session is saved, so none affects the next."""
+        self._user.set_clock(_FIRST_MORNING + timedelta(days=LAST_DAY))
+        texts = []
+        for number, question in enumerate(self._story.questions, start=1):
+            client = SimulatedClient(self._user, "claude-code" if number % 3 else "codex", self._repository)
+            at_prompt = client.submit_prompt(question.prompt)
+            client.stop_server()
+            texts.append(HookTexts(at_start=client.briefing, at_prompt=at_prompt, problems=self._read_hook_errors()))
+        return texts
+
+    def _play_turn(self, client: SimulatedClient, turn: StoryTurn) -> None:
+        client.submit_prompt(turn.prompt)
+        # An agent looks at the repository before it answers, also in a turn that changes nothing.
+        client.transcript.add_command("git status --short", self._run_git("status", "--short"))
+        for name in turn.files:
+            client.transcript.add_edit(self._repository / name, self._edit_file(self._repository / name))
+        if turn.commit:
+            self._run_git("add", "-A")
+            output = self._run_git("commit", "--allow-empty", "-m", turn.commit)
+            client.transcript.add_command(f"git add -A && git commit -m {shlex.quote(turn.commit)}", output)
+        for store in turn.stores:
+            if self._agent == "noisy" or (self._agent == "tidy" and store.role in {"fact", "update"}):
+                self._store(client, store)
+        client.finish_turn(turn.answer)
+
+    def _edit_file(self, path: Path) -> str:
+        """Append a line to a file, and return the line."""
+        self._edits += 1
+        line = f"# Change {self._edits}"
+        path.parent.mkdir(parents=True, exist_ok=True)
+        with path.open("a", encoding="utf-8") as file:
+            file.write(f"{line}\n")
+        return line
+
+    def _store(self, client: SimulatedClient, store: StoryStore) -> None:
+        arguments = {"content": store.text, "type": store.type}
+        reply = self._call_tool(client, "cortex_store", arguments)
+        if reply is None:
+            return
+        own_id, *named = _FACT_ID.findall(reply)
+        self._labels.setdefault(own_id, store)
+        corrected = [fact_id for fact_id in dict.fromkeys(named) if self._is_corrected(fact_id, store)]
+        if self._agent != "tidy" or not corrected:
+            return
+        if client.has_argument("cortex_store", "replaces"):
+            replies = [self._call_tool(client, "cortex_store", {**arguments, "replaces": corrected})]
+            for fact_id in _FACT_ID.findall(replies[0] or "")[:1]:
+                self._labels.setdefault(fact_id, store)
+        else:
+            replies = [self._call_tool(client, "cortex_retract", {"id": fact_id}) for fact_id in corrected]
+        self._replaced += all(replies)
+
+    def _is_corrected(self, fact_id: str, update: StoryStore) -> bool:
+        older = self._labels.get(fact_id)
+        return older is not None and older.subject == update.subject and (older.version or 0) < (update.version or 0)
+
+    def _call_tool(self, client: SimulatedClient, tool: str, arguments: dict[str, Any]) -> str | None:
+        """The reply, or None if the call failed."""
+        reply, succeeded = client.call_tool(tool, arguments)
+        if not succeeded:
+            self._problems.append(f"{tool} failed on {self._user.read_clock():%Y-%m-%d}: {reply}")
+            return None
+        if self._has_embedder and not reply.startswith("Known already"):
+            self._wait_for_embedding()
+        return reply
+
+    def _wait_for_embedding(self) -> None:
+        """Let the server finish its background work, as it does while a real model writes its next message."""
+        deadline = time.monotonic() + MONTH_EMBEDDING_SECONDS
+        # Closed before the next fork: a child must not inherit an open database.
+        with closing(apsw.Connection(str(self._settings.db), flags=apsw.SQLITE_OPEN_READONLY)) as db:
+            db.set_busy_timeout(MONTH_EMBEDDING_SECONDS * 1_000)
+            while db.execute("SELECT EXISTS (SELECT 1 FROM pending)").get:
+                if time.monotonic() > deadline:
+                    raise Unavailable(f"the MCP server did not embed a fact within {MONTH_EMBEDDING_SECONDS} s")
+                time.sleep(_POLL_SECONDS)
+
+    def _read_hook_errors(self) -> list[str]:
+        """The new lines of the hooks' error log. Hooks report failures nowhere else."""
+        lines = [line for line in error_log.read_lines(self._settings.home) if line not in self._hook_errors]
+        self._hook_errors.update(lines)
+        return [f"a hook failed: {line}" for line in lines]
+
+    def _run_git(self, *arguments: str) -> str:
+        identity = {"NAME": "Developer", "EMAIL": "developer@example.com", "DATE": f"{self._user.read_clock():%FT%T%z}"}
+        env = {f"GIT_{role}_{name}": value for role in ("AUTHOR", "COMMITTER") for name, value in identity.items()}
+        done = subprocess.run(  # noqa: S603 - no shell
+            ["git", *arguments],  # noqa: S607 - the user's git
+            cwd=self._repository, env=self._user.env | env, stdin=subprocess.DEVNULL, capture_output=True, check=False,
+        )  # fmt: skip
+        if done.returncode:
+            raise Unavailable(f"git {arguments[0]} failed: {done.stderr.decode(errors='replace').strip()}")
+        return done.stdout.decode(errors="replace")

@@ -1,0 +1,153 @@
+"""Play each story with each kind of agent, and add up what the hooks showed on day 31."""
+
+import shutil
+import statistics
+import time
+from contextlib import nullcontext
+from pathlib import Path
+from typing import Annotated
+
+import msgspec
+from msgspec import Meta, Struct, structs
+
+from cortex import times
+from cortex.bench import machine
+from cortex.bench.figures import Machine
+from cortex.bench.month import records
+from cortex.bench.month.records import AGENTS, AgentKind, HookTexts, PlayOrder, PlayRecord
+from cortex.bench.month.scoring import JudgedQuestion, LineJudge
+from cortex.bench.month.story import Story, read_story
+from cortex.bench.probe_process import measure
+from cortex.bench.steps import Counted, Options, throwaway
+from cortex.bench.task import Task
+from cortex.errors import Invalid, Unavailable
+from cortex.progress import Progress
+from cortex.system import files
+
+BENCH_MONTH_SECONDS = 3_600
+BENCH_MONTH_BYTES = 64 << 20
+
+STORIES = Path(__file__).parent.parent / "data" / "month"
+_QUICK_QUESTIONS = 3
+
+
+class MonthScore(Struct, frozen=True, kw_only=True):
+    """One story played by one kind of agent. `right` and `only_outdated` count questions."""
+
+    story: str
+    origin: str
+    agent: AgentKind
+    embedder: str | None
+    sessions: int
+    facts: Annotated[int, Meta(description="Distinct facts that the agent stored.")]
+    replaced: Annotated[int, Meta(description="Updates for which the agent ended the outdated fact.")]
+    questions: int
+    right: int
+    only_outdated: int
+    outdated_alone: Annotated[int, Meta(description="Prompts that showed an outdated fact without its correction.")]
+    lines: int
+    noise_lines: int
+    captured_lines: int
+    start_tokens: Annotated[float, Meta(description="Mean per session.")]
+    prompt_tokens: Annotated[float, Meta(description="Mean per prompt.")]
+    problems: Annotated[list[str], Meta(description="Failed hooks and tool calls.")]
+
+
+class MonthResult(Struct, frozen=True, kw_only=True):
+    """The result of the suite."""
+
+    suite: str
+    started_at: str
+    seconds: float
+    machine: Machine
+    runs: list[MonthScore]
+
+
+def run(options: Options, progress: Progress) -> MonthResult:
+    """Play the story `options.data`, or all that come with Cortex. Raises Invalid for a faulty story or agent."""
+    started_at, started = times.now(), time.monotonic()
+    agents = [agent for agent in AGENTS if options.agent in {"", agent}]
+    if not agents:
+        raise Invalid(f"unknown agent {options.agent!r}", f"choose one of {', '.join(AGENTS)}")
+    paths = [Path(options.data)] if options.data else sorted(STORIES.glob("*.json"))
+    stories = [_shorten_story(read_story(paths[0]))] if options.quick else list(map(read_story, paths))
+    orders = [PlayOrder(story=story, agent=agent) for story in stories for agent in agents]
+    counter, scores = Counted(progress, len(orders)), []
+    with (
+        files.new_file(Path(options.results)) if options.results else nullcontext() as results,
+        throwaway(BENCH_MONTH_BYTES * len(orders)) as folder,
+    ):
+        described = machine.describe(folder, quick=options.quick)
+        for number, order in enumerate(orders):
+            play_story(order, folder / str(number))
+            score, questions = ask_questions(folder / str(number))
+            scores.append(score)
+            if results is not None:
+                heading = {"story": score.story, "agent": score.agent}
+                results.writelines(msgspec.json.encode(heading | structs.asdict(one)) + b"\n" for one in questions)
+            counter.step()
+    seconds = round(time.monotonic() - started, 1)
+    return MonthResult(suite=options.suite, started_at=started_at, seconds=seconds, machine=described, runs=scores)
+
+
+def play_story(order: PlayOrder, folder: Path) -> None:
+    """Play the month in a new folder, which then holds the user's home and repository.
+
+    The worker process keeps its scratch files in the parent folder.
+    """
+    if shutil.which("git") is None:
+        raise Unavailable("cannot play a story: git is not installed", "install git and run the suite again")
+    folder.mkdir()
+    (folder / records.ORDER).write_bytes(msgspec.json.encode(order))
+    _run_probe("play month", folder)
+
+
+def ask_questions(folder: Path) -> tuple[MonthScore, list[JudgedQuestion]]:
+    """Ask the questions of the story that was played in a folder. This can be repeated."""
+    order = records.read_order(folder)
+    played = msgspec.json.decode((folder / records.PLAYED).read_bytes(), type=PlayRecord)
+    _run_probe("ask month", folder)
+    texts = msgspec.json.decode((folder / records.ASKED).read_bytes(), type=list[HookTexts])
+    judge = LineJudge(order.story, played.labels)
+    questions = [judge.judge_question(*pair) for pair in zip(order.story.questions, texts, strict=True)]
+    lines = [line for question in questions for line in question.lines]
+    score = MonthScore(
+        story=order.story.name,
+        origin=order.story.origin,
+        agent=order.agent,
+        embedder=played.embedder,
+        sessions=len(order.story.sessions),
+        facts=len(played.labels),
+        replaced=played.replaced,
+        questions=len(questions),
+        right=sum(question.result == "right" for question in questions),
+        only_outdated=sum(question.result == "only outdated" for question in questions),
+        outdated_alone=sum(bool(question.outdated_alone) for question in questions),
+        lines=len(lines),
+        noise_lines=sum(line.noise is not None for line in lines),
+        captured_lines=sum(line.is_captured for line in lines),
+        start_tokens=round(statistics.fmean(question.start_tokens for question in questions), 1),
+        prompt_tokens=round(statistics.fmean(question.prompt_tokens for question in questions), 1),
+        problems=played.problems + [problem for text in texts for problem in text.problems],
+    )
+    return score, questions
+
+
+def _run_probe(probe: str, folder: Path) -> None:
+    folder = folder.resolve()
+    task = Task(probe=probe, folder=str(folder.parent), quick=False, mode=folder.name, seconds=BENCH_MONTH_SECONDS)
+    if failure := measure(task).failed:
+        raise Unavailable(f"cannot play the story: {failure}")
+
+
+def _shorten_story(story: Story) -> Story:
+    """A few questions, and for each the session that first states its answer."""
+    questions, latest = story.questions[:_QUICK_QUESTIONS], story.find_latest_versions()
+    wanted = {(question.subject, latest[question.subject]) for question in questions}
+    sessions = []
+    for session in story.sessions:
+        stated = {(store.subject, store.version) for turn in session.turns for store in turn.stores}
+        if not wanted.isdisjoint(stated):
+            sessions.append(session)
+            wanted -= stated
+    return structs.replace(story, sessions=sessions, questions=questions)
