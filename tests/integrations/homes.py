@@ -9,7 +9,7 @@ from typing import Any
 from unittest import mock
 
 import cortex
-from cortex.integrations.hooks import command, error_log
+from cortex.integrations.hooks import background, command, error_log
 from cortex.memory.model import Fact
 
 _SECONDS = 60
@@ -67,6 +67,30 @@ class Home:
         self.save()
         with self.open() as memory:
             return list(memory.list_facts(types=["episode"]))
+
+    def answer(self, host: str, event: str, *options: str, **told: Any) -> str:
+        """As `hook`, but in this process. Nothing is saved until `save` is called."""
+        told = {"cwd": str(self.work), "session_id": "1", "transcript_path": "", **told}
+        with (
+            mock.patch.dict(os.environ, self.environ, clear=True),
+            mock.patch.object(command, "_standard_input", json.dumps(told).encode),
+            mock.patch.object(background, "start_command"),
+        ):
+            return "".join(command._answer([host, event, *options]))
+
+    def end_session(self, *lines: dict[str, Any], session: str = "1") -> None:
+        """End and save a session of Claude Code with this transcript."""
+        self.answer("claude-code", "SessionEnd", session_id=session, transcript_path=self.transcript(*lines))
+        self.save()
+
+    def private_facts(self) -> list[Fact]:
+        """The current facts of the private file, once all that waits is saved."""
+        self.save()
+        path = self.own / "cortex.db.private"
+        if not path.exists():
+            return []
+        with self.open(path) as memory:
+            return list(memory.list_facts(all_projects=True))
 
     def trouble(self) -> str:
         """What hooks wrote down of what went wrong."""

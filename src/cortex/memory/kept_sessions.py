@@ -18,6 +18,9 @@ Sessions: TypeAlias = Literal["with", "without", "only"]
 # What begins the lines of such a fact.
 FILES = "Files written"
 COMMITS = "Commits"
+# One line for each turn, the earliest first. FOUND is used if the session changed nothing.
+OUTCOME = "Outcome"
+FOUND = "Found"
 _OLDER = re.compile("Session in [^.]+. Asked: ")
 
 CONDITIONS: dict[Sessions, tuple[str, ...]] = {"with": (), "without": (f"NOT {KEPT}",), "only": (KEPT,)}

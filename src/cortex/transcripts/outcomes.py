@@ -1,4 +1,4 @@
-"""Signs of how a session went that need no model to read: the results of tests, and lessons in its last answer."""
+"""Signs of how a session went that need no model to read: the results of tests, and the lessons in its answers."""
 
 from cortex.sensitive.lazy_pattern import compile_lazily
 
@@ -20,9 +20,15 @@ _PASSED = compile_lazily(
 _COLOUR = compile_lazily(r"\x1b\[[\d;]*m")
 _SENTENCE_END = compile_lazily(r"(?<=[.!?]) |\n")
 _LESSON = compile_lazily(
-    r"(?i)^(?:lessons?(?: learned)?|gotcha|caveat|takeaway|(?:root )?cause): *\w"
-    r"|\b(?:next time|turn(?:s|ed) out|the (?:root )?(?:cause|problem|bug|issue) was)\b,? \w"
+    r"(?i)^(?:lessons?(?: learned)?|gotcha|caveat|takeaway|(?:root )?cause): *[\w`'\"]"
+    r"|\b(?:next time|turn(?:s|ed) out|the (?:root )?(?:cause|problem|bug|issue) was|root cause (?:is|was))\b"
+    r"[,:]? [\w`'\"]"
 )
+# A question, or what the model is about to do.
+_NO_LESSON = compile_lazily(r"(?i)\?$|\b(?:let me|let['’]s|I['’]ll|I will)\b|^(?:if|whether)\b.*\bturns out\b")
+_FENCE = compile_lazily(r"(?ms)^[ \t]*(?:[-*+] |\d+[.)] )?(`{3,}|~{3,})[^`\n]*$.*?(?:^[ \t]*\1[`~]*[ \t\r]*$|\Z)")
+_NOT_PROSE = compile_lazily(r"\s*(?:[|>]|[-=*_:| ]{3,}$)|(?: {4}|\t)(?!\s*(?:[-*+•]|\d+[.)]) )|.* \| .* \| ")
+_LINE_MARK = compile_lazily(r"^\s*(?:#{1,6}|[-*+•]|\d+[.)]) +")
 
 
 def runs_tests(command: str) -> bool:
@@ -38,7 +44,15 @@ def read_test_result(output: str) -> bool | None:
     return True if _PASSED().search(tail) else None
 
 
+def extract_prose(answer: str) -> str:
+    """The lines of a Markdown text without code blocks, tables, quotations and the marks of lists and headings."""
+    lines = (line.rstrip() for line in _FENCE().sub("", answer).splitlines())
+    return "\n".join(
+        _LINE_MARK().sub("", line).replace("**", "") for line in lines if line and not _NOT_PROSE().match(line)
+    )
+
+
 def find_lessons(answer: str) -> list[str]:
     """The English sentences that name a cause, or something to know next time."""
     sentences = (part.replace("**", "").strip(" -*#") for part in _SENTENCE_END().split(answer))
-    return [sentence for sentence in sentences if _LESSON().search(sentence)]
+    return [sentence for sentence in sentences if _LESSON().search(sentence) and not _NO_LESSON().search(sentence)]

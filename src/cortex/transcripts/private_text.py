@@ -61,13 +61,13 @@ class PrivateWords:
     """The words that stand in private parts alone: what has one of them may be quoted from there."""
 
     def __init__(self, private: Iterable[str], written: Iterable[str]) -> None:
-        self._words = _words(" ".join(private)) - _words(" ".join(written))
+        self._words = list_words(" ".join(private)) - list_words(" ".join(written))
         self._long = [word for word in self._words if len(word) >= _WITHIN_CHARS]
 
     def are_in(self, text: str) -> bool:
         """Whether a text has one of them."""
         low = text.casefold()
-        return not self._words.isdisjoint(_words(text)) or any(word in low for word in self._long)
+        return not self._words.isdisjoint(list_words(text)) or any(word in low for word in self._long)
 
     def leave_out(self, text: str) -> str:
         """A text without the sentences that have one of them."""
@@ -76,7 +76,7 @@ class PrivateWords:
         return " ".join(sentence for sentence in _SENTENCE().split(text) if sentence and not self.are_in(sentence))
 
 
-def _words(text: str) -> set[str]:
+def list_words(text: str) -> set[str]:
     """The words that say something; of scripts that do not part words, pairs of characters."""
     grams = (full_text.unspaced_grams(text) or "").casefold().split()
     found = {*_WORD().findall(text.casefold()), *(gram for gram in grams if len(gram) > 1)}

@@ -1,28 +1,30 @@
-"""Saving what waits: one fact for each session, revised when there is more to say of it."""
+"""Saving what waits: one shared fact for each session, revised as it goes on, and its lessons as private facts."""
 
 import asyncio
 import os
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 from pathlib import Path
 from typing import TypeAlias
 
 from msgspec import structs, to_builtins
 
 from cortex import settings
-from cortex.app import App, open_app
+from cortex.app import App, open_app, open_private_app
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, TooLarge
 from cortex.integrations import clients
 from cortex.integrations.hooks import error_log, hub_sync, save_queue, session_summary, sessions, transcripts
 from cortex.integrations.hooks.save_queue import QueuedSession
 from cortex.integrations.hooks.session_episode import describe_episode, uses_code_memory
-from cortex.integrations.hooks.session_summary import SessionSummary
+from cortex.integrations.hooks.session_summary import Lesson, SessionSummary
 from cortex.integrations.hooks.transcripts import SessionLog
-from cortex.memory import kept_sessions
+from cortex.memory import captured, kept_sessions
 from cortex.memory.episodes.model import EPISODE, EpisodeData
 from cortex.ops.episodes.messages import DrawPatterns
 from cortex.ops.facts.projects import ListProjects
-from cortex.ops.facts.write import ReviseFact, StoreFact
+from cortex.ops.facts.write import NewFact, ReviseFact, StoreFact
+from cortex.ops.operation import Instant
+from cortex.ops.private import capturing
 from cortex.remote.client import Client
 from cortex.settings import Settings
 
@@ -48,9 +50,45 @@ def save_waiting(home: Path) -> set[Path]:
 async def _save(home: Path, session: QueuedSession) -> None:
     folder, log = Path(session.folder), _happened(session)
     summary = session_summary.summarize(clients.BY_NAME[session.host].title, log, folder)
-    if summary is None:
+    lessons = session_summary.collect_lessons(log)
+    if summary is None and not lessons:
         return
     chosen = settings.load(flags=session.flags, environ=_environment(session), cwd=folder)
+    try:
+        if lessons:
+            await _save_lessons(home, chosen, session, lessons)
+    finally:  # a damaged private file must not cost the episode
+        if summary is not None:
+            await _save_episode(home, chosen, session, log, summary)
+
+
+async def _save_lessons(home: Path, chosen: Settings, session: QueuedSession, lessons: list[Lesson]) -> None:
+    with sessions.session_state(home, session.session) as remembered:
+        limit = session_summary.SESSION_LESSONS_MAX - remembered.lessons
+    facts = [
+        NewFact(
+            content=lesson.text,
+            tags=[captured.LESSON_TAG],
+            source=session.host,
+            confidence="inferred",
+            valid_from=_as_instant(lesson.at or session.at),
+        )
+        for lesson in lessons
+    ]
+    with closing(open_private_app(chosen, face="cli", cwd=Path(session.folder))) as app:
+        stored = await capturing.store_lessons(app.context, facts, limit)
+    with sessions.session_state(home, session.session) as remembered:
+        remembered.lessons += stored
+
+
+def _as_instant(time: str | None) -> Instant | None:
+    return None if time is None else Instant(time)
+
+
+async def _save_episode(
+    home: Path, chosen: Settings, session: QueuedSession, log: SessionLog, summary: SessionSummary
+) -> None:
+    folder = Path(session.folder)
     place = chosen.url or str(chosen.db)
     with sessions.session_state(home, session.session) as remembered:
         known_id = remembered.episode if remembered.place == place else None
@@ -106,10 +144,12 @@ async def _keep(
             meta=beside,
             source=session.host,
             confidence="inferred",
+            valid_from=_as_instant(summary.at or session.at),
         )
         return (await memory.call(new)).id
+    since = _as_instant(summary.at)
     try:
-        await memory.call(ReviseFact(id=known_id, content=summary.content, meta=beside))
+        await memory.call(ReviseFact(id=known_id, content=summary.content, meta=beside, valid_from=since))
     except (NotFound, Conflict):
         pass  # somebody retracted or forgot it: then it does not come back
     return known_id

@@ -12,12 +12,13 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
-from cortex import ids, settings
+from cortex import ids, settings, times
 from cortex.errors import CortexError
 from cortex.integrations import clients
 from cortex.integrations.hooks import folders, sessions
 from cortex.integrations.hooks.events import Event
 from cortex.system import file_lock, files
+from cortex.transcripts import cues
 
 # How often a session is saved while it goes on.
 HOOK_SAVE_SECONDS = 600
@@ -37,6 +38,8 @@ class QueuedSession(Struct, frozen=True, kw_only=True):
     prompt: str
     answer: str
     flags: dict[str, str]
+    # When it was queued.
+    at: str | None = None
 
 
 def enqueue(home: Path, event: Event, flags: dict[str, str], *, always: bool) -> None:
@@ -45,7 +48,7 @@ def enqueue(home: Path, event: Event, flags: dict[str, str], *, always: bool) ->
         return  # the host tells nothing of what happened
     now = time.time()
     with sessions.session_state(home, event.session) as remembered:
-        if not always and 0 <= now - remembered.saved < HOOK_SAVE_SECONDS:
+        if not always and 0 <= now - remembered.saved < HOOK_SAVE_SECONDS and not _has_lesson(event.answer):
             return
         remembered.saved = now
     prompt, answer = event.prompt, event.answer
@@ -62,6 +65,7 @@ def enqueue(home: Path, event: Event, flags: dict[str, str], *, always: bool) ->
         prompt=prompt,
         answer=answer,
         flags=_settled(event, flags),
+        at=times.now(),
     )
     # In place of what was waiting of it.
     files.replace_whole(
@@ -70,6 +74,15 @@ def enqueue(home: Path, event: Event, flags: dict[str, str], *, always: bool) ->
     from cortex.integrations.hooks.background import save  # not needed after most turns, and slow to import
 
     save(home)
+
+
+def _has_lesson(answer: str) -> bool:
+    """A turn with a lesson is saved at once: a session whose terminal is closed reports no end."""
+    if not cues.may_hold_lesson(answer):
+        return False
+    from cortex.transcripts.outcomes import find_lessons  # few answers need its patterns
+
+    return bool(find_lessons(answer))
 
 
 def _settled(event: Event, flags: dict[str, str]) -> dict[str, str]:

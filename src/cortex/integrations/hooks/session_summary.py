@@ -5,29 +5,38 @@ session is found by what was done.
 """
 
 from collections.abc import Iterable
-from dataclasses import replace
 from pathlib import Path
 
 from msgspec import Struct
 
 from cortex import token_count
-from cortex.integrations.hooks.transcripts import SessionLog
-from cortex.memory.kept_sessions import COMMITS, FILES
+from cortex.integrations.hooks.transcripts import SessionLog, SessionTurn
+from cortex.memory.kept_sessions import COMMITS, FILES, FOUND, OUTCOME
 from cortex.sensitive import credentials, personal
 from cortex.sensitive.match import redact
-from cortex.transcripts.outcomes import find_lessons
+from cortex.transcripts.outcomes import extract_prose, find_lessons
 from cortex.transcripts.private_text import PrivateWords
+from cortex.transcripts.rules import StatedRules
 
 # What is kept of a session. A briefing has a quarter of its budget for the last one.
-EPISODE_TOKENS = 300
+EPISODE_TOKENS = 330
 EPISODE_PROMPTS = 4
 EPISODE_PROMPT_CHARS = 140
 EPISODE_FILES = 10
 EPISODE_PATH_CHARS = 80
-EPISODE_COMMITS = 5
-EPISODE_COMMIT_CHARS = 70
-EPISODE_ANSWER_CHARS = 300
-EPISODE_LESSONS = 3
+EPISODE_COMMITS = 8
+EPISODE_COMMIT_CHARS = 80
+EPISODE_ANSWER_CHARS = 800
+EPISODE_TURNS = 8
+# Files, commits and characters of prose, tried in this order until the text fits. Prompts match files least often.
+_EPISODE_SIZES = (
+    *((files, EPISODE_COMMITS, EPISODE_ANSWER_CHARS) for files in range(EPISODE_FILES, 0, -1)),
+    *((1, EPISODE_COMMITS, chars) for chars in (720, 640, 560, 480)),
+    *((1, commits, 80 * commits) for commits in range(5, 0, -1)),
+)
+LESSON_CHARS = 300
+TURN_LESSONS_MAX = 3
+SESSION_LESSONS_MAX = 12
 # A session that wrote nothing found something where a question of so many bytes has an answer of so many.
 FINDING_ASKED_BYTES = 12
 FINDING_BYTES = 40
@@ -37,13 +46,66 @@ REPEATED_SECRET_CHARS_MIN = 6
 
 
 class SessionSummary(Struct, frozen=True):
-    """The text of the fact, the beginnings of what was asked, and what may be kept of files and the last answer."""
+    """The text of the fact, the beginnings of what was asked, and what may be kept of files and the last answer.
+
+    `at` is the time of the last turn in the text, if the transcript has times.
+    """
 
     content: str
     asked: list[str]
     files: list[str] = []
     answer: str = ""
     lessons: list[str] = []
+    at: str | None = None
+
+
+class Lesson(Struct, frozen=True):
+    """A sentence that names a cause or something to know next time, and the time of its turn."""
+
+    text: str
+    at: str | None
+
+
+class _Outcome(Struct, frozen=True):
+    turn: SessionTurn
+    prose: str
+
+
+class _Screen:
+    """Removes from a session's texts what must not be stored: secrets, private text, and the user's rules."""
+
+    def __init__(self, log: SessionLog) -> None:
+        self.private = PrivateWords(log.private, log.prompts)
+        # Plain words are exempt, since the password of a local database is often "postgres".
+        self._kinds = {text[one.start : one.end]: one.kind for text in log.prompts for one in credentials.find(text)}
+        secrets = [
+            secret for secret in self._kinds if len(secret) >= REPEATED_SECRET_CHARS_MIN and not secret.isalpha()
+        ]
+        self._secrets = sorted(secrets[-REPEATED_SECRETS_MAX:], key=len, reverse=True)
+        self.rules = StatedRules(map(self.remove_secrets, log.prompts))
+
+    def remove_secrets(self, text: str) -> str:
+        """Remove the prompts' secrets: repeated without the word "password", one is no longer recognised."""
+        if self._secrets:
+            # Whole credentials go first: with a part replaced, the rest would not be recognised.
+            text = redact(text, credentials.find(text))
+        for secret in self._secrets:
+            text = text.replace(secret, f"[{self._kinds[secret]} removed]")
+        return text
+
+    def read_answer(self, answer: str) -> str:
+        """The prose of an answer that may be stored."""
+        prose = extract_prose(remove_sensitive(self.remove_secrets(answer)))
+        return self.rules.remove_echoes(self.private.leave_out(prose))
+
+    def list_commits(self, log: SessionLog) -> list[str]:
+        """The commits that may be stored, each with its digest if that is known."""
+        commits = [*log.commits.items(), *(("", subject) for subject in log.quiet_commits)]
+        return [
+            _short(f"{digest} {self.remove_secrets(subject)}", EPISODE_COMMIT_CHARS)
+            for digest, subject in commits
+            if not (self.private.are_in(subject) or self.rules.are_quoted_in(subject))
+        ]
 
 
 def summarize(title: str, happened: SessionLog, folder: Path) -> SessionSummary | None:
@@ -51,60 +113,85 @@ def summarize(title: str, happened: SessionLog, folder: Path) -> SessionSummary 
 
     What is private stays out, with every file, commit and sentence that may quote it.
     """
-    private = PrivateWords(happened.private, happened.prompts)
-    happened = _redact_repeated_secrets(happened)
-    files = [path for path in (_near(path, folder) for path in happened.files) if not private.are_in(path)]
-    commits = [f"{digest} {subject}" for digest, subject in happened.commits.items() if not private.are_in(subject)]
-    commits += [subject for subject in happened.quiet_commits if not private.are_in(subject)]
-    answer = private.leave_out(happened.answer)
-    if not (files or commits or (answer and _has_found(happened))):
+    screen = _Screen(happened)
+    files = [path for path in (_near(path, folder) for path in happened.files) if not screen.private.are_in(path)]
+    commits = screen.list_commits(happened)
+    has_changes = bool(files or commits)
+    outcomes = _choose_outcomes(happened, screen, has_changes=has_changes)
+    if not (has_changes or outcomes):
         return None
-    told = [_short(commit, EPISODE_COMMIT_CHARS) for commit in commits]
-    outcome = [f"{'Outcome' if files or commits else 'Found'}: “{_short(answer, EPISODE_ANSWER_CHARS)}”"] * bool(answer)
-    for most in range(EPISODE_FILES, 0, -1):
-        parts = [f"Session in {title}"]
-        parts += _list(FILES, [_short(path, EPISODE_PATH_CHARS) for path in files[-most:]], len(files))
-        parts += _list(COMMITS, told[-min(most, EPISODE_COMMITS) :], len(told))
+    paths = [_short(path, EPISODE_PATH_CHARS) for path in files[-EPISODE_FILES:]]
+    for files_max, commits_max, chars in _EPISODE_SIZES:
+        lines = [f"Session in {title}", *_list(FILES, paths[-files_max:], len(files))]
+        lines += _list(COMMITS, commits[-commits_max:], len(commits))
+        lines += _format_outcomes(outcomes, chars, OUTCOME if has_changes else FOUND)
         # Once more: where texts were cut and put together, a memory may see what it refuses.
-        content = _clean("\n".join([*parts, *outcome]))
+        content = remove_sensitive("\n".join(lines))
         if token_count.count(content) <= EPISODE_TOKENS:
             break
-    lessons = [_short(lesson, EPISODE_ANSWER_CHARS) for lesson in find_lessons(_clean(answer))[:EPISODE_LESSONS]]
-    return SessionSummary(content, _asked(happened.prompts), files, _short(answer, EPISODE_PROMPT_CHARS), lessons)
-
-
-def _redact_repeated_secrets(log: SessionLog) -> SessionLog:
-    """Remove the prompts' secrets everywhere: repeated without the word "password", one is no longer recognised.
-
-    Plain words are exempt, since the password of a local database is often "postgres".
-    """
-    kinds = {prompt[one.start : one.end]: one.kind for prompt in log.prompts for one in credentials.find(prompt)}
-    secrets = [secret for secret in kinds if len(secret) >= REPEATED_SECRET_CHARS_MIN and not secret.isalpha()]
-    longest_first = sorted(secrets[-REPEATED_SECRETS_MAX:], key=len, reverse=True)
-    if not longest_first:
-        return log
-
-    def remove(text: str) -> str:
-        # Whole credentials go first: with a part replaced, the rest would not be recognised.
-        text = redact(text, credentials.find(text))
-        for secret in longest_first:
-            text = text.replace(secret, f"[{kinds[secret]} removed]")
-        return text
-
-    return replace(
-        log,
-        prompts=[remove(prompt) for prompt in log.prompts],
-        answer=remove(log.answer),
-        commits={digest: remove(subject) for digest, subject in log.commits.items()},
-        quiet_commits=dict.fromkeys(map(remove, log.quiet_commits)),
+    answer = outcomes[-1].prose if outcomes else ""
+    prompts = (screen.rules.remove_from(screen.remove_secrets(prompt)) for prompt in happened.prompts)
+    return SessionSummary(
+        content,
+        _asked(list(filter(None, prompts))),
+        files,
+        _short(answer, EPISODE_PROMPT_CHARS),
+        [_short(lesson, LESSON_CHARS) for lesson in find_lessons(answer)[:TURN_LESSONS_MAX]],
+        outcomes[-1].turn.at if outcomes else happened.read_time(),
     )
 
 
-def _has_found(happened: SessionLog) -> bool:
-    """Whether the answer is one to a question, for which the model looked at something as far as that is known."""
-    asked = max((len(prompt.encode(errors="replace")) for prompt in happened.prompts), default=0)
-    looked = happened.looked or not happened.known
-    return looked and asked >= FINDING_ASKED_BYTES and len(happened.answer.encode(errors="replace")) >= FINDING_BYTES
+def collect_lessons(log: SessionLog) -> list[Lesson]:
+    """The first lessons of a session, from all of its turns, each once."""
+    turns = [turn for turn in log.turns if turn.explanations]
+    if not turns:
+        return []
+    screen = _Screen(log)
+    lessons: dict[str, Lesson] = {}
+    for turn in turns:
+        sentences = (one for text in turn.explanations for one in find_lessons(screen.read_answer(text)))
+        # The last ones of a turn were written with the most knowledge.
+        for text in [_short(one, LESSON_CHARS) for one in dict.fromkeys(sentences)][-TURN_LESSONS_MAX:]:
+            lessons.setdefault(text, Lesson(text, turn.at))
+        if len(lessons) >= SESSION_LESSONS_MAX:
+            break
+    return list(lessons.values())[:SESSION_LESSONS_MAX]
+
+
+def _choose_outcomes(log: SessionLog, screen: _Screen, *, has_changes: bool) -> list[_Outcome]:
+    """The answers of the turns that committed, wrote or found something, in their order."""
+    answered = [turn for turn in log.turns if turn.answer]
+    turns = [turn for turn in answered if (has_changes and (turn.committed or turn.wrote)) or _has_found(log, turn)]
+    if has_changes and not turns:
+        turns = answered[-1:]
+    # If not all fit: the last turn, then those that committed, then those that explain a cause, then the earliest.
+    ranks = [(turn is not turns[-1], not turn.committed, not turn.explanations) for turn in turns]
+    ranked = sorted(enumerate(turns), key=lambda one: ranks[one[0]])
+    chosen: dict[str, tuple[int, SessionTurn]] = {}
+    for place, turn in ranked:
+        if prose := screen.read_answer(turn.answer):
+            chosen.setdefault(prose, (place, turn))
+        if len(chosen) == EPISODE_TURNS:
+            break
+    return [_Outcome(turn, prose) for prose, (_, turn) in sorted(chosen.items(), key=lambda one: one[1][0])]
+
+
+def _has_found(log: SessionLog, turn: SessionTurn) -> bool:
+    """Whether a turn answers a question for which the model looked at something, then or in another turn."""
+    looked = turn.looked or not log.known or (log.looked and ("?" in turn.prompt or bool(turn.explanations)))
+    # "Go on" continues an earlier question.
+    asked = max(log.prompts, key=len, default="") if turn.looked else turn.prompt
+    asked_bytes, answer_bytes = (len(text.encode(errors="replace")) for text in (asked, turn.answer))
+    return looked and asked_bytes >= FINDING_ASKED_BYTES and answer_bytes >= FINDING_BYTES
+
+
+def _format_outcomes(outcomes: list[_Outcome], chars: int, name: str) -> list[str]:
+    """A line for each turn. They share `chars` evenly, and a short one leaves the rest of its share to the others."""
+    texts = {}
+    for done, prose in enumerate(sorted((one.prose for one in outcomes), key=len)):
+        texts[prose] = _short(prose, chars // (len(outcomes) - done))
+        chars -= len(texts[prose])
+    return [f"{name}: “{texts[one.prose]}”" for one in outcomes]
 
 
 def _asked(prompts: list[str]) -> list[str]:
@@ -127,20 +214,20 @@ def _near(path: str, folder: Path) -> str:
         return path
 
 
-def _clean(text: str) -> str:
+def remove_sensitive(text: str) -> str:
     """A text without credentials and personal data: nobody asked for those to be kept."""
     text = redact(text, credentials.find(text))
     return redact(text, personal.find(text))
 
 
 def _short(text: str, most: int) -> str:
-    """A text in one line, without what `_clean` leaves out; of a long one the beginning, up to the end of a word.
+    """A text in one line, without sensitive data. A long one is cut after a word.
 
     Credentials are known by their whole form alone, so they go before anything is cut; and again after each step, which
     may produce such a form.
     """
-    flat = _clean(" ".join(_clean(text).split()))
+    flat = remove_sensitive(" ".join(remove_sensitive(text).split()))
     if len(flat) <= most:
         return flat
     cut = flat[: most - 1]
-    return _clean((cut.rpartition(" ")[0] or cut) + "…")
+    return remove_sensitive((cut.rpartition(" ")[0] or cut) + "…")

@@ -37,6 +37,12 @@ class Session(Struct):
     episode: str | None = None
     # Whether the map of the code is still to be told, because the index was not ready.
     lacks_map: bool = False
+    # How many lessons and rules were stored, and how often the model was nudged to store.
+    lessons: int = 0
+    rules: int = 0
+    nudges: int = 0
+    # The checksum and time of the last prompt that gave a rule or a nudge.
+    last_cue: tuple[int, float] = (0, 0.0)
 
 
 @contextmanager

@@ -12,10 +12,12 @@ from typing import Any, TypeAlias
 
 import msgspec
 
+from cortex import times
+from cortex.errors import Invalid
 from cortex.integrations.hooks.edits import PATCHED_FILE, PATH_ARGUMENTS, WRITING_TOOL
 from cortex.integrations.hooks.events import text_of
 from cortex.transcripts.messages import INTERRUPTED, find_message, list_objects
-from cortex.transcripts.outcomes import read_test_result, runs_tests
+from cortex.transcripts.outcomes import find_lessons, read_test_result, runs_tests
 from cortex.transcripts.private_text import split_private, strip_client_text
 
 # What is read of a transcript, which may have 100 MB: its beginning and its end, and the beginning of a text in it.
@@ -46,6 +48,22 @@ _Line: TypeAlias = Mapping[str, Any]
 
 
 @dataclass
+class SessionTurn:
+    """A prompt and what followed. `answer` is the last message, `explanations` are all those that hold a lesson.
+
+    `at` is the time of the answer, if the transcript has times.
+    """
+
+    prompt: str = ""
+    answer: str = ""
+    explanations: list[str] = field(default_factory=list)
+    at: str | None = None
+    looked: bool = False
+    wrote: bool = False
+    committed: bool = False
+
+
+@dataclass
 class SessionLog:
     """What was asked, which files were written, what was committed (digest and message), what was answered.
 
@@ -58,7 +76,7 @@ class SessionLog:
     files: dict[str, None] = field(default_factory=dict)
     commits: dict[str, str] = field(default_factory=dict)
     quiet_commits: dict[str, None] = field(default_factory=dict)
-    answer: str = ""
+    turns: list[SessionTurn] = field(default_factory=lambda: [SessionTurn()])
     known: bool = False
     looked: bool = False
     # The result of the last run of tests, unless a file was written since.
@@ -69,9 +87,8 @@ class SessionLog:
     _writing: dict[str, str] = field(default_factory=dict)
     # By call: whether it runs tests.
     _testing: dict[str, bool] = field(default_factory=dict)
-    # Whether tools were used since the last prompt, and whether the answer is to such a prompt.
-    _working: bool = False
-    _worked: bool = False
+    # The time of the last line that had one.
+    _timestamp: str = ""
 
     def asked(self, text: str) -> None:
         """Take in what a person wrote, without what the host added and what is private."""
@@ -79,19 +96,38 @@ class SessionLog:
         if private.strip():
             self.private.append(private)
         plain = strip_client_text(text[:HOOK_TEXT_CHARS])
-        if plain and not plain.startswith(INTERRUPTED) and plain not in self.prompts[-1:]:
+        if plain.startswith(INTERRUPTED):
+            return
+        if plain and plain not in self.prompts[-1:]:
             self.prompts.append(plain)
-            self._working = False
+        # A slash command and a second "go on" begin a turn too.
+        if self.turns[-1].answer:
+            self.turns.append(SessionTurn())
+        self.turns[-1].prompt = max(self.turns[-1].prompt, plain, key=len)
 
     def answered(self, text: str) -> None:
-        """Take in what the model said. What it says to a mere word of thanks does not replace what came of its work."""
-        if text.strip() and (self._working or not self._worked):
-            self.answer, self._worked = text.strip()[:HOOK_TEXT_CHARS], self._working
+        """Take in what the model said."""
+        turn, answer = self.turns[-1], text.strip()[:HOOK_TEXT_CHARS]
+        if answer and answer != turn.answer:
+            turn.answer, turn.at = answer, self.read_time()
+            if find_lessons(answer):
+                turn.explanations.append(answer)
+
+    def note_time(self, timestamp: str) -> None:
+        """Take in the time of a line."""
+        self._timestamp = timestamp or self._timestamp
+
+    def read_time(self) -> str | None:
+        """The time of the last line that had one, and never a time in the future."""
+        try:
+            return min(times.canonical(self._timestamp), times.now())
+        except Invalid:
+            return None
 
     def called(self, call: str, tool: str, given: Any) -> None:
         """Take in a call of a tool: some write files, some commit."""
         if not _OUR_READING.search(tool):
-            self.looked = self._working = True
+            self.looked = self.turns[-1].looked = True
         if not isinstance(given, Mapping):
             given = {"": given}
         if WRITING_TOOL.search(tool) and (path := text_of(given, *PATH_ARGUMENTS)):
@@ -111,6 +147,7 @@ class SessionLog:
         """Take in written files, about which earlier tests say nothing."""
         for path in paths:
             self.files[path] = self.tests_passed = None
+            self.turns[-1].wrote = True
 
     def finish_call(self, call: str, *, failed: bool) -> None:
         """A write that was refused wrote nothing. Of a quiet commit git prints nothing: its command has the message."""
@@ -119,12 +156,14 @@ class SessionLog:
             self.files.pop(path, None)
         elif quiet := _QUIET_COMMIT.search(self.committing.get(call, "")):
             self.quiet_commits[quiet[2]] = None
+            self.turns[-1].committed = True
 
     def returned(self, call: str, content: object) -> None:
         """Take in what a call gave back: texts, however deep they lie in it."""
         if isinstance(content, str):
-            if command := self.committing.get(call):
-                self.commits |= _committed(command, content)
+            if (command := self.committing.get(call)) and (commits := _committed(command, content)):
+                self.commits |= commits
+                self.turns[-1].committed = True
             if self._testing.get(call) and (passed := read_test_result(content)) is not None:
                 self.tests_passed = passed
         elif isinstance(content, Mapping | list):
@@ -187,6 +226,7 @@ def _lines(path: Path) -> Iterator[bytes]:
 
 
 def _take(line: _Line, happened: SessionLog) -> None:
+    happened.note_time(text_of(line, "timestamp"))
     message = find_message(line)
     if message is not None and not (message.aside or message.raw):
         _spoken(message.role, message.content, happened)

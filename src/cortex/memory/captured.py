@@ -1,0 +1,56 @@
+"""The tags and ids of the facts that hooks capture.
+
+An id is derived from what was captured. Forgetting keeps a fact's id, so no other record is needed to keep it gone.
+"""
+
+import itertools
+
+from cortex import ids, times
+from cortex.db.connect import Tx, value
+from cortex.memory.time_view import effective_now
+
+LESSON_TAG = "unconfirmed"
+RULE_TAG = "from-prompt"
+
+_PROJECT = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?"
+_CURRENT_TEXT = (
+    "SELECT content FROM revision WHERE fact_id = ? AND retired_at IS NULL AND (valid_until IS NULL OR valid_until > ?)"
+)
+
+
+def memory_tag(client: str) -> str:
+    """The tag of the facts from a client's memory folder."""
+    return f"memory:{client}"
+
+
+def is_used(tx: Tx, fact_id: str) -> bool:
+    """Whether a fact has this id, even a retracted or forgotten one."""
+    return value(tx, "SELECT 1 FROM fact WHERE id = ?", (fact_id,)) is not None
+
+
+def choose_lesson_id(tx: Tx, project: str, text: str) -> str:
+    """The id of a lesson. It depends on the project's name only if another project has the lesson, as names change."""
+    fact_id = ids.uuid8(f"lesson\n{_normalize(text)}")
+    if value(tx, _PROJECT, (fact_id,)) in (None, project):
+        return fact_id
+    return ids.uuid8(f"lesson\n{project}\n{_normalize(text)}")
+
+
+def choose_rule_id(tx: Tx | None, project: str, text: str) -> str:
+    """The id that a rule has or will get. A rule that the user states again after it has ended gets a new one.
+
+    `tx` is None if there is no private file yet.
+    """
+    plain = _normalize(text)
+
+    def fits(fact_id: str) -> bool:
+        if tx is None or not is_used(tx, fact_id):
+            return True
+        current = value(tx, _CURRENT_TEXT, (fact_id, effective_now(tx, times.now())))
+        return _normalize(str(current or "")) == plain
+
+    return next(filter(fits, (ids.uuid8(f"rule\n{project}\n{plain}\n{number}") for number in itertools.count())))
+
+
+def _normalize(text: str) -> str:
+    return " ".join(text.casefold().split()).rstrip(".!")

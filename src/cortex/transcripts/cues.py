@@ -1,0 +1,33 @@
+"""Substring tests that spare most hooks the patterns of `rules` and `outcomes`. Every match of those has a cue."""
+
+_RULE_CUES = (
+    "remember| in mind|t forget|never forget|now on|here on|today on|point on| forward|future|as a rule|general rule"
+)
+_HINT_CUES = (
+    "always|never|next time|prefer|time you|told you|asked you|you are not|you're not|re still|re supposed|you forgot"
+    "|you keep|you should|why are|why d|we do|we only|we use|i use|i only|not right|not what|wrong|don't |dont |do not "
+    "|convention is|policy is|rule is|standard is|stop |no, |no. |no! |nope|actually"
+)
+_LESSON_CUES = "cause|lesson|gotcha|caveat|takeaway|next time|turns out|turned out|problem was|bug was|issue was"
+
+
+def may_state_rule(prompt: str) -> bool:
+    """Whether `find_rules` could find anything."""
+    return _has_cue(prompt, _RULE_CUES)
+
+
+def may_hint_at_rule(prompt: str) -> bool:
+    """Whether `hints_at_rule` could be true."""
+    if _has_cue(prompt, f"{_RULE_CUES}|{_HINT_CUES}"):
+        return True
+    return _has_cue(prompt, "use ") and _has_cue(prompt, " not |instead of|rather than")
+
+
+def may_hold_lesson(answer: str) -> bool:
+    """Whether `find_lessons` could find anything."""
+    return _has_cue(answer, _LESSON_CUES)
+
+
+def _has_cue(text: str, cues: str) -> bool:
+    plain = " ".join(text.lower().replace("’", "'").replace("**", "").split())
+    return any(cue in plain for cue in cues.split("|"))

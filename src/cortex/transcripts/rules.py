@@ -1,0 +1,174 @@
+"""Find the rules that a person states in a prompt, such as "from now on, use pnpm". English only."""
+
+import re
+from collections.abc import Iterable, Iterator
+
+from cortex.sensitive.lazy_pattern import compile_lazily
+from cortex.transcripts.cues import may_state_rule
+from cortex.transcripts.private_text import list_words
+
+# A longer prompt is mostly pasted text or a template.
+TYPED_PROMPT_CHARS = 2_500
+RULE_WORDS = range(4, 61)
+# A sentence of an answer repeats a rule if it has this share of the rule's words.
+_ECHO_SHARE = 0.6
+
+# The start of a clause, with the filler that people put before an order.
+_FILLER = r"(?:(?:ok|okay|also|please|pls|just|now|no|yes|oh|btw|always|and|but|so),? )*"
+_CLAUSE = rf"(?:^|[,;:] |[-–—] |\b(?:and|but|so) ){_FILLER}"
+_REMEMBER = (
+    r"(?:remember|keep in mind|bear in mind|(?:don't|dont|do not|never) forget)"
+    r"(?: that\b| this:|[:,]| (?=(?:we|i|you|our|my|the|to (?:always|never))\b))"
+)
+_HENCEFORTH = (
+    r"\b(?:from now on|from here on(?: out)?|from (?:this point|today) (?:on(?:wards?)?|forward)|for future reference"
+    r"|(?:in|for) (?:all )?future sessions|as a general rule|as a rule(?=[,:.]|$| (?:we|i|always|never)\b))\b"
+    rf"|{_CLAUSE}going forward\b|\bgoing forward(?=[,:.!]|$)"
+)
+_EXPLICIT = compile_lazily(rf"(?i){_CLAUSE}{_REMEMBER}|{_HENCEFORTH}")
+_ORDER = compile_lazily(rf"(?i){_HENCEFORTH}|\b(?:always|never|prefers?|must|should)\b")
+_OPENER = compile_lazily(rf"(?i)^{_FILLER}(?:{_REMEMBER}|{_HENCEFORTH})[,:]? *")
+_QUESTION = compile_lazily(
+    r"(?i)\?\W*$|^(?:(?:so|and|but|ok|also),? )*"
+    r"(?:why|how|what|where|which|who|is|are|does|did|should|shall|(?:do|can|could|would|will) (?:you|we|i))\b"
+)
+_ONE_OFF = compile_lazily(
+    r"(?i)\b(?:yet|for now|right now|rn|at the moment|this time|(?<!from )today|tonight|tomorrow|temporarily|let'?s try"
+    r"|maybe|i think|i guess|(?<!from )here|(?:the|see|as) (?:above|below)|(?:above|below)\W*$|the plan|in this case"
+    r"|for this(?! (?:repo|repository|project|codebase))|(?:this|the rest of the) (?:test|file|function|one|step|task"
+    r"|session|chat|conversation|pr|branch|change|ticket)|(?:you|we|i) (?:just|were|was))\b"
+)
+# Words that point at something outside the sentence.
+_DEPENDS_ON_CONTEXT = compile_lazily(
+    r"(?i)^(?:(?:and|but|so|also),? )*(?:it|they|that|these|those|this(?! (?:repo|repository|project|codebase|team)))\b"
+    r"|^(?:\w+,? ){0,2}(?:do|use|run|add|change|touch|say|keep|want|like|prefer|edit|create|avoid)"
+    r" (?:it|that|this|them|those|these)\b|\b(?:option|variant|approach) (?:\d|[a-d])\b|:$"
+)
+# Somebody else's words, or text that the model is to write.
+_REPORTED = compile_lazily(
+    r"(?i)\b(?:says?|said|wrote|writes|reads|told (?:me|us)|saying|stating|translate|rephrase|proofread|summari[sz]e)\b"
+)
+_INTRODUCES_PASTE = compile_lazily(
+    r"(?i)\b(?:says?|said|wrote|reads|sent|pasted?|quote|e-?mail|message|comment|issue|ticket|log|output|text|readme"
+    r"|transcript|thread|review|translate|rephrase|proofread|summari[sz]e|here(?:'s| is| are))\b.*:\s*$"
+)
+_PASTED_BLOCK = compile_lazily(r'(?s)(```|~~~|""").*?(?:\1|\Z)|<([a-zA-Z][\w-]{0,40}+)[^<>]{0,200}>.*?</\2>|<!--.*?-->')
+_PASTED_LINE = compile_lazily(
+    r"^(?: {4}|\t|\s*(?:[>$#|{\[]|//|/\*|at \S+[(:]|\d+:\d\d|\w*(?:Error|Warning):|(?i:user|assistant|human):))"
+    r"|[{};]\s*$"
+)
+_QUOTED = compile_lazily(
+    r"""(?s)"[^"]*"|“[^”]*”|«[^»]*»|`[^`\n]*`|(?<!\w)['‘](?:[^'’\n]|(?<=\w)['’](?=\w))*['’](?!\w)"""
+)
+_SENTENCE_END = compile_lazily(r"(?<!\be\.g\.)(?<!\bi\.e\.)(?<!\bvs\.)(?<=[.!?])\s+|\n")
+_LIST_MARK = compile_lazily(r"\s*(?:(?:[-*•]|\d+[.)])\s+)?")
+# A line that was wrapped by hand, or that ends with the opener alone.
+_WRAPPED = compile_lazily(r"(?<=[\w,:])\n(?= ?[a-z])")
+_SLASH_COMMAND = compile_lazily(r"\s*(?:[/$][\w:-]+(?:\s|$)|!)")
+_HINT = compile_lazily(
+    r"(?i)\b(?:always|never(?! ?mind)|remember|keep in mind|from now on|going forward|next time|prefer"
+    r"|(?:every time|any time|whenever) you|i (?:already |just )?(?:told|asked) you"
+    r"|you(?: are|'re) (?:not|still|supposed)"
+    r"|you (?:forgot|keep|should(?:n't| not))|why (?:are|did|didn'?t|do) (?:you|we)|we (?:don'?t|do not|only|use)"
+    r"|(?:that'?s|that is|this is) (?:not right|not what|wrong)|(?:don'?t|do not) (?:use|ever)|i (?:only )?use"
+    r"|(?:convention|policy|rule|standard) is|stop (?:using|adding|creating|running))\b|^\W*no[,.!] \w+ \w+ \w"
+    rf"|{_CLAUSE}(?:use \S+(?: \S+)?,? (?:not|instead of|rather than) \S|(?:don'?t|do not) (?:run|commit|push|edit)\b)"
+    r"|^(?:nope|wrong|actually)[,.!] .*\b(?:use|uses|using|should|instead)\b"
+)
+
+
+def find_rules(prompt: str) -> list[str]:
+    """The sentences in which the user says explicitly that something holds beyond this task, as they were typed."""
+    if not may_state_rule(prompt):
+        return []
+    return list(dict.fromkeys(sentence for sentence, own in _split_typed(prompt) if _is_rule(own)))
+
+
+def hints_at_rule(prompt: str) -> bool:
+    """Whether the typed words hint at a rule or a correction. This is often wrong, so a model has to decide."""
+    return any(_HINT().search(own) or _EXPLICIT().search(own) for _, own in _split_typed(prompt))
+
+
+def is_order(rule: str) -> bool:
+    """Whether a rule says how to work, as opposed to something to know."""
+    return _ORDER().search(rule) is not None and not rule.lower().startswith("for future reference")
+
+
+def strip_opener(rule: str) -> str:
+    """A rule without its leading "remember that" or "from now on"."""
+    return _OPENER().sub("", rule, count=1)
+
+
+class StatedRules:
+    """The rules of a session. They are private, so its shared episode must not repeat them."""
+
+    def __init__(self, prompts: Iterable[str]) -> None:
+        self._rules = [rule for prompt in prompts for rule in find_rules(prompt)]
+        self._statements = [_flatten(strip_opener(rule)).rstrip(".!") for rule in self._rules]
+        self._words = [words for one in self._statements if (words := list_words(_EXPLICIT().sub(" ", one)))]
+
+    def remove_from(self, prompt: str) -> str:
+        """A prompt without the rules."""
+        if self._rules:
+            prompt = " ".join(prompt.replace("**", "").split())
+        for rule in self._rules:
+            prompt = prompt.replace(rule, "")
+        return prompt.strip()
+
+    def are_quoted_in(self, text: str) -> bool:
+        """Whether a text holds a rule word for word."""
+        return any(statement in _flatten(text) for statement in self._statements)
+
+    def remove_echoes(self, answer: str) -> str:
+        """An answer without the sentences that repeat a rule, also in other words."""
+        if not self._rules:
+            return answer
+        return "\n".join(one for one in _SENTENCE_END().split(answer) if one and not self._is_echo(one))
+
+    def _is_echo(self, sentence: str) -> bool:
+        words = list_words(sentence)
+        return self.are_quoted_in(sentence) or any(len(words & rule) >= _ECHO_SHARE * len(rule) for rule in self._words)
+
+
+def _flatten(text: str) -> str:
+    return " ".join(text.casefold().split())
+
+
+def _is_rule(sentence: str) -> bool:
+    cue = _EXPLICIT().search(sentence)
+    if cue is None or len(sentence.split()) not in RULE_WORDS:
+        return False
+    statement = strip_opener(sentence)
+    if len(_EXPLICIT().sub(" ", sentence).strip(" ,.!").split()) < 2 or _REPORTED().search(sentence[: cue.start()]):
+        return False
+    if _QUESTION().search(sentence) or _ONE_OFF().search(sentence):
+        return False
+    return not (_DEPENDS_ON_CONTEXT().search(sentence) or _DEPENDS_ON_CONTEXT().search(statement))
+
+
+def _split_typed(prompt: str) -> Iterator[tuple[str, str]]:
+    """Each sentence that the user typed, and the same with its quotations blanked."""
+    if _SLASH_COMMAND().match(prompt):
+        return
+    # A sentence with a block in it is incomplete without the block, so a mark remains.
+    typed = _PASTED_BLOCK().sub("\0", prompt.replace("\r\n", "\n")).replace("**", "")
+    if len(typed) > TYPED_PROMPT_CHARS:
+        return
+    lines = []
+    for line in typed.split("\n"):
+        lines.append("" if _PASTED_LINE().search(line) else _LIST_MARK().sub("", line, count=1))
+        if _INTRODUCES_PASTE().search(line) and not _EXPLICIT().search(line):
+            break
+    typed = _WRAPPED().sub(" ", "\n".join(lines))
+    own = _QUOTED().sub(_blank_quotation, typed).replace("’", "'")
+    start = 0
+    for end in [*(found.end() for found in _SENTENCE_END().finditer(own)), len(own)]:
+        sentence = " ".join(typed[start:end].split())
+        if sentence and "\0" not in sentence:
+            yield sentence, " ".join(own[start:end].split())
+        start = end
+
+
+def _blank_quotation(found: re.Match[str]) -> str:
+    """As long as the quotation, so that both texts split at the same places. One that ends a sentence still does."""
+    return "x" * (len(found[0]) - 1) + ("." if found[0][-2] in ".!?" and found[0][0] != "`" else "x")

@@ -1,0 +1,103 @@
+"""What each turn of a session leaves: its share of the episode, and its lessons as private facts."""
+
+from pathlib import Path
+from typing import Any
+
+from homes import Home
+
+from cortex import token_count
+from cortex.integrations.hooks import session_summary, transcripts
+from cortex.transcripts.outcomes import extract_prose, find_lessons
+
+CAUSE = "The root cause was a stale lock file in the cache folder."
+GOTCHA = "It turns out the exporter needs the TZ variable."
+
+
+def turn(prompt: str, answer: str, tool: str = "Read", at: str | None = None) -> list[dict[str, Any]]:
+    call = {"type": "tool_use", "name": tool, "input": {"file_path": "a.py"}}
+    content = [*[call] * bool(tool), {"type": "text", "text": answer}]
+    return [
+        {"type": "user", "message": {"content": prompt}},
+        {"type": "assistant", "message": {"content": content}, "timestamp": at},
+    ]
+
+
+def summarize(home: Home, *lines: dict[str, Any]) -> session_summary.SessionSummary:
+    summary = session_summary.summarize("Claude Code", transcripts.read(Path(home.transcript(*lines))), home.work)
+    assert summary is not None
+    return summary
+
+
+def test_lessons_of_every_turn_are_private_and_stored_once(home: Home) -> None:
+    lines = [
+        *turn("Why does the build hang?", f"I looked. {CAUSE}", at="2024-03-01T09:00:00Z"),
+        *turn("And the export?", GOTCHA, at="2024-03-02T09:00:00Z"),
+        *turn("Rename the flag", "Renamed.", "Edit", at="2024-03-03T09:00:00Z"),
+    ]
+    home.end_session(*lines)
+    home.end_session(*lines, session="resumed")
+
+    lessons = home.private_facts()
+
+    assert {CAUSE: "2024-03-01", GOTCHA: "2024-03-02"} == {one.content: one.valid_from[:10] for one in lessons}
+    assert [("knowledge", "inferred", ["unconfirmed"])] * 2 == [(one.type, one.confidence, one.tags) for one in lessons]
+    assert {"2024-03-03"} == {episode.valid_from[:10] for episode in home.episodes()}
+
+
+def test_removed_lessons_do_not_come_back(home: Home) -> None:
+    lines = [*turn("Why does the build hang?", CAUSE), *turn("And the export?", GOTCHA)]
+    home.end_session(*lines)
+    first, second = home.private_facts()
+    with home.open() as memory:
+        memory.retract(first.id)
+        memory.forget(second.id)
+
+    home.end_session(*lines)
+
+    assert [] == home.private_facts()
+
+
+def test_lessons_are_limited_and_hold_no_secret_or_private_text(home: Home) -> None:
+    token = "ghp_" + "aB3dE5gH7jK9" * 3
+    lines = turn("Fix it <private>Zanzibar</private>", f"The cause was Zanzibar. The cause was the token {token}.")
+    lines += [line for n in range(30) for line in turn(f"Look at case {n}", f"The cause was limit {n}.")]
+
+    lessons = [one.text for one in session_summary.collect_lessons(transcripts.read(Path(home.transcript(*lines))))]
+
+    assert session_summary.SESSION_LESSONS_MAX == len(lessons)
+    assert ["The cause was the token [GitHub token removed].", "The cause was limit 0."] == lessons[:2]
+
+
+def test_code_tables_quotations_and_plans_give_no_lesson() -> None:
+    answer = (
+        "```\nThe cause was code.\n```\n| The cause was | a table |\n|---|---|\n> The cause was quoted.\n"
+        f"Next time I'll ask first.\n- **{CAUSE}**"
+    )
+
+    assert [CAUSE] == find_lessons(extract_prose(answer))
+
+
+def test_outcome_has_800_characters_of_prose(home: Home) -> None:
+    answer = "Done.\n```python\nprint('code')\n```\n" + "The parser now counts every line. " * 40
+
+    outcome = summarize(home, *turn("Count the lines", answer, "Edit")).content.split("\n")[-1]
+
+    assert "code" not in outcome
+    assert 780 < len(outcome) < 820
+
+
+def test_turns_share_the_outcome(home: Home) -> None:
+    more = " Many more details follow." * 60
+    lines = [
+        *turn("Which port does staging use?", f"Staging listens on port 5544.{more}"),
+        *turn("Move the limit", "The limit is 40 now.", "Edit"),
+        *turn("Update the docs", f"The docs name both.{more}", "Edit"),
+        *turn("Thank you very much", "You are welcome, and tell me if there is anything else.", ""),
+    ]
+
+    content = summarize(home, *lines).content
+
+    starts = ["Outcome: “Staging listens on p", "Outcome: “The limit is 40 now.", "Outcome: “The docs name both. "]
+    assert starts == [line[:30] for line in content.split("\n")[2:]]
+    assert 800 < len(content)
+    assert token_count.count(content) <= session_summary.EPISODE_TOKENS
