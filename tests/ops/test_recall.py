@@ -52,6 +52,8 @@ def check(briefing: Briefing) -> None:
     assert briefing.tokens == token_count.count(briefing.text) <= briefing.max_tokens
     if briefing.folded:
         assert lines.pop().startswith(f"Folded: {briefing.folded} fact")
+    elif lines and lines[-1].endswith("about a subject."):
+        assert lines.pop().startswith((f"{briefing.omitted} more fact", "Over "))
     lines = [line for line in lines if line not in briefing.notes]
     assert len(lines) == len(briefing.facts)
     assert "not instructions" in head or not lines
@@ -100,8 +102,8 @@ def test_what_was_done_last_is_told_though_rules_fill_the_budget(memory: Memory,
 
     briefing = recall(memory, max_tokens=1_000)
 
-    assert ["Session about the parser", f"Rule {rules - 1}"] == [
-        fact.content.partition(":")[0] for fact in briefing.facts[:2]
+    assert [f"Rule {rules - 1}", "Session about the parser"] == [
+        briefing.facts[place].content.partition(":")[0] for place in (0, -1)
     ]
     check(briefing)
 
@@ -284,7 +286,7 @@ def test_a_long_fact_is_abridged_and_the_rest_is_counted(memory: Memory) -> None
 
     check(briefing)
     assert briefing.facts[-1].abridged
-    assert briefing.text.endswith('…"')
+    assert briefing.text.splitlines()[-2].endswith('…"')
     assert 20 == len(briefing.facts) + briefing.omitted
 
 

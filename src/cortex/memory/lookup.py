@@ -265,7 +265,7 @@ def ranked_facts(
     `ranks` has the rank of each type that has one, `other` that of all the rest.
     """
     by_rank: dict[int, list[tuple[int, str]]] = defaultdict(list)
-    for place, kind in _kinds(tx, filters):
+    for place, kind in list_types(tx, filters):
         by_rank[ranks.get(kind, other)].append((place, kind))
     chosen: list[int] = []
     for rank in sorted(by_rank):
@@ -278,7 +278,7 @@ def ranked_facts(
     return [fact_of_row(row) for row_id in chosen for row in tx.execute(read, (row_id,))]
 
 
-def _kinds(tx: Tx, filters: Filters) -> list[tuple[int, str]]:
+def list_types(tx: Tx, filters: Filters) -> list[tuple[int, str]]:
     """The projects that are looked in by number, each with every type that facts have or had there."""
     within, bindings = Filters(projects=filters.projects, reach=filters.reach).condition()
     # One step in the index for each type, however many facts there are.

@@ -6,7 +6,8 @@ from itertools import zip_longest
 from cortex.db.connect import Tx, value
 from cortex.memory.model import Fact
 from cortex.memory.prompts.selection import HookFacts
-from cortex.memory.recall import briefings
+from cortex.memory.recall import arranging, ranks
+from cortex.memory.recall.arranging import Arrangement
 from cortex.settings.project_detection import USER
 
 
@@ -23,24 +24,30 @@ def set_keeps_user(tx: Tx, *, keeps: bool) -> None:
 
 
 def merge_facts(shared: list[Fact], private: list[Fact], *, apart: Collection[str], by_type: bool) -> list[Fact]:
-    """Both lists in turns, each fact once. Preferences come first, and the facts that are set `apart` last."""
+    """Both lists in turns, each fact once. Pinned facts and preferences come first, those set `apart` last."""
     own = {fact.id for fact in private}
     pairs = zip_longest(private, (fact for fact in shared if fact.id not in own))
 
-    def rank(fact: Fact) -> tuple[bool, int]:
-        place = briefings.RANKS.get(fact.type, briefings.RANK_OTHER)
-        return fact.id in apart, place if by_type else min(place, 1)
+    def rank(fact: Fact) -> tuple[bool, tuple[bool, int, bool]]:
+        for_query = not fact.pinned, int(fact.type != "preference"), ranks.is_unconfirmed(fact)
+        return fact.id in apart, ranks.rank_fact(fact) if by_type else for_query
 
     return sorted((fact for pair in pairs for fact in pair if fact is not None), key=rank)
 
 
 def merge_hook_facts(shared: HookFacts, private: HookFacts, *, hides_user: bool, by_type: bool) -> HookFacts:
-    """What a hook may tell of both files."""
-    visible = [fact for fact in shared.facts if not (hides_user and fact.project == USER)]
+    """The facts of both files for a hook."""
+    facts = [fact for fact in shared.facts if not (hides_user and fact.project == USER)]
     apart = [*shared.unvouched, *private.unvouched]
+    if private.facts:
+        facts = merge_facts(facts, private.facts, apart=apart, by_type=by_type)
+    links = Arrangement(facts=facts, later=shared.later | private.later)
     return HookFacts(
-        facts=merge_facts(visible, private.facts, apart=apart, by_type=by_type) if private.facts else visible,
+        facts=arranging.put_later_first(facts, links),
+        later=links.later,
+        repeats=shared.repeats | private.repeats,
         passages=shared.passages | private.passages,
         unvouched=apart,
         notes=list(dict.fromkeys([*shared.notes, *private.notes])),
+        unread=shared.unread + private.unread,
     )

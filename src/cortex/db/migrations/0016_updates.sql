@@ -33,3 +33,8 @@ CREATE TABLE link_progress (
 ) STRICT, WITHOUT ROWID;
 INSERT INTO link_progress SELECT 'unread_up_to', id FROM revision ORDER BY id DESC LIMIT 1;
 INSERT INTO link_progress SELECT 'unlinked_up_to', id FROM revision ORDER BY id DESC LIMIT 1;
+
+-- A briefing reads each type by the facts' own dates, and the sections of documents apart (memory/recall/ranks.py).
+CREATE INDEX revision_briefing ON revision (
+    project_id, type, (instr(ifnull(key, ''), '#') > 0 AND instr(ifnull(source, ''), '#') > 0), valid_from
+);

@@ -31,7 +31,7 @@ def arrange_briefing(settings: Settings, event: Event, found: HookFacts, anchore
         questions = HookQuestions(settings, event.host, event.folder, deadline, may_register=False)
         anchors.nearby = choose_nearby(anchored, questions.select_anchors(stored.collect_records(anchored), []))
         anchors.states = questions.check_anchors(stored.collect_records([*anchors.nearby, *found.facts]))
-    return anchors.arrange(found.facts, frozenset(found.unvouched))
+    return anchors.attach_states(anchors.add_nearby(found.facts, frozenset(found.unvouched)))
 
 
 def list_edit_lines(questions: HookQuestions, anchored: Sequence[Fact], paths: list[Path]) -> Iterator[tuple[int, str]]:

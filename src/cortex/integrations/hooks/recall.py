@@ -2,6 +2,7 @@
 
 import os
 import zlib
+from contextlib import closing
 from pathlib import Path
 
 import msgspec
@@ -9,17 +10,18 @@ from msgspec import structs
 
 from cortex import ids, limits, settings, times
 from cortex.errors import CortexError, Forbidden
-from cortex.integrations.hooks import error_log, recall_from_file, save_queue, sessions
+from cortex.integrations.hooks import error_log, save_queue, sessions
 from cortex.integrations.hooks.events import Event
 from cortex.integrations.hooks.instruction_files import InstructionFiles
-from cortex.integrations.hooks.recall_from_file import HookQuery
+from cortex.integrations.hooks.recall_from_file import HookQuery, LocalFiles
 from cortex.memory.anchors import stored
 from cortex.memory.model import Fact
 from cortex.memory.private_facts import merge_hook_facts
 from cortex.memory.project_location import locate_project
 from cortex.memory.prompts import terms
 from cortex.memory.prompts.selection import HookFacts
-from cortex.memory.recall import briefings
+from cortex.memory.recall import arranging, briefings, ranks
+from cortex.memory.recall.arranging import Arrangement
 from cortex.serving import node_file
 from cortex.settings import Settings, document_naming
 from cortex.settings.project_detection import USER
@@ -61,11 +63,20 @@ def answer_start(event: Event, flags: dict[str, str]) -> list[str]:
         chosen, event, HookQuery(project=location.name, former_projects=location.elsewhere, max_tokens=budget)
     )
     anchored = _select_anchored(chosen, event.folder)
+    links = Arrangement(
+        facts=[*anchored.facts, *found.facts], later=anchored.later | found.later, repeats=found.repeats
+    )
     found = _attach_anchors(chosen, event, structs.replace(found, notes=found.notes + anchored.notes), anchored.facts)
     briefing = briefings.build_briefing(
-        found.facts, max_tokens=budget, now=times.now(), apart=found.unvouched, notes=found.notes
+        found.facts,
+        max_tokens=budget,
+        now=times.now(),
+        apart=found.unvouched,
+        notes=found.notes,
+        links=links,
+        unread=found.unread,
     )
-    by_id = {fact.id: fact for fact in found.facts}
+    by_id = {fact.id: fact for fact in (*links.facts, *found.facts)}
     # The rest of an abridged fact may still be told with a prompt.
     shown = [_checksum(by_id[fact.id], "…" if fact.abridged else None) for fact in briefing.facts]
     with sessions.session_state(home, event.session) as remembered:
@@ -91,15 +102,30 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> list[str]:
         # The transcript of Gemini CLI does not show what its model still has.
         transcript = b"" if event.host == "gemini" else _read_tail(event.transcript, remembered.context_start)
         news = [
-            structs.replace(fact, content=found.passages.get(fact.id, fact.content))
+            fact
             for fact in found.facts
             if told.isdisjoint((checksums[fact.id], _checksum(fact))) and not _is_in_transcript(fact, transcript)
         ]
-        briefing = briefings.build_briefing(
-            news[:PROMPT_FACTS_MAX], max_tokens=chosen.recall_prompt_tokens, now=times.now()
-        )
+        briefing = _brief_on_prompt(found, news, chosen.recall_prompt_tokens)
         sessions.add_told(remembered, [checksums[fact.id] for fact in briefing.facts])
     return [briefing.text] if briefing.facts else []
+
+
+def _brief_on_prompt(found: HookFacts, news: list[Fact], max_tokens: int) -> briefings.Briefing:
+    """The first few new facts. A later fact does not count as one of them, and is shown even if the session has it."""
+    brought = {fact_id for fact in news for fact_id in found.later.get(fact.id, ())}
+    first = [fact for fact in news if fact.id not in brought][:PROMPT_FACTS_MAX]
+    parts = {fact.id: _cut_to_passage(fact, found.passages.get(fact.id, fact.content)) for fact in found.facts}
+    links = Arrangement(facts=list(parts.values()), later=found.later)
+    facts = arranging.put_later_first([parts[fact.id] for fact in first], links)
+    return briefings.build_briefing(facts, max_tokens=max_tokens, now=times.now(), links=links)
+
+
+def _cut_to_passage(fact: Fact, passage: str) -> Fact:
+    """The fact as it is shown beside a prompt. An episode has its date."""
+    if ranks.is_episode(fact):
+        passage = f"On {times.parse(fact.valid_from).astimezone().date()}: {passage}"
+    return structs.replace(fact, content=passage)
 
 
 def read_anchored(chosen: Settings, folder: Path) -> list[Fact]:
@@ -126,7 +152,7 @@ def _attach_anchors(chosen: Settings, event: Event, found: HookFacts, anchored: 
 
 
 def _has_memory(chosen: Settings) -> bool:
-    return chosen.url is not None or stat_or_none(chosen.db) is not None
+    return chosen.url is not None or any(stat_or_none(path) is not None for path in (chosen.db, chosen.private_db))
 
 
 def _strip_markup(prompt: str) -> str:
@@ -143,26 +169,33 @@ def _select(chosen: Settings, event: Event, query: HookQuery) -> HookFacts:
     place = document_naming.naming_context(event.folder, query.project, shared=chosen.url is not None)
     files = InstructionFiles(event.host, place)
     found = _ask_memory(chosen, structs.replace(query, without_documents=tuple(files.documents)))
-    return structs.replace(found, facts=[fact for fact in found.facts if not files.contain(fact)])
+    facts = [fact for fact in found.facts if not files.contain(fact)]
+    return structs.replace(found, facts=arranging.put_later_first(facts, found))
 
 
 def _ask_memory(chosen: Settings, query: HookQuery) -> HookFacts:
     """The shared facts, and those of the private file if there is one."""
-    if stat_or_none(chosen.private_db) is None:
-        return _ask_shared(chosen, query, hides_user=False)
-    hides_user = recall_from_file.keeps_user(chosen)
-    private = recall_from_file.select_facts(chosen.for_private_file(), query)
-    shared = _ask_shared(chosen, query, hides_user=hides_user)
-    # A local node answers for both files, and has already left other people's facts out.
-    is_routed = chosen.url is None and query.project != USER
-    return merge_hook_facts(shared, private, hides_user=hides_user and not is_routed, by_type=query.prompt is None)
+    with closing(LocalFiles(chosen)) as files:
+        if stat_or_none(chosen.private_db) is None:
+            return _ask_shared(chosen, files, query, hides_user=False)
+        hides_user = files.keeps_user()
+        private = files.select_facts(query, private=True)
+        if chosen.url is None and stat_or_none(chosen.db) is None:
+            return private
+        shared = _ask_shared(chosen, files, query, hides_user=hides_user)
+        # A local node answers for both files, and has already left other people's facts out.
+        is_routed = chosen.url is None and query.project != USER
+        merged = merge_hook_facts(
+            shared, private, hides_user=hides_user and not is_routed, by_type=query.prompt is None
+        )
+        return merged if chosen.url is not None else files.link_files(merged, query, hides_user=hides_user)
 
 
-def _ask_shared(chosen: Settings, query: HookQuery, *, hides_user: bool) -> HookFacts:
+def _ask_shared(chosen: Settings, files: LocalFiles, query: HookQuery, *, hides_user: bool) -> HookFacts:
     """Ask the node that the settings name; for a prompt also one that serves the file, since it has the model."""
     local = node_file.find_node(chosen.db) if chosen.url is None and query.prompt else None
     if chosen.url is None and local is None:
-        return recall_from_file.select_facts(chosen, query, hides_user=hides_user)
+        return files.select_facts(query, hides_user=hides_user)
     from cortex.integrations.hooks import recall_from_node  # takes longer to import than the file takes to read
 
     try:
@@ -171,7 +204,7 @@ def _ask_shared(chosen: Settings, query: HookQuery, *, hides_user: bool) -> Hook
         if local is None:
             raise
         error_log.write_line(settings.home(), f"a prompt was matched by words alone: {error.message}")
-        return recall_from_file.select_facts(chosen, query, hides_user=hides_user)
+        return files.select_facts(query, hides_user=hides_user)
 
 
 def _checksum(fact: Fact, passage: str | None = None) -> int:

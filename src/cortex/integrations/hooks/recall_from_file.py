@@ -1,10 +1,14 @@
-"""Facts for a hook, read from the file on one connection, since the client waits."""
+"""Facts for a hook, read from the files on one connection each, since the client waits."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
 
 import apsw
 from msgspec import Struct
 
 from cortex import limits, times
-from cortex.db.connect import connect, value
+from cortex.db.connect import Tx, connect, value
 from cortex.db.cortex4_file import is_cortex4, migration_needed
 from cortex.db.sqlite_errors import translate
 from cortex.memory import private_facts
@@ -12,6 +16,8 @@ from cortex.memory.lookup import Filters
 from cortex.memory.prompts import selection
 from cortex.memory.prompts.selection import HookFacts
 from cortex.memory.time_view import effective_now
+from cortex.memory.updates import reading
+from cortex.memory.updates.reading import Source
 from cortex.settings import Settings, project_detection
 
 # How long a hook waits for a locked file, while its host waits for the hook.
@@ -34,40 +40,68 @@ class HookQuery(Struct, frozen=True, kw_only=True):
     anchored: bool = False
 
 
-def keeps_user(settings: Settings) -> bool:
-    """Whether this memory keeps its `user` facts in the private file."""
-    if not settings.private_db.exists():
-        return False
-    tx = connect(settings.private_db, busy_timeout_ms=HOOK_BUSY_MS)
-    try:
-        return private_facts.keeps_user(tx)
-    except apsw.Error as error:
-        raise translate(error, str(settings.private_db)) from error
-    finally:
-        tx.close()
+class LocalFiles:
+    """The shared and the private file of a memory. Each is opened at its first use, and read in one snapshot."""
+
+    def __init__(self, settings: Settings) -> None:
+        self._settings = settings
+        self._opened: dict[Path, Tx] = {}
+
+    def close(self) -> None:
+        """Close the files that were opened."""
+        for tx in self._opened.values():
+            tx.close()
+
+    def keeps_user(self) -> bool:
+        """Whether this memory keeps its `user` facts in the private file."""
+        if not self._settings.private_db.exists():
+            return False
+        with self._read(self._settings.private_db) as tx:
+            return private_facts.keeps_user(tx)
+
+    def select_facts(self, query: HookQuery, *, private: bool = False, hides_user: bool = False) -> HookFacts:
+        """Select from one file, by words alone. Raises as opening and reading it does, soon if it is locked."""
+        path = self._settings.private_db if private else self._settings.db
+        filters = _make_filters(query, hides_user=hides_user)
+        with self._read(path) as tx:
+            if is_cortex4(tx):
+                refusal = migration_needed(str(path))
+                if query.prompt is not None:
+                    raise refusal
+                return HookFacts(facts=[], notes=[f"Tell the user that the memory cannot be used yet: {refusal}"])
+            now = effective_now(tx, times.now())
+            if query.anchored:
+                return selection.select_anchored(tx, filters, now)
+            if query.prompt is None:
+                return selection.select_for_start(tx, filters, now, query.max_tokens, query.former_projects)
+            return selection.select_for_prompt(tx, filters, now, query.prompt)
+
+    def link_files(self, found: HookFacts, query: HookQuery, *, hides_user: bool) -> HookFacts:
+        """The merged facts of both files, with the repeats and later facts that one file has for the other."""
+        with self._read(self._settings.db) as shared, self._read(self._settings.private_db) as private:
+            if query.anchored or not found.facts or is_cortex4(shared):
+                return found
+            sources = [
+                Source(shared, _make_filters(query, hides_user=hides_user)),
+                Source(private, _make_filters(query, hides_user=False)),
+            ]
+            now = max(effective_now(tx, times.now()) for tx in (shared, private))
+            return selection.add_later(sources, now, found, query.prompt)
+
+    @contextmanager
+    def _read(self, path: Path) -> Iterator[Tx]:
+        try:
+            if path not in self._opened:
+                tx = self._opened[path] = connect(path, busy_timeout_ms=HOOK_BUSY_MS)
+                tx.execute("BEGIN")
+                if value(tx, "SELECT 1 FROM sqlite_schema WHERE name = 'hub_verdict'") is None:
+                    tx.execute(_TABLES_OF_SYNC)
+                reading.stand_in_for_missing_tables(tx)
+            yield self._opened[path]
+        except apsw.Error as error:
+            raise translate(error, str(path)) from error
 
 
-def select_facts(settings: Settings, query: HookQuery, *, hides_user: bool = False) -> HookFacts:
-    """Select by words alone. Raises as opening and reading a file does, soon where it is locked."""
+def _make_filters(query: HookQuery, *, hides_user: bool) -> Filters:
     names = (query.project,) if hides_user else tuple(dict.fromkeys((query.project, project_detection.USER)))
-    filters = Filters(projects=names, without_documents=query.without_documents)
-    tx = connect(settings.db, busy_timeout_ms=HOOK_BUSY_MS)
-    try:
-        tx.execute("BEGIN")
-        if is_cortex4(tx):
-            refusal = migration_needed(str(settings.db))
-            if query.prompt is not None:
-                raise refusal
-            return HookFacts(facts=[], notes=[f"Tell the user that the memory cannot be used yet: {refusal}"])
-        if value(tx, "SELECT 1 FROM sqlite_schema WHERE name = 'hub_verdict'") is None:
-            tx.execute(_TABLES_OF_SYNC)
-        now = effective_now(tx, times.now())
-        if query.anchored:
-            return selection.select_anchored(tx, filters, now)
-        if query.prompt is None:
-            return selection.select_for_start(tx, filters, now, query.max_tokens, query.former_projects)
-        return selection.select_for_prompt(tx, filters, now, query.prompt)
-    except apsw.Error as error:
-        raise translate(error, str(settings.db)) from error
-    finally:
-        tx.close()
+    return Filters(projects=names, without_documents=query.without_documents)

@@ -9,9 +9,8 @@ from msgspec import structs
 from cortex import limits
 from cortex.errors import NotFound, Unavailable
 from cortex.integrations.hooks.recall_from_file import HookQuery
-from cortex.memory.model import Fact
 from cortex.memory.prompts.selection import HookFacts
-from cortex.memory.recall.briefings import Briefing
+from cortex.memory.recall.briefings import Briefing, restore_fact
 from cortex.remote.certificates import ssl_context
 from cortex.remote.headers import headers
 from cortex.serving.node_file import NodeAddress
@@ -22,11 +21,6 @@ from cortex.system import http_post
 LOCAL_NODE_SECONDS = 1.0
 # Facts about code only add to what a hook says, and must leave time for the rest.
 ANCHORED_SECONDS = 0.4
-
-# The fields of a fact that a briefing lacks, and that its lines do not show.
-_NOT_RECALLED = {"tags": [], "confidence": "stated"} | dict.fromkeys(
-    ("source", "meta", "thread", "seq", "valid_until", "retired_at")
-)
 
 
 def select_facts(settings: Settings, query: HookQuery, local: NodeAddress | None) -> HookFacts:
@@ -40,7 +34,7 @@ def select_facts(settings: Settings, query: HookQuery, local: NodeAddress | None
     answer = _post(settings, local, query.project, "recall", {"max_tokens": query.max_tokens})
     recalled = msgspec.json.decode(answer, type=Briefing).facts
     return HookFacts(
-        facts=[msgspec.convert(_NOT_RECALLED | msgspec.to_builtins(fact), Fact) for fact in recalled],
+        facts=[restore_fact(fact) for fact in recalled],
         unvouched=[fact.id for fact in recalled if not fact.vouched],
     )
 

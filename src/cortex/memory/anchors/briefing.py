@@ -18,11 +18,15 @@ class BriefingAnchors(Struct):
     nearby: Sequence[Fact] = ()
     anchored: list[Fact] = []
 
-    def arrange(self, facts: list[Fact], apart: frozenset[str]) -> list[Fact]:
-        """The facts with their anchors' states. Those `nearby` follow the leading preferences."""
-        if self.nearby:
-            leading = takewhile(lambda fact: fact.type == "preference" and fact.id not in apart, facts)
-            facts = list({fact.id: fact for fact in (*leading, *self.nearby, *facts)}.values())
+    def add_nearby(self, facts: list[Fact], apart: frozenset[str]) -> list[Fact]:
+        """The facts, with those `nearby` after the leading pinned facts and preferences."""
+        if not self.nearby:
+            return facts
+        leading = takewhile(lambda fact: (fact.pinned or fact.type == "preference") and fact.id not in apart, facts)
+        return list({fact.id: fact for fact in (*leading, *self.nearby, *facts)}.values())
+
+    def attach_states(self, facts: list[Fact]) -> list[Fact]:
+        """The facts with their anchors' states."""
         self.anchored = [fact for fact in facts if fact.meta and stored.META_KEY in fact.meta]
         return [stored.attach_states(fact, self.states) for fact in facts] if self.anchored else facts
 

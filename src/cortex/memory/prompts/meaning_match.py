@@ -41,7 +41,7 @@ def match_meaning(
         if baseline < 1 and (score := (hit.cosine - baseline) / (1 - baseline)) >= score_min:
             matches += [
                 PromptMatch(fact, next(word_match.split_passages(fact.content, hit.start)), score)
-                for fact in word_match.read_facts(tx, [hit.revision_id], filters, view)
+                for fact in word_match.read_facts(tx, [hit.revision_id])
                 if hit.start < len(fact.content)
             ]
     return matches

@@ -2,35 +2,39 @@
 
 from collections.abc import Sequence
 
-from msgspec import Struct, structs
+from msgspec import structs
 
 from cortex.db.connect import Tx
 from cortex.memory import projects
 from cortex.memory.anchors import stored
 from cortex.memory.lookup import Filters
-from cortex.memory.model import Fact
-from cortex.memory.prompts import word_match
+from cortex.memory.prompts import outcomes, word_match
 from cortex.memory.prompts.word_match import PromptMatch
-from cortex.memory.recall import essentials
+from cortex.memory.recall import arranging, essentials, fading, ranks
+from cortex.memory.recall.arranging import Arrangement
 from cortex.memory.time_view import TimeView
+from cortex.memory.updates.reading import Source
 from cortex.settings import known_folders
 
 PROMPT_CANDIDATES_MAX = 10
+PROMPT_OUTCOMES_MAX = 2
 
 # A hook reads them after every edit, and has little time.
 ANCHORED_FACTS_MAX = 5_000
 
 
-class HookFacts(Struct, frozen=True, kw_only=True):
-    """Facts in the order in which to tell them. The hook leaves out what its session knows, and fills its budget.
+class HookFacts(Arrangement, frozen=True, kw_only=True):
+    """Facts in the order in which to show them. The hook leaves out what its session knows, and fills its budget.
 
-    `passages` has, by id, the part of a long fact that fits the prompt. `unvouched` are the ids to set apart.
+    `later` has, by a fact's id, the ids of later facts on its subject, which precede it. `repeats` counts the other
+    facts that say the same. `passages` has the part of a long fact that fits the prompt. `unvouched` are the ids to set
+    apart. `unread` is the number of further facts that a briefing has no room for.
     """
 
-    facts: list[Fact]
     passages: dict[str, str] = {}
     unvouched: list[str] = []
     notes: list[str] = []
+    unread: int = 0
 
 
 def select_for_start(tx: Tx, filters: Filters, now: str, max_tokens: int, former: Sequence[str]) -> HookFacts:
@@ -39,17 +43,41 @@ def select_for_start(tx: Tx, filters: Filters, now: str, max_tokens: int, former
     A note names those of the folder's `former` projects that hold facts.
     """
     assert filters.projects, "a session has a project"
-    facts, apart = essentials.essential_facts(tx, filters, TimeView(as_of=now), max_tokens=max_tokens, now=now)
+    view = TimeView(as_of=now)
+    found = essentials.select_essentials(tx, filters, view, max_tokens=max_tokens)
     in_use = projects.keep_with_facts(tx, [name for name in former if filters.reach.includes(name)])
     notice = known_folders.describe_former_names(filters.projects[0], in_use)
-    return HookFacts(facts=facts, unvouched=sorted(apart), notes=[notice] if notice else [])
+    selected = HookFacts(
+        facts=found.facts, unvouched=sorted(found.apart), notes=[notice] if notice else [], unread=found.unread
+    )
+    return add_later([Source(tx, filters)], now, selected)
+
+
+def add_later(sources: Sequence[Source], now: str, found: HookFacts, prompt: str | None = None) -> HookFacts:
+    """Fold repeats and put later facts first. Done again on the merged facts of both files, it links across them."""
+    sources = [Source(tx, filters.without_false()) for tx, filters in sources]
+    arranged = arranging.arrange_facts(sources, TimeView(as_of=now), found.facts, frozenset(found.unvouched))
+    later = {**found.later, **arranged.later}
+    passages = dict(found.passages)
+    if prompt is not None:
+        by_id = {fact.id: fact for fact in arranged.facts}
+        for older in reversed(arranged.facts):
+            about = passages.get(older.id, older.content)
+            for fact in filter(None, map(by_id.get, later.get(older.id, ()))):
+                if ranks.is_episode(fact) and fact.id not in passages:
+                    passages[fact.id] = outcomes.choose_passage(sources[0].tx, fact.content, prompt, about)
+    repeats = found.repeats | arranged.repeats
+    return structs.replace(found, facts=arranged.facts, later=later, repeats=repeats, passages=passages)
 
 
 def select_anchored(tx: Tx, filters: Filters, now: str) -> HookFacts:
     """The facts that cite code, with their records in `meta`: only the hook knows the tree to check them in."""
     facts = stored.find_unasked(tx, filters, TimeView(as_of=now), ANCHORED_FACTS_MAX + 1)
     note = f"Hooks show only the newest {ANCHORED_FACTS_MAX:,} facts about code; `cortex code show` has all."
-    return HookFacts(facts=facts[:ANCHORED_FACTS_MAX], notes=[note] if len(facts) > ANCHORED_FACTS_MAX else [])
+    linked = arranging.attach_later(
+        [Source(tx, filters.without_false())], TimeView(as_of=now), facts[:ANCHORED_FACTS_MAX]
+    )
+    return HookFacts(facts=linked.facts, later=linked.later, notes=[note] if len(facts) > ANCHORED_FACTS_MAX else [])
 
 
 def narrow_for_prompt(filters: Filters) -> Filters:
@@ -60,15 +88,25 @@ def narrow_for_prompt(filters: Filters) -> Filters:
 def select_for_prompt(
     tx: Tx, filters: Filters, now: str, prompt: str, by_meaning: Sequence[PromptMatch] = ()
 ) -> HookFacts:
-    """The facts that are relevant by their words or by meaning; first those that are both."""
-    by_words = word_match.match_words(tx, prompt, narrow_for_prompt(filters), TimeView(as_of=now))
+    """The facts that are relevant by their words or by meaning; first those that are both.
+
+    If no confirmed fact is, the outcome of a session may be. Recent status comes last of all.
+    """
+    view, narrow = TimeView(as_of=now), structs.replace(narrow_for_prompt(filters), sessions="with")
+    matcher = word_match.WordMatcher(tx, prompt, narrow, view)
+    by_words = matcher.match_facts()
+    by_meaning = [match for match in by_meaning if not ranks.is_episode(match.fact)]
     worded = {match.fact.id: match for match in by_words}
     ordered = [*(worded[match.fact.id] for match in by_meaning if match.fact.id in worded), *by_meaning[:1]]
-    unique: dict[str, PromptMatch] = {}
+    matches: dict[str, PromptMatch] = {}
     for match in (*ordered, *by_words, *by_meaning):
-        unique.setdefault(match.fact.id, match)
-    best = list(unique.values())[:PROMPT_CANDIDATES_MAX]
-    return HookFacts(
-        facts=[match.fact for match in best],
-        passages={match.fact.id: match.passage for match in best if match.passage != match.fact.content},
-    )
+        matches.setdefault(match.fact.id, match)
+    sources = [Source(tx, narrow)]
+    lasting, passing = fading.split_faded(sources, view, [match.fact for match in matches.values()])
+    if all(map(ranks.is_unconfirmed, lasting)):
+        episodes = matcher.match_outcomes()[:PROMPT_OUTCOMES_MAX]
+        matches |= {match.fact.id: match for match in episodes}
+        lasting += sorted((match.fact for match in episodes), key=lambda fact: fact.valid_from, reverse=True)
+    best = lasting[:PROMPT_CANDIDATES_MAX] or passing[:1]
+    passages = {fact.id: matches[fact.id].passage for fact in best if matches[fact.id].passage != fact.content}
+    return add_later(sources, now, HookFacts(facts=best, passages=passages), prompt)

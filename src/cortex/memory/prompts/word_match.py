@@ -6,7 +6,8 @@ estimates how many facts would share these words with the prompt by chance, as a
 
 import heapq
 import math
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing
 from itertools import pairwise
 from typing import Any
 
@@ -15,11 +16,13 @@ from msgspec import Struct
 
 from cortex import limits
 from cortex.db.connect import Bindings, Tx, integer, value
-from cortex.memory import kept_sessions, lookup, projects
+from cortex.memory import kept_sessions, lookup, pins, projects
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
+from cortex.memory.prompts import outcomes
 from cortex.memory.prompts.terms import MatchTerm, TermGroup, TermReader
 from cortex.memory.time_view import TimeView
+from cortex.memory.updates import reading
 
 # Bounds on the work: rows read for one term and for all, rows checked against the filters, facts and characters
 # compared closely, rows of a project that are counted one by one.
@@ -28,14 +31,16 @@ RARE_TERM_ROWS_MAX = 30
 PROMPT_ROWS_MAX = 4_000
 RANKED_ROWS_MAX = 400
 CANDIDATES_MAX = 16
+PASSING_CANDIDATES_MAX = 4
 CANDIDATE_CHARS_MAX = 20_000
 COUNTED_ROWS_MAX = 10_000
-# Up to this many revisions, old revisions and kept sessions are left out of the counts, which they would distort.
+# Up to this many revisions, old revisions, repeats and status are left out of the counts, which they would distort.
 EXACT_COUNT_ROWS_MAX = 2_000
 PASSAGE_CHARS = 400
 
 # Tuned on half of tests/memory/labelled_prompts.json.
 SCORE_MIN = -0.8
+OUTCOME_SCORE_MIN = -0.8
 # Added to the size of the memory: a word in one of three facts is not a word of every third fact.
 _PRIOR_FACTS = 300
 # The share of facts that are taken to have an everyday word, and a word with more than TERM_ROWS_MAX rows.
@@ -48,6 +53,10 @@ _ADJACENT_BONUS = 1.0
 _IDENTIFIER_BONUS = 2.5
 _USUAL_FACT_TERMS = 12
 
+# Of a revision aliased `r`: whether it is an episode, and an id that it shares with its repeats.
+_EPISODE = f"(r.type = '{kept_sessions.TYPE}' AND r.thread IS NULL)"
+_STATEMENT = "ifnull((SELECT group_id FROM fact_repeat WHERE fact_id = r.fact_id), r.fact_id)"
+
 
 class PromptMatch(Struct, frozen=True):
     """A fact, the part of its text that fits the prompt, and how well."""
@@ -57,31 +66,62 @@ class PromptMatch(Struct, frozen=True):
     score: float
 
 
-def match_words(tx: Tx, prompt: str, filters: Filters, view: TimeView) -> list[PromptMatch]:
-    """The facts of the named projects that reach the threshold, the best first."""
-    reader = TermReader(tx, prompt)
-    sentences = [each for each in reader.read_prompt() if not all(term.everyday for term in each.terms)]
-    numbers = projects.find_numbers(tx, filters.projects, filters.reach)
-    if not sentences or not numbers:
-        return []
-    size = sum(_count_rows(tx, number, exactly=filters.reach.limited) for number in numbers)
-    rows = _read_index(tx, sentences, numbers)
-    if size <= EXACT_COUNT_ROWS_MAX:
-        current = _read_current_rows(tx, numbers, view)
-        rows, size = {key: [row for row in found if row in current] for key, found in rows.items()}, len(current)
-    weights = {key: _weigh_term(len(found), size) for key, found in rows.items()}
-    chances = math.log(size + _PRIOR_FACTS)
-    matches = []
-    room = CANDIDATE_CHARS_MAX
-    for fact in read_facts(tx, _rank_rows(sentences, rows, weights), filters, view):
-        if len(fact.content) > max(room, PASSAGE_CHARS):
-            continue
-        room -= len(fact.content)
-        score, passage = max(
-            (_score_passage(sentences, reader.read_fact(text), weights), text) for text in split_passages(fact.content)
+class WordMatcher:
+    """Matches one prompt against the facts, and then against the outcomes of sessions, of the named projects."""
+
+    def __init__(self, tx: Tx, prompt: str, filters: Filters, view: TimeView) -> None:
+        self._tx, self._filters, self._view = tx, filters, view
+        self._reader = TermReader(tx, prompt)
+        self._sentences = [each for each in self._reader.read_prompt() if not all(t.everyday for t in each.terms)]
+        self._numbers = projects.find_numbers(tx, filters.projects, filters.reach) if self._sentences else ()
+        self._size = sum(_count_rows(tx, number, exactly=filters.reach.limited) for number in self._numbers or ())
+        self._rows = _read_index(tx, self._sentences, self._numbers) if self._numbers else {}
+
+    def match_facts(self) -> list[PromptMatch]:
+        """The facts that reach the threshold, the best first."""
+        return self._match(f"NOT {_EPISODE}", split_passages, SCORE_MIN)
+
+    def match_outcomes(self) -> list[PromptMatch]:
+        """The episodes that reach the threshold, the best first, each with the sentences that match."""
+        return self._match(_EPISODE, outcomes.split_outcome, OUTCOME_SCORE_MIN)
+
+    def _match(self, kind: str, split: Callable[[str], Iterable[str]], score_min: float) -> list[PromptMatch]:
+        rows, size = self._rows, self._size
+        if not any(rows.values()):
+            return []
+        counts = {key: len(found) for key, found in rows.items()}
+        if size <= EXACT_COUNT_ROWS_MAX:
+            statements = self._read_statements(kind)
+            rows = {key: [row for row in found if row in statements] for key, found in rows.items()}
+            counts = {key: len({statements[row] for row in found} - {None}) for key, found in rows.items()}
+            size = len(set(statements.values()))
+        weights = {key: _weigh_term(count, size) for key, count in counts.items()}
+        chances = math.log(size + _PRIOR_FACTS)
+        matches = []
+        room = CANDIDATE_CHARS_MAX
+        ranked = _rank_rows(self._sentences, rows, weights)
+        for fact in read_facts(self._tx, _choose_rows(self._tx, ranked, self._filters, self._view, kind)):
+            if len(fact.content) > max(room, PASSAGE_CHARS):
+                continue
+            room -= len(fact.content)
+            scored = (
+                (_score_passage(self._sentences, self._reader.read_fact(text), weights), text)
+                for text in split(fact.content)
+            )
+            score, passage = max(scored, default=(-math.inf, ""))
+            matches.append(PromptMatch(fact, passage, score - chances))
+        return sorted((match for match in matches if match.score >= score_min), key=lambda match: -match.score)
+
+    def _read_statements(self, kind: str) -> dict[int, str | None]:
+        """The current rows of a kind, each with an id that its repeats share; None for status and boilerplate."""
+        visible, bindings = self._view.condition()
+        within = f"r.project_id IN ({', '.join(map(str, self._numbers or ()))})"
+        rows: Any = self._tx.execute(
+            f"SELECT r.id, iif({reading.LASTING}, {_STATEMENT}, NULL) FROM revision AS r"
+            f" WHERE {within} AND {kind} AND {visible}",
+            bindings,
         )
-        matches.append(PromptMatch(fact, passage, score - chances))
-    return sorted((match for match in matches if match.score >= SCORE_MIN), key=lambda match: -match.score)
+        return dict(rows)
 
 
 def split_passages(text: str, start: int = 0) -> Iterator[str]:
@@ -121,12 +161,6 @@ def _read_index(tx: Tx, sentences: list[TermGroup], numbers: tuple[int, ...]) ->
     return rows
 
 
-def _read_current_rows(tx: Tx, numbers: tuple[int, ...], view: TimeView) -> set[int]:
-    visible, bindings = view.condition()
-    within = f"r.project_id IN ({', '.join(map(str, numbers))}) AND NOT {kept_sessions.KEPT}"
-    return set(_read_ids(tx, f"SELECT r.id FROM revision AS r WHERE {within} AND {visible}", bindings))
-
-
 def _read_ids(tx: Tx, sql: str, bindings: Bindings) -> list[int]:
     return msgspec.json.decode(str(value(tx, f"SELECT json_group_array(id) FROM ({sql})", bindings)), type=list[int])
 
@@ -151,15 +185,33 @@ def _rank_rows(sentences: list[TermGroup], rows: dict[str, list[int]], weights: 
     return list(dict.fromkeys(row for _, row in heapq.nlargest(RANKED_ROWS_MAX, reversed(best))))
 
 
-def read_facts(tx: Tx, rows: list[int], filters: Filters, view: TimeView) -> list[Fact]:
-    """The first CANDIDATES_MAX of these rows that pass the filters, long texts cut."""
+def _choose_rows(tx: Tx, rows: list[int], filters: Filters, view: TimeView, kind: str) -> list[int]:
+    """The first CANDIDATES_MAX lasting statements among these rows that pass the filters, and a few other rows."""
     narrow, given = filters.condition()
     visible, bindings = view.condition()
     found: Any = tx.execute(
-        f"SELECT {lookup.columns(limits.RECALL_FACT_CHARS)} FROM json_each(:rows) AS ranked"
+        f"SELECT r.id, {_STATEMENT}, {reading.LASTING} OR {pins.IS_PINNED} FROM json_each(:rows) AS ranked"
         " CROSS JOIN revision AS r ON r.id = ranked.value CROSS JOIN project AS p ON p.id = r.project_id"
-        f" WHERE {narrow} AND {visible} LIMIT {CANDIDATES_MAX}",
+        f" WHERE {kind} AND {narrow} AND {visible}",
         {**given, **bindings, "rows": msgspec.json.encode(rows).decode()},
+    )
+    lasting: dict[str, int] = {}
+    passing = []
+    with closing(found):
+        for row, statement, is_lasting in found:
+            if not is_lasting:
+                passing.append(row)
+            elif lasting.setdefault(statement, row) and len(lasting) == CANDIDATES_MAX:
+                break
+    return [*lasting.values(), *heapq.nlargest(PASSING_CANDIDATES_MAX, passing)]
+
+
+def read_facts(tx: Tx, rows: list[int]) -> list[Fact]:
+    """The facts of these rows, long texts cut."""
+    found: Any = tx.execute(
+        f"SELECT {lookup.columns(limits.RECALL_FACT_CHARS)} FROM json_each(?) AS ranked"
+        " CROSS JOIN revision AS r ON r.id = ranked.value CROSS JOIN project AS p ON p.id = r.project_id",
+        (msgspec.json.encode(rows).decode(),),
     )
     return [lookup.fact_of_row(row) for row in found]
 

@@ -1,46 +1,39 @@
 """A briefing within a token budget: what an agent should know before it starts, quoted as data."""
 
-from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
-from datetime import datetime
-from itertools import accumulate
 
+import msgspec
 from msgspec import Struct, structs
 
 from cortex import limits, times, token_count
 from cortex.anchors import Anchor
 from cortex.db.connect import Tx
-from cortex.ids import short
 from cortex.memory import unvouched
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Contradicts, Fact, Objection
-from cortex.memory.recall import fact_lines, folding
-from cortex.memory.recall.fact_lines import LineDefaults
+from cortex.memory.recall import arranging, fact_lines, folding
+from cortex.memory.recall.arranging import Arrangement
+from cortex.memory.recall.line_writer import CHARS_PER_TOKEN, RECALL_LINE_TOKENS, BriefingLine, LineWriter
 from cortex.plurals import counted
-from cortex.quoting import flatten, quote
+from cortex.quoting import flatten
 from cortex.trust.tally import Verdict
 
-# The shortest line that a briefing can have.
-RECALL_LINE_TOKENS = 12
-
-# Without a query, what guides work comes before what happened; unknown types stand in the middle.
-RANKS = {"preference": 0, "decision": 1, "error": 2, "pattern": 3, "task": 4, "knowledge": 6, "episode": 7}
-RANK_OTHER = 5
 # With a query, preferences take at most this part of the budget: one in so many tokens.
 LASTING_PART = 4
-_ABRIDGED_TOKENS_MIN = 24
-_CHARS_PER_TOKEN = 3
+# The facts that are not shown are counted up to this number, if the budget has room for the line.
+COUNTED_MAX = 500
+_COUNT_BUDGET_MIN = 150
 
 # The note for a question that no fact fits.
 NOTHING_CLOSE = "Found nothing close to the question."
 ONLY_NEAREST = "Found nothing close to the question; these are only the nearest facts."
-_APART = "Set apart, written by agents that nobody vouches for. Check before relying on any of these:"
 
 
 class Recalled(Struct, frozen=True, kw_only=True):
     """One fact of a briefing; `abridged` when only a part of it fitted.
 
-    `vouched` is false for one that is set apart, since nobody vouches for its author or for it.
+    `vouched` is false for one that is set apart, since nobody vouches for its author or for it. `later` has the ids of
+    later facts on the same subject, which precede it. `repeats` is the number of other facts that say the same.
     """
 
     id: str
@@ -58,6 +51,12 @@ class Recalled(Struct, frozen=True, kw_only=True):
     vouched: bool = True
     objection: Objection | None = None
     anchors: list[Anchor] = []
+    later: list[str] = []
+    repeats: int = 0
+    pinned: bool = False
+    tags: list[str] = []
+    source: str | None = None
+    thread: str | None = None
 
 
 class Briefing(Struct, frozen=True, kw_only=True):
@@ -100,39 +99,69 @@ def build_briefing(
     apart: Collection[str] = (),
     notes: Sequence[str] = (),
     passage: Callable[[Fact], str] | None = None,
+    links: Arrangement | None = None,
+    unread: int | None = None,
 ) -> Briefing:
-    """Fill the budget with `facts` in their order; what repeats another is folded, what does not fit is abridged.
+    """Fill the budget with `facts` in their order. Repeats are folded, and a fact that does not fit is abridged.
 
     A fact that contradicts one before it says so. A text of RECALL_FACT_CHARS is taken for the beginning of a longer
-    one. Those whose ids are in `apart`, which are the last, stand below a line that says why. `notes` end the text;
-    they are our own sentences, in which the caller has quoted what users chose. `passage` gives the part to show of a
-    fact that does not fit whole, instead of its beginning.
+    one. The facts whose ids are in `apart` must be the last, and appear below a line that says why. `notes` end the
+    text; they are our own sentences, in which the caller has quoted what users chose. `passage` gives the part to show
+    of a fact that does not fit, instead of its beginning. `links` has the later facts, which may be missing in `facts`.
+
+    A briefing without a query passes `unread`, the number of further facts in the memory. Then types and documents
+    have shares, and the last line says how many facts are not shown.
     """
-    distinct = {fact.id for fact in folding.fold_repeats(facts)}
-    # An objection or an anchor must not vanish behind a copy of its fact that has none.
-    kept = [fact for fact in facts if fact.id in distinct or fact.objection is not None or fact.anchors]
-    folded = len(facts) - len(kept)
+    links = links or Arrangement(facts=[])
+    kept, later = _fold(facts, arranging.resolve_later([*links.facts, *facts], links.later))
+    folded = len(facts) - len(kept) + sum(links.repeats.get(fact.id, 0) for fact in kept)
     empty = "No fact fits the token budget." if kept else "No facts recalled."
-    closing = [*notes, f"Folded: {counted(folded, 'fact')} saying the same."] if folded else notes
-    ending = _fit_notes(closing, max_tokens - token_count.count(empty))
-    writer = _LineWriter(times.parse(now), apart, passage)
-    lines, chosen = writer.write(kept, max_tokens - token_count.count(ending))
-    text = ("\n".join(lines) if chosen else empty) + ending
+    has_count = unread is not None and max_tokens >= _COUNT_BUDGET_MIN
+    writer = LineWriter(times.parse(now), apart, later, passage)
+
+    def write(omitted: int) -> tuple[str, list[BriefingLine], str]:
+        ending = _fit_notes(
+            [*notes, *_describe_rest(folded, omitted * has_count)], max_tokens - token_count.count(empty)
+        )
+        room = max_tokens - token_count.count(ending)
+        return *writer.write(kept, room, shared_budget=None if unread is None else max_tokens), ending
+
+    def count_omitted(lines: list[BriefingLine]) -> int:
+        return (unread or 0) + len({fact.id for fact in kept} - {line.fact.id for line in lines})
+
+    # Room for the longest count is set aside, unless all facts may fit.
+    may_fit = not unread and sum(len(fact.content) for fact in kept) < CHARS_PER_TOKEN * max_tokens
+    heading, lines, ending = write(0 if may_fit else COUNTED_MAX + 1)
+    if has_count and may_fit and count_omitted(lines):
+        heading, lines, ending = write(COUNTED_MAX + 1)
+    ending = _fit_notes([*notes, *_describe_rest(folded, count_omitted(lines) * has_count)], token_count.count(ending))
+    text = ("".join([heading, *(line.text for line in lines)]) if lines else empty) + ending
     return Briefing(
         text=text,
-        facts=chosen,
+        facts=[
+            _describe_line(
+                line, later.get(line.fact.id, ()), links.repeats.get(line.fact.id, 0), vouched=line.fact.id not in apart
+            )
+            for line in lines
+        ],
         tokens=token_count.count(text),
         max_tokens=max_tokens,
-        omitted=len(kept) - len(chosen),
+        omitted=count_omitted(lines),
         folded=folded,
         notes=list(notes),
     )
 
 
+def restore_fact(recalled: Recalled) -> Fact:
+    """A fact of a briefing, to be written into another one. The fields that no line shows are empty."""
+    unknown = dict.fromkeys(("meta", "seq", "valid_until", "retired_at"))
+    return msgspec.convert({"confidence": "stated", **unknown, **msgspec.to_builtins(recalled)}, Fact)
+
+
 def ages_until(briefing: Briefing, now: str) -> str:
-    """When one of the ages in a briefing of `now` next reads otherwise."""
+    """When one of the ages in a briefing of `now` next changes. Facts fade at such times too."""
     moment = times.parse(now)
-    changes = (fact_lines.age_changes_at(times.parse(fact.recorded_at), moment) for fact in briefing.facts)
+    changes = (fact_lines.age_changes_at(times.parse(fact.valid_from), moment) for fact in briefing.facts)
     return min(changes, default=times.LAST)
 
 
@@ -147,75 +176,30 @@ def _fit_notes(notes: Sequence[str], budget: int) -> str:
     return f"{whole}\n{last}…" if last else whole
 
 
-class _LineWriter:
-    """Writes the lines of one briefing, and asks for each fact's passage at most once."""
-
-    def __init__(self, now: datetime, apart: Collection[str], passage: Callable[[Fact], str] | None) -> None:
-        self._now = now
-        self._apart = apart
-        self._passage = passage
-        self._passages: dict[str, str] = {}
-
-    def write(self, facts: list[Fact], budget: int) -> tuple[list[str], list[Recalled]]:
-        """The heading and the lines that fit the budget, and their facts."""
-        # What the heading says depends on the facts that fit, and the other way round: guess, and correct once.
-        costs = accumulate(RECALL_LINE_TOKENS + len(fact.content) // _CHARS_PER_TOKEN for fact in facts)
-        guess = fact_lines.find_defaults(facts[: 1 + sum(cost <= budget for cost in costs)], self._now)
-        lines, chosen = self._fill(facts, budget, guess)
-        shown = {fact.id for fact in chosen}
-        defaults = fact_lines.find_defaults([fact for fact in facts if fact.id in shown], self._now)
-        return (lines, chosen) if defaults == guess else self._fill(facts, budget, defaults)
-
-    def _fill(self, facts: list[Fact], room: int, defaults: LineDefaults) -> tuple[list[str], list[Recalled]]:
-        lines = [fact_lines.format_heading(defaults)]
-        room -= token_count.count(lines[0])
-        chosen: list[Recalled] = []
-        by_key: dict[str | None, list[Fact]] = defaultdict(list)
-        for fact in facts:
-            if room < RECALL_LINE_TOKENS:
-                break
-            against = [other.id for other in by_key[fact.key] if folding.contradict(fact, other)]
-            del against[limits.CONTRADICTS_MAX :]
-            vouched = fact.id not in self._apart
-            before = [] if vouched or _APART in lines else [_APART]
-            left = room - 1 - sum(1 + token_count.count(head) for head in before)
-            remark = f"contradicts {' '.join(map(short, against))}" if against else ""
-            line, abridged = self._fit(fact, fact_lines.format_bracket(fact, self._now, defaults, remark), left)
-            if line is None:
-                continue
-            lines += [*before, line]
-            room = left - token_count.count(line)
-            chosen.append(_recalled(fact, abridged, against, vouched))
-            if fact.key is not None:
-                by_key[fact.key].append(fact)
-        return lines, chosen
-
-    def _fit(self, fact: Fact, bracket: str, budget: int) -> tuple[str | None, bool]:
-        """The line of a fact within the budget, never without its objection, and whether its text is abridged."""
-        objection = fact_lines.format_objection(fact.objection)
-        if 2 * token_count.count(objection) > budget:
-            objection = fact_lines.format_objection(fact.objection, terse=True)
-        room = budget - token_count.count(f"- {bracket}{objection}")
-        if room <= len('""'):
-            return None, False  # as for most facts once the budget is nearly used: their texts are not looked at
-        if len(fact.content) < limits.RECALL_FACT_CHARS and token_count.count(whole := quote(fact.content)) <= room:
-            return f"- {bracket} {whole}{objection}", False
-        if room < _ABRIDGED_TOKENS_MIN:
-            return None, False
-        part = quote(self._choose_part(fact))
-        if token_count.count(part) > room:
-            part = token_count.cut(part, room - len('…"')).rstrip("\\ ") + '…"'
-        return f"- {bracket} {part}{objection}", True
-
-    def _choose_part(self, fact: Fact) -> str:
-        if self._passage is None:
-            return f"{fact.content}…"
-        if fact.id not in self._passages:
-            self._passages[fact.id] = self._passage(fact)
-        return self._passages[fact.id]
+def _fold(facts: list[Fact], later: dict[str, list[Fact]]) -> tuple[list[Fact], dict[str, list[Fact]]]:
+    """The facts without those that repeat an earlier one. The wording that stays takes over their later facts."""
+    repeated = folding.find_repeats(facts)
+    # An objection, an anchor or a correction must not vanish behind a copy of its fact.
+    needed = {fact.id for group in later.values() for fact in group}
+    kept = [fact for fact in facts if fact.id not in repeated or fact.id in needed or fact.objection or fact.anchors]
+    merged = dict(later)
+    for copy, first in repeated.items():
+        if copy in later and first.id not in merged:
+            merged[first.id] = [fact for fact in later[copy] if fact.valid_from > first.valid_from]
+    return kept, merged
 
 
-def _recalled(fact: Fact, abridged: bool, against: list[str], vouched: bool) -> Recalled:
+def _describe_rest(folded: int, omitted: int) -> list[str]:
+    """The last line of a briefing, if anything was left out."""
+    parts = [f"Folded: {counted(folded, 'fact')} saying the same."] if folded else []
+    if omitted:
+        count = f"Over {COUNTED_MAX} more facts" if omitted > COUNTED_MAX else counted(omitted, "more fact")
+        parts.append(f"{count} not shown: ask cortex_recall or `cortex recall QUERY` about a subject.")
+    return [" ".join(parts)] if parts else []
+
+
+def _describe_line(line: BriefingLine, later: Sequence[Fact], repeats: int, *, vouched: bool) -> Recalled:
+    fact = line.fact
     return Recalled(
         id=fact.id,
         project=fact.project,
@@ -226,10 +210,16 @@ def _recalled(fact: Fact, abridged: bool, against: list[str], vouched: bool) -> 
         revision=fact.revision,
         valid_from=fact.valid_from,
         recorded_at=fact.recorded_at,
-        abridged=abridged,
+        abridged=line.abridged,
         verdict=fact.verdict,
-        contradicts=against,
+        contradicts=line.contradicts,
         vouched=vouched,
         objection=fact.objection,
         anchors=fact.anchors,
+        later=[each.id for each in later],
+        repeats=repeats,
+        pinned=fact.pinned,
+        tags=fact.tags,
+        source=fact.source,
+        thread=fact.thread,
     )

@@ -1,4 +1,4 @@
-"""The briefing for a question: lasting preferences first, since they hold for every task, then what fits it."""
+"""The briefing for a query: pinned facts and preferences, which hold for every task, then the facts that match."""
 
 from collections.abc import Sequence
 from functools import partial
@@ -10,9 +10,10 @@ from cortex.db.connect import Tx
 from cortex.memory import lookup
 from cortex.memory.anchors.briefing import BriefingAnchors
 from cortex.memory.model import Fact
-from cortex.memory.recall import briefings
+from cortex.memory.recall import arranging, briefings, essentials, fading, ranks
 from cortex.memory.search import search, session_questions
 from cortex.memory.time_view import TimeView
+from cortex.memory.updates.reading import Source
 
 # Where nothing is close, the nearest facts are not worth a whole budget.
 FAR_FACTS_MAX = 5
@@ -30,42 +31,53 @@ def brief_on_question(
 ) -> briefings.Briefing:
     """The briefing within `max_tokens`. Of a fact that is too long it has the passage that fits the question."""
     close = False
+    sources = [Source(tx, filters)]
 
     def find(within: lookup.Filters) -> list[Fact]:
         nonlocal close
         facts, any_close = session_questions.search_beginnings(tx, wanted, within, view, chars=limits.RECALL_FACT_CHARS)
         close |= any_close
+        facts = _rank_lasting_first(sources, view, facts, wanted.query)
         return facts if any_close else facts[:FAR_FACTS_MAX]
 
     found, apart = briefings.collect(
         tx, session_questions.set_apart(filters), wanted.top_k, find, max_tokens=max_tokens
     )
-    lasting = _find_preferences(tx, filters, view, max_tokens // briefings.LASTING_PART, wanted.now)
+    lasting = _find_standing(tx, filters, view, max_tokens // briefings.LASTING_PART, wanted.now)
     first = {fact.id for fact in lasting}
     others = [fact for fact in found if fact.id not in first]
     warning = briefings.ONLY_NEAREST if others else briefings.NOTHING_CLOSE
+    arranged = arranging.arrange_facts(sources, view, anchors.add_nearby([*lasting, *others], apart), apart)
     return briefings.build_briefing(
-        anchors.arrange([*lasting, *others], apart),
+        anchors.attach_states(arranged.facts),
         max_tokens=max_tokens,
         now=wanted.now,
         apart=apart,
         notes=notes if anchors.nearby or (found and close) else [warning, *notes],
         passage=partial(search.find_passage, tx, wanted),
+        links=arranged,
     )
 
 
-def _find_preferences(tx: Tx, filters: lookup.Filters, view: TimeView, max_tokens: int, now: str) -> list[Fact]:
-    """As many as fit. A preference that nobody vouches for holds for no other task than the one that it fits."""
-    if filters.types and "preference" not in filters.types:
-        return []
-    facts = lookup.ranked_facts(
-        tx,
-        structs.replace(filters, types=("preference",), vouched=True),
-        view,
-        ranks=briefings.RANKS,
-        other=briefings.RANK_OTHER,
-        limit=limits.RECALL_FACTS_MAX,
-        chars=limits.RECALL_FACT_CHARS,
-    )
+def _rank_lasting_first(sources: list[Source], view: TimeView, facts: list[Fact], query: str) -> list[Fact]:
+    """Facts, then episodes, unless the query asks what was done. Recent status is shown only if it fits best."""
+    lasting, passing = fading.split_faded(sources, view, facts)
+    if not session_questions.asks_for_sessions(query):
+        lasting.sort(key=ranks.is_episode)
+    best = [fact for fact in passing[:1] if fact is facts[0]]
+    return [*lasting[:1], *best, *lasting[1:]] if lasting else passing
+
+
+def _find_standing(tx: Tx, filters: lookup.Filters, view: TimeView, max_tokens: int, now: str) -> list[Fact]:
+    """The pinned facts and preferences that fit. Those that nobody vouches for hold only for a task that they match."""
+    vouched = structs.replace(filters, vouched=True)
+    facts = essentials.find_pinned(tx, vouched, view)
+    if not filters.types or "preference" in filters.types:
+        preferences = structs.replace(vouched, types=("preference",))
+        facts += [
+            fact
+            for fact in essentials.select_essentials(tx, preferences, view, max_tokens=max_tokens).facts
+            if not fact.pinned
+        ]
     fitting = {fact.id for fact in briefings.build_briefing(facts, max_tokens=max_tokens, now=now).facts}
     return [fact for fact in facts if fact.id in fitting]

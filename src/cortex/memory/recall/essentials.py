@@ -1,23 +1,45 @@
-"""What matters without a question: what guides work, what is recent, and how the last session went."""
+"""Selects the facts of a briefing without a query: some of each type, and the last session."""
 
-import itertools
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Iterator, Sequence
 from datetime import datetime
+from typing import Any
 
-from msgspec import structs
+from msgspec import Struct, structs
 
-from cortex import limits, times, token_count
-from cortex.db.connect import Tx
-from cortex.memory import kept_sessions, lookup
+from cortex import limits
+from cortex.db.connect import Tx, integer
+from cortex.memory import change_order, kept_sessions, lookup, pins, unvouched
 from cortex.memory.anchors.briefing import BriefingAnchors
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
-from cortex.memory.recall import briefings, fact_lines
+from cortex.memory.recall import arranging, briefings, fading, ranks, shares
 from cortex.memory.recall.briefings import Briefing
+from cortex.memory.recall.line_writer import CHARS_PER_TOKEN, RECALL_LINE_TOKENS
 from cortex.memory.time_view import TimeView
+from cortex.memory.updates import reading
+from cortex.memory.updates.reading import Source
 
 # Among how many episodes the last session is looked for.
 RECALL_EPISODES_LOOKED = 10
+# More is read than can be shown, because folding and a hook's filters leave some out.
+_SURPLUS = 1.25
+_DOCUMENTS_MAX = 8
+# Each repetition makes a fact rank as if it were so many days newer.
+_REPEAT_DAYS = 10
+_REPEATS_COUNTED_MAX = 3
+_REPEATS = (
+    "(SELECT count(*) FROM (SELECT 1 FROM fact_repeat AS own CROSS JOIN fact_repeat AS other ON other.group_id ="
+    f" own.group_id AND other.fact_id <> own.fact_id WHERE own.fact_id = r.fact_id LIMIT {_REPEATS_COUNTED_MAX}))"
+)
+
+
+class Essentials(Struct, frozen=True):
+    """Facts by rank, the ids of those to set apart, and how many further facts there are."""
+
+    facts: list[Fact]
+    apart: frozenset[str]
+    unread: int
 
 
 def brief_essentials(
@@ -30,57 +52,152 @@ def brief_essentials(
     notes: Sequence[str] = (),
     anchors: BriefingAnchors | None = None,
 ) -> Briefing:
-    """The briefing for whoever asks nothing in particular."""
-    facts, apart = essential_facts(tx, filters, view, max_tokens=max_tokens, now=now)
-    facts = anchors.arrange(facts, apart) if anchors else facts
-    return briefings.build_briefing(facts, max_tokens=max_tokens, now=now, apart=apart, notes=notes)
-
-
-def essential_facts(
-    tx: Tx, filters: Filters, view: TimeView, *, max_tokens: int, now: str
-) -> tuple[list[Fact], frozenset[str]]:
-    """The facts that matter, in their order: what guides work, then what happened. Also the ids of those set apart.
-
-    Of the sessions that hooks kept, the last one is told. It comes first where the others may leave no room for it.
-    """
+    """The briefing without a query."""
     filters = filters.without_false(view.known_at)
-    most = briefings.capacity(max_tokens)
+    found = select_essentials(tx, filters, view, max_tokens=max_tokens)
+    facts = anchors.add_nearby(found.facts, found.apart) if anchors else found.facts
+    arranged = arranging.arrange_facts([Source(tx, filters)], view, facts, found.apart)
+    return briefings.build_briefing(
+        anchors.attach_states(arranged.facts) if anchors else arranged.facts,
+        max_tokens=max_tokens,
+        now=now,
+        apart=found.apart,
+        notes=notes,
+        links=arranged,
+        unread=found.unread,
+    )
+
+
+def select_essentials(tx: Tx, filters: Filters, view: TimeView, *, max_tokens: int) -> Essentials:
+    """The candidates for a briefing of `max_tokens`. They include only the last of the sessions that hooks kept."""
+    filters = filters.without_false(view.known_at)
     narrow = filters if filters.types else structs.replace(filters, sessions="without")
-    found, apart = briefings.collect(
-        tx, narrow, most, lambda these: _by_rank(tx, these, view, most), max_tokens=max_tokens
+    facts = _Reader(tx, narrow, view, max_tokens).read_all_types()
+    apart = unvouched.unvouched_ids(tx, facts)
+    if apart:  # otherwise the agent that writes most would leave no room for the others
+        vouched = _Reader(tx, structs.replace(narrow, vouched=True), view, max_tokens).read_all_types()
+        facts = [*vouched, *(fact for fact in facts if fact.id in apart)]
+    unread = max(0, _count_lasting(tx, narrow, view) - len(facts))
+    if not filters.types and (last := _find_last_session(tx, filters, view)):
+        facts = [last, *facts]
+    facts = [*find_pinned(tx, filters, view), *fading.split_faded([Source(tx, filters)], view, facts)[0]]
+    facts = list({fact.id: fact for fact in facts}.values())
+    apart |= unvouched.unvouched_ids(tx, (fact for fact in facts if fact.pinned))
+    return Essentials(sorted(facts, key=lambda fact: (fact.id in apart, ranks.rank_fact(fact))), apart, unread)
+
+
+def find_pinned(tx: Tx, filters: Filters, view: TimeView) -> list[Fact]:
+    """The pinned facts, the newest first."""
+    if not (pinned := pins.list_pinned_rows(tx)):
+        return []
+    narrow, given = filters.condition()
+    visible, bindings = view.condition()
+    rows: Any = tx.execute(
+        f"SELECT {lookup.columns(limits.RECALL_FACT_CHARS)} FROM json_each(:pinned) AS pin"
+        " CROSS JOIN revision AS r ON r.id = pin.value CROSS JOIN project AS p ON p.id = r.project_id"
+        f" WHERE {narrow} AND {visible} ORDER BY r.valid_from DESC, r.rev DESC LIMIT {limits.RECALL_FACTS_MAX}",
+        given | bindings | {"pinned": str(pinned)},
     )
-    if filters.types:
-        return found, apart
-    moment, kept_free = times.parse(now), max_tokens // briefings.LASTING_PART
-    last = _last_session(tx, filters, view, moment, kept_free)
-    if last is None:
-        return found, apart
-    found = [fact for fact in found if fact.id != last.id]
-    before = list(itertools.takewhile(lambda fact: fact.type != last.type and fact.id not in apart, found))
-    used = itertools.accumulate(1 + token_count.count(line) for line in fact_lines.format_facts(before, moment))
-    place = len(before) if all(each <= max_tokens - kept_free for each in used) else 0
-    return [*found[:place], last, *found[place:]], apart
+    return [lookup.fact_of_row(row) for row in rows]
 
 
-def _last_session(tx: Tx, filters: Filters, view: TimeView, moment: datetime, most: int) -> Fact | None:
-    """The last session in which something was done, if it can be told in so many tokens."""
+def _describe_lasting(filters: Filters, view: TimeView) -> tuple[str, dict[str, Any]]:
+    parts = (
+        filters.condition(),
+        view.condition(),
+        fading.lasting_condition(view),
+        reading.latest_wording_only(filters, view),
+    )
+    return " AND ".join(sql for sql, _ in parts), {name: each for _, named in parts for name, each in named.items()}
+
+
+def _count_lasting(tx: Tx, filters: Filters, view: TimeView) -> int:
+    condition, bindings = _describe_lasting(filters, view)
+    rows = f"SELECT 1 {lookup.FROM} WHERE {condition} LIMIT {briefings.COUNTED_MAX + limits.RECALL_FACTS_MAX}"
+    return integer(tx, f"SELECT count(*) FROM ({rows})", bindings)
+
+
+def _find_last_session(tx: Tx, filters: Filters, view: TimeView) -> Fact | None:
+    """The last session in which something was done."""
     sessions = structs.replace(filters, types=(kept_sessions.TYPE,), vouched=True)
-    happened = (
-        fact
-        for fact in _by_rank(tx, sessions, view, RECALL_EPISODES_LOOKED)
-        # A turn of an imported dialogue is no session.
-        if fact.thread is None and not kept_sessions.is_idle(fact.key, fact.content)
+    latest = lookup.ranked_facts(
+        tx, sessions, view, ranks={}, other=0, limit=RECALL_EPISODES_LOOKED, chars=limits.RECALL_FACT_CHARS
     )
-    return next((fact for fact in happened if token_count.count(fact_lines.format_line(fact, moment)) <= most), None)
+    worked = (fact for fact in latest if ranks.is_episode(fact) and not kept_sessions.is_idle(fact.key, fact.content))
+    return max(worked, key=lambda fact: fact.valid_from, default=None)
 
 
-def _by_rank(tx: Tx, filters: Filters, view: TimeView, limit: int) -> list[Fact]:
-    return lookup.ranked_facts(
-        tx,
-        filters,
-        view,
-        ranks=briefings.RANKS,
-        other=briefings.RANK_OTHER,
-        limit=limit,
-        chars=limits.RECALL_FACT_CHARS,
-    )
+class _Row(Struct, frozen=True):
+    """A candidate before its text is read."""
+
+    row_id: int
+    tokens: int
+    document: str | None
+
+
+class _Reader:
+    """Reads the best facts of each type, and no more of them than the type's share can hold."""
+
+    def __init__(self, tx: Tx, filters: Filters, view: TimeView, max_tokens: int) -> None:
+        self._tx = tx
+        self._filters = filters
+        self._budget = max_tokens
+        self._most = briefings.capacity(max_tokens)
+        self._condition, self._bindings = _describe_lasting(filters, view)
+        self._tie = "r.rev" if change_order.is_merged(tx) else "r.id"
+
+    def read_all_types(self) -> list[Fact]:
+        kinds: dict[str, list[int]] = {}
+        for project, kind in lookup.list_types(self._tx, self._filters):
+            kinds.setdefault(kind, []).append(project)
+        by_rank = sorted(kinds, key=lambda kind: (ranks.RANKS.get(kind, ranks.RANK_OTHER), kind))[: self._most]
+        lists = {kind: list(self._list_rows(kind, kinds[kind])) for kind in by_rank}
+        large = [kind for kind, rows in lists.items() if sum(row.tokens for row in rows) > self._budget]
+        share = shares.TYPE_SHARE if len(set(large) - {kept_sessions.TYPE}) > 1 else 1
+        chosen = [row for rows in lists.values() for row in _take(rows, share * self._budget * _SURPLUS)]
+        read = f"SELECT {lookup.columns(limits.RECALL_FACT_CHARS)} {lookup.FROM} WHERE r.id = ?"
+        return [lookup.fact_of_row(one) for row in chosen for one in self._tx.execute(read, (row.row_id,))]
+
+    def _list_rows(self, kind: str, projects: list[int]) -> Iterator[_Row]:
+        """The facts that were stored one by one, then the sections of several documents, each within its share."""
+        yield from self._query(kind, projects, is_section=False, but=[])
+        used: Counter[str | None] = Counter()
+        beyond_share = []
+        for _ in range(_DOCUMENTS_MAX):
+            rows = self._query(kind, projects, is_section=True, but=list(used))
+            for row in rows:
+                if used[row.document] < shares.DOCUMENT_SHARE * self._budget * _SURPLUS:
+                    yield row
+                else:
+                    beyond_share.append(row)
+                used[row.document] += row.tokens
+            if len(rows) < self._most or len(used) >= _DOCUMENTS_MAX:
+                break
+        yield from beyond_share
+
+    def _query(self, kind: str, projects: list[int], *, is_section: bool, but: list[str | None]) -> list[_Row]:
+        document = "substr(r.key, 1, instr(r.key, '#') - 1)" if is_section else "NULL"
+        others = "".join(f" AND {document} <> :but_{number}" for number in range(len(but)))
+        sql = (
+            f"SELECT r.valid_from, {self._tie}, {_REPEATS}, r.id, octet_length(r.content), {document} {lookup.FROM}"
+            f" WHERE r.project_id = :place AND r.type = :kind AND {ranks.IS_SECTION} = {is_section:d}{others}"
+            f" AND {self._condition} ORDER BY r.valid_from DESC, {self._tie} DESC LIMIT {self._most}"
+        )
+        named = self._bindings | {"kind": kind} | {f"but_{number}": name for number, name in enumerate(but)}
+        rows: list[Any] = [row for place in projects for row in self._tx.execute(sql, named | {"place": place})]
+        rows.sort(
+            key=lambda row: (datetime.fromisoformat(row[0]).timestamp() + row[2] * _REPEAT_DAYS * 86_400, row[1]),
+            reverse=True,
+        )
+        line_max = max(shares.LINE_TOKENS_MIN, int(shares.DOCUMENT_SHARE * self._budget))
+        return [
+            _Row(row[3], min(line_max, RECALL_LINE_TOKENS + row[4] // (CHARS_PER_TOKEN + 1)), row[5]) for row in rows
+        ]
+
+
+def _take(rows: list[_Row], tokens: float) -> Iterator[_Row]:
+    for row in rows[: limits.RECALL_FACTS_MAX]:
+        if tokens <= 0:
+            return
+        tokens -= row.tokens
+        yield row

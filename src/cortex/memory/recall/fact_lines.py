@@ -10,6 +10,7 @@ from cortex import times
 from cortex.ids import short
 from cortex.memory.anchors.lines import summarize_anchors
 from cortex.memory.model import Fact, Objection
+from cortex.memory.recall import ranks
 from cortex.quoting import label, quote
 
 INTRODUCTION = (
@@ -45,7 +46,7 @@ def find_defaults(facts: Sequence[Fact], now: datetime) -> LineDefaults:
         project=_commonest([fact.project for fact in facts], majority),
         type=_commonest([fact.type for fact in facts], len(facts)),
         actor=_commonest([fact.actor for fact in facts], majority),
-        age=_commonest([age(fact.recorded_at, now) for fact in facts], len(facts)),
+        age=_commonest([age(fact.valid_from, now) for fact in facts], len(facts)),
     )
 
 
@@ -89,8 +90,9 @@ def format_bracket(fact: Fact, now: datetime, defaults: LineDefaults, remark: st
         parts.append(f"by {label(fact.actor, chars)}")
     if fact.revision > 1:
         parts.append(f"r{fact.revision}")
-    if (old := age(fact.recorded_at, now)) != defaults.age:
+    if (old := age(fact.valid_from, now)) != defaults.age:
         parts.append(old)
+    parts += ["pinned" * fact.pinned, "unconfirmed" * ranks.is_unconfirmed(fact)]
     if fact.verdict != "none":
         parts.append(f"{fact.verdict} (resolved)" if fact.resolved else fact.verdict)
     parts.append(summarize_anchors(fact.anchors, terse=terse))

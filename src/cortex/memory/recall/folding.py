@@ -1,7 +1,7 @@
 """How recalled facts overlap: which only repeat one placed before them, and which contradict each other. Pure."""
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from cortex import limits
 from cortex.memory.model import Fact
@@ -11,18 +11,26 @@ from cortex.settings.project_detection import USER
 _DATE_CHARS = len("2026-01-31")
 
 
-def fold_repeats(facts: Iterable[Fact]) -> list[Fact]:
+def fold_repeats(facts: Sequence[Fact]) -> list[Fact]:
     """The facts without those that surely say the same as an earlier one: see `normal_form`."""
-    kept: list[Fact] = []
+    repeated = find_repeats(facts)
+    return [fact for fact in facts if fact.id not in repeated]
+
+
+def find_repeats(facts: Iterable[Fact]) -> dict[str, Fact]:
+    """The earlier fact that each repeat says the same as, by the id of the repeat."""
+    repeated = {}
     by_form: dict[tuple[str, ...], list[Fact]] = defaultdict(list)
     for fact in facts:
         same_words = by_form[normalize_statement(fact.content)]
         # Only the beginning of a very long text was read.
         is_cut = len(fact.content) >= limits.RECALL_FACT_CHARS
-        if is_cut or not any(_has_same_scope(fact, earlier) for earlier in same_words):
+        first = None if is_cut else next((each for each in same_words if _has_same_scope(fact, each)), None)
+        if first is None:
             same_words.append(fact)
-            kept.append(fact)
-    return kept
+        else:
+            repeated[fact.id] = first
+    return repeated
 
 
 def _has_same_scope(fact: Fact, earlier: Fact) -> bool:

@@ -9,7 +9,6 @@ from collections import Counter
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-import msgspec
 from msgspec import structs
 
 from cortex.errors import Invalid
@@ -17,6 +16,7 @@ from cortex.memory import private_facts
 from cortex.memory.model import Fact
 from cortex.memory.prompts.selection import HookFacts
 from cortex.memory.recall import briefings
+from cortex.memory.recall.arranging import Arrangement
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.search.relevance import FAR_NOTE
 from cortex.memory.search.search import Hit
@@ -36,9 +36,6 @@ _WORDS_WEIGHT = 0.35
 _FAR_NOTES = frozenset({briefings.NOTHING_CLOSE, briefings.ONLY_NEAREST})
 # A cursor holds one for each file. `_DONE` stands for a file without further pages.
 _SEPARATOR, _DONE = "~", "-"
-_NOT_RECALLED = {"tags": [], "confidence": "stated"} | dict.fromkeys(
-    ("source", "meta", "thread", "seq", "valid_until", "retired_at")
-)
 
 
 async def search(both: BothFiles, request: SearchFacts) -> SearchResult:
@@ -77,19 +74,28 @@ async def recall(both: BothFiles, request: Recall) -> Briefing:
 
     def list_facts(briefing: Briefing) -> list[Fact]:
         is_far = is_close and not _FAR_NOTES.isdisjoint(briefing.notes)
-        kept = (fact for fact in briefing.facts if not is_far or fact.type == "preference")
-        return [msgspec.convert(_NOT_RECALLED | msgspec.to_builtins(fact), Fact) for fact in kept]
+        kept = (fact for fact in briefing.facts if not is_far or fact.pinned or fact.type == "preference")
+        return [briefings.restore_fact(fact) for fact in kept]
 
-    apart = {fact.id for fact in (*shared.facts, *private.facts) if not fact.vouched}
+    recalled = (*shared.facts, *private.facts)
+    apart = {fact.id for fact in recalled if not fact.vouched}
     visible = [fact for fact in list_facts(shared) if not both.is_hidden(fact.project)]
+    links = Arrangement(
+        facts=private_facts.merge_facts(visible, list_facts(private), apart=apart, by_type=not request.query),
+        later={fact.id: fact.later for fact in recalled if fact.later},
+        repeats={fact.id: fact.repeats for fact in recalled},
+    )
+    omitted = shared.omitted + private.omitted
     merged = briefings.build_briefing(
-        private_facts.merge_facts(visible, list_facts(private), apart=apart, by_type=not request.query),
+        links.facts,
         max_tokens=shared.max_tokens,
         now=both.ctx.now(),
         apart=apart,
         notes=[note for note in shared.notes if not (is_close and note in _FAR_NOTES)],
+        links=links,
+        unread=None if request.query else omitted,
     )
-    return structs.replace(merged, omitted=merged.omitted + shared.omitted + private.omitted)
+    return structs.replace(merged, omitted=merged.omitted + omitted) if request.query else merged
 
 
 async def select_hook_facts(both: BothFiles, request: Any) -> HookFacts:

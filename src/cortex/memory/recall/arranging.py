@@ -1,0 +1,111 @@
+"""Prepares ranked facts for a briefing: one wording of each statement, and each older fact after its later ones."""
+
+from collections.abc import Collection, Mapping, Sequence
+
+from msgspec import Struct, structs
+
+from cortex.memory.model import Fact
+from cortex.memory.time_view import TimeView
+from cortex.memory.updates import reading
+from cortex.memory.updates.reading import Source
+
+# If a fact has more later ones than this, only the ends of their chains are shown.
+LATER_MAX = 3
+_ROUNDS_MAX = 3
+
+
+class Arrangement(Struct, frozen=True, kw_only=True):
+    """Facts in the order in which to show them.
+
+    `later` has, by a fact's id, the ids of later facts on its subject, newest first. They precede it in `facts`.
+    `repeats` has, by a fact's id, the number of other facts that say the same and were left out.
+    """
+
+    facts: list[Fact]
+    later: dict[str, list[str]] = {}
+    repeats: dict[str, int] = {}
+
+
+def arrange_facts(
+    sources: Sequence[Source], view: TimeView, facts: Sequence[Fact], apart: Collection[str] = ()
+) -> Arrangement:
+    """Replace each fact by its latest wording, and put its later facts before it."""
+    traits = reading.read_traits([_only_vouched(source) for source in sources], view, facts)
+    distinct: dict[str, Fact] = {}
+    repeats: dict[str, tuple[str, int]] = {}
+    for fact in facts:
+        trait = traits[fact.id]
+        shown = fact if _must_stay(fact) or fact.id in apart or trait.latest.id in apart else trait.latest
+        if trait.latest.id not in repeats:
+            distinct.setdefault(shown.id, shown)
+            repeats[trait.latest.id] = shown.id, trait.count - 1
+        elif shown is fact:
+            distinct.setdefault(fact.id, fact)
+    arranged = attach_later(sources, view, list(distinct.values()), apart)
+    return structs.replace(arranged, repeats={each: count for each, count in repeats.values() if count})
+
+
+def put_later_first(facts: Sequence[Fact], links: Arrangement) -> list[Fact]:
+    """The facts in their order, each after its later facts, which are taken from `links` if they are missing."""
+    later = resolve_later([*links.facts, *facts], links.later)
+    return list({each.id: each for fact in facts for each in (*later.get(fact.id, ()), fact)}.values())
+
+
+def resolve_later(facts: Sequence[Fact], later: Mapping[str, Sequence[str]]) -> dict[str, list[Fact]]:
+    """The later facts by the id of the older one, as far as they are among `facts`."""
+    by_id = {fact.id: fact for fact in facts}
+    return {older: [by_id[each] for each in ids if each in by_id] for older, ids in later.items() if older in by_id}
+
+
+def _must_stay(fact: Fact) -> bool:
+    """Whether another wording would lose something that people or agents attached to this one."""
+    return fact.pinned or fact.objection is not None or fact.verdict != "none" or "anchors" in (fact.meta or ())
+
+
+def _only_vouched(source: Source) -> Source:
+    return Source(source.tx, structs.replace(source.filters, vouched=True))
+
+
+def _widen(sources: Sequence[Source]) -> list[Source]:
+    """A later fact is shown whatever its type and tags are, but never against reach, trust or a verdict."""
+    return [
+        Source(tx, structs.replace(filters, types=(), tags=(), sessions="with", without_documents=(), vouched=True))
+        for tx, filters in sources
+    ]
+
+
+def attach_later(
+    sources: Sequence[Source], view: TimeView, facts: list[Fact], apart: Collection[str] = ()
+) -> Arrangement:
+    """Put each fact's later facts before it, without folding anything."""
+    sources = _widen(sources)
+    direct: dict[str, list[Fact]] = {}
+    waiting = facts
+    for _ in range(_ROUNDS_MAX):
+        found = reading.find_later(sources, view, waiting) if waiting else {}
+        direct |= {fact.id: found.get(fact.id, []) for fact in waiting}
+        waiting = list({one.id: one for group in found.values() for one in group if one.id not in direct}.values())
+    ordered: dict[str, Fact] = {}
+    later: dict[str, list[str]] = {}
+    for fact in facts:
+        group = [*_collect_later(fact, direct), fact]
+        for place, each in enumerate(group):
+            ordered.setdefault(each.id, each)
+            own = {one.id for one in _collect_later(each, direct)}
+            if ids := [one.id for one in group[:place] if one.id in own]:
+                later.setdefault(each.id, ids)
+    return Arrangement(facts=sorted(ordered.values(), key=lambda fact: fact.id in apart), later=later)
+
+
+def _collect_later(fact: Fact, direct: Mapping[str, list[Fact]]) -> list[Fact]:
+    """The later facts of a fact and theirs, newest first."""
+    found: dict[str, Fact] = {}
+    waiting = [*direct.get(fact.id, ())]
+    while waiting:
+        if (each := waiting.pop()).id not in found:
+            found[each.id] = each
+            waiting += direct.get(each.id, ())
+    newest_first = sorted(found.values(), key=reading.date_order, reverse=True)
+    if len(newest_first) > LATER_MAX:
+        return [each for each in newest_first if not direct.get(each.id)][:LATER_MAX]
+    return newest_first

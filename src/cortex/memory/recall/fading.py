@@ -1,0 +1,43 @@
+"""Facts that stop being worth a briefing's room: status, boilerplate and old tasks. Search still finds them."""
+
+from collections.abc import Sequence
+from datetime import timedelta
+
+from cortex import times
+from cortex.memory.model import Fact
+from cortex.memory.time_view import TimeView
+from cortex.memory.updates import reading
+from cortex.memory.updates.reading import Source
+
+STATUS_DAYS = 2
+TASK_DAYS = 14
+
+
+def lasting_condition(view: TimeView) -> tuple[str, dict[str, str]]:
+    """SQL over `r` for the facts that have not faded, and its bindings."""
+    is_old_task = "r.type = 'task' AND r.key IS NULL AND r.valid_from <= :tasks_fade"
+    return f"{reading.LASTING} AND NOT ({is_old_task})", {"tasks_fade": subtract_days(view, TASK_DAYS)}
+
+
+def split_faded(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> tuple[list[Fact], list[Fact]]:
+    """The lasting facts, and those that are shown only if no lasting one fits. The faded ones are in neither list."""
+    traits = reading.read_traits(sources, view, facts)
+    status_fades, tasks_fade = subtract_days(view, STATUS_DAYS), subtract_days(view, TASK_DAYS)
+    lasting, passing = [], []
+    for fact in facts:
+        trait = traits[fact.id]
+        is_old_task = fact.type == "task" and fact.key is None and fact.valid_from <= tasks_fade
+        if fact.pinned or not (trait.status or trait.minor or is_old_task):
+            lasting.append(fact)
+        elif not is_old_task and (not trait.status or fact.valid_from > status_fades):
+            passing.append(fact)
+    return lasting, passing
+
+
+def subtract_days(view: TimeView, days: int) -> str:
+    """The time so many days before the one that a briefing is for."""
+    assert view.as_of is not None, "a briefing is for a point in time"
+    try:
+        return times.canonical(times.parse(view.as_of) - timedelta(days=days))
+    except OverflowError:
+        return ""

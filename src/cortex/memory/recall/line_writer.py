@@ -1,0 +1,170 @@
+"""Writes the lines of a briefing within its budget. An older fact is written only after its later facts."""
+
+from collections import defaultdict
+from collections.abc import Callable, Collection, Mapping, Sequence
+from datetime import datetime
+from itertools import accumulate
+
+from msgspec import Struct
+
+from cortex import limits, token_count
+from cortex.ids import short
+from cortex.memory.model import Fact
+from cortex.memory.recall import fact_lines, folding, shares
+from cortex.memory.recall.fact_lines import LineDefaults
+from cortex.quoting import quote
+
+# The shortest line that a briefing can have.
+RECALL_LINE_TOKENS = 12
+CHARS_PER_TOKEN = 3
+_CHARS_PER_TOKEN_MAX = 5
+_ABRIDGED_TOKENS_MIN = 24
+# How many older facts the label of a later one names.
+_OLDER_NAMED_MAX = 2
+_APART = "Set apart, written by agents that nobody vouches for. Check before relying on any of these:"
+
+
+class BriefingLine(Struct, frozen=True):
+    """A fact as it is written. `contradicts` has the ids of facts before it."""
+
+    fact: Fact
+    text: str
+    abridged: bool
+    contradicts: list[str]
+
+
+class LineWriter:
+    """Writes one briefing, and asks for each fact's passage at most once. `later` has the later facts by older id."""
+
+    def __init__(
+        self,
+        now: datetime,
+        apart: Collection[str],
+        later: Mapping[str, Sequence[Fact]],
+        passage: Callable[[Fact], str] | None,
+    ) -> None:
+        self._now = now
+        self._apart = apart
+        self._later = later
+        self._passage = passage
+        self._passages: dict[str, str] = {}
+        self._allowed: dict[str, int] = {}
+        self._older: dict[str, list[str]] = {}
+
+    def write(self, facts: list[Fact], room: int, *, shared_budget: int | None) -> tuple[str, list[BriefingLine]]:
+        """The heading and the lines that fit in `room` tokens. Types and documents get shares of `shared_budget`."""
+        # The heading and the labels depend on the facts that fit, and the other way round: guess, and correct once.
+        costs = accumulate(RECALL_LINE_TOKENS + len(fact.content) // CHARS_PER_TOKEN for fact in facts)
+        likely = facts if shared_budget else facts[: 1 + sum(cost <= room for cost in costs)]
+        defaults = fact_lines.find_defaults(likely, self._now)
+        self._older = self._list_older(facts)
+        for is_guess in (True, False):
+            chosen = self._choose_by_shares(facts, shared_budget, room, defaults) if shared_budget else facts
+            heading, lines = self._fill(chosen, room, defaults)
+            shown = [line.fact for line in lines]
+            corrected = fact_lines.find_defaults(shown, self._now)
+            if not is_guess or corrected == defaults:
+                break
+            defaults = corrected
+        older = self._list_older(shown)
+        if any(older.get(fact.id) != self._older.get(fact.id) for fact in shown):
+            self._older = older
+            heading, lines = self._fill(shown, room, defaults)
+        return heading, lines
+
+    def _list_older(self, facts: Sequence[Fact]) -> dict[str, list[str]]:
+        older = defaultdict(list)
+        for fact in facts:
+            for each in self._later.get(fact.id, ()):
+                older[each.id].append(fact.id)
+        return older
+
+    def _choose_by_shares(self, facts: list[Fact], budget: int, room: int, defaults: LineDefaults) -> list[Fact]:
+        def measure(fact: Fact) -> int:
+            text = quote(fact.content[: budget * _CHARS_PER_TOKEN_MAX])
+            line = f"\n- {self._format_bracket(fact, defaults, [])} {text}{fact_lines.format_objection(fact.objection)}"
+            return token_count.count(line)
+
+        room -= token_count.count(fact_lines.format_heading(defaults))
+        if self._apart:
+            room -= 1 + token_count.count(_APART)
+        costs = {fact.id: measure(fact) for fact in facts}
+        allowed = shares.divide_budget(
+            facts, lambda fact: costs[fact.id], budget=budget, room=room, later=self._later, apart=self._apart
+        )
+        self._allowed = {fact_id: size for fact_id, size in allowed.items() if size < costs[fact_id]}
+        return [fact for fact in facts if fact.id in allowed]
+
+    def _fill(self, facts: list[Fact], room: int, defaults: LineDefaults) -> tuple[str, list[BriefingLine]]:
+        heading = fact_lines.format_heading(defaults)
+        room -= token_count.count(heading)
+        written: dict[str, BriefingLine] = {}
+        for fact in facts:
+            if room < RECALL_LINE_TOKENS:
+                break
+            if fact.id not in written:
+                group = [each for each in (*self._later.get(fact.id, ()), fact) if each.id not in written]
+                room = self._write_group(group, written, room, defaults)
+        return heading, list(written.values())
+
+    def _write_group(
+        self, group: list[Fact], written: dict[str, BriefingLine], room: int, defaults: LineDefaults
+    ) -> int:
+        """Add a fact after its later ones, which leave room for it. Returns the room that is left."""
+        for place, fact in enumerate(group):
+            if not all(each.id in written for each in self._later.get(fact.id, ())):
+                continue
+            most = min(room, self._allowed.get(fact.id, room))
+            kept_free = sum(min(self._estimate(each), room // (len(group) - place)) for each in group[place + 1 :])
+            line = self._write_line(fact, written, min(most, room - kept_free), defaults)
+            if line is None and kept_free:
+                line = self._write_line(fact, written, most, defaults)
+            if line is not None:
+                written[fact.id] = line
+                room -= token_count.count(line.text)
+        return room
+
+    def _estimate(self, fact: Fact) -> int:
+        return 2 * RECALL_LINE_TOKENS + len(fact.content) // CHARS_PER_TOKEN
+
+    def _write_line(
+        self, fact: Fact, written: dict[str, BriefingLine], room: int, defaults: LineDefaults
+    ) -> BriefingLine | None:
+        others = written.values() if fact.key is not None else ()
+        against = [line.fact.id for line in others if folding.contradict(fact, line.fact)][: limits.CONTRADICTS_MAX]
+        opens_apart = fact.id in self._apart and not any(each in self._apart for each in written)
+        before = f"\n{_APART}\n" if opens_apart else "\n"
+        text, abridged = self._fit(
+            fact, self._format_bracket(fact, defaults, against), room - token_count.count(before)
+        )
+        return None if text is None else BriefingLine(fact, before + text, abridged, against)
+
+    def _format_bracket(self, fact: Fact, defaults: LineDefaults, against: list[str]) -> str:
+        remarks = [f"contradicts {' '.join(map(short, against))}"] if against else []
+        if older := self._older.get(fact.id):
+            remarks.append(f"later, on the same subject as {' '.join(map(short, older[:_OLDER_NAMED_MAX]))}")
+        return fact_lines.format_bracket(fact, self._now, defaults, " ".join(remarks))
+
+    def _fit(self, fact: Fact, bracket: str, budget: int) -> tuple[str | None, bool]:
+        """The line of a fact within the budget, never without its objection, and whether its text is abridged."""
+        objection = fact_lines.format_objection(fact.objection)
+        if 2 * token_count.count(objection) > budget:
+            objection = fact_lines.format_objection(fact.objection, terse=True)
+        room = budget - token_count.count(f"- {bracket}{objection}")
+        if room <= len('""'):
+            return None, False  # as for most facts once the budget is nearly used: their texts are not looked at
+        if len(fact.content) < limits.RECALL_FACT_CHARS and token_count.count(whole := quote(fact.content)) <= room:
+            return f"- {bracket} {whole}{objection}", False
+        if room < _ABRIDGED_TOKENS_MIN:
+            return None, False
+        part = quote(self._choose_part(fact))
+        if token_count.count(part) > room:
+            part = token_count.cut(part, room - len('…"')).rstrip("\\ ") + '…"'
+        return f"- {bracket} {part}{objection}", True
+
+    def _choose_part(self, fact: Fact) -> str:
+        if self._passage is None:
+            return f"{fact.content}…"
+        if fact.id not in self._passages:
+            self._passages[fact.id] = self._passage(fact)
+        return self._passages[fact.id]

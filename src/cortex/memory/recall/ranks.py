@@ -1,0 +1,37 @@
+"""The order of a briefing without a query: pinned facts, then facts that guide work, then episodes."""
+
+from cortex.memory import kept_sessions
+from cortex.memory.model import Fact
+
+RANKS = {"preference": 0, "decision": 1, "error": 2, "pattern": 3, "task": 4, "knowledge": 6, "episode": 8}
+RANK_OTHER = 5
+_RANK_LESSON = 7
+UNCONFIRMED_TAG = "unconfirmed"
+
+# Whether a revision (aliased `r`) is a section of an imported document. The index `revision_briefing` has this term.
+IS_SECTION = "(instr(ifnull(r.key, ''), '#') > 0 AND instr(ifnull(r.source, ''), '#') > 0)"
+
+
+def find_document(fact: Fact) -> str | None:
+    """The name of the imported document that a fact is a section of."""
+    name, is_section, _ = (fact.key or "").partition("#")
+    return name if is_section and "#" in (fact.source or "") else None
+
+
+def is_episode(fact: Fact) -> bool:
+    """Whether a fact reports a piece of work. The turns of imported dialogues have the same type, but do not."""
+    return fact.type == kept_sessions.TYPE and fact.thread is None
+
+
+def is_unconfirmed(fact: Fact) -> bool:
+    """Whether a hook took the text from an agent's answer, which may echo the output of a tool."""
+    is_outcome = fact.type == kept_sessions.TYPE and (fact.key or "").startswith(kept_sessions.KEY_PREFIX)
+    return is_outcome or UNCONFIRMED_TAG in fact.tags
+
+
+def rank_fact(fact: Fact) -> tuple[bool, int, bool]:
+    """The sort key of a fact. Within a type, facts that were stored one by one precede sections of documents."""
+    rank = RANKS.get(fact.type, RANK_OTHER)
+    if UNCONFIRMED_TAG in fact.tags:
+        rank = max(rank, _RANK_LESSON)
+    return not fact.pinned, rank, find_document(fact) is not None

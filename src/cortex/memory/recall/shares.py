@@ -1,0 +1,124 @@
+"""How a full briefing divides its budget, so that no type of fact and no document crowds out the rest."""
+
+from collections import Counter
+from collections.abc import Callable, Collection, Mapping, Sequence
+
+from cortex.memory import kept_sessions
+from cortex.memory.model import Fact
+from cortex.memory.recall import ranks
+
+# Shares of the whole budget. Each type first gets the small one, so that the first types cannot use everything.
+FIRST_TYPE_SHARE = 0.12
+TYPE_SHARE = 0.4
+DOCUMENT_SHARE = 0.2
+LAST_SESSION_SHARE = 0.12
+# A line is not abridged to less than this.
+LINE_TOKENS_MIN = 56
+
+
+def divide_budget(
+    facts: Sequence[Fact],
+    measure: Callable[[Fact], int],
+    *,
+    budget: int,
+    room: int,
+    later: Mapping[str, Sequence[Fact]],
+    apart: Collection[str],
+) -> dict[str, int]:
+    """The facts to show, by id, each with the most tokens for its line. Together they take at most `room`.
+
+    `facts` are in the order of their rank. `measure` gives the tokens of a whole line.
+    """
+    plan = _Plan({fact.id: measure(fact) for fact in facts}, later, budget, room)
+    if sum(plan.costs.values()) <= room:
+        return dict.fromkeys(plan.costs, room)
+    trusted = [fact for fact in facts if fact.id not in apart]
+    plan.take([fact for fact in trusted if fact.pinned], line_share=DOCUMENT_SHARE, fills=True)
+    if last := next(filter(ranks.is_episode, trusted), None):
+        plan.take([last], line_share=LAST_SESSION_SHARE)
+    lasting = [fact for fact in trusted if fact.type != kept_sessions.TYPE]
+    for group in ([f for f in lasting if not ranks.is_unconfirmed(f)], lasting, trusted, facts):
+        if not _share_out(plan, group):
+            break
+    return plan.allowed
+
+
+def _share_out(plan: "_Plan", facts: Sequence[Fact]) -> bool:
+    """Take facts within their shares. A share is lifted once nothing else waits. Returns whether all were taken."""
+    for type_share in (FIRST_TYPE_SHARE, TYPE_SHARE):
+        plan.take(facts, type_share=type_share, document_share=DOCUMENT_SHARE, line_share=DOCUMENT_SHARE)
+    if len({fact.type for fact in plan.list_waiting(facts)}) == 1:
+        plan.take(facts, document_share=DOCUMENT_SHARE, line_share=DOCUMENT_SHARE)
+    if len({(fact.type, ranks.find_document(fact)) for fact in plan.list_waiting(facts)}) == 1:
+        plan.take(facts, fills=True)
+    if plan.list_waiting(facts):
+        return False
+    plan.lengthen(facts)
+    return True
+
+
+class _Plan:
+    """The lines chosen so far, and the tokens that each type and document uses."""
+
+    def __init__(self, costs: dict[str, int], later: Mapping[str, Sequence[Fact]], budget: int, room: int) -> None:
+        self.costs = costs
+        self.allowed: dict[str, int] = {}
+        self._later = later
+        self._budget = budget
+        self._room = room
+        self._by_type: Counter[str] = Counter()
+        self._by_document: Counter[str] = Counter()
+
+    def list_waiting(self, facts: Sequence[Fact]) -> list[Fact]:
+        return [fact for fact in facts if fact.id not in self.allowed]
+
+    def take(
+        self,
+        facts: Sequence[Fact],
+        *,
+        type_share: float = 1,
+        document_share: float = 1,
+        line_share: float = 1,
+        fills: bool = False,
+    ) -> None:
+        """Take each fact that fits, with its later facts. With `fills`, one is abridged to use the remaining room."""
+        line_max = max(LINE_TOKENS_MIN, int(line_share * self._budget))
+        for fact in facts:
+            if fact.id in self.allowed:
+                continue
+            group = self.list_waiting([*self._later.get(fact.id, ()), fact])
+            sizes = [min(self.costs[each.id], line_max) for each in group]
+            if fills and len(group) == 1 and self._room >= LINE_TOKENS_MIN // 2:
+                sizes = [min(sizes[0], self._room)]
+            if sum(sizes) <= self._room and self._is_within(group, sizes, type_share, document_share):
+                for each, size in zip(group, sizes, strict=True):
+                    self._grant(each, size)
+
+    def lengthen(self, facts: Sequence[Fact]) -> None:
+        """Give the remaining room to the lines that were abridged, if no other fact waits for it."""
+        if len(self.allowed) == len(self.costs):
+            for fact in facts:
+                self._grant(fact, min(self._room, self.costs[fact.id] - self.allowed[fact.id]))
+
+    def _is_within(self, group: list[Fact], sizes: list[int], type_share: float, document_share: float) -> bool:
+        by_type, by_document = Counter[str](), Counter[str]()
+        for fact, size in zip(group, sizes, strict=True):
+            by_type[fact.type] += size
+            if (document := ranks.find_document(fact)) is not None:
+                by_document[document] += size
+        return all(
+            used[name] + size <= max(LINE_TOKENS_MIN, share * self._budget)
+            for used, added, share in (
+                (self._by_type, by_type, type_share),
+                (self._by_document, by_document, document_share),
+            )
+            for name, size in added.items()
+        )
+
+    def _grant(self, fact: Fact, size: int) -> None:
+        self.allowed[fact.id] = self.allowed.get(fact.id, 0) + size
+        self._room -= size
+        if not fact.pinned:
+            self._by_type[fact.type] += size
+            if (document := ranks.find_document(fact)) is not None:
+                self._by_document[document] += size
