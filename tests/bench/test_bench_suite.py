@@ -60,15 +60,19 @@ NAMES = [
     "recall from 60 facts, without a query",
     "verify 60 facts, text included: CPU",
     "hook at the start of a session, 60 facts: wall",
+    "hook at the start of a session, 60 facts: CPU",
     "hook at the start of a session, 60 facts: p95",
     *(
         f"prompt hook, {kind}, 60 facts: {figure}"
         for kind in ("questions", "frequent words", "pasted text")
-        for figure in ("wall", "p95")
+        for figure in ("wall", "CPU", "p95")
     ),
     "MCP server: initialize answered after",
     "MCP server: tools/list answered after",
     "MCP server on 60 facts, after 5 calls: memory",
+    "cortex store, 60 facts: wall",
+    "cortex store, 60 facts: CPU",
+    "store in a running process, 60 facts: CPU",
     "load 70 facts in batches of 1,000: wall per fact",
     "integrity of 70 entries: CPU",
     "integrity of 70 entries: peak memory",

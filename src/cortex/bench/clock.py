@@ -1,6 +1,7 @@
 """Reading the clocks of this process and the memory of any."""
 
 import os
+import sys
 import time
 from pathlib import Path
 from typing import Self
@@ -37,6 +38,16 @@ def cpu_ms(pid: int) -> float | None:
     # The name of the program is in brackets and may hold anything; the twelfth and thirteenth after it are meant.
     used = told.rpartition(")")[2].split()[11:13]
     return sum(map(int, used)) * 1e3 / os.sysconf("SC_CLK_TCK")
+
+
+def read_children_cpu_ms() -> float | None:
+    """The processor time of all child processes that have been waited for; None on Windows, which does not report it."""
+    if sys.platform == "win32":
+        return None
+    import resource  # Windows has no such module
+
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return (usage.ru_utime + usage.ru_stime) * 1e3
 
 
 def peak_mib() -> float | None:

@@ -187,6 +187,8 @@ def _memory(options: Options) -> list[Step]:
             found.append(Step(name="MCP server", probe="mcp", size=size))
         if size in options.entries:
             found.append(Step(name=f"integrity of {size:,} entries", probe="integrity", size=size))
+        if size in options.facts:  # last, because it adds facts to the file
+            found.append(Step(name=f"storing into {size:,} facts", probe="store command", size=size))
     return found
 
 

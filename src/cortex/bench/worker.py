@@ -34,6 +34,7 @@ _PROBES = MappingProxyType(
         "mcp": ("cortex.bench.memory.startup", "mcp"),
         "hook": ("cortex.bench.memory.startup", "hook"),
         "prompt hook": ("cortex.bench.memory.startup", "prompt_hook"),
+        "store command": ("cortex.bench.memory.startup", "store"),
         "store questions": ("cortex.bench.retrieval.probes", "store"),
         "embed questions": ("cortex.bench.retrieval.probes", "embed"),
         "ask questions": ("cortex.bench.retrieval.probes", "ask"),

@@ -8,6 +8,7 @@ import time
 from asyncio.subprocess import DEVNULL, PIPE
 from typing import Any
 
+from cortex.app import App
 from cortex.bench import clock, corpus, figures, fixture
 from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Target
@@ -15,6 +16,7 @@ from cortex.bench.mcp_client import HANDSHAKE, LINE_BYTES_MAX, send_message, sen
 from cortex.bench.task import Task
 from cortex.errors import Unavailable
 from cortex.integrations.hooks import error_log
+from cortex.ops.facts.write import StoreFact
 from cortex.system.python_command import build_python_command
 
 _PASTED_LINES = 500
@@ -70,21 +72,62 @@ def _time_hook(task: Task, name: str, event: str, prompts: list[str], *, answers
     home = task.path / name
     words = build_python_command("-m", "cortex", "hook", "claude-code", event, "--project=project-0")
     words += [f"--db={fixture.facts_file(task.path, task.size)}", f"--home={home}"]
-    walls, output = [], b""
+    runs = _CommandRuns()
     for number, prompt in enumerate(prompts):
         told = json.dumps({"session_id": str(number), "cwd": task.folder, "transcript_path": "", "prompt": prompt})
-        with Lap() as lap:
-            output += subprocess.run(words, input=told.encode(), check=True, capture_output=True).stdout  # noqa: S603 - our own
-        walls.append(lap.wall_ms)
+        runs.run(words, told.encode())
     if trouble := error_log.read_lines(home):
         raise Unavailable(f"the hook failed: {trouble[-1]}")
-    if answers and b"Recalled facts" not in output:
+    if answers and b"Recalled facts" not in runs.output:
         raise Unavailable("the hook recalled nothing")
-    nearly_all = figures.percentile(walls, 95)
+    nearly_all = figures.percentile(runs.walls_ms, 95)
+    return [*runs.summarize(name), figures.measured(f"{name}: p95", "ms", [nearly_all], figures.below(150))]
+
+
+def store(task: Task) -> list[Figure]:
+    """`cortex store` on a file of `task.size` facts, and the same store in a process that has the file open."""
+    path, count = fixture.facts_file(task.path, task.size), 1 if task.quick else 20
+    runs = _CommandRuns()
+    for text in corpus.facts(count, label="stored by a command"):
+        words = ["store", text.content, f"--project={text.project}", f"--db={path}"]
+        runs.run(build_python_command("-m", "cortex", *words), env={"CORTEX_EMBEDDER_KIND": "none"})
+
+    async def store_each(app: App) -> list[float]:
+        cpus_ms = []
+        for text in corpus.facts(1 + count, label="stored in a process"):
+            with Lap() as lap:
+                await app.call(StoreFact(content=text.content, project=text.project, compare=True))
+            cpus_ms.append(lap.cpu_ms)
+        return cpus_ms[1:]  # the first store opens the connections
+
     return [
-        figures.measured(f"{name}: wall", "ms", walls),
-        figures.measured(f"{name}: p95", "ms", [nearly_all], figures.below(150)),
+        *runs.summarize(f"cortex store, {task.size:,} facts"),
+        figures.measured(f"store in a running process, {task.size:,} facts: CPU", "ms", fixture.run(path, store_each)),
     ]
+
+
+class _CommandRuns:
+    """The times and the output of several runs of a command."""
+
+    def __init__(self) -> None:
+        self.walls_ms: list[float] = []
+        self._cpus_ms: list[float] = []
+        self.output = b""
+
+    def run(self, words: list[str], data: bytes = b"", env: dict[str, str] | None = None) -> None:
+        before_ms = clock.read_children_cpu_ms()
+        with Lap() as lap:
+            done = subprocess.run(words, input=data, env=os.environ | (env or {}), check=True, capture_output=True)  # noqa: S603
+        self.output += done.stdout
+        self.walls_ms.append(lap.wall_ms)
+        if before_ms is not None and (after_ms := clock.read_children_cpu_ms()) is not None:
+            self._cpus_ms.append(after_ms - before_ms)
+
+    def summarize(self, name: str) -> list[Figure]:
+        wall = figures.measured(f"{name}: wall", "ms", self.walls_ms)
+        if not self._cpus_ms:
+            return [wall, figures.not_measured(f"{name}: CPU", "ms", "this system does not report it")]
+        return [wall, figures.measured(f"{name}: CPU", "ms", self._cpus_ms)]
 
 
 def mcp(task: Task) -> list[Figure]:
