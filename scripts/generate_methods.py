@@ -34,7 +34,7 @@ if TYPE_CHECKING:  # code memory is imported when one of its methods is called
 
 R = TypeVar("R", bound=Struct)
 
-# Times are text in RFC 3339 or aware datetimes.
+# A datetime, or text such as "2026-11-12", "7d" or RFC 3339. Without an offset it is local.
 Time = str | datetime
 
 
@@ -222,7 +222,7 @@ def plain(hint: object, used: dict[str, set[str]]) -> str:
     if hint is type(None):
         return "None"
     name = getattr(hint, "__name__", str(hint))
-    if name == "Instant":
+    if name in {"Instant", "LastInstant", "Deadline"}:
         return "Time"
     if isinstance(hint, type) and issubclass(hint, msgspec.Struct):
         remember(used, hint)

@@ -139,7 +139,7 @@ if TYPE_CHECKING:  # code memory is imported when one of its methods is called
 
 R = TypeVar("R", bound=Struct)
 
-# Times are text in RFC 3339 or aware datetimes.
+# A datetime, or text such as "2026-11-12", "7d" or RFC 3339. Without an offset it is local.
 Time = str | datetime
 
 

@@ -1,4 +1,4 @@
-"""Times: one text form, so that they compare as instants. RFC 3339 in, UTC with microseconds and `Z` out."""
+"""Times: one stored form, UTC with microseconds and `Z`, so that they compare as instants; and what users may type."""
 
 import re
 import time
@@ -18,6 +18,19 @@ _NAIVE = re.compile(r"\d{4}-\d\d-\d\d([Tt ]\d\d:\d\d(:\d\d(\.\d+)?)?)?", re.ASCI
 DAY_MICROS = 86_400 * 1_000_000
 
 type_hint = "an RFC 3339 time with an offset or Z, such as 2026-03-01T09:00:00Z"
+ACCEPTED_FORMS = (
+    "a date (2026-11-12, 2026-11), a time (2026-11-12 09:00, 2026-11-12T09:00:00Z),"
+    " a duration (12h, 7d, 2w), today, yesterday, tomorrow or now"
+)
+
+# Compiled on first use, since hooks import this module.
+_DURATION = (
+    r"(?a)(\+|-|in )?(\d{1,9}) ?"
+    r"(s|secs?|seconds?|m|mins?|minutes?|h|hours?|d|days?|w|weeks?|mo|months?|y|years?)( ago)?"
+)
+_CALENDAR = r"(?a)(\d{4})-(\d\d)(?:-(\d\d)(?:[t ]((?!24)\d\d:\d\d(?::\d\d(?:\.\d{1,9})?)?(?:z|[+-]\d\d:\d\d)?))?)?"
+_UNIT_SECONDS = {"s": 1, "m": 60, "h": 3_600, "d": 86_400, "w": 7 * 86_400, "mo": 30 * 86_400, "y": 365 * 86_400}
+_NAMED_DAYS = {"yesterday": -1, "today": 0, "tomorrow": 1}
 
 
 def canonical(value: str | datetime) -> str:
@@ -42,6 +55,54 @@ def canonical(value: str | datetime) -> str:
         return _render(moment)
     except (ValueError, OverflowError) as error:
         raise Invalid(f"{value.strip()!r} is not a time ({error})", f"give {type_hint}") from None
+
+
+def read_span(text: str, now: str, *, ahead: bool = False) -> tuple[str, str]:
+    """Read a time in one of the ACCEPTED_FORMS. Return its start and its end, which differ for a day or a month.
+
+    A time without an offset is local. A duration counts back from `now`, or forward with `ahead`, unless it says
+    otherwise ("+7d", "in 7 days", "7d ago"). Raises Invalid.
+    """
+    typed = " ".join(text.lower().split())
+    try:
+        span = _read_moments(typed, parse(now), ahead=ahead)
+        if span is not None:
+            return _render(span[0]), _render(span[1])
+        fault = ""
+    except (Invalid, OverflowError, OSError):
+        fault = " (outside the years 1 to 9999)"
+    except ValueError as error:
+        fault = f" ({error})"
+    raise Invalid(f"{text.strip()[:40]!r} is not a time{fault}", f"give {ACCEPTED_FORMS}")
+
+
+def _read_moments(typed: str, now: datetime, *, ahead: bool) -> tuple[datetime, datetime] | None:
+    """The start and the end of a time. Those without a zone are local."""
+    if typed == "now":
+        return now, now
+    if typed in _NAMED_DAYS:
+        today = now.astimezone().replace(hour=0, minute=0, second=0, microsecond=0, tzinfo=None, fold=0)
+        day = today + timedelta(days=_NAMED_DAYS[typed])
+        return day, day + timedelta(days=1)
+    if calendar := re.fullmatch(_CALENDAR, typed):
+        if calendar[4]:
+            moment = datetime.fromisoformat(typed.upper())
+            return moment, moment
+        start = datetime.fromisoformat(f"{calendar[1]}-{calendar[2]}-{calendar[3] or '01'}")
+        return start, start + timedelta(days=1) if calendar[3] else (start + timedelta(days=31)).replace(day=1)
+    duration = re.fullmatch(_DURATION, typed)
+    if duration is None or (duration[1] and duration[4]):
+        return None
+    sign, count, unit, ago = duration.groups()
+    is_ahead = sign != "-" if sign else ahead and not ago
+    length = timedelta(seconds=int(count) * _UNIT_SECONDS["mo" if unit.startswith("mo") else unit[0]])
+    moment = now + length if is_ahead else now - length
+    return moment, moment
+
+
+def next_midnight(stored: str) -> str:
+    """The start of the local day after a stored time."""
+    return read_span("today", stored)[1]
 
 
 def is_stored(given: str) -> bool:

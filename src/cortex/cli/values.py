@@ -126,7 +126,7 @@ def _metavar(kind: inspect.Type) -> str:
         return "N"
     if isinstance(kind, inspect.FloatType):
         return "NUMBER"
-    if isinstance(kind, inspect.CustomType) and kind.cls is Instant:
+    if isinstance(kind, inspect.CustomType) and issubclass(kind.cls, Instant):
         return "TIME"
     return "JSON|@FILE" if isinstance(kind, _STRUCTURED) else "TEXT"
 

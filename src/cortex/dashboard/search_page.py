@@ -87,7 +87,7 @@ def instant(given: str) -> str:
     if plain := _NAIVE.fullmatch(given):
         day, clock, seconds = plain.groups()
         given = f"{day}T{clock or '00:00'}{seconds or ':00'}Z"
-    return times.canonical(given)
+    return Instant.resolve(given, times.now())
 
 
 def _asked(request: PageRequest, at: dict[str, str | None]) -> dict[str, Any]:

@@ -15,7 +15,7 @@ from cortex.memory.lookup import Filters
 from cortex.memory.model import said_by
 from cortex.memory.time_view import TimeView
 from cortex.ops.context import Context
-from cortex.ops.operation import Instant
+from cortex.request_base import Deadline, Instant, LastInstant
 from cortex.settings import project_detection
 from cortex.settings.value_types import AGENT_PATTERN
 from cortex.system import files
@@ -65,15 +65,17 @@ Thread = Annotated[
     str, Meta(description="Conversation or document it is part of.", min_length=1, max_length=limits.KEY_CHARS_MAX)
 ]
 Seq = Annotated[int, Meta(description="Position in the thread.", ge=0, le=limits.SEQ_MAX)]
-ValidFrom = Annotated[Instant, Meta(description="When it began to be true: RFC 3339 with offset or Z. Default: now.")]
-ValidUntil = Annotated[Instant, Meta(description="When it ceases to be true: RFC 3339 with offset or Z.")]
+ValidFrom = Annotated[Instant, Meta(description="When it began to be true: a date, a time or 7d (ago). Default: now.")]
+ValidUntil = Annotated[Deadline, Meta(description="When it stops being true: its last day, a time or 7d (from now).")]
+Since = Annotated[Instant, Meta(description="Only facts dated from then on: a date, a time or 7d (ago).")]
+Until = Annotated[LastInstant, Meta(description="Only facts dated up to then. A date includes that day.")]
 FactId = Annotated[
     str,
     Meta(description="Id of the fact, or its last 8 hex digits as they are shown.", min_length=1, max_length=64),
 ]
 IfRevision = Annotated[int, Meta(description="Only if the fact is still at this revision.", ge=1, le=limits.SEQ_MAX)]
-AsOf = Annotated[Instant, Meta(description="What was true at this time (RFC 3339). Default: now.")]
-KnownAt = Annotated[Instant, Meta(description="What was believed at this time (RFC 3339). Default: now.")]
+AsOf = Annotated[Instant, Meta(description="What was true then: a date, a time or 7d (ago). Default: now.")]
+KnownAt = Annotated[Instant, Meta(description="What was believed then: a date, a time or 7d (ago). Default: now.")]
 Types = Annotated[list[Type], Meta(description="Only these types.", max_length=limits.TAGS_MAX)]
 HasTags = Annotated[list[Tag], Meta(description="Only facts that have all of these tags.", max_length=limits.TAGS_MAX)]
 AllProjects = Annotated[bool, Meta(description="Look in every project.")]
@@ -143,6 +145,12 @@ def filters(
 def view(as_of: str | None, known_at: str | None, now: str) -> TimeView:
     """The point of view of a request: what is true and believed now unless it says otherwise."""
     return TimeView(as_of=as_of or now, known_at=known_at)
+
+
+def check_range(since: str | None, until: str | None) -> None:
+    """Raise Invalid if no time can lie between `since` and `until`."""
+    if since is not None and until is not None and since > until:
+        raise Invalid(f"since ({since}) is after until ({until})", "swap them; a duration such as 7d counts back")
 
 
 def check_name(name: str, given: str | None) -> None:

@@ -25,8 +25,9 @@ from cortex.ops.facts.commands import FactsStored
 from cortex.ops.facts.keyed_store import KeyedFactsStored
 from cortex.ops.invoke import invoke, permit
 from cortex.ops.journal import Command, Journal, Proposal
-from cortex.ops.operation import Operation, Order, Request, encode_custom
+from cortex.ops.operation import Operation, Order, Request
 from cortex.ops.votes.keyed_vote_ids import add_vote_ids
+from cortex.request_base import encode_as_typed
 from cortex.trust.apply import Applied
 
 # Requests that clients may send again: for how long and how many of them are known, and how long an answer is kept.
@@ -192,7 +193,7 @@ class _Known:
 
 def _claim(ctx: Context, request: Request[Any], route: str, name: str) -> RequestKey:
     asked = msgspec.json.encode(
-        (ctx.caller.actor, ctx.caller.project, request), enc_hook=encode_custom, order="deterministic"
+        (ctx.caller.actor, ctx.caller.project, request), enc_hook=encode_as_typed, order="deterministic"
     )
     return RequestKey(
         api_key=ctx.caller.grant.key or "",

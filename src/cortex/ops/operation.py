@@ -40,8 +40,9 @@ Order = Literal["local", "gossip", "consensus", "home"]
 
 def schema_custom(kind: type) -> dict[str, Any]:
     """What a JSON schema says of the types of requests that are ours."""
-    if kind is Instant:
-        return {"type": "string", "format": "date-time"}
+    if issubclass(kind, Instant):
+        # Not the format date-time: a client that validates would refuse "2026-11-12" and "7d".
+        return {"type": "string", "examples": ["2026-11-12", "7d", "2026-11-12T09:00:00Z"]}
     raise NotImplementedError(f"{kind} has no schema")
 
 

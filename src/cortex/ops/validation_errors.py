@@ -29,7 +29,7 @@ _NAMES = {
     "bool": "true or false",
     "array": "a list",
     "object": "an object",
-    "datetime": times.type_hint,
+    "datetime": times.ACCEPTED_FORMS,
     "null": "null",
 }
 _BOUNDS = {"<=": "at most", ">=": "at least", "<": "less than", ">": "more than"}

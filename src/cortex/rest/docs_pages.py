@@ -121,7 +121,7 @@ def _takes(schema: dict[str, Any]) -> str:
         return str(reference.rpartition("/")[2])
     if schema.get("type") == "array":
         return f"list of {_takes(schema.get('items', {}))}"
-    words = {"string": "text", "integer": "whole number", "boolean": "true or false", "date-time": "time"}
+    words = {"string": "text", "integer": "whole number", "boolean": "true or false"}
     kind = schema.get("format") or schema.get("type", "anything")
     return words.get(str(kind), str(kind))
 

@@ -1,4 +1,4 @@
-"""Times as people give them: `10m`, `14:30`, or a date and time."""
+"""Times in a file's history: the forms that every command takes, and a time of day such as `14:30`."""
 
 import re
 from datetime import datetime, time, timedelta
@@ -6,22 +6,26 @@ from datetime import datetime, time, timedelta
 from cortex import times
 from cortex.errors import Invalid
 
-_AGO = re.compile(r"(\d{1,6}) ?(s|sec|seconds?|m|min|minutes?|h|hours?|d|days?|w|weeks?)(?: ago)?")
 _CLOCK = re.compile(r"\d\d:\d\d(:\d\d)?")
-_SECONDS = {"s": 1, "m": 60, "h": 3_600, "d": 86_400, "w": 604_800}
 
 
 def parse_moment(text: str) -> str:
     """The stored form of a time. One without an offset is local, and a time of day is the last that has passed."""
+    try:
+        return times.read_span(text, times.now())[0]
+    except Invalid:
+        return _parse_iso(text)
+
+
+def _parse_iso(text: str) -> str:
+    """A time of day, or one of the rarer forms of ISO 8601, such as 20260301T0900."""
     now = datetime.now().astimezone()
     try:
-        if ago := _AGO.fullmatch(text):
-            moment = now - timedelta(seconds=int(ago[1]) * _SECONDS[ago[2][0]])
-        elif _CLOCK.fullmatch(text):
+        if _CLOCK.fullmatch(text):
             moment = datetime.combine(now.date(), time.fromisoformat(text)).astimezone()
             moment -= timedelta(days=moment > now)
         else:
             moment = datetime.fromisoformat(text).astimezone()
     except (ValueError, OverflowError):
-        raise Invalid(f"{text!r} is not a time", "give 10m, 2h, 14:30 or 2026-03-01T09:00:00Z") from None
+        raise Invalid(f"{text!r} is not a time", f"give a time of day (14:30), {times.ACCEPTED_FORMS}") from None
     return times.canonical(moment)

@@ -17,7 +17,7 @@ _File = Annotated[_Text, Meta(description="The file; a leading slash is the tree
 _Path = Annotated[_Text, Meta(description="A file or folder; a leading slash is the tree's root.")]
 _Version = Annotated[_Number, Meta(description="A version's number in the file's history.")]
 _Expected = Annotated[_Count, Meta(description="Refuse unless the file is at this version; 0 for no file.")]
-_Moment = Annotated[_Text, Meta(description="A time: 10m (ago), 2h, 14:30 or RFC 3339.")]
+_Moment = Annotated[_Text, Meta(description="A time: 10m (ago), 2h, 14:30, yesterday or a date.")]
 _Source = Annotated[_Text, Meta(description="Take it from this removed worktree, snapshot, other tree or revision.")]
 _Limit = Annotated[int, Meta(ge=1, le=10_000, description="The most items to return.")]
 _FirstLine = Annotated[_Number, Meta(description="First line, from 1.")]

@@ -12,22 +12,20 @@ WARNING_DAYS = 14
 NAMED_KEYS_MAX = 5
 
 _DAY_SECONDS = 86_400
-_UNIT_SECONDS = {"s": 1, "m": 60, "h": 3_600, "d": _DAY_SECONDS, "w": 7 * _DAY_SECONDS, "y": 365 * _DAY_SECONDS}
-_DURATION = re.compile(r"(\d{1,9})([smhdwy])", re.ASCII)
+_DURATION = re.compile(r"\d{1,9}[smhdwy]", re.ASCII)
 _DATE = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
-_HINT = "pass a duration (90d, 12h; units s, m, h, d, w, y), a date (2030-01-31) or an RFC 3339 time"
+_HINT = "pass a duration (90d, 12h; units s, m, h, d, w, y), a date (2030-01-31, 2030-01, tomorrow) or a time"
 
 
 def parse_expiry(text: str, now: str) -> str:
     """Convert a duration, a date (its start in UTC) or a time to a stored time. Raises Invalid unless it is ahead."""
     text = text.strip()
-    if duration := _DURATION.fullmatch(text):
-        expires_at = times.later(now, seconds=int(duration[1]) * _UNIT_SECONDS[duration[2]])
-    else:
-        try:
-            expires_at = times.canonical(f"{text}T00:00:00Z" if _DATE.fullmatch(text) else text)
-        except Invalid:
+    try:
+        expires_at = times.read_span(f"{text}T00:00:00Z" if _DATE.fullmatch(text) else text, now, ahead=True)[0]
+    except Invalid:
+        if not _DURATION.fullmatch(text):
             raise Invalid(f"invalid expiry {text[:40]!r}", _HINT) from None
+        expires_at = times.LAST  # beyond the year 9999
     if expires_at <= now:
         raise Invalid(f"the expiry {text!r} is not in the future", _HINT)
     return expires_at

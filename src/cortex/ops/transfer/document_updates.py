@@ -20,10 +20,10 @@ from cortex.memory.time_view import TimeView, effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts.write import RetractFact, ReviseFact, retract, revise
-from cortex.ops.operation import Instant
 from cortex.ops.transfer.import_changes import FileChangesImported, ImportedChange, commit_changes
 from cortex.ops.transfer.import_task import ImportTask
 from cortex.plurals import counted
+from cortex.request_base import Deadline
 
 # What a document decides of the meta of its facts.
 _OWN_META = ("front_matter", "relations", "tags")
@@ -148,7 +148,7 @@ async def end_facts(ctx: Context, facts: Sequence[Fact], *, dry_run: bool, missi
             continue
         for fact in some:
             if fact.valid_from < now:
-                await revise.run(ctx, ReviseFact(id=fact.id, valid_until=Instant(now)))
+                await revise.run(ctx, ReviseFact(id=fact.id, valid_until=Deadline(now)))
             else:
                 await retract.run(ctx, RetractFact(id=fact.id))  # it was never true for any time
     return len(facts)
