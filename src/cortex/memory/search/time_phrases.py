@@ -1,0 +1,179 @@
+"""Finding the time phrase of a query: "last week", "on November 12", "since October", "between May and June".
+
+Light to import and pure, apart from the local time zone, so that hooks can use it.
+"""
+
+import re
+from datetime import datetime
+from typing import Literal, NamedTuple
+
+from cortex import times
+from cortex.errors import Invalid
+from cortex.memory.search import calendar_words as known
+from cortex.memory.search.calendar_spans import DAY, Reading, Span, Words, find_unit, go_back, read_span
+
+# So much of a query is searched for a phrase.
+QUERY_CHARS_MAX = 2_000
+# Where a period such as "before May" starts.
+EARLIEST = "0001-01-01T00:00:00.000000Z"
+
+Tense = Literal["past", "present", "unknown"]
+
+# A name from code or a path is one word, so that "date.today" and "logs/2026-11-12.txt" are no phrases.
+_WORD = r"\w+(?:(?:[./:'’]|(?<=\d)-|-(?=\d))\w+)*(?:\(\))?"
+_UNSPACED_DATE = r"(?:\d{4}[年년] ?)?\d\d?[月월](?: ?\d\d?[日일号])?|今天|今日|오늘|昨天|昨日|어제"
+# A phrase contains one of these words, or a digit.
+_TRIGGERS = frozenset(
+    {*known.MONTH_NUMBERS, *known.WEEKDAYS, *known.SHORT_WEEKDAYS, *known.SEASONS, *known.PARTS_OF_DAY}
+    | {*known.DAYS_AGO, *known.UNITS, "weekend"}
+)
+_NOT_PAST = frozenset({"next", "every", "each", "coming", "per"})
+_LEAD_INS = frozenset({"back", "earlier", "early", "sometime", "about", "roughly", "just", "as", "at"})
+# The part of a period that a word names, as fractions of its length.
+_PARTS = {
+    **dict.fromkeys(("early", "beginning", "start"), (0.0, 0.4)),
+    **dict.fromkeys(("mid", "middle"), (0.3, 0.7)),
+    **dict.fromkeys(("late", "end"), (0.6, 1.0)),
+}
+_PAST = frozenset({"did", "was", "were", "had", "happened", "went", "said", "made", "got", "came", "broke", "found"})
+_PRESENT = frozenset({"is", "are", "do", "does", "will", "should", "can", "must", "happens", "starts", "ends"})
+
+
+class TimePhrase(NamedTuple):
+    """A phrase as it was typed, the period that it names, and the query without it.
+
+    The period runs from `since` up to, but not including, `until`; both are stored times. `others` are less likely
+    readings, such as the Octobers of earlier years. `spellings` are the ways in which a fact's text may name the same
+    time. `tense` is that of the question.
+    """
+
+    text: str
+    rest: str
+    since: str
+    until: str
+    others: tuple[tuple[str, str], ...]
+    spellings: tuple[str, ...]
+    tense: Tense
+
+    def covers(self, stored: str) -> bool:
+        """Whether a stored time is inside the period."""
+        return self.since <= stored < self.until
+
+
+def find_time_phrase(query: str, now: str) -> TimePhrase | None:
+    """Return the first time phrase of a query that is asked at the stored time `now`, or None."""
+    start = query[:QUERY_CHARS_MAX]
+    pattern = _WORD if start.isascii() else rf"{_UNSPACED_DATE}|(?:(?!{_UNSPACED_DATE})[\u3040-\ud7af])+|{_WORD}"
+    found = list(re.finditer(pattern, start))
+    try:
+        local = times.parse(now).astimezone().replace(tzinfo=None, second=0, microsecond=0, fold=0)
+        words = Words([word[0] for word in found], local)
+        if not any(words[at] in _TRIGGERS or not words[at].isalpha() for at in range(len(found))):
+            return None
+        for at in range(len(found)):
+            if _NOT_PAST.isdisjoint((words[at - 1], words[at])) and (reading := _read_phrase(words, at)):
+                return _make_phrase(query, found, words, at, reading)
+    except (ValueError, OverflowError, Invalid):
+        return None  # a period outside the years 1 to 9999
+    return None
+
+
+def _make_phrase(query: str, found: list[re.Match[str]], words: Words, at: int, reading: Reading) -> TimePhrase:
+    first = at - (words[at - 1] == "the")
+    first -= words[first - 1] in known.PREPOSITIONS
+    first -= words[first - 1] in _LEAD_INS
+    start, end = found[first].start(), found[reading.end - 1].end()
+    core = " ".join(words[place] for place in range(at, reading.end))
+    (since, until), *others = (
+        (EARLIEST if span[0] == datetime.min else _store(span[0]), _store(span[1]))  # noqa: DTZ901 - local times
+        for span in reading.spans
+    )
+    rest = " ".join(f"{query[:start]} {query[end:]}".split()).replace(" ?", "?").lstrip(",: ")
+    spellings = tuple(dict.fromkeys((core, *reading.spellings)))
+    return TimePhrase(query[start:end], rest, since, until, tuple(others), spellings, _find_tense(words))
+
+
+def _store(local: datetime) -> str:
+    return times.canonical(local.astimezone())
+
+
+def _find_tense(words: Words) -> Tense:
+    """The tense of the first verb that shows one."""
+    for at in range(len(words.typed)):
+        if words[at] in _PAST or (words[at] in {"have", "has"} and words[at + 1] in {"we", "i", "you", "been"}):
+            return "past"
+        if words[at] in _PRESENT:
+            return "present"
+        if words[at].endswith("ed") and not words[at].endswith("eed") and len(words[at]) > 4:
+            return "past"
+    return "unknown"
+
+
+def _read_phrase(words: Words, at: int) -> Reading | None:
+    """Read a period with the words that change it: since, before, between."""
+    word = words[at]
+    if word in {"between", "from"} and (both := _read_range(words, at + 1, {"and", "to", "until", "till", "through"})):
+        return both
+    if word in {"since", "after", "before"} and (inner := _read_period(words, at + 1, is_expected=True)):
+        start, end = inner.spans[0]
+        tomorrow = words.today + DAY
+        span = {"since": (start, tomorrow), "after": (end, tomorrow), "before": (datetime.min, start)}[word]  # noqa: DTZ901
+        return Reading(inner.end, [span], inner.spellings) if span[0] < span[1] else None
+    if word == "around" and (inner := _read_period(words, at + 1, is_expected=True)):
+        return inner._replace(spans=[(start - 3 * DAY, end + 3 * DAY) for start, end in inner.spans])
+    if word in {"the", "by"} or words[at - 1] in {"by", "until", "till"}:
+        return None  # a deadline is what a fact says, not when it is dated
+    is_expected = words[at - 1 - (words[at - 1] == "the")] in known.PREPOSITIONS
+    either = _read_range(words, at, {"and", "or", "to"}) if is_expected else None
+    return either or _read_period(words, at, is_expected=is_expected)
+
+
+def _read_range(words: Words, at: int, joints: set[str]) -> Reading | None:
+    """Two periods and the time between them. A missing year is the one that makes the range shortest."""
+    first = _read_period(words, at, is_expected=True)
+    if first is None or words[first.end] not in joints:
+        return None
+    second = _read_period(words, first.end + 1, is_expected=True)
+    if second is None:
+        return None
+    spans = []
+    for _, end in second.spans[: len(first.spans)]:
+        if starts := [start for start, _ in first.spans if start < end]:
+            spans.append((max(starts), end))
+    if not spans or len(first.spans) == 1:
+        start = first.spans[0][0]
+        end = min((end for _, end in second.spans if end > start), default=first.spans[0][1])
+        spans = [(min(start, second.spans[0][0]), end)]
+    return Reading(second.end, spans, (*first.spellings, *second.spellings))
+
+
+def _read_period(words: Words, at: int, *, is_expected: bool) -> Reading | None:
+    """Read a span, or a part of it or next to it: "late May", "the first week of June", "the week before May 3"."""
+    at = words.skip(at, "the")
+    word, following = words[at], words[at + 1]
+    if word in _PARTS and (inner := _read_inner(words, words.skip(at + 1, "of"))):
+        return inner._replace(spans=[_take_part(span, *_PARTS[word]) for span in inner.spans])
+    is_numbered = word in known.ORDINALS or word == "last"
+    if is_numbered and (following, words[at + 2]) == ("week", "of") and (inner := _read_inner(words, at + 3)):
+        number = known.ORDINALS.get(word)
+        starts = [start + 7 * DAY * (number - 1) if number else end - 7 * DAY for start, end in inner.spans]
+        return inner._replace(spans=[(start, start + 7 * DAY) for start in starts])
+    if (word, following) == ("week", "of") and (inner := _read_inner(words, at + 2)):
+        return inner._replace(spans=[(find_unit(start, "week")[0], start + 7 * DAY) for start, _ in inner.spans])
+    named = words.skip(at, "last")
+    unit = "week" if words[named] in {*known.WEEKDAYS, "weekend"} else words[named]
+    is_before = unit in {"week", "month"} and words[named + 1] == "before"
+    if is_before and (inner := _read_inner(words, named + 2)):
+        return inner._replace(spans=[(go_back(start, unit, 1), start) for start, _ in inner.spans])
+    return read_span(words, at, is_expected=is_expected)
+
+
+def _read_inner(words: Words, at: int) -> Reading | None:
+    return read_span(words, words.skip(at, "the"), is_expected=True)
+
+
+def _take_part(span: Span, low: float, high: float) -> Span:
+    """A part of a span in whole days; a single day stays whole."""
+    start, end = span
+    days = (end - start).days
+    return span if days <= 1 else (start + DAY * int(days * low), end - DAY * int(days * (1 - high)))
