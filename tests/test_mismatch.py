@@ -16,6 +16,7 @@ from cortex.ops.facts.write import StoreFact, StoreFacts
 from cortex.ops.invoke import decode, validate
 from cortex.ops.ledger.ledger import LedgerHistory
 from cortex.ops.operation import Instant, Request, operation
+from cortex.times import ACCEPTED_FORMS
 
 
 class Piece(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -80,7 +81,7 @@ def refusal(data: object, *, lax: bool = False) -> CortexError:
         ({"pieces": []}, "pieces is empty", "give at least 1 item"),
         ({"pieces": [{"content": "a"}]}, "pieces[0].content has 1 character", "give at least 2 characters"),
         ({"pieces": [{}]}, "pieces[0].content is missing", "pieces[0] needs content"),
-        ({"at": 3}, "at is 3", "give an RFC 3339 time with an offset or Z, such as 2026-03-01T09:00:00Z"),
+        ({"at": 3}, "at is 3", f"give {ACCEPTED_FORMS}"),
         ([], "the request is a list", "give an object"),
         (None, "the request is null", "give an object"),
     ],
@@ -124,11 +125,11 @@ def test_a_lone_surrogate_is_refused_wherever_it_stands() -> None:
         assert "\\ud800" in refusal(data).message
 
 
-def test_a_naive_time_keeps_its_own_hint() -> None:
-    error = refusal({"at": "2026-03-01"})
+def test_a_wrong_time_keeps_its_own_hint() -> None:
+    error = refusal({"at": "soon"})
 
-    assert "at: '2026-03-01' has no offset" == error.message
-    assert "give an RFC 3339 time with an offset or Z, such as 2026-03-01T09:00:00Z" == error.hint
+    assert "at: 'soon' is not a time" == error.message
+    assert f"give {ACCEPTED_FORMS}" == error.hint
 
 
 def test_a_request_of_another_operation_or_of_other_data_says_what_is_taken() -> None:

@@ -206,7 +206,7 @@ def test_flags_have_a_negative() -> None:
         (["--part", "@nowhere"], "--part: cannot read nowhere: No such file"),
         (["--part", "@."], "--part: cannot read .:"),
         (["--part", '"\udcff"'], "--part: not JSON"),
-        (["--at", "2026-03-01"], "has no offset"),
+        (["--at", "2026-03-32"], "is not a time"),
     ],
 )
 def test_a_value_of_the_wrong_form_is_named(tokens: list[str], message: str) -> None:

@@ -218,7 +218,8 @@ def test_a_fact_is_found_as_it_was_true_and_as_it_was_known(memory: Memory) -> N
     assert ["3rd"] == found("as_of=2026-03-20")
     assert ["3rd"] == found("as_of=2026-03-20+08%3A00&known_at=2026-03-21")
     assert ["3rd"] == found("known_at=2026-03-20T08:00:00Z")
-    assert 400 == visitor.get("/search?as_of=yesterday").status_code
+    assert 200 == visitor.get("/search?as_of=yesterday").status_code
+    assert 400 == visitor.get("/search?as_of=soon").status_code
 
 
 def test_a_fact_tells_its_votes_with_weights_and_reasons_and_what_is_missing(memory: Memory) -> None:

@@ -296,11 +296,8 @@ def test_aware_datetimes_are_instants(memory: Memory) -> None:
     assert ["x"] == seen(memory, as_of=datetime(2026, 1, 1, 11, 30, tzinfo=UTC))
 
 
-NAIVE = ["2026-01-01", "2026-01-01T12:00:00", "2026-01-01 12:00", datetime(2026, 1, 1)]  # noqa: DTZ001
-
-
-@pytest.mark.parametrize("when", NAIVE, ids=str)
-def test_a_naive_time_is_refused_everywhere(memory: Memory, when: Any) -> None:
+@pytest.mark.parametrize("when", ["2026-02-30", "2026-01-01T24:00:00", "7", "soon"])
+def test_a_wrong_time_is_refused_everywhere(memory: Memory, when: Any) -> None:
     fact = memory.store("x")
     requests: list[Any] = [
         StoreFact(content="y", valid_from=when),
@@ -321,7 +318,7 @@ def test_a_naive_time_is_refused_everywhere(memory: Memory, when: Any) -> None:
 
 BAD = [
     "",
-    "now",
+    "later",
     "2026-13-01T00:00:00Z",
     "2026-02-30T00:00:00Z",
     "2026-01-01T24:00:01Z",

@@ -99,9 +99,9 @@ def test_what_the_ledger_says_of_a_fact_outlives_the_fact(memory: Memory) -> Non
     assert ["fact", "erase"] == [entry.kind for entry in entries]
 
 
-def test_a_naive_time_in_a_batch_is_named_with_its_place(memory: Memory) -> None:
-    with pytest.raises(Invalid, match=r"facts\[1\].*no offset"):
-        memory.call(StoreFacts(facts=[NewFact(content="a"), NewFact(content="b", valid_from="2026-01-01T00:00:00")]))
+def test_a_wrong_time_in_a_batch_is_named_with_its_place(memory: Memory) -> None:
+    with pytest.raises(Invalid, match=r"facts\[1\].*not a time"):
+        memory.call(StoreFacts(facts=[NewFact(content="a"), NewFact(content="b", valid_from="soon")]))
 
 
 def test_a_type_or_project_cannot_stand_outside_the_quotes_of_a_briefing(memory: Memory) -> None:

@@ -49,7 +49,7 @@ def test_a_query_that_does_not_fit_is_told_in_words(web: Web, path: str, told: s
         (b"\xff", "the body is not JSON"),
         (b'{"content": 3}', "content is 3"),
         (b"", "content is missing"),
-        (b'{"content": "a", "valid_from": "2026-01-01T00:00:00"}', "valid_from"),
+        (b'{"content": "a", "valid_from": "2026-01-32"}', "valid_from"),
         (b'{"content": "a", "meta": ' + b'{"a": ' * 5000 + b"1" + b"}" * 5001, "nested"),
     ],
 )

@@ -260,7 +260,9 @@ def _read_ago(words: Words, at: int) -> Reading | None:
         return None
     end, least, most, unit = amount
     if unit in {"minute", "hour"}:
-        return Reading(end + 1, [(go_back(words.now, unit, most + 1 + most // 2), go_back(words.now, unit, least // 2))])
+        return Reading(
+            end + 1, [(go_back(words.now, unit, most + 1 + most // 2), go_back(words.now, unit, least // 2))]
+        )
     if unit == "fortnight":
         least, most, unit = 2 * least, 2 * most, "week"
     first, last = go_back(words.today, unit, most), go_back(words.today, unit, least)
@@ -287,7 +289,7 @@ def _read_recent(words: Words, at: int) -> Reading | None:
 
 
 def _read_unit(words: Words, at: int) -> Reading | None:
-    """This month, last year, the week before last."""
+    """Last year, this month, the week before last."""
     if words[at] in {"week", *_MONTHS_IN} and (words[at + 1], words[at + 2]) == ("before", "last"):
         return Reading(at + 3, [find_unit(words.today, words[at], 2)])
     if words[at + 1] not in {"week", *_MONTHS_IN} or words[at + 2] == "of":

@@ -27,7 +27,8 @@ _TRIGGERS = frozenset(
     {*known.MONTH_NUMBERS, *known.WEEKDAYS, *known.SHORT_WEEKDAYS, *known.SEASONS, *known.PARTS_OF_DAY}
     | {*known.DAYS_AGO, *known.UNITS, "weekend"}
 )
-_NOT_PAST = frozenset({"next", "every", "each", "coming", "per"})
+# A deadline or a schedule is what a fact says, not when it is dated.
+_NOT_PAST = frozenset({"next", "every", "each", "coming", "per", "by", "until", "till"})
 _LEAD_INS = frozenset({"back", "earlier", "early", "sometime", "about", "roughly", "just", "as", "at"})
 # The part of a period that a word names, as fractions of its length.
 _PARTS = {
@@ -63,16 +64,19 @@ class TimePhrase(NamedTuple):
 def find_time_phrase(query: str, now: str) -> TimePhrase | None:
     """Return the first time phrase of a query that is asked at the stored time `now`, or None."""
     start = query[:QUERY_CHARS_MAX]
-    pattern = _WORD if start.isascii() else rf"{_UNSPACED_DATE}|(?:(?!{_UNSPACED_DATE})[\u3040-\ud7af])+|{_WORD}"
+    pattern = _WORD if start.isascii() else rf"{_UNSPACED_DATE}|[\u3040-\ud7af]|[A-Za-z]+(?=[\u3040-\ud7af])|{_WORD}"
     found = list(re.finditer(pattern, start))
     try:
         local = times.parse(now).astimezone().replace(tzinfo=None, second=0, microsecond=0, fold=0)
         words = Words([word[0] for word in found], local)
         if not any(words[at] in _TRIGGERS or not words[at].isalpha() for at in range(len(found))):
             return None
-        for at in range(len(found)):
-            if _NOT_PAST.isdisjoint((words[at - 1], words[at])) and (reading := _read_phrase(words, at)):
+        at = 0
+        while at < len(found):
+            reading = _read_phrase(words, at)
+            if reading and words[at - 1 - (words[at - 1] == "the")] not in _NOT_PAST:
                 return _make_phrase(query, found, words, at, reading)
+            at = reading.end if reading else at + 1
     except (ValueError, OverflowError, Invalid):
         return None  # a period outside the years 1 to 9999
     return None
@@ -121,8 +125,8 @@ def _read_phrase(words: Words, at: int) -> Reading | None:
         return Reading(inner.end, [span], inner.spellings) if span[0] < span[1] else None
     if word == "around" and (inner := _read_period(words, at + 1, is_expected=True)):
         return inner._replace(spans=[(start - 3 * DAY, end + 3 * DAY) for start, end in inner.spans])
-    if word in {"the", "by"} or words[at - 1] in {"by", "until", "till"}:
-        return None  # a deadline is what a fact says, not when it is dated
+    if word == "the":
+        return None
     is_expected = words[at - 1 - (words[at - 1] == "the")] in known.PREPOSITIONS
     either = _read_range(words, at, {"and", "or", "to"}) if is_expected else None
     return either or _read_period(words, at, is_expected=is_expected)
