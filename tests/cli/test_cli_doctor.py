@@ -97,7 +97,7 @@ def test_what_is_broken_is_named_with_the_command_that_mends_it(home: Path) -> N
         "Claude Desktop server": (".config/Claude/claude_desktop_config.json", "its server is gone"),
         "Cursor server": (".cursor/mcp.json", "another server is named cortex"),
         "VS Code server": (".config/Code/User/mcp.json", "CORTEX_READERS"),
-        "Codex server": (".codex/config.toml", "line 2"),
+        "Codex server": (".codex/config.toml", "line 4"),
         "Gemini CLI hooks": (".gemini/settings.json", "our hook is gone behind AfterAgent"),
     }
     assert 1 == code

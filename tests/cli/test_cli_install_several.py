@@ -34,7 +34,7 @@ def test_a_damaged_file_of_one_client_leaves_all_untouched(home: Path) -> None:
 
 
 @pytest.mark.parametrize("agreed", [True, False])
-def test_the_clients_that_are_found_take_one_question(
+def test_the_clients_that_are_found_are_confirmed_together(
     home: Path, monkeypatch: pytest.MonkeyPatch, agreed: bool
 ) -> None:
     for folder in (".codex", "bin"):
@@ -50,7 +50,8 @@ def test_the_clients_that_are_found_take_one_question(
     monkeypatch.setattr(terminal, "confirm", confirm)
 
     assert 0 == drive(["install"])[0]
-    assert ["Connect Cortex to Codex, Gemini CLI?"] == questions
+    assert "Connect Cortex to Codex, Gemini CLI?" == questions[0]
+    assert (4 if agreed else 1) == len(questions)
     assert agreed == (home / ".codex/config.toml").exists() == (home / ".gemini/settings.json").exists()
 
 

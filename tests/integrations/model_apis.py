@@ -15,12 +15,17 @@ TOOL_SEARCHES_MAX = 10
 
 @dataclass
 class ScriptedModel:
-    """Makes `calls` one by one. `tools` and `results` are those of Cortex in the client's last request."""
+    """Makes `calls` one by one. `tools` and `results` are those of Cortex in the client's last request.
+
+    `first_request` is the first one that offers any tool. In Codex's code mode, `declarations` replaces `tools`.
+    """
 
     calls: list[tuple[str, Json]]
     url: str = ""
     tools: list[Json] = field(default_factory=list)
     results: list[str] = field(default_factory=list)
+    first_request: str = ""
+    declarations: str = ""
 
     def next_call(self, tools: list[Json], results: list[Any]) -> tuple[str, Json] | None:
         """The next tool by the client's name for it, and its arguments; None where there is nothing to call."""
@@ -64,7 +69,27 @@ def anthropic_events(model: ScriptedModel, request: Json) -> list[Json]:
     ]
 
 
+def code_mode_events(model: ScriptedModel, request: Json) -> list[Json]:
+    """Codex's newer models have one tool that runs JavaScript. Its description declares the other tools."""
+    groups = [group for item in request["input"] if item.get("type") == "additional_tools" for group in item["tools"]]
+    runner = next(tool for group in groups for tool in group.get("tools", []) if tool["name"] == "exec")
+    model.declarations = runner["description"].partition("## mcp__cortex\n")[2]
+    outputs = [item["output"] for item in request["input"] if item.get("type") == "custom_tool_call_output"]
+    model.results = [text_of(output) for output in outputs]
+    item: Json = {"type": "message", "role": "assistant", "content": [{"type": "output_text", "text": "Done."}]}
+    if model.declarations and len(outputs) < len(model.calls):
+        name, arguments = model.calls[len(outputs)]
+        script = f"text(await tools.mcp__cortex__{name}({json.dumps(arguments)}))"
+        item = {"type": "custom_tool_call", "call_id": f"call_{len(outputs)}", "name": "exec", "input": script}
+    return [
+        {"type": "response.output_item.done", "item": item},
+        {"type": "response.completed", "response": {"id": f"resp_{len(outputs)}"}},
+    ]
+
+
 def openai_events(model: ScriptedModel, request: Json) -> list[Json]:
+    if "tools" not in request:
+        return code_mode_events(model, request)
     results = [item["output"] for item in request["input"] if item.get("type") == "function_call_output"]
     group = next((tool for tool in request["tools"] if "cortex" in tool.get("name", "")), {})
     item: Json = {"type": "message", "role": "assistant", "content": [{"type": "output_text", "text": "Done."}]}
@@ -103,6 +128,8 @@ def serve_model(calls: list[tuple[str, Json]]) -> Iterator[ScriptedModel]:
             if api is None:
                 self.send_error(404)
                 return
+            if not model.first_request and b'"description"' in body:
+                model.first_request = body.decode()
             self.send_response(200)
             self.send_header("content-type", "text/event-stream")
             self.end_headers()

@@ -11,9 +11,12 @@ from typing import Any
 
 import pytest
 from tests.cli.argv import drive
-from tests.integrations.model_apis import serve_model
+from tests.cli.argv import run as run_cli
+from tests.integrations.model_apis import ScriptedModel, serve_model
 
 from cortex import token_count
+from cortex.mcp.initialize import INSTRUCTIONS
+from cortex.mcp.tool_texts import TOOL_TEXTS
 from repositories import CodeHome, Repository
 from suites import needs
 
@@ -103,32 +106,125 @@ def test_codex_reads_its_server(home: Path) -> None:
     assert before == config.read_bytes()
 
 
+def start_claude(home: Path, url: str, *options: str, **variables: str) -> None:
+    # Claude Code defers tools by default, but not for an API at another address.
+    api = {"ANTHROPIC_BASE_URL": url, "ANTHROPIC_API_KEY": "mock", "ENABLE_TOOL_SEARCH": "true"}
+    ask(home, "claude", "-p", "Go on", *options, **api, **variables)
+
+
+def start_codex(home: Path, url: str, *options: str, **variables: str) -> None:
+    """Without a `model` among the options, Codex takes its default model."""
+    config = (
+        f'model_providers.mock={{name="mock",base_url="{url}/v1",wire_api="responses"}}',
+        'model_provider="mock"',
+        "analytics.enabled=false",
+        "features.plugins=false",
+        *options,
+    )
+    ask(home, "codex", "exec", "--skip-git-repo-check", *(f"--config={each}" for each in config), "Go on", **variables)
+
+
+def start_gemini(home: Path, url: str, *options: str, **variables: str) -> None:
+    words = ("gemini", "--model", "gemini-2.5-flash", *options, "-p", "Go on")
+    ask(home, *words, GOOGLE_GEMINI_BASE_URL=url, GEMINI_API_KEY="mock", **variables)
+
+
+def install(home: Path, client: str, *options: str) -> None:
+    """Install for a client that is ready to use the mock."""
+    settings = home / ".gemini" / "settings.json"
+    if client == "gemini" and not settings.exists():
+        auth = {"auth": {"selectedType": "gemini-api-key"}}
+        settings.parent.mkdir()
+        settings.write_text(json.dumps({"security": auth, "privacy": {"usageStatisticsEnabled": False}}))
+    cortex("install", "--client", client, *options)
+
+
 def run_claude(home: Path, url: str, *options: str, **variables: str) -> None:
-    cortex("install", "--client", "claude-code", *options)
-    words = ("claude", "-p", "Go on", "--allowedTools", "mcp__cortex", "Bash(git reset:*)")
-    ask(home, *words, ANTHROPIC_BASE_URL=url, ANTHROPIC_API_KEY="mock", **variables)
+    install(home, "claude-code", "--allow-tools", *options)
+    start_claude(home, url, "--allowedTools", "Bash(git reset:*)", **variables)
 
 
 def run_codex(home: Path, url: str, **variables: str) -> None:
-    cortex("install", "--client", "codex")
-    options = (
-        f'model_providers.mock={{name="mock",base_url="{url}/v1",wire_api="responses"}}',
-        'model_provider="mock"',
-        'model="mock"',
-        "analytics.enabled=false",
-        "features.plugins=false",
-        "mcp_servers.cortex.required=true",
-    )
-    ask(home, "codex", "exec", "--skip-git-repo-check", *(f"--config={each}" for each in options), "Go on", **variables)
+    install(home, "codex", "--allow-tools")
+    # A model that gets its tools as JSON schemas, which is the larger form.
+    start_codex(home, url, 'model="gpt-5.5"', **variables)
 
 
 def run_gemini(home: Path, url: str, *options: str, **variables: str) -> None:
-    chosen = {"security": {"auth": {"selectedType": "gemini-api-key"}}, "privacy": {"usageStatisticsEnabled": False}}
-    (home / ".gemini").mkdir()
-    (home / ".gemini" / "settings.json").write_text(json.dumps(chosen))
-    cortex("install", "--client", "gemini", *options)
-    words = ("gemini", "--model", "gemini-2.5-flash", "--approval-mode", "yolo", "-p", "Go on")
-    ask(home, *words, GOOGLE_GEMINI_BASE_URL=url, GEMINI_API_KEY="mock", **variables)
+    install(home, "gemini", *options)
+    start_gemini(home, url, "--approval-mode", "yolo", **variables)
+
+
+STARTERS = {"claude-code": start_claude, "codex": start_codex, "gemini": start_gemini}
+CLIENT_NAMES = [
+    pytest.param("claude-code", marks=needs_client("claude")),
+    pytest.param("codex", marks=needs_client("codex")),
+    pytest.param("gemini", marks=[needs_client("gemini"), pytest.mark.soak]),
+]
+STORE = ("cortex_store", {"content": "Orders ship on Friday"})
+
+
+def talk(home: Path, client: str, *calls: tuple[str, dict[str, Any]]) -> ScriptedModel:
+    """One session without any option that skips or answers the client's prompts."""
+    with serve_model([*calls]) as model:
+        STARTERS[client](home, model.url, HTTPS_PROXY=model.url, NO_PROXY="127.0.0.1")
+    return model
+
+
+def list_facts() -> list[dict[str, Any]]:
+    return list(run_cli(["list", "--all-projects", "--json"]).body["facts"])
+
+
+@pytest.mark.parametrize("client", CLIENT_NAMES)
+def test_without_consent_the_first_request_has_the_tools_and_a_store_is_refused(home: Path, client: str) -> None:
+    install(home, client, "--yes")
+
+    model = talk(home, client, STORE)
+
+    if client != "gemini":  # without a terminal it leaves out every tool that it would have to ask for
+        assert json.dumps(TOOL_TEXTS["cortex_store"].description)[1:-1] in model.first_request
+        assert "cortex_store" in (model.declarations or str(model.tools))
+        assert 1 == len(model.results)
+    assert INSTRUCTIONS.partition("\n")[0] in model.first_request
+    assert len(model.declarations) <= 6_000
+    assert [] == list_facts()
+
+
+@pytest.mark.parametrize("client", CLIENT_NAMES)
+def test_after_consent_a_store_needs_no_prompt_and_a_retract_still_does(home: Path, client: str) -> None:
+    install(home, client, "--allow-tools")
+    old = run_cli(["store", "Refunds take a week", "--json"]).body["id"]
+    retract = [] if client == "gemini" else [("cortex_retract", {"id": old})]
+
+    model = talk(home, client, STORE, *retract)
+
+    assert "cortex_store" in model.first_request
+    assert 1 + len(retract) == len(model.results)
+    assert client != "gemini" or not any(tool["name"].endswith("retract") for tool in model.tools)
+    assert {"Orders ship on Friday", "Refunds take a week"} == {fact["content"] for fact in list_facts()}
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("client", CLIENT_NAMES)
+def test_consent_for_one_project_holds_there(home: Path, client: str) -> None:
+    (home / ".claude.json").write_text(json.dumps({"projects": {str(home / "shop"): {"hasTrustDialogAccepted": True}}}))
+    (home / ".codex").mkdir()
+    (home / ".codex/config.toml").write_text(f"[projects.'{home / 'shop'}']\ntrust_level = 'trusted'\n")
+    install(home, client, "--allow-tools", "--scope", "project")
+
+    model = talk(home, client, STORE)
+
+    assert "cortex_store" in model.first_request
+    assert ["Orders ship on Friday"] == [fact["content"] for fact in list_facts()]
+
+
+@needs_client("codex")
+def test_codex_starts_when_cortex_is_gone(home: Path) -> None:
+    install(home, "codex")
+    config = home / ".codex/config.toml"
+    config.write_text(config.read_text().replace(json.dumps(sys.executable), '"/gone/python"'))
+
+    assert "Go on" in talk(home, "codex").first_request
 
 
 @pytest.mark.parametrize(

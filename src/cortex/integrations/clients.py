@@ -28,6 +28,8 @@ class Servers(NamedTuple):
     """Where a host keeps its MCP servers, under which key, and whether it wants `"type": "stdio"`.
 
     `locked` files are written by the host all the time, each time under a lock: a folder beside it, with `.lock` added.
+    `visible` are the fields of an entry that keep its tools out of the client's deferred tool search. `wait_key` is the
+    top-level setting for how many milliseconds the client waits for servers before its first request.
     """
 
     files: Files
@@ -35,6 +37,21 @@ class Servers(NamedTuple):
     form: Form = "json"
     typed: bool = False
     locked: bool = False
+    visible: Mapping[str, bool | tuple[str, ...]] = {}
+    wait_key: str | None = None
+
+
+class Approvals(NamedTuple):
+    """Where a client is told which tools run without a prompt.
+
+    Cortex writes to `files`. The user may have more rules in `other_files`. The `style` is `lists` for
+    `permissions.allow`, `tables` for tables below the server's entry, and `policies` for Gemini CLI's policy engine.
+    """
+
+    style: Literal["lists", "tables", "policies"]
+    files: Files
+    other_files: Files = Files()
+    form: Form = "json"
 
 
 class Hooks(NamedTuple):
@@ -83,6 +100,7 @@ class ClientProgram(NamedTuple):
     marked: bool = True
     edit_hook: ToolHook | None = None
     shell_hook: ToolHook | None = None
+    approvals: Approvals | None = None
 
     @property
     def tool_matchers(self) -> dict[str, str | None]:
@@ -94,7 +112,12 @@ HOSTS: tuple[ClientProgram, ...] = (
     ClientProgram(
         "claude-code",
         "Claude Code",
-        Servers(Files(("{claude-state}/.claude.json",), (".mcp.json",)), typed=True, locked=True),
+        Servers(
+            Files(("{claude-state}/.claude.json",), (".mcp.json",)),
+            typed=True,
+            locked=True,
+            visible={"alwaysLoad": True},
+        ),
         # The project's settings.json is shared with others, on whose machines the command would not be there.
         Hooks(Files(("{claude}/settings.json",), (".claude/settings.local.json",))),
         {"SessionStart": 10, "UserPromptSubmit": 10, "PreCompact": 10, "Stop": 10, "SessionEnd": 10},
@@ -103,6 +126,11 @@ HOSTS: tuple[ClientProgram, ...] = (
         project_todo="start `claude` here, and approve the server when it asks",
         edit_hook=ToolHook("PostToolUse", "Edit|Write|MultiEdit|NotebookEdit|Bash|PowerShell"),
         shell_hook=ToolHook("PreToolUse", "Bash|PowerShell"),
+        approvals=Approvals(
+            "lists",
+            Files(("{claude}/settings.json",), (".claude/settings.local.json",)),
+            Files(project=(".claude/settings.json",)),
+        ),
     ),
     ClientProgram(
         "claude-desktop",
@@ -161,11 +189,23 @@ HOSTS: tuple[ClientProgram, ...] = (
         todo="refresh the list of MCP servers in its agent panel",
         edit_hook=ToolHook("PostToolUse"),
         shell_hook=ToolHook("PreToolUse", "exec"),
+        approvals=Approvals(
+            "lists",
+            Files(("{devin}/config.json",), (".devin/config.local.json",)),
+            Files(project=(".devin/config.json",)),
+            form="commas",
+        ),
     ),
     ClientProgram(
         "codex",
         "Codex",
-        Servers(Files(("{codex}/config.toml",), (".codex/config.toml",)), key="mcp_servers", form="toml"),
+        Servers(
+            Files(("{codex}/config.toml",), (".codex/config.toml",)),
+            key="mcp_servers",
+            form="toml",
+            visible={"omit_tools_from": ("deferred",)},
+            wait_key="mcp_optional_startup_grace_ms",
+        ),
         Hooks(Files(("{codex}/hooks.json",), (".codex/hooks.json",))),
         # More than 3 seconds at the end of a session gives a warning at every start.
         {"SessionStart": 10, "UserPromptSubmit": 10, "PreCompact": 10, "Stop": 10, "SessionEnd": 3},
@@ -176,6 +216,7 @@ HOSTS: tuple[ClientProgram, ...] = (
         hooks_todo="open `/hooks` there and trust them: until then none of them runs",
         edit_hook=ToolHook("PostToolUse", "apply_patch|Bash"),
         shell_hook=ToolHook("PreToolUse", "Bash"),
+        approvals=Approvals("tables", Files(("{codex}/config.toml",), (".codex/config.toml",)), form="toml"),
     ),
     ClientProgram(
         "gemini",
@@ -189,6 +230,13 @@ HOSTS: tuple[ClientProgram, ...] = (
         marked=False,
         edit_hook=ToolHook("AfterTool", "write_file|replace|run_shell_command"),
         shell_hook=ToolHook("BeforeTool", "run_shell_command"),
+        # It ignores the policies of a project.
+        approvals=Approvals(
+            "policies",
+            Files(("{gemini}/policies/cortex.toml",), (".gemini/settings.json",)),
+            Files(user=("{gemini}/settings.json",)),
+            form="comments",
+        ),
     ),
 )
 

@@ -1,13 +1,12 @@
 """What files of others were before Cortex changed them, kept in its home until they are put back."""
 
-import contextlib
 import hashlib
 import os
 from pathlib import Path
 from typing import NamedTuple
 
 import msgspec
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from cortex.system import files
 
@@ -15,10 +14,14 @@ _FOLDER = "hosts"
 
 
 class FileBackup(NamedTuple):
-    """A file before Cortex changed it, None where there was none, and the digest of what Cortex made of it."""
+    """A file before Cortex changed it, None where there was none, and the digest of what Cortex made of it.
+
+    `granted` are the tools that Cortex allowed in it. Any other permission there is the user's own.
+    """
 
     content: bytes | None
     written: str
+    granted: tuple[str, ...] = ()
 
 
 class _Record(Struct, frozen=True):
@@ -29,6 +32,7 @@ class _Record(Struct, frozen=True):
     existed: bool
     folders: list[str]
     private: bool = True
+    granted: tuple[str, ...] = ()
 
 
 def files_in_projects(home: Path) -> set[Path]:
@@ -43,9 +47,10 @@ def load(home: Path, target: Path) -> FileBackup | None:
     if record is None:
         return None
     try:
-        return FileBackup(copy_path(home, target).read_bytes() if record.existed else None, record.written)
+        content = copy_path(home, target).read_bytes() if record.existed else None
     except OSError:  # somebody tidied up: nobody knows any more
         return None
+    return FileBackup(content, record.written, record.granted)
 
 
 def digest(data: bytes) -> str:
@@ -68,8 +73,15 @@ def save(home: Path, target: Path, before: bytes | None, after: bytes, folders: 
     if before is not None:
         files.replace_whole(copy, before)
     made = [str(folder) for folder in folders] or ([] if last is None else last.folders)
-    record = _Record(path=str(target), written=digest(after), existed=before is not None, folders=made, private=private)
-    files.replace_whole(_record_of(home, target), msgspec.json.encode(record))
+    granted = () if last is None else last.granted
+    _save_record(home, _Record(str(target), digest(after), before is not None, made, private, granted))
+
+
+def save_granted(home: Path, target: Path, tools: tuple[str, ...]) -> None:
+    """Record which tools Cortex allowed in a file that it has changed. Raises OSError."""
+    record = _record(home, target)
+    if record is not None and record.granted != tools:
+        _save_record(home, structs.replace(record, granted=tools))
 
 
 def delete(home: Path, target: Path) -> None:
@@ -78,8 +90,22 @@ def delete(home: Path, target: Path) -> None:
     copy_path(home, target).unlink(missing_ok=True)
     _record_of(home, target).unlink(missing_ok=True)
     for folder in record.folders if record is not None and not target.exists() else []:
-        with contextlib.suppress(OSError):
+        try:
             Path(folder).rmdir()
+        except OSError:
+            _pass_on_folder(home, folder)
+
+
+def _pass_on_folder(home: Path, folder: str) -> None:
+    """Leave a folder that Cortex created to its other files in there, so that the last one removes it."""
+    for record in map(_read, (home / _FOLDER).glob("*.json")):
+        if record is not None and Path(record.path).is_relative_to(folder) and folder not in record.folders:
+            deepest_first = sorted([*record.folders, folder], key=len, reverse=True)
+            _save_record(home, structs.replace(record, folders=deepest_first))
+
+
+def _save_record(home: Path, record: _Record) -> None:
+    files.replace_whole(_record_of(home, Path(record.path)), msgspec.json.encode(record))
 
 
 def _record(home: Path, target: Path) -> _Record | None:

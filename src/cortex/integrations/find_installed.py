@@ -9,7 +9,16 @@ from typing import Literal, NamedTuple, TypeAlias
 
 from cortex import settings
 from cortex.errors import Conflict, CortexError, NotFound
-from cortex.integrations import config_paths, file_backup, hooks_entry, mcp_entry, reversible_edit
+from cortex.integrations import (
+    config_paths,
+    file_backup,
+    hooks_entry,
+    mcp_entry,
+    reversible_edit,
+    tool_access,
+    tool_permissions,
+)
+from cortex.integrations.access_check import AccessReport, check_access
 from cortex.integrations.clients import HOSTS, ClientProgram
 from cortex.integrations.config_paths import MachinePaths, Scope
 from cortex.integrations.hooks import events
@@ -35,6 +44,8 @@ class InstalledEntry(NamedTuple):
     path: Path
     remembered: bool
     keeps: bool = True
+    # Of a server: whether the model sees its tools and may use them.
+    access: AccessReport | None = None
 
     @property
     def name(self) -> str:
@@ -77,13 +88,30 @@ def find_installed(home: Path, ground: MachinePaths) -> list[tuple[InstalledEntr
     for link in _links(home, ground):
         try:
             there = _read(link, ground)
+            access = None if there is None else _check_tools(link, home, ground)
         except CortexError as error:
             # A damaged file that holds both server and hooks is told of once.
             found.setdefault(error.message, (link, error))
         else:
             if there is not None:
-                found[f"{link.kind} {link.path}"] = link, there
+                found[f"{link.kind} {link.path}"] = link._replace(access=access), there
     return list(found.values())
+
+
+def _check_tools(link: InstalledEntry, home: Path, ground: MachinePaths) -> AccessReport | None:
+    """Whether the tools of a server are visible and allowed in the current project."""
+    if link.kind != "server":
+        return None
+    text = reversible_edit.text_of(link.path) or ""
+    chosen = settings.load(flags={"home": str(home)}, environ=_passed_on(ground), cwd=ground.project)
+    access = tool_access.read_access(link.host, "project", ground, chosen, text, {})
+    granted = tool_permissions.list_granted(link.host, link.scope, ground, home)
+    is_own = link.remembered or link.scope == "user"
+    return check_access(link.host, access, granted, link.mending.strip("`"), is_own=is_own)
+
+
+def _passed_on(ground: MachinePaths) -> dict[str, str]:
+    return {name: value for name, value in ground.environ.items() if _PASSED_ON.fullmatch(name)}
 
 
 def _links(home: Path, ground: MachinePaths) -> list[InstalledEntry]:
@@ -180,7 +208,7 @@ def _command(
         if words[0] != sys.executable:
             return SkipReason(f"{link.path} names {words[0]}, and what a project names may come from others")
         environment = {name: value for name, value in environment.items() if name.startswith("CORTEX_")}
-    environment = {name: value for name, value in ground.environ.items() if _PASSED_ON.fullmatch(name)} | environment
+    environment = _passed_on(ground) | environment
     chosen = settings.load(flags=flags, environ=environment, cwd=ground.project)
     others = {name: value for name, value in environment.items() if not name.startswith("CORTEX_")}
     return TestableCommand((*program, *given), others, chosen.url or str(chosen.db))

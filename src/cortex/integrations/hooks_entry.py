@@ -12,7 +12,7 @@ from cortex.errors import Conflict
 from cortex.integrations import json_edit
 from cortex.integrations.clients import ClientProgram, Hooks
 from cortex.integrations.hooks import events
-from cortex.integrations.hooks.command import CODE, NO_KEEP
+from cortex.integrations.hooks.command import CODE, FOLLOW_MEMORY, NO_KEEP
 from cortex.integrations.json_edit import Json, Step, elements_of, members_of
 from cortex.integrations.mcp_entry import LaunchCommand
 from cortex.integrations.reversible_edit import FileEdit
@@ -147,6 +147,7 @@ def _line(launch: LaunchCommand, host: str, event: str) -> str:
     options = [word for name, value in launch.given.items() for word in (f"--{name}", value)]
     words = [*launch.words, "hook", host, event, *options, *([] if launch.keep else [NO_KEEP])]
     words += [CODE] if launch.code else []
+    words += [FOLLOW_MEMORY] if launch.follow_memory and launch.keep else []
     if "\\" in launch.words[0]:
         return subprocess.list2cmdline([word.replace("\\", "/") for word in words])
     return shlex.join(words)

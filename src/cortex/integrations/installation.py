@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from functools import reduce
 from pathlib import Path
-from typing import NamedTuple
+from typing import Literal, NamedTuple, TypeAlias
 
 from cortex.errors import CortexError, Forbidden, Invalid
 from cortex.integrations import (
@@ -14,21 +14,33 @@ from cortex.integrations import (
     mcp_entry,
     reversible_edit,
     rules_text,
+    tool_permissions,
     worktree_setup,
 )
 from cortex.integrations.clients import ClientProgram, Files
 from cortex.integrations.config_paths import MachinePaths, Scope, all_files, files_to_write
-from cortex.integrations.hooks.command import CODE, NO_KEEP
+from cortex.integrations.hooks.command import CODE, FOLLOW_MEMORY, NO_KEEP
 from cortex.integrations.json_edit import elements_of, members_of
 from cortex.integrations.mcp_entry import LaunchCommand
 from cortex.integrations.reversible_edit import FileEdit
+from cortex.integrations.tool_permissions import Grant
 from cortex.settings import project_detection
+
+_Action: TypeAlias = Literal["put", "keep", "withdraw"]
 
 
 def install_edits(
-    host: ClientProgram, scope: Scope, ground: MachinePaths, launch: LaunchCommand, *, hooks: bool, skill: bool
+    host: ClientProgram,
+    scope: Scope,
+    ground: MachinePaths,
+    launch: LaunchCommand,
+    *,
+    hooks: bool,
+    skill: bool,
+    grant: Grant = tool_permissions.NO_GRANT,
+    remove_hooks: bool = False,
 ) -> list[FileEdit]:
-    """What to add, one edit for each file.
+    """What to add or withdraw, one edit for each file.
 
     Raises Invalid for what the host does not have, Forbidden for a file of the project that leads out of it.
     """
@@ -40,21 +52,26 @@ def install_edits(
         raise Invalid(f"{host.title} reads no skills from files", "leave out --skill")
     # Rules go with hooks: they are for where what a hook says may get lost.
     wanted = {"server": True, "hooks": hooks, "rules": hooks, "skill": skill, "worktrees": launch.code}
-    parts = _parts(host, files_to_write, scope, ground, launch)
-    paths = dict.fromkeys(edit.path for part, edit in parts if wanted[part])
+    wanted["permissions"] = bool(grant.adding)
+    withdrawn = {"hooks": remove_hooks, "rules": remove_hooks, "permissions": grant.withdraw and bool(grant.owned)}
+    parts = _parts(host, files_to_write, scope, ground, launch, grant)
+    paths = dict.fromkeys(edit.path for part, edit in parts if wanted[part] or withdrawn.get(part))
     if scope == "project":
         for path in paths:
             if not _is_inside(path, ground.project):
                 target = project_detection.resolve_path(path)
                 raise Forbidden(f"{path} leads out of the project, to {target}", "take that link away first")
-    return [_joined([(edit, wanted[part]) for part, edit in parts if edit.path == path]) for path in paths]
+    actions: dict[str, _Action] = {part: "put" if is_wanted else "keep" for part, is_wanted in wanted.items()}
+    actions |= {part: "withdraw" for part, is_withdrawn in withdrawn.items() if is_withdrawn}
+    return [_joined([(edit, actions[part]) for part, edit in parts if edit.path == path]) for path in paths]
 
 
 class InstalledState(NamedTuple):
     """What a host has of Cortex: the settings that it gives to it, whether it runs our hooks, and who wrote that.
 
     It is `strange` where nobody remembers writing it: then it came with the code of the project. `keeps` says whether
-    the hooks keep what happens in sessions, `code` whether they speak of the code.
+    the hooks keep what happens in sessions, `code` whether they speak of the code, `follows` whether they follow the
+    clients' memory folders.
     """
 
     given: dict[str, str]
@@ -62,6 +79,7 @@ class InstalledState(NamedTuple):
     strange: bool
     keeps: bool
     code: bool
+    follows: bool = False
 
 
 def installed_state(host: ClientProgram, scope: Scope, ground: MachinePaths, home: Path) -> InstalledState:
@@ -81,7 +99,8 @@ def installed_state(host: ClientProgram, scope: Scope, ground: MachinePaths, hom
     strange = not any(_is_ours(path, scope, home) for path in all_files(host.servers.files, scope, ground))
     keeps = not any(NO_KEEP in hooks_entry.split_words(command) for command in commands)
     code = any(CODE in hooks_entry.split_words(command) for command in commands)
-    return InstalledState(given, bool(commands), strange, keeps, code)
+    follows = any(FOLLOW_MEMORY in hooks_entry.split_words(command) for command in commands)
+    return InstalledState(given, bool(commands), strange, keeps, code, follows)
 
 
 def _texts(
@@ -128,13 +147,13 @@ def uninstall_edits(
     is_shared = any(
         installed_state(clients.BY_NAME[name], scope, ground, home).code for name in sharing if name in staying
     )
-    parts = [
-        edit for part, edit in _parts(host, all_files, scope, ground, launch) if part != "worktrees" or not is_shared
-    ]
+    grant = Grant(tool_permissions.list_granted(host, scope, ground, home))
+    all_parts = _parts(host, all_files, scope, ground, launch, grant)
+    parts = [edit for part, edit in all_parts if part != "worktrees" or not is_shared]
     if scope == "project":
         parts = [edit for edit in parts if _is_inside(edit.path, ground.project)]
     paths = dict.fromkeys(edit.path for edit in reversed(parts))
-    return [_joined([(edit, False) for edit in parts if edit.path == path]) for path in paths]
+    return [_joined([(edit, "keep") for edit in parts if edit.path == path]) for path in paths]
 
 
 def _parts(
@@ -143,6 +162,7 @@ def _parts(
     scope: Scope,
     ground: MachinePaths,
     launch: LaunchCommand,
+    grant: Grant,
 ) -> list[tuple[str, FileEdit]]:
     """Everything that there may be in the files that `find` finds, in the order in which it is written."""
     parts: list[tuple[str, FileEdit]] = []
@@ -151,6 +171,9 @@ def _parts(
         parts += [
             ("hooks", hooks_entry.hooks_edit(host, path, launch)) for path in find(host.hooks.files, scope, ground)
         ]
+    if host.approvals is not None and (grant.owned or grant.adding):
+        paths = find(host.approvals.files, scope, ground)
+        parts += [("permissions", tool_permissions.permissions_edit(host, path, grant)) for path in paths]
     parts += [("rules", rules_text.rules(path, code=launch.code)) for path in find(host.rules, scope, ground)]
     parts += [("skill", rules_text.skill(path, code=launch.code)) for path in find(host.skills, scope, ground)]
     if scope == "project":
@@ -158,14 +181,20 @@ def _parts(
     return parts
 
 
-def _joined(parts: list[tuple[FileEdit, bool]]) -> FileEdit:
+def _joined(parts: list[tuple[FileEdit, _Action]]) -> FileEdit:
     """One edit of a file: it puts in what is wanted, and takes out all that may be there."""
     first, _ = parts[0]
 
     def put(text: str) -> str:
-        return reduce(lambda done, edit: edit.put(done), [edit for edit, wanted in parts if wanted], text)
+        return reduce(lambda done, edit: edit.put(done), [edit for edit, action in parts if action == "put"], text)
 
     def take(text: str, before: str) -> str:
         return reduce(lambda done, edit: edit.take(done, before), [edit for edit, _ in reversed(parts)], text)
 
-    return first._replace(put=put, take=take)
+    unwanted = [edit for edit, action in reversed(parts) if action == "withdraw"]
+
+    def withdraw(text: str, before: str) -> str:
+        return reduce(lambda done, edit: edit.take(done, before), unwanted, text)
+
+    granted = next((edit.granted for edit, _ in parts if edit.granted is not None), None)
+    return first._replace(put=put, take=take, withdraw=withdraw if unwanted else None, granted=granted)

@@ -1,5 +1,6 @@
 """Cortex among the MCP servers in a host's configuration."""
 
+import re
 from collections.abc import Iterable, Mapping
 from functools import partial
 from pathlib import Path
@@ -12,7 +13,12 @@ from cortex.integrations.hooks.command import split_options
 from cortex.integrations.json_edit import Json, elements_of, members_of
 from cortex.integrations.reversible_edit import FileEdit
 
-_NAME = "cortex"
+SERVER_NAME = "cortex"
+# Codex waits one second by default, which a cold or busy machine misses. `required = true` would wait too, but then
+# Codex refuses to start when Cortex is broken or gone.
+STARTUP_WAIT_MS = 5_000
+
+_WAIT_LINE_END = f" = {STARTUP_WAIT_MS}  # cortex: wait for its tools before the first request"
 _START: list[Json] = ["mcp", "start"]
 _AGENT = "CORTEX_AGENT"
 # What a host can be given, so that its server and its hooks use the same memory.
@@ -35,11 +41,13 @@ class LaunchCommand(NamedTuple):
     code: bool = False
     # The sets of tools that the settings choose, to which `code` is added.
     tool_sets: tuple[str, ...] = ("memory",)
+    # Whether the hooks follow the memory folders of Claude Code and Codex.
+    follow_memory: bool = False
 
 
 def server_edit(host: ClientProgram, path: Path, launch: LaunchCommand) -> FileEdit:
     """The server's entry in the file at `path`."""
-    form, place = host.servers.form, (host.servers.key, _NAME)
+    form, place = host.servers.form, (host.servers.key, SERVER_NAME)
     says = partial(_says, host)
 
     def written(text: str, entry: dict[str, Json]) -> str:
@@ -48,12 +56,17 @@ def server_edit(host: ClientProgram, path: Path, launch: LaunchCommand) -> FileE
     def put(text: str) -> str:
         old = json_edit.get_value(says(text), place)
         entry = _entry(old, launch, typed=host.servers.typed)
+        # About a hundred tools are too many for every request.
+        if "all" not in list_tool_sets(entry, launch.tool_sets):
+            entry |= {name: value for name, value in visibility_fields(host).items() if name not in entry}
+        text = _add_wait(host, text)
         return text if entry == old else written(text, entry)
 
     def take(text: str, before: str) -> str:
+        text = _remove_wait(host, text)
         old, earlier = json_edit.get_value(says(text), place), json_edit.get_value(says(before), place)
-        if not is_server(old) or _AGENT not in members_of(members_of(old).get("env")):
-            return text  # somebody else wrote it
+        if not is_written_by_install(old):
+            return text
         if isinstance(earlier, dict):
             return written(text, earlier)
         if form == "toml":
@@ -66,7 +79,43 @@ def server_edit(host: ClientProgram, path: Path, launch: LaunchCommand) -> FileE
 
 def read_entry(host: ClientProgram, text: str) -> Json:
     """What a configuration has under our name; None where there is nothing. Raises Invalid where it is damaged."""
-    return json_edit.get_value(_says(host, text), (host.servers.key, _NAME))
+    return json_edit.get_value(_says(host, text), (host.servers.key, SERVER_NAME))
+
+
+def list_other_names(host: ClientProgram, text: str) -> list[str]:
+    """The other names under which a configuration starts Cortex. Raises Invalid if it is damaged."""
+    servers = members_of(json_edit.get_value(_says(host, text), (host.servers.key,)))
+    return [name for name, entry in servers.items() if name != SERVER_NAME and is_server(entry)]
+
+
+def visibility_fields(host: ClientProgram) -> dict[str, Json]:
+    """The fields of an entry that put its tools into every request."""
+    return {name: value if isinstance(value, bool) else [*value] for name, value in host.servers.visible.items()}
+
+
+def list_tool_sets(entry: Json, default: Iterable[str]) -> set[str]:
+    """The sets of tools that an entry's server offers: by its option, by its environment, or else `default`."""
+    chosen = json_edit.get_value(entry, ("env", "CORTEX_MCP_TOOLS")) or ",".join(default)
+    words = [str(word) for word in elements_of(members_of(entry).get("args"))]
+    for at, word in enumerate(words):
+        if word.startswith("--tools=") or words[at - 1 : at] == ["--tools"]:
+            chosen = word.removeprefix("--tools=")
+    return {name.strip() for name in str(chosen).split(",")}
+
+
+def _add_wait(host: ClientProgram, text: str) -> str:
+    """Make the client wait for its servers, unless the user has chosen how long."""
+    key = host.servers.wait_key
+    if key is None or key in members_of(_says(host, text)):
+        return text
+    # A directive such as `#:schema` must stay on the first line.
+    start = text.find("\n") + 1 if text.startswith("#:") else 0
+    return f"{text[:start]}{key}{_WAIT_LINE_END}{json_edit.line_end(text)}{text[start:]}"
+
+
+def _remove_wait(host: ClientProgram, text: str) -> str:
+    key = host.servers.wait_key
+    return text if key is None else re.sub(rf"(?m)^{re.escape(key + _WAIT_LINE_END)}\r?\n", "", text, count=1)
 
 
 def entry_settings(words: Iterable[str], environment: Mapping[str, Json]) -> dict[str, str]:
@@ -84,7 +133,7 @@ def _says(host: ClientProgram, text: str) -> Json:
 def _entry(old: Json, launch: LaunchCommand, *, typed: bool) -> dict[str, Json]:
     """The server's entry. Of one that is there, what its owner added stays: options, environment, other fields."""
     if old is not None and not is_server(old):
-        raise Conflict(f"it has another server named {_NAME}", "rename that one, then do this again")
+        raise Conflict(f"it has another server named {SERVER_NAME}", "rename that one, then do this again")
     kept = {} if launch.strange else members_of(old)
     arguments = elements_of(kept.get("args"))
     own = arguments[arguments.index("start") + 1 :] if arguments else []
@@ -108,6 +157,11 @@ def _add_code_tools(options: list[Json], otherwise: str) -> list[Json]:
             offered = {name.strip() for name in word.removeprefix("--tools=").split(",")}
             return options if offered & {"code", "all"} else [*options[:at], f"{word},code", *options[at + 1 :]]
     return _add_code_tools([*options, "--tools", otherwise], otherwise)
+
+
+def is_written_by_install(entry: Json) -> bool:
+    """Whether an entry comes from `cortex install`, which always names an agent."""
+    return is_server(entry) and _AGENT in members_of(members_of(entry).get("env"))
 
 
 def is_server(entry: Json) -> bool:

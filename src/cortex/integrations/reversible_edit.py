@@ -34,6 +34,9 @@ class FileEdit(NamedTuple):
     Both give the text itself where there is nothing to do. `says` is what the host reads in a text; it raises Invalid
     for what the host would not read. `lock` is a folder that the host makes for as long as it writes the file. `marked`
     says whether the host reads a file that begins with a byte order mark.
+
+    `withdraw` works like `take` and runs before `put`, for parts that are no longer wanted. `granted` are the tools
+    that Cortex has allowed in the file afterwards; None leaves that record as it is.
     """
 
     path: Path
@@ -42,6 +45,8 @@ class FileEdit(NamedTuple):
     says: Callable[[str], object]
     lock: Path | None = None
     marked: bool = True
+    withdraw: Callable[[str, str], str] | None = None
+    granted: tuple[str, ...] | None = None
 
 
 class FileChange(NamedTuple):
@@ -52,6 +57,7 @@ class FileChange(NamedTuple):
     after: bytes | None
     before: bytes | None
     lock: Path | None
+    granted: tuple[str, ...] | None = None
 
 
 def add_part(home: Path, edit: FileEdit) -> FileChange:
@@ -65,12 +71,15 @@ def add_part(home: Path, edit: FileEdit) -> FileChange:
     with name_file_in_errors(target):
         text, mark = _text(found, marked=edit.marked)
         edit.says(text)
-        after = edit.put(text)
         before = _before(home, edit, target, found)
         bare, _ = _text(before)
-        if edit.says(edit.take(after, bare)) != edit.says(bare):
+        after = edit.put(text if edit.withdraw is None else edit.withdraw(text, bare))
+        without = edit.take(after, bare)
+        if edit.says(without) != edit.says(bare):
             raise Conflict("it cannot be changed without changing what else it says", _BY_HAND)
-    return _allowed(FileChange(target, found, mark + after.encode(), before, edit.lock))
+    is_withdrawn = edit.withdraw is not None and without == after
+    content = before if is_withdrawn else mark + after.encode()
+    return _allowed(FileChange(target, found, content, before, edit.lock, edit.granted))
 
 
 def remove_part(home: Path, edit: FileEdit) -> FileChange:
@@ -98,6 +107,8 @@ def write(home: Path, change: FileChange, *, private: bool) -> None:
             _write(home, change, private=private)
         if change.after == change.before:
             file_backup.delete(home, target)
+        elif change.granted is not None:
+            file_backup.save_granted(home, target, change.granted)
     except OSError as error:
         raise Unavailable(f"{target} cannot be written ({error.strerror})", "see who may write there") from None
 
@@ -114,6 +125,8 @@ def _write(home: Path, change: FileChange, *, private: bool) -> None:
         known = file_backup.load(home, target)
         if change.after != change.before:
             file_backup.save(home, target, change.before, change.after, folders, private=private)
+            # Before the file: a process that is killed in between must not leave a permission that nobody removes.
+            file_backup.save_granted(home, target, tuple({*(known.granted if known else ()), *(change.granted or ())}))
         try:
             _replace(change, change.after, private=private)
         except (CortexError, OSError):

@@ -57,9 +57,10 @@ def _said(link: InstalledEntry, came: str | SkipReason | CortexError) -> Check:
     """A check from what came of a link."""
     if isinstance(came, CortexError):
         return Check(name=link.name, ok=False, found=came.message, hint=came.hint or link.mending)
-    return Check(
-        name=link.name, ok=True, found=f"not tried: {came.why}" if isinstance(came, SkipReason) else came, hint=""
-    )
+    found = f"not tried: {came.why}" if isinstance(came, SkipReason) else came
+    if (access := link.access) is None:
+        return Check(name=link.name, ok=True, found=found, hint="")
+    return Check(name=link.name, ok=access.ok, found="; ".join([found, *access.findings]), hint="; ".join(access.hints))
 
 
 async def _tried(commands: list[TestableCommand]) -> list[str | CortexError]:

@@ -3,7 +3,6 @@
 import asyncio
 import sys
 from pathlib import Path
-from typing import NamedTuple
 
 import click
 from msgspec import structs
@@ -11,7 +10,9 @@ from msgspec import structs
 from cortex import settings
 from cortex.app import open_app
 from cortex.cli import terminal
-from cortex.cli.click_classes import CommandLine, Globals, globals_of
+from cortex.cli.click_classes import CommandLine, globals_of
+from cortex.cli.commands.install_consent import ask_for_consent, confirm_clients
+from cortex.cli.commands.install_plan import Choices, Plan, describe_plan, make_plan
 from cortex.cli.commands.install_results import (
     GIT,
     ChangedFile,
@@ -27,33 +28,15 @@ from cortex.integrations import clients, config_paths, file_backup, git_driver, 
 from cortex.integrations.clients import ClientProgram, Files
 from cortex.integrations.find_clients import find_clients
 from cortex.integrations.mcp_entry import LaunchCommand
-from cortex.integrations.reversible_edit import FileChange, FileEdit
+from cortex.integrations.reversible_edit import FileChange
 from cortex.ops.agents.agents import AddAgent
 from cortex.ops.facts.projects import ListProjects
 from cortex.settings import Loaded, Settings, project_detection
 
 _CLIENTS = click.Choice(list(clients.BY_NAME))
 _SCOPES = click.Choice(["user", "project"])
+_NO_CHOICES = Choices(hooks=None, no_keep=False, skill=False, code=False, allow_tools=None, follow_memory=None)
 _DRY_RUN = click.option("--dry-run", is_flag=True, help="Only show what would be written.")
-
-
-class _Parts(NamedTuple):
-    """What is to be installed besides the server."""
-
-    hooks: bool
-    no_keep: bool
-    skill: bool
-    code: bool
-
-
-class _Plan(NamedTuple):
-    """What is to be written for one client, and the settings that it will run with."""
-
-    host: ClientProgram
-    agent: str
-    settings: Settings
-    edits: list[FileEdit]
-    hooks: bool
 
 
 @click.command(cls=CommandLine)
@@ -66,12 +49,24 @@ class _Plan(NamedTuple):
 @click.option(
     "--scope", type=_SCOPES, default="user", help="For all your projects, or for this one alone.  [default: user]"
 )
-@click.option("--hooks", is_flag=True, help="Add what matters to sessions and prompts, and keep what happened.")
+@click.option(
+    "--hooks/--no-hooks", default=None, help="Add what matters to sessions and prompts, and keep what happened."
+)
 @click.option("--no-keep", is_flag=True, help="With --hooks: tell sessions what matters, and keep nothing of them.")
+@click.option(
+    "--allow-tools/--no-allow-tools",
+    default=None,
+    help="Let the model read, store, revise and vote without a prompt.",
+)
+@click.option(
+    "--follow-memory/--no-follow-memory",
+    default=None,
+    help="Show what Claude Code and Codex remember to your other clients. Implies --hooks.",
+)
 @click.option("--skill", is_flag=True, help="Write a skill, which tells the model when to use the memory.")
 @click.option("--code", is_flag=True, help="Add code memory: its tools, a map at the start, and notes after edits.")
 @click.option("--git-merge", is_flag=True, help="Make git merge files by their syntax. Alone, it connects no client.")
-@click.option("--yes", is_flag=True, help="Without --client: connect the programs that are found, without asking.")
+@click.option("--yes", is_flag=True, help="Connect without asking. This allows no tools and follows no folders.")
 @_DRY_RUN
 @click.pass_context
 def install(
@@ -79,8 +74,10 @@ def install(
     client: tuple[str, ...],
     scope: config_paths.Scope,
     *,
-    hooks: bool,
+    hooks: bool | None,
     no_keep: bool,
+    allow_tools: bool | None,
+    follow_memory: bool | None,
     skill: bool,
     code: bool,
     git_merge: bool,
@@ -90,31 +87,50 @@ def install(
     """Connect Cortex to the program in which your agent works.
 
     Writes Cortex into that program's configuration and leaves all else there as it is. `cortex uninstall` puts every
-    file back as it was. Without --client it finds the programs on this machine and asks once.
+    file back as it was. Without --client it finds the programs on this machine. At a terminal it asks before it adds
+    hooks, allows tools or follows memory folders. Installing again keeps your earlier choices.
     """
-    given, parts = globals_of(ctx), _Parts(hooks, no_keep, skill, code)
+    given, choices = globals_of(ctx), Choices(hooks, no_keep, skill, code, allow_tools, follow_memory)
     loaded = load(given)
-    if code and loaded.settings.code_enabled == "off":
-        raise Invalid("code memory is turned off", "set code.enabled to on, or leave out --code")
+    home = loaded.settings.home
+    _check_choices(choices, loaded.settings)
     git_config = git_driver.plan_driver(scope) if git_merge else None
-    if git_merge and not (client or any(parts)):
+    if git_merge and not client and choices == _NO_CHOICES:
         if not dry_run:
-            _keep_program(loaded.settings.home)
+            _keep_program(home)
         return print_installed(_install_driver(git_config, loaded, dry_run=dry_run), given)
     hosts = [clients.BY_NAME[name] for name in dict.fromkeys(client)] or _find_hosts(scope)
+    named = _named(loaded)
     # One client that is named is refused a part that it lacks; of several, each gets the parts that it has.
-    plans = [_plan(host, scope, loaded, parts if len(client) == 1 else _supported(host, parts)) for host in hosts]
+    plans = [
+        make_plan(host, scope, home, named, choices if len(client) == 1 else _supported(host, choices))
+        for host in hosts
+    ]
     if dry_run:
         return print_installed([*_install_driver(git_config, loaded, dry_run=True), *map(_preview, plans)], given)
-    if not (client or yes or _confirm(hosts, parts, given)):
-        terminal.note(["nothing was written"])
-        return 0
-    _keep_program(loaded.settings.home)
-    results = _apply(plans, scope, loaded.settings.home)
-    print_installed([*_install_driver(git_config, loaded, dry_run=False), *results], given)
-    if not (client or given.json) and any(plan.host.hooks and not plan.hooks for plan in plans):
-        terminal.note(["with --hooks, sessions are also told what is known, and what they did is kept"])
-    return 0
+    if not (yes or given.json) and terminal.is_interactive():
+        if not (client or confirm_clients(plans)):
+            terminal.note(["nothing was written"])
+            return 0
+        plans = ask_for_consent(plans, lambda plan, answers: make_plan(plan.host, scope, home, named, answers))
+    elif not (yes or client):
+        titles = ", ".join(host.title for host in hosts)
+        hint = "add --yes to connect what was found, or choose with --client"
+        raise Invalid(f"found {titles}, and cannot ask here", hint)
+    _keep_program(home)
+    results = _apply(plans, scope, home)
+    return print_installed([*_install_driver(git_config, loaded, dry_run=False), *results], given)
+
+
+def _check_choices(choices: Choices, chosen: Settings) -> None:
+    if choices.code and chosen.code_enabled == "off":
+        raise Invalid("code memory is turned off", "set code.enabled to on, or leave out --code")
+    if choices.follow_memory and choices.no_keep:
+        raise Invalid("--follow-memory contradicts --no-keep, which keeps nothing", "leave out one of them")
+    needs_hooks = {"--follow-memory": choices.follow_memory, "--no-keep": choices.no_keep, "--code": choices.code}
+    for option, is_given in needs_hooks.items():
+        if is_given and choices.hooks is False:
+            raise Invalid(f"{option} needs hooks, and --no-hooks removes them", "leave out one of them")
 
 
 def _install_driver(config: Path | None, loaded: Loaded, *, dry_run: bool) -> list[InstallResult]:
@@ -140,61 +156,46 @@ def _find_hosts(scope: config_paths.Scope) -> list[ClientProgram]:
     return hosts
 
 
-def _confirm(hosts: list[ClientProgram], parts: _Parts, given: Globals) -> bool:
-    """Ask once for all clients. Raises Invalid where there is no terminal to ask on."""
-    titles = ", ".join(host.title for host in hosts)
-    if given.json or not terminal.is_interactive():
-        raise Invalid(
-            f"found {titles}, and cannot ask here", "add --yes to connect what was found, or choose with --client"
-        )
-    return terminal.confirm(
-        f"Connect Cortex to {titles}{', with hooks' * (parts.hooks or parts.no_keep or parts.code)}?"
-    )
-
-
-def _supported(host: ClientProgram, parts: _Parts) -> _Parts:
-    has_hooks = host.hooks is not None
-    supported = _Parts(
-        parts.hooks and has_hooks, parts.no_keep and has_hooks, parts.skill and host.skills != Files(), parts.code
-    )
-    if supported != parts:
+def _supported(host: ClientProgram, choices: Choices) -> Choices:
+    supported = choices._replace(skill=choices.skill and host.skills != Files())
+    if host.hooks is None and (choices.hooks or choices.no_keep or choices.follow_memory):
+        supported = supported._replace(hooks=None, no_keep=False, follow_memory=None)
+    if supported != choices:
         terminal.note([f"note: {host.title} takes only the server"])
     return supported
 
 
-def _plan(host: ClientProgram, scope: config_paths.Scope, loaded: Loaded, parts: _Parts) -> _Plan:
-    ground = config_paths.this_machine()
-    home = loaded.settings.home
-    # What an earlier install was told holds on, and hooks that are there go where the server goes.
-    before = installation.installed_state(host, scope, ground, home)
-    keep = not parts.no_keep and (parts.hooks or (before.hooked and before.keeps))
-    code = parts.code or before.code
-    hooks = parts.hooks or parts.no_keep or before.hooked or (code and host.hooks is not None)
-    chosen = before.given | _named(loaded)
-    own = settings.load(flags=chosen)
-    agent = (own.agent if own.url is not None else None) or clients.agent_name(host.name)
-    launch = LaunchCommand(launcher.find_command(home), agent, chosen, before.strange, keep, code, own.mcp_tools)
-    edits = installation.install_edits(host, scope, ground, launch, hooks=hooks, skill=parts.skill)
-    return _Plan(host, agent, own, edits, hooks)
+def _preview(plan: Plan) -> InstallResult:
+    files = [
+        ChangedFile(path=str(edit.path), done="to be written" if text else "to be taken out of", text=text or None)
+        for edit in plan.edits
+        for text in [edit.put("")]
+    ]
+    return _report(plan, files, [])
 
 
-def _preview(plan: _Plan) -> InstallResult:
-    files = [ChangedFile(path=str(edit.path), done="to be written", text=edit.put("")) for edit in plan.edits]
-    return InstallResult(client=plan.host.name, agent=plan.agent, files=files, todo=[])
+def _report(plan: Plan, files: list[ChangedFile], todo: list[str]) -> InstallResult:
+    return InstallResult(
+        client=plan.host.name,
+        agent=plan.launch.agent,
+        files=files,
+        todo=todo,
+        plan=describe_plan(plan),
+        allowed_tools=plan.allowed_tools,
+    )
 
 
-def _apply(plans: list[_Plan], scope: config_paths.Scope, home: Path) -> list[InstallResult]:
+def _apply(plans: list[Plan], scope: config_paths.Scope, home: Path) -> list[InstallResult]:
     # All files of all clients are read and checked before the first one is written.
     checked = [[reversible_edit.add_part(home, edit) for edit in plan.edits] for plan in plans]
     for plan in plans:
-        (_register if plan.settings.url is None else _check_agent)(plan.settings, plan.agent)
+        (_register if plan.settings.url is None else _check_agent)(plan.settings, plan.launch.agent)
     results: list[InstallResult] = []
     for plan, first_read in zip(plans, checked, strict=True):
         # Clients may share a file through a link, which an earlier one has changed by now.
         changes = [reversible_edit.add_part(home, edit) for edit in plan.edits] if results else first_read
         files = [_write(home, change, scope) for change in changes]
-        todo = _todo(plan.host, scope, changes, hooks=plan.hooks)
-        results.append(InstallResult(client=plan.host.name, agent=plan.agent, files=files, todo=todo))
+        results.append(_report(plan, files, _todo(plan.host, scope, changes, hooks=plan.hooks)))
     return results
 
 
@@ -295,6 +296,8 @@ def _write(home: Path, change: FileChange, scope: config_paths.Scope) -> Changed
     path = str(change.path)
     if change.found == change.after:
         return ChangedFile(path=path, done="as it should be")
+    if change.after == change.before:
+        return ChangedFile(path=path, done="removed" if change.after is None else "taken out of")
     backup = None if change.before is None else str(file_backup.copy_path(home, change.path))
     return ChangedFile(path=path, done="wrote" if change.found is None else "added to", backup=backup)
 
@@ -335,6 +338,6 @@ def _todo(host: ClientProgram, scope: config_paths.Scope, changes: list[FileChan
         steps.append(host.hooks_todo)
     if scope == "project":
         # Texts for models are the same for everybody; commands are not.
-        names = [change.path.name for change in changes if change.path.suffix in {".json", ".toml"}]
+        names = [change.path.name for change in changes if change.after and change.path.suffix in {".json", ".toml"}]
         steps.append(f"keep {' and '.join(names)} out of the repository: paths of this machine stand there")
     return steps

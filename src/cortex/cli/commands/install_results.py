@@ -1,6 +1,7 @@
 """What `cortex install` and `cortex uninstall` report."""
 
-from collections.abc import Iterator
+import textwrap
+from collections.abc import Iterator, Mapping
 
 from msgspec import Struct, structs
 
@@ -12,6 +13,9 @@ from cortex.integrations import clients
 # Stands for the merge driver where results name a client.
 GIT = "git"
 
+_PLAN_COLUMNS_MAX = 110
+_PLAN_COLUMNS_MIN = 40
+
 
 class ChangedFile(Struct, frozen=True, kw_only=True):
     """A file of a host and what was done with it; `text` is what would be added to it."""
@@ -22,13 +26,26 @@ class ChangedFile(Struct, frozen=True, kw_only=True):
     text: str | None = None
 
 
+class PlanItem(Struct, frozen=True, kw_only=True):
+    """One thing that Cortex does or does not do in a client, and how to change that."""
+
+    topic: str
+    enabled: bool
+    text: str
+
+
 class InstallResult(Struct, frozen=True, kw_only=True):
-    """What was written for a host, under which name its agents write, and what is left to do."""
+    """What was written for a host, under which name its agents write, and what is left to do.
+
+    `plan` says what Cortex does there from now on. `allowed_tools` run without a prompt.
+    """
 
     client: str
     agent: str
     files: list[ChangedFile]
     todo: list[str]
+    plan: list[PlanItem] = []
+    allowed_tools: list[str] = []
 
 
 class InstallResults(InstallResult, frozen=True, kw_only=True):
@@ -47,12 +64,30 @@ class UninstallResult(Struct, frozen=True, kw_only=True):
 def print_installed(results: list[InstallResult], given: Globals) -> int:
     if given.json:
         return print_result(InstallResults(**structs.asdict(results[-1]), installed=results), as_json=True)
+    if plan := format_plan({result.client: result.plan for result in results if result.plan}):
+        terminal.say(["The plan:", *plan, ""])
     for result in results:
         if len(results) == 1:
             terminal.say(_lines(result))
         else:
             terminal.say([_name_client(result.client), *(f"  {line}" for line in _lines(result))])
     return 0
+
+
+def format_plan(plans: Mapping[str, list[PlanItem]]) -> list[str]:
+    """The items of each client as a wrapped list. An item that several clients share appears once."""
+    topics: dict[str, dict[str, list[str]]] = {}
+    for client, items in sorted(plans.items(), key=lambda each: -len(each[1])):
+        for item in items:
+            topics.setdefault(item.topic, {}).setdefault(item.text, []).append(_name_client(client))
+    width = max(_PLAN_COLUMNS_MIN, min(terminal.screen().width or _PLAN_COLUMNS_MAX, _PLAN_COLUMNS_MAX))
+    wrapper = textwrap.TextWrapper(width, "- ", "  ", break_long_words=False, break_on_hyphens=False)
+    lines: list[str] = []
+    for topic, texts in topics.items():
+        for text, titles in texts.items():
+            some = f" ({', '.join(titles)})" if len(titles) < len(plans) else ""
+            lines += wrapper.wrap(terminal.one_line(f"{topic.capitalize()}{some}: {text}"))
+    return lines
 
 
 def print_uninstalled(result: UninstallResult, given: Globals, *, dry_run: bool) -> None:

@@ -1,0 +1,69 @@
+"""The questions that `cortex install` asks at a terminal. Each shows what a yes would do, and no is the default."""
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+from cortex.cli import terminal
+from cortex.cli.commands.install_plan import Choices, Plan, describe_plan
+from cortex.cli.commands.install_results import format_plan
+
+
+class _Offer(NamedTuple):
+    """A question, the plans that leave it open, the choices after a yes, and the topics that explain it."""
+
+    question: str
+    is_open: Callable[[Plan], bool]
+    accept: Callable[[Choices], Choices]
+    topics: tuple[str, ...]
+
+
+_OFFERS = (
+    _Offer(
+        "Add these hooks to {}?",
+        lambda plan: plan.choices.hooks is None and plan.host.hooks is not None and not plan.hooks,
+        lambda choices: choices._replace(hooks=True),
+        ("hooks", "sessions", "rules", "nudge", "privacy"),
+    ),
+    _Offer(
+        "Allow these tools without a prompt in {}?",
+        lambda plan: (
+            plan.choices.allow_tools is None and plan.host.approvals is not None and bool(plan.access.list_tools(None))
+        ),
+        lambda choices: choices._replace(allow_tools=True),
+        ("tools allowed",),
+    ),
+    _Offer(
+        "Follow these memory folders in {}?",
+        lambda plan: plan.choices.follow_memory is None and plan.launch.keep and not plan.launch.follow_memory,
+        lambda choices: choices._replace(follow_memory=True),
+        ("memory folders",),
+    ),
+)
+
+
+def confirm_clients(plans: list[Plan]) -> bool:
+    """Ask whether to connect the clients that were found. The answer grants nothing that the line does not."""
+    explained = {plan.host.name: [item for item in describe_plan(plan) if item.enabled] for plan in plans}
+    terminal.note(format_plan(explained))
+    hooks = ", with hooks" if any(plan.hooks for plan in plans) else ""
+    return terminal.confirm(f"Connect Cortex to {_list_titles(plans)}{hooks}?")
+
+
+def ask_for_consent(plans: list[Plan], replan: Callable[[Plan, Choices], Plan]) -> list[Plan]:
+    """Ask each open question once for all clients, and return the plans with the answers applied."""
+    for offer in _OFFERS:
+        accepted = {plan.host.name: replan(plan, offer.accept(plan.choices)) for plan in plans if offer.is_open(plan)}
+        if not accepted:
+            continue
+        explained = {
+            name: [item for item in describe_plan(plan) if item.topic in offer.topics]
+            for name, plan in accepted.items()
+        }
+        terminal.note(["", "If you agree:", *format_plan(explained)])
+        if terminal.confirm(offer.question.format(_list_titles([*accepted.values()]))):
+            plans = [accepted.get(plan.host.name, plan) for plan in plans]
+    return plans
+
+
+def _list_titles(plans: list[Plan]) -> str:
+    return ", ".join(plan.host.title for plan in plans)

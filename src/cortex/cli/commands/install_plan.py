@@ -1,0 +1,218 @@
+"""What `cortex install` is going to do for one client, as file edits and in plain words."""
+
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from cortex import settings
+from cortex.cli.commands.install_results import PlanItem
+from cortex.errors import CortexError, Invalid
+from cortex.integrations import (
+    clients,
+    config_paths,
+    installation,
+    launcher,
+    mcp_entry,
+    reversible_edit,
+    tool_access,
+    tool_permissions,
+)
+from cortex.integrations.clients import ClientProgram
+from cortex.integrations.config_paths import MachinePaths, Scope
+from cortex.integrations.mcp_entry import LaunchCommand
+from cortex.integrations.reversible_edit import FileEdit
+from cortex.integrations.tool_access import ToolAccess
+from cortex.integrations.tool_permissions import Grant
+from cortex.settings import Settings
+
+
+class Choices(NamedTuple):
+    """What the user asked for besides the server. None keeps what an earlier install did."""
+
+    hooks: bool | None
+    no_keep: bool
+    skill: bool
+    code: bool
+    allow_tools: bool | None
+    follow_memory: bool | None
+
+
+class Plan(NamedTuple):
+    """The edits for one client, the settings that it will run with, and what it can do afterwards."""
+
+    host: ClientProgram
+    scope: Scope
+    choices: Choices
+    settings: Settings
+    launch: LaunchCommand
+    edits: list[FileEdit]
+    hooks: bool
+    # Before the grant is applied.
+    access: ToolAccess
+    grant: Grant
+
+    @property
+    def allowed_tools(self) -> list[str]:
+        """The tools that will run without a prompt, by Cortex's entries or the user's own."""
+        allowed = {*self.access.list_tools("allow"), *self.grant.adding}
+        return [tool for tool in self.access.rules if tool in allowed]
+
+
+def make_plan(host: ClientProgram, scope: Scope, home: Path, named: dict[str, str], choices: Choices) -> Plan:
+    """Combine the choices and the `named` settings with those of an earlier install."""
+    ground = config_paths.this_machine()
+    before = installation.installed_state(host, scope, ground, home)
+    if choices.follow_memory and before.hooked and not (before.keeps or choices.hooks):
+        raise Invalid(
+            f"cannot follow memory folders: the hooks of {host.title} were installed to keep nothing",
+            "add --hooks to keep sessions too",
+        )
+    keeps_hooks = before.hooked and choices.hooks is not False
+    keep = not choices.no_keep and bool(choices.hooks or choices.follow_memory or (keeps_hooks and before.keeps))
+    code = choices.code or (keeps_hooks and before.code)
+    hooks = keep or choices.no_keep or keeps_hooks or (code and host.hooks is not None)
+    follow = keep and (before.follows if choices.follow_memory is None else choices.follow_memory)
+    chosen = before.given | named
+    own = settings.load(flags=chosen)
+    agent = (own.agent if own.url is not None else None) or clients.agent_name(host.name)
+    command = launcher.find_command(home)
+    launch = LaunchCommand(command, agent, chosen, before.strange, keep, code, own.mcp_tools, follow)
+    grant = Grant(tool_permissions.list_granted(host, scope, ground, home), withdraw=choices.allow_tools is False)
+    access = _predict_access(host, scope, ground, own, launch, grant)
+    if choices.allow_tools and host.approvals is not None:
+        grant = grant._replace(adding=access.list_tools(None))
+    edits = installation.install_edits(
+        host,
+        scope,
+        ground,
+        launch,
+        hooks=hooks,
+        skill=choices.skill,
+        grant=grant,
+        remove_hooks=before.hooked and not hooks,
+    )
+    return Plan(host, scope, choices, own, launch, edits, hooks, access, grant)
+
+
+def _predict_access(
+    host: ClientProgram, scope: Scope, ground: MachinePaths, own: Settings, launch: LaunchCommand, grant: Grant
+) -> ToolAccess:
+    """The access once the server's entry is written and withdrawn permissions are gone."""
+    texts: dict[Path, str] = {}
+    if grant.withdraw and host.approvals is not None:
+        for path in config_paths.all_files(host.approvals.files, scope, ground):
+            with suppress(CortexError):
+                edit = tool_permissions.permissions_edit(host, path, grant)
+                texts[path] = edit.take(reversible_edit.text_of(path) or "", "")
+    # A client without files in this scope is refused with the edits.
+    path, *_ = [*config_paths.files_to_write(host.servers.files, scope, ground), Path()]
+    edit = mcp_entry.server_edit(host, path, launch)
+    try:
+        texts[path] = edit.put(texts[path] if path in texts else reversible_edit.text_of(path) or "")
+    except CortexError:  # writing reports it, and --dry-run still shows what to add by hand
+        texts[path] = edit.put("")
+    return tool_access.read_access(host, scope, ground, own, texts[path], texts)
+
+
+def describe_plan(plan: Plan) -> list[PlanItem]:
+    """Everything that Cortex will do in the client, and how to turn each part on or off."""
+    return [_describe_visibility(plan), _describe_permissions(plan), *_describe_hooks(plan), _describe_privacy(plan)]
+
+
+def _describe_visibility(plan: Plan) -> PlanItem:
+    host, visibility = plan.host, plan.access.visibility
+    field = " and ".join(f"`{name}`" for name in host.servers.visible)
+    text = {
+        "visible": "The model gets Cortex's tools, with advice on what to store, in every request.",
+        "declined": f"You set {field} in the server's entry, so the model has to search for Cortex's tools.",
+        "too_many": "The tool set `all` is too large for every request, so the model has to search for Cortex's tools.",
+    }.get(visibility, "The client decides when its model sees Cortex's tools.")
+    if visibility == "visible" and field:
+        off = "`[]`" if host.servers.form == "toml" else "`false`"
+        text += f" To turn that off, set {field} to {off} in the server's entry."
+    if key := host.servers.wait_key:
+        seconds = mcp_entry.STARTUP_WAIT_MS // 1_000
+        text += f" {host.title} waits up to {seconds} seconds for MCP servers, unless you set `{key}`."
+    for name in plan.access.other_names:
+        text += f" Your entry {name!r} starts Cortex too and is left as it is. Remove it, or each tool appears twice."
+    return PlanItem(topic="tools visible", enabled=visibility == "visible", text=text)
+
+
+def _describe_permissions(plan: Plan) -> PlanItem:
+    allowed, sentences = plan.allowed_tools, list[str]()
+    if plan.host.approvals is None:
+        sentences.append("Cortex cannot allow tools in this client. Approve them there when it asks.")
+    elif allowed:
+        sentences.append(f"These tools run without a prompt: {', '.join(allowed)}.")
+        if plan.grant.tools and not plan.grant.withdraw:
+            sentences.append("Cortex allows no other tool, such as retract or forget.")
+            sentences += _describe_project_grant(plan)
+            sentences.append("Turn off: --no-allow-tools.")
+        else:
+            sentences.append("Your own rules allow them.")
+    if plan.host.approvals is not None and {*plan.access.list_tools(None)} - {*allowed}:
+        lacks_store = not any(tool.endswith("store") for tool in allowed)
+        sentences.append(
+            "The client asks before the model stores a fact, and refuses if it cannot ask."
+            if lacks_store and any(tool.endswith("store") for tool in plan.access.list_tools(None))
+            else "Some everyday tools still need your approval."
+        )
+        sentences.append("Turn on: --allow-tools.")
+    sentences += [f"Left as it is: {clause}." for clause in plan.access.describe_restrictions()]
+    return PlanItem(topic="tools allowed", enabled=bool(allowed), text=" ".join(sentences))
+
+
+def _describe_project_grant(plan: Plan) -> Iterator[str]:
+    if plan.scope == "project" and (approvals := plan.host.approvals) is not None:
+        name = approvals.files.project[0]
+        yield f"This is written to {name}. If you commit that file, the tools are allowed for your whole team."
+        if approvals.style == "policies":
+            yield "In this project, its `tools.allowed` replaces the one in your own settings."
+
+
+def _describe_hooks(plan: Plan) -> Iterator[PlanItem]:
+    if plan.host.hooks is None:
+        return
+    if not plan.hooks:
+        text = "None. Sessions get no briefing, and only what the model stores is kept. Turn on: --hooks."
+        yield PlanItem(topic="hooks", enabled=False, text=text)
+    else:
+        text = "Each session starts with a briefing, and prompts get the facts that fit. Turn off: --no-hooks."
+        yield PlanItem(topic="hooks", enabled=True, text=text)
+    if plan.launch.keep:
+        for topic, text in _CAPTURE.items():
+            yield PlanItem(topic=topic, enabled=True, text=f"{text} Turn off: --no-keep.")
+    elif plan.hooks:
+        text = "Nothing from your sessions and prompts is kept, unless the model stores it. Turn on: --hooks."
+        yield PlanItem(topic="sessions", enabled=False, text=text)
+    if plan.launch.follow_memory:
+        text = (
+            "Hooks read the notes that Claude Code and Codex keep for themselves (~/.claude/projects/*/memory and"
+            " ~/.codex/memories) and show them to your other clients. Cortex never writes there, and the copies are"
+            " private. Turn off: --no-follow-memory."
+        )
+    else:
+        option = "--follow-memory" if plan.launch.keep else "--hooks --follow-memory"
+        text = f"The notes that Claude Code and Codex keep for themselves are not followed. Turn on: {option}."
+    yield PlanItem(topic="memory folders", enabled=plan.launch.follow_memory, text=text)
+
+
+_CAPTURE = {
+    "sessions": "Each session's outcome is kept with its files, its commits and the beginnings of your prompts."
+    " Causes that the model names are kept as unconfirmed lessons.",
+    "rules": 'An explicit rule in your prompt ("from now on ...", "remember that ...") is stored at once.',
+    "nudge": "If a prompt seems to state something lasting, one added sentence asks the model to store it.",
+}
+
+
+def _describe_privacy(plan: Plan) -> PlanItem:
+    shared = f"the node at {plan.settings.url}" if plan.settings.url else f"{plan.settings.db}, which a hub would sync"
+    if not plan.launch.keep:
+        return PlanItem(topic="privacy", enabled=True, text=f"Facts that the model stores go to {shared}.")
+    text = (
+        "Rules, lessons and notes from memory folders are private: they stay on this machine until you share them."
+        f" Session outcomes and facts that the model stores are not private: they go to {shared}."
+        " Hooks keep no credentials, and nothing between <private> and </private>."
+    )
+    return PlanItem(topic="privacy", enabled=True, text=text)
