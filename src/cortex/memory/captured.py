@@ -11,6 +11,8 @@ from cortex.memory.time_view import effective_now
 
 LESSON_TAG = "unconfirmed"
 RULE_TAG = "from-prompt"
+# The key in `meta` under which the fact of a client's note names its file.
+ORIGIN_KEY = "memory_note"
 
 _PROJECT = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?"
 _CURRENT_TEXT = (
@@ -21,6 +23,11 @@ _CURRENT_TEXT = (
 def memory_tag(client: str) -> str:
     """The tag of the facts from a client's memory folder."""
     return f"memory:{client}"
+
+
+def find_own_tag(agent: str) -> str | None:
+    """The tag of the notes that an agent's client loads by itself, by a name such as `codex@laptop`."""
+    return next((memory_tag(client) for client in ("claude-code", "codex") if agent.startswith(client)), None)
 
 
 def is_used(tx: Tx, fact_id: str) -> bool:

@@ -1,9 +1,14 @@
 """Where the programs in which agents work keep a person's files on this machine."""
 
 import os
+import re
 import sys
+import unicodedata
 from collections.abc import Mapping
 from pathlib import Path
+
+# Claude Code cuts a longer folder name here, and appends a hash of the path.
+_SLUG_CHARS_MAX = 200
 
 
 def client_folders(
@@ -26,6 +31,23 @@ def client_folders(
         "gemini": (_named(environ, "GEMINI_CLI_HOME") or home) / ".gemini",
         "store": _store(home, environ) if windows else None,
     }
+
+
+def locate_claude_notes(claude: Path, root: Path) -> Path:
+    """The default memory folder of the repository at `root`, below Claude Code's folder `claude`."""
+    # JavaScript works on UTF-16 units, so an emoji becomes two dashes.
+    units = memoryview(unicodedata.normalize("NFC", str(root)).encode("utf-16", "surrogatepass")).cast("H")[1:]
+    slug = re.sub("[^A-Za-z0-9]", "-", "".join(map(chr, units)))
+    if len(slug) > _SLUG_CHARS_MAX:
+        number = 0
+        for unit in units:
+            number = (31 * number + unit) % (1 << 32)
+        number, digits = min(number, (1 << 32) - number), ""
+        while number:
+            number, digit = divmod(number, 36)
+            digits = "0123456789abcdefghijklmnopqrstuvwxyz"[digit] + digits
+        slug = f"{slug[:_SLUG_CHARS_MAX]}-{digits}"
+    return claude / "projects" / slug / "memory"
 
 
 def _store(home: Path, environ: Mapping[str, str]) -> Path | None:

@@ -18,6 +18,7 @@ from cortex import limits, settings
 from cortex.errors import CortexError, Invalid
 from cortex.integrations import clients
 from cortex.integrations.hooks import error_log, events, hub_sync, output, save_queue, sessions
+from cortex.transcripts import cues
 
 # What is read of what a host says.
 HOOK_EVENT_BYTES_MAX = 4 << 20
@@ -131,14 +132,17 @@ def _answer(words: list[str]) -> list[str]:
     deed = events.action_for(event.name) or ""
     texts: list[str] = []
     if deed != "edit":
-        _try(words, lambda: texts.extend(_act(event, deed, flags, keep=NO_KEEP not in words)))
+        _try(words, lambda: texts.extend(_act(words, event, deed, flags)))
+    notices: list[str] = []
+    if deed == "prompt" and NO_KEEP not in words:
+        _try(words, lambda: _capture_rules(event, flags, texts, notices))
     if deed == "edit" or CODE in words:
         from cortex.integrations.hooks import code_notes  # without code memory no hook pays for it
 
         _try(words, lambda: texts.extend(code_notes.answer_event(event, flags, deadline)))
     # Afterwards, so that the new process does not compete with the answer.
     _try(words, lambda: hub_sync.start_for_event(flags, event.folder, always=deed not in {"prompt", "turn", "edit"}))
-    return [output.format_reply(event, "\n\n".join(texts))] if texts else []
+    return [output.format_reply(event, "\n\n".join(texts), "".join(notices))] if texts else []
 
 
 def _read_event(plain: list[str], read_input: Callable[[], bytes]) -> events.Event:
@@ -163,18 +167,42 @@ def _keep_work(event: events.Event, flags: dict[str, str], deadline: float) -> N
         before_shell.keep_work(folders, flags, deadline)
 
 
-def _act(event: events.Event, deed: str, flags: dict[str, str], *, keep: bool) -> list[str]:
+def _act(words: list[str], event: events.Event, deed: str, flags: dict[str, str]) -> list[str]:
+    queued: list[save_queue.QueuedFolders] = []
+    if FOLLOW_MEMORY in words and NO_KEEP not in words and deed != "prompt":
+        _try(words, lambda: queued.extend(_queue_folders(event, flags, always=deed == "save")))
     if deed in {"recall", "prompt"}:
         from cortex.integrations.hooks import recall  # reads the memory; other hooks only queue what is to be saved
 
-        return (recall.answer_start if deed == "recall" else recall.answer_prompt)(event, flags)
+        return recall.answer_start(event, flags, *queued) if deed == "recall" else recall.answer_prompt(event, flags)
+    home = settings.home()
     if deed == "compact":
-        with sessions.session_state(settings.home(), event.session) as remembered:
+        with sessions.session_state(home, event.session) as remembered:
             sessions.reset_context(remembered, event.transcript)
             remembered.source = ""  # the next event repeats none from before
-    if keep:
-        save_queue.enqueue(settings.home(), event, flags, always=deed != "turn")
+    if NO_KEEP not in words and (save_queue.enqueue(home, event, flags, always=deed != "turn") or queued):
+        save_queue.start_saving(home)
     return []
+
+
+def _queue_folders(event: events.Event, flags: dict[str, str], *, always: bool) -> list[save_queue.QueuedFolders]:
+    from cortex.integrations.hooks import memory_folders  # only with FOLLOW_MEMORY
+
+    queued = memory_folders.queue_changes(event, flags, always=always)
+    return [queued] if queued else []
+
+
+def _capture_rules(event: events.Event, flags: dict[str, str], texts: list[str], notices: list[str]) -> None:
+    """Queue the rules of a prompt, and add what the model and the user are to be told."""
+    if not cues.may_hint_at_rule(event.prompt):
+        return
+    from cortex.integrations.hooks import prompt_rules  # most prompts have no cue
+
+    reply = prompt_rules.answer_prompt(event, flags)
+    texts += filter(None, [reply.context])
+    if reply.notice:
+        notices.append(reply.notice)
+        save_queue.start_saving(settings.home())
 
 
 def split_options(words: Iterable[str]) -> tuple[list[str], dict[str, str]]:

@@ -102,8 +102,7 @@ def _find_files(client: str, place: NamingContext) -> Iterator[Path]:
         if not any(path.name.startswith("CLAUDE.") for path in found):
             found += [path for folder in folders for path in _match_files(folder, "AGENTS.md")]
         checkout = project_detection.find_checkout(root, home=place.home)  # worktrees share the notes of the main one
-        slug = re.sub("[^A-Za-z0-9]", "-", str(checkout.root if checkout else root))
-        found += _match_files(own, f"projects/{slug}/memory/MEMORY.md")
+        found += _match_files(client_folders.locate_claude_notes(own, checkout.root if checkout else root), "MEMORY.md")
     yield from found
 
 

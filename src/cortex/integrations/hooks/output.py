@@ -6,8 +6,11 @@ from cortex.integrations.hooks.events import Event, action_for
 from cortex.quoting import escape_tags
 
 
-def format_reply(event: Event, text: str) -> str:
-    """What to print so that `text` reaches the model, at the start of a session, with a prompt or after a tool."""
+def format_reply(event: Event, text: str, notice: str = "") -> str:
+    """What to print so that `text` reaches the model, at the start of a session, with a prompt or after a tool.
+
+    `notice` is for the user, in the clients that can show one.
+    """
     text = escape_tags(text)  # here, so that it covers every field of every hook
     if event.host == "codex" and action_for(event.name) != "edit":
         return text  # some of its versions refuse the JSON that others take
@@ -15,6 +18,8 @@ def format_reply(event: Event, text: str) -> str:
         proceed = {"continue": True} if action_for(event.name) == "prompt" else {}
         return _json({**proceed, "additional_context": text})
     reply: dict[str, object] = {"hookSpecificOutput": {"hookEventName": event.name, "additionalContext": text}}
+    if notice and event.host in {"claude-code", "gemini", "vscode"}:
+        reply["systemMessage"] = notice
     if event.host == "vscode":
         reply["additionalContext"] = text  # it has two kinds of agents, and each reads one of these
     return _json(reply)

@@ -14,6 +14,8 @@ from cortex.integrations.hooks import error_log, save_queue, sessions
 from cortex.integrations.hooks.events import Event
 from cortex.integrations.hooks.instruction_files import InstructionFiles
 from cortex.integrations.hooks.recall_from_file import HookQuery, LocalFiles
+from cortex.integrations.hooks.save_queue import QueuedFolders
+from cortex.memory import captured
 from cortex.memory.anchors import stored
 from cortex.memory.model import Fact
 from cortex.memory.private_facts import merge_hook_facts
@@ -37,19 +39,20 @@ _NO_CONSENT = (
 )
 
 
-def answer_start(event: Event, flags: dict[str, str]) -> list[str]:
-    """What to tell when a session starts, or goes on after it was compacted; nothing where there is no news."""
+def answer_start(event: Event, flags: dict[str, str], unsaved: QueuedFolders | None = None) -> list[str]:
+    """What to tell when a session starts, or goes on after it was compacted; nothing where there is no news.
+
+    `unsaved` are memory folders whose changes wait to be saved.
+    """
     try:
         chosen = settings.load(flags=flags, cwd=event.folder)
     except Forbidden:
         return [_NO_CONSENT]
-    if not _has_memory(chosen):
-        return []
     home = settings.home()
     if save_queue.queued_paths(home):
-        from cortex.integrations.hooks.background import save  # needed only when a session waits to be saved
-
-        save(home)  # an earlier session's, whose own process did not come to it
+        save_queue.start_saving(home)
+    if not (unsaved or _has_memory(chosen)):
+        return []
     with sessions.session_state(home, event.session) as remembered:
         if sessions.is_second(remembered, f"start {event.source}"):
             return []
@@ -59,9 +62,8 @@ def answer_start(event: Event, flags: dict[str, str]) -> list[str]:
     sessions.forget_old(home)
     budget = min(chosen.recall_tokens, limits.HOOK_RECALL_TOKENS)
     location = locate_project(chosen, event.folder)
-    found = _select(
-        chosen, event, HookQuery(project=location.name, former_projects=location.elsewhere, max_tokens=budget)
-    )
+    query = HookQuery(project=location.name, former_projects=location.elsewhere, max_tokens=budget)
+    found = _select_with_unsaved(chosen, event, query, unsaved) if unsaved else _select(chosen, event, query)
     anchored = _select_anchored(chosen, event.folder)
     links = Arrangement(
         facts=[*anchored.facts, *found.facts], later=anchored.later | found.later, repeats=found.repeats
@@ -164,19 +166,32 @@ def _strip_markup(prompt: str) -> str:
     return private_text.strip_client_text(terms.shorten_prompt(private_text.split_private(prompt)[0]))
 
 
+def _select_with_unsaved(chosen: Settings, event: Event, query: HookQuery, unsaved: QueuedFolders) -> HookFacts:
+    from cortex.integrations.hooks import unsaved_notes  # parses the notes, which seldom have changed
+
+    # First, so that a change that is saved meanwhile is in at least one of the two.
+    changes = unsaved_notes.read_changes(chosen, unsaved, event.host)
+    found = _select(chosen, event, query) if _has_memory(chosen) else HookFacts(facts=[])
+    return unsaved_notes.apply_changes(found, changes, query.project)
+
+
 def _select(chosen: Settings, event: Event, query: HookQuery) -> HookFacts:
     """The facts for a query, without those that the client reads in its own files."""
     place = document_naming.naming_context(event.folder, query.project, shared=chosen.url is not None)
-    files = InstructionFiles(event.host, place)
-    found = _ask_memory(chosen, structs.replace(query, without_documents=tuple(files.documents)))
+    files, own_tag = InstructionFiles(event.host, place), captured.find_own_tag(event.host)
+    found = _ask_memory(chosen, structs.replace(query, without_documents=tuple(files.documents)), own_tag)
+    # A local node knows nothing of the client.
+    found = structs.replace(found, facts=[fact for fact in found.facts if own_tag not in fact.tags])
     facts = [fact for fact in found.facts if not files.contain(fact)]
     return structs.replace(found, facts=arranging.put_later_first(facts, found))
 
 
-def _ask_memory(chosen: Settings, query: HookQuery) -> HookFacts:
+def _ask_memory(chosen: Settings, query: HookQuery, without_tag: str | None = None) -> HookFacts:
     """The shared facts, and those of the private file if there is one."""
-    with closing(LocalFiles(chosen)) as files:
-        if stat_or_none(chosen.private_db) is None:
+    with closing(LocalFiles(chosen, without_tag)) as files:
+        if not files.has_private():
+            if chosen.url is None and stat_or_none(chosen.db) is None:
+                return HookFacts(facts=[])
             return _ask_shared(chosen, files, query, hides_user=False)
         hides_user = files.keeps_user()
         private = files.select_facts(query, private=True)

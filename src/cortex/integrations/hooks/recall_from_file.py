@@ -19,6 +19,7 @@ from cortex.memory.time_view import effective_now
 from cortex.memory.updates import reading
 from cortex.memory.updates.reading import Source
 from cortex.settings import Settings, project_detection
+from cortex.system.files import stat_or_none
 
 # How long a hook waits for a locked file, while its host waits for the hook.
 HOOK_BUSY_MS = 200
@@ -43,8 +44,9 @@ class HookQuery(Struct, frozen=True, kw_only=True):
 class LocalFiles:
     """The shared and the private file of a memory. Each is opened at its first use, and read in one snapshot."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: Settings, without_tag: str | None = None) -> None:
         self._settings = settings
+        self._without_tag = without_tag
         self._opened: dict[Path, Tx] = {}
 
     def close(self) -> None:
@@ -54,15 +56,27 @@ class LocalFiles:
 
     def keeps_user(self) -> bool:
         """Whether this memory keeps its `user` facts in the private file."""
-        if not self._settings.private_db.exists():
-            return False
+        with self.read_private() as tx:
+            return tx is not None and private_facts.keeps_user(tx)
+
+    def has_private(self) -> bool:
+        """Whether there is a private file to read."""
+        with self.read_private() as tx:
+            return tx is not None
+
+    @contextmanager
+    def read_private(self) -> Iterator[Tx | None]:
+        """The private file; None if there is none, or another process is still creating it."""
+        if stat_or_none(self._settings.private_db) is None:
+            yield None
+            return
         with self._read(self._settings.private_db) as tx:
-            return private_facts.keeps_user(tx)
+            yield tx if tx.table_exists("main", "hub_state") else None
 
     def select_facts(self, query: HookQuery, *, private: bool = False, hides_user: bool = False) -> HookFacts:
         """Select from one file, by words alone. Raises as opening and reading it does, soon if it is locked."""
         path = self._settings.private_db if private else self._settings.db
-        filters = _make_filters(query, hides_user=hides_user)
+        filters = _make_filters(query, self._without_tag if private else None, hides_user=hides_user)
         with self._read(path) as tx:
             if is_cortex4(tx):
                 refusal = migration_needed(str(path))
@@ -82,8 +96,8 @@ class LocalFiles:
             if query.anchored or not found.facts or is_cortex4(shared):
                 return found
             sources = [
-                Source(shared, _make_filters(query, hides_user=hides_user)),
-                Source(private, _make_filters(query, hides_user=False)),
+                Source(shared, _make_filters(query, None, hides_user=hides_user)),
+                Source(private, _make_filters(query, self._without_tag, hides_user=False)),
             ]
             now = max(effective_now(tx, times.now()) for tx in (shared, private))
             return selection.add_later(sources, now, found, query.prompt)
@@ -102,6 +116,6 @@ class LocalFiles:
             raise translate(error, str(path)) from error
 
 
-def _make_filters(query: HookQuery, *, hides_user: bool) -> Filters:
+def _make_filters(query: HookQuery, without_tag: str | None, *, hides_user: bool) -> Filters:
     names = (query.project,) if hides_user else tuple(dict.fromkeys((query.project, project_detection.USER)))
     return Filters(projects=names, without_documents=query.without_documents)

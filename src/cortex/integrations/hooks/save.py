@@ -1,84 +1,88 @@
-"""Saving what waits: one shared fact for each session, revised as it goes on, and its lessons as private facts."""
+"""Save the entries of the queue. A session has one shared fact, which is revised as it goes on."""
 
 import asyncio
 import os
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager, closing
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import TypeAlias
 
 from msgspec import structs, to_builtins
 
 from cortex import settings
-from cortex.app import App, open_app, open_private_app
+from cortex.app import App, open_app
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, TooLarge
 from cortex.integrations import clients
-from cortex.integrations.hooks import error_log, hub_sync, save_queue, session_summary, sessions, transcripts
-from cortex.integrations.hooks.save_queue import QueuedSession
+from cortex.integrations.hooks import (
+    error_log,
+    hub_sync,
+    save_private,
+    save_queue,
+    session_summary,
+    sessions,
+    transcripts,
+)
+from cortex.integrations.hooks.save_queue import QueuedFolders, QueuedRule, QueuedSession, QueueEntry
 from cortex.integrations.hooks.session_episode import describe_episode, uses_code_memory
-from cortex.integrations.hooks.session_summary import Lesson, SessionSummary
+from cortex.integrations.hooks.session_summary import SessionSummary
 from cortex.integrations.hooks.transcripts import SessionLog
-from cortex.memory import captured, kept_sessions
+from cortex.memory import kept_sessions
 from cortex.memory.episodes.model import EPISODE, EpisodeData
 from cortex.ops.episodes.messages import DrawPatterns
 from cortex.ops.facts.projects import ListProjects
-from cortex.ops.facts.write import NewFact, ReviseFact, StoreFact
+from cortex.ops.facts.write import ReviseFact, StoreFact
 from cortex.ops.operation import Instant
-from cortex.ops.private import capturing
 from cortex.remote.client import Client
 from cortex.settings import Settings
 
 _Memory: TypeAlias = App | Client
 
+_SUBJECTS: Mapping[type, str] = {QueuedRule: "a rule from a prompt", QueuedFolders: "a client's memory folder"}
+
 
 def save_waiting(home: Path) -> set[Path]:
-    """Save every session that waits. Returns the files of those that cannot be: they wait on, and why is noted."""
+    """Save all that waits. Returns the files of the entries that cannot be saved: they wait on, and why is noted."""
     failed = set()
     for path in save_queue.next_to_save(home):
+        entry = None
         try:
-            with save_queue.claim_entry(path) as session:
-                if session is not None:
-                    asyncio.run(_save(home, session))
-        except Exception as error:  # noqa: BLE001 - `cortex doctor` tells of it; one session must not hold up the others
+            with save_queue.claim_entry(path) as entry:
+                if entry is not None:
+                    asyncio.run(_save_entry(home, entry))
+        except Exception as error:  # noqa: BLE001 - `cortex doctor` tells of it; one entry must not hold up the others
             failed.add(path)
             told = error if isinstance(error, CortexError | OSError) else repr(error)
-            error_log.write_line(home, f"what happened in a session is not saved yet: {told}")
+            error_log.write_line(
+                home, f"{_SUBJECTS.get(type(entry), 'what happened in a session')} is not saved yet: {told}"
+            )
     sessions.forget_old(home)
     return failed
 
 
-async def _save(home: Path, session: QueuedSession) -> None:
-    folder, log = Path(session.folder), _happened(session)
-    summary = session_summary.summarize(clients.BY_NAME[session.host].title, log, folder)
-    lessons = session_summary.collect_lessons(log)
-    if summary is None and not lessons:
-        return
-    chosen = settings.load(flags=session.flags, environ=_environment(session), cwd=folder)
+async def _save_entry(home: Path, entry: QueueEntry) -> Settings:
+    """Returns the settings of the entry's memory."""
+    folder = Path(entry.folder) if isinstance(entry, QueuedSession) else home
+    chosen = settings.load(flags=entry.flags, environ=_environment(entry), cwd=folder)
+    if isinstance(entry, QueuedRule):
+        await save_private.save_rule(chosen, entry)
+    elif isinstance(entry, QueuedFolders):
+        await save_private.save_folders(chosen, entry)
+    else:
+        await _save_session(home, chosen, entry)
+    return chosen
+
+
+async def _save_session(home: Path, chosen: Settings, session: QueuedSession) -> None:
+    log = _happened(session)
+    summary = session_summary.summarize(clients.BY_NAME[session.host].title, log, Path(session.folder))
     try:
-        if lessons:
-            await _save_lessons(home, chosen, session, lessons)
+        if lessons := session_summary.collect_lessons(log):
+            await save_private.save_lessons(chosen, session, lessons)
+    except (Invalid, TooLarge) as error:  # it would be refused again
+        error_log.write_line(home, f"a lesson was not stored: {error.message}")
     finally:  # a damaged private file must not cost the episode
         if summary is not None:
             await _save_episode(home, chosen, session, log, summary)
-
-
-async def _save_lessons(home: Path, chosen: Settings, session: QueuedSession, lessons: list[Lesson]) -> None:
-    with sessions.session_state(home, session.session) as remembered:
-        limit = session_summary.SESSION_LESSONS_MAX - remembered.lessons
-    facts = [
-        NewFact(
-            content=lesson.text,
-            tags=[captured.LESSON_TAG],
-            source=session.host,
-            confidence="inferred",
-            valid_from=_as_instant(lesson.at or session.at),
-        )
-        for lesson in lessons
-    ]
-    with closing(open_private_app(chosen, face="cli", cwd=Path(session.folder))) as app:
-        stored = await capturing.store_lessons(app.context, facts, limit)
-    with sessions.session_state(home, session.session) as remembered:
-        remembered.lessons += stored
 
 
 def _as_instant(time: str | None) -> Instant | None:
@@ -114,9 +118,9 @@ async def _draw_patterns(memory: _Memory, home: Path) -> None:
         error_log.write_line(home, f"no patterns were drawn: {error.message}")
 
 
-def _environment(session: QueuedSession) -> Mapping[str, str]:
-    """The variables of this process, without a key that it has for another node than the session's."""
-    if os.environ.get("CORTEX_URL") in {None, "", session.flags.get("url")}:
+def _environment(entry: QueueEntry) -> Mapping[str, str]:
+    """The variables of this process, without a key that it has for another node than the entry's."""
+    if os.environ.get("CORTEX_URL") in {None, "", entry.flags.get("url")}:
         return os.environ
     return {name: value for name, value in os.environ.items() if name != "CORTEX_KEY"}
 

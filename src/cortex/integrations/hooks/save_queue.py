@@ -8,12 +8,13 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import TypeAlias
 
 import msgspec
 from msgspec import Struct
 
 from cortex import ids, settings, times
-from cortex.errors import CortexError
+from cortex.errors import CortexError, Unavailable
 from cortex.integrations import clients
 from cortex.integrations.hooks import folders, sessions
 from cortex.integrations.hooks.events import Event
@@ -26,6 +27,8 @@ HOOK_WAITING_MAX = 100
 HOOK_WAITING_SECONDS = 7 * 86_400
 
 _TAKEN = ".taken"
+# The beginnings of the names of files. Those of sessions have none.
+_RULE, _FOLDERS = "rule-", "notes-"
 
 
 class QueuedSession(Struct, frozen=True, kw_only=True):
@@ -42,14 +45,67 @@ class QueuedSession(Struct, frozen=True, kw_only=True):
     at: str | None = None
 
 
-def enqueue(home: Path, event: Event, flags: dict[str, str], *, always: bool) -> None:
-    """See to it that a session is saved as it is now; unless `always`, only where that was long ago."""
+class QueuedRule(Struct, frozen=True, kw_only=True):
+    """A rule to be stored under the id that the hook has announced."""
+
+    id: str
+    text: str
+    type: str
+    host: str
+    at: str
+    flags: dict[str, str]
+
+
+class MemoryFolder(Struct, frozen=True):
+    """A folder in which a client keeps its own memory."""
+
+    client: str
+    path: str
+
+
+class QueuedFolders(Struct, frozen=True, kw_only=True):
+    """Memory folders to be compared with their facts, for the repository at `root`."""
+
+    folders: list[MemoryFolder]
+    root: str
+    flags: dict[str, str]
+
+
+QueueEntry: TypeAlias = QueuedSession | QueuedRule | QueuedFolders
+
+
+def enqueue_rules(home: Path, rules: list[QueuedRule]) -> None:
+    """Queue rules durably. Raises Unavailable if so many wait that saving evidently fails."""
+    if sum(path.name.startswith(_RULE) for path in queued_paths(home)) >= HOOK_WAITING_MAX:
+        raise Unavailable(f"a rule was not stored: {HOOK_WAITING_MAX} others wait", "run `cortex doctor`")
+    for rule in rules:
+        _write(home, _RULE + ids.uuid8(ascii((rule.id, rule.flags.get("db"), rule.flags.get("url")))), rule)
+
+
+def enqueue_folders(home: Path, queued: QueuedFolders) -> None:
+    """Queue memory folders, in place of an earlier entry for the same ones."""
+    _write(home, _FOLDERS + ids.uuid8(ascii(queued)), queued)
+
+
+def _write(home: Path, name: str, entry: QueueEntry) -> None:
+    files.replace_whole(folders.make_folder(home, "waiting") / f"{name}.json", msgspec.json.encode(entry))
+
+
+def start_saving(home: Path) -> None:
+    """Start the process that saves what is queued."""
+    from cortex.integrations.hooks.background import save  # not needed after most turns, and slow to import
+
+    save(home)
+
+
+def enqueue(home: Path, event: Event, flags: dict[str, str], *, always: bool) -> bool:
+    """Queue a session as it is now; unless `always`, only if it was last saved long ago. Returns whether it did."""
     if not event.session or not (event.transcript or event.prompt):
-        return  # the host tells nothing of what happened
+        return False  # the host tells nothing of what happened
     now = time.time()
     with sessions.session_state(home, event.session) as remembered:
         if not always and 0 <= now - remembered.saved < HOOK_SAVE_SECONDS and not _has_lesson(event.answer):
-            return
+            return False
         remembered.saved = now
     prompt, answer = event.prompt, event.answer
     if "private" in prompt.lower():
@@ -64,16 +120,11 @@ def enqueue(home: Path, event: Event, flags: dict[str, str], *, always: bool) ->
         transcript=event.transcript,
         prompt=prompt,
         answer=answer,
-        flags=_settled(event, flags),
+        flags=settle_flags(event, flags),
         at=times.now(),
     )
-    # In place of what was waiting of it.
-    files.replace_whole(
-        folders.make_folder(home, "waiting") / f"{ids.uuid8(event.session)}.json", msgspec.json.encode(told)
-    )
-    from cortex.integrations.hooks.background import save  # not needed after most turns, and slow to import
-
-    save(home)
+    _write(home, ids.uuid8(event.session), told)  # in place of what was waiting of it
+    return True
 
 
 def _has_lesson(answer: str) -> bool:
@@ -85,7 +136,7 @@ def _has_lesson(answer: str) -> bool:
     return bool(find_lessons(answer))
 
 
-def _settled(event: Event, flags: dict[str, str]) -> dict[str, str]:
+def settle_flags(event: Event, flags: dict[str, str]) -> dict[str, str]:
     """Which memory and project a session belongs to, and who writes, by what is set here and now.
 
     Another hook may save it, from a shell that names others, and when its folder is gone.
@@ -128,21 +179,24 @@ def save_lock(home: Path, *, patient: bool) -> Iterator[bool]:
 def next_to_save(home: Path) -> list[Path]:
     """The files of what is to be saved. What has waited for too long, or is too much, is given up.
 
+    Rules come first and are never given up, since the user was told that they are stored.
     To be called within `save_lock`.
     """
     for left in _folder(home).glob(f"*{_TAKEN}"):
         _put_back(left)  # whoever took it was killed
-    found = sorted((path.stat().st_mtime, path) for path in _folder(home).glob("*.json"))
+    waiting = sorted((path.stat().st_mtime, path) for path in _folder(home).glob("*.json"))
+    rules = [path for _, path in waiting if path.name.startswith(_RULE)]
+    found = [(at, path) for at, path in waiting if path not in rules]
     late = time.time() - HOOK_WAITING_SECONDS
     kept = [path for at, path in found[-HOOK_WAITING_MAX:] if at > late]
     for _, path in found:
         if path not in kept:
             path.unlink(missing_ok=True)
-    return kept
+    return [*rules, *kept]
 
 
 @contextmanager
-def claim_entry(path: Path) -> Iterator[QueuedSession | None]:
+def claim_entry(path: Path) -> Iterator[QueueEntry | None]:
     """What a file holds, None for nothing that can be read. It is gone after the block; where that raises, it waits on.
 
     A hook may write the same session down anew meanwhile: that is another file.
@@ -150,7 +204,7 @@ def claim_entry(path: Path) -> Iterator[QueuedSession | None]:
     mine = path.with_suffix(_TAKEN)
     path.replace(mine)
     try:
-        yield _read(mine.read_bytes())
+        yield _read(mine)
     except BaseException:
         _put_back(mine)
         raise
@@ -165,9 +219,13 @@ def _put_back(mine: Path) -> None:
         mine.replace(path)
 
 
-def _read(held: bytes) -> QueuedSession | None:
+def _read(path: Path) -> QueueEntry | None:
     try:
-        return msgspec.json.decode(held, type=QueuedSession)
+        if path.name.startswith(_RULE):
+            return msgspec.json.decode(path.read_bytes(), type=QueuedRule)
+        if path.name.startswith(_FOLDERS):
+            return msgspec.json.decode(path.read_bytes(), type=QueuedFolders)
+        return msgspec.json.decode(path.read_bytes(), type=QueuedSession)
     except msgspec.DecodeError:
         return None
 

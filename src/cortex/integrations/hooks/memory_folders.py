@@ -1,0 +1,163 @@
+"""Find the memory folders of Claude Code and Codex, and notice when they change. Nothing is written there."""
+
+import os
+import zlib
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import msgspec
+from msgspec import Struct
+
+from cortex import ids, settings
+from cortex.errors import Forbidden
+from cortex.integrations.hooks import folders, save_queue
+from cortex.integrations.hooks.events import Event
+from cortex.integrations.hooks.save_queue import MemoryFolder, QueuedFolders
+from cortex.settings import Settings, project_detection
+from cortex.system import client_folders, files
+
+MEMORY_FILES_MAX = 500
+MEMORY_DEPTH_MAX = 3
+_SETTINGS_BYTES_MAX = 16 << 20
+# Raw material, procedures and requests for changes. The clients consolidate what lasts into the other files.
+_RAW_NAMES = frozenset(
+    {"logs", "rollout_summaries", "skills", "extensions", "raw_memories.md", "phase2_workspace_diff.md"}
+)
+
+
+class FolderListing(Struct):
+    """The Markdown files of a folder with their sizes and times. What is at or below an `unread` path is unknown."""
+
+    files: dict[Path, tuple[int, int]] = {}
+    unread: dict[Path, str] = {}
+
+
+def queue_changes(event: Event, flags: dict[str, str], *, always: bool) -> QueuedFolders | None:
+    """Queue the folders if a file has changed since they were saved, or `always`. The caller starts the saving."""
+    found = find_folders(event.folder, event.host)
+    if not found:
+        return None
+    try:
+        chosen = settings.load(flags=flags, cwd=event.folder)
+    except Forbidden:
+        return None  # Cortex is off in this folder, as the start of the session says
+    root = find_root(event.folder)
+    if not always and is_saved(chosen, root, compute_stamp(found)):
+        return None
+    queued = QueuedFolders(folders=found, root=str(root), flags=save_queue.settle_flags(event, flags))
+    save_queue.enqueue_folders(chosen.home, queued)
+    return queued
+
+
+def find_folders(folder: Path, client: str) -> list[MemoryFolder]:
+    """The existing memory folders that the clients use for a session of `client` in `folder`."""
+    home = project_detection.user_home()
+    if home is None:
+        return []
+    known = client_folders.client_folders(home)
+    claude, codex = known["claude"] or home, known["codex"] or home
+    root = find_root(folder)
+    moved = _read_project_setting(home, folder, root)
+    # A repository could name any folder, so its setting counts only if Claude Code runs there or trusts it.
+    if moved is not None and client != "claude-code" and not _is_trusted(known["claude-state"] or home, folder, root):
+        moved = None
+    candidates = [
+        (
+            "claude-code",
+            moved
+            or _read_moved_folder(claude / "settings.json", home)
+            or client_folders.locate_claude_notes(claude, root),
+        ),
+        ("codex", codex / "memories"),
+        ("codex", codex / "memories_v2"),
+    ]
+    return [MemoryFolder(owner, str(path)) for owner, path in candidates if os.access(path, os.F_OK)]
+
+
+def find_root(folder: Path) -> Path:
+    """The main worktree of a folder's repository, else the folder itself."""
+    checkout = project_detection.find_checkout(folder, home=project_detection.user_home() or Path(folder.anchor))
+    return checkout.root if checkout else project_detection.resolve_path(folder)
+
+
+def _read_project_setting(home: Path, folder: Path, root: Path) -> Path | None:
+    names = ("settings.local.json", "settings.json")
+    own = [place / ".claude" / name for name in names for place in dict.fromkeys((folder, root)) if place != home]
+    return next(filter(None, (_read_moved_folder(path, home) for path in own)), None)
+
+
+def _read_moved_folder(path: Path, home: Path) -> Path | None:
+    value = _read_json(path).get("autoMemoryDirectory")
+    if not isinstance(value, str) or "\0" in value:
+        return None
+    moved = Path(os.path.normpath(home / value[2:] if value.startswith("~/") else value))
+    return moved if moved.is_absolute() and not home.is_relative_to(moved) else None
+
+
+def _is_trusted(state: Path, *places: Path) -> bool:
+    projects = _read_json(state / ".claude.json").get("projects")
+    entries = [projects.get(place.as_posix()) for place in places] if isinstance(projects, dict) else []
+    return any(isinstance(entry, dict) and entry.get("hasTrustDialogAccepted") is True for entry in entries)
+
+
+def _read_json(path: Path) -> dict[str, Any]:
+    """Empty for a file that the client cannot use either."""
+    with suppress(OSError, ValueError, RecursionError, msgspec.DecodeError):
+        if path.is_file():
+            content = files.read_start(path, _SETTINGS_BYTES_MAX).removeprefix(files.BOM)
+            return msgspec.json.decode(content, type=dict[str, Any])
+    return {}
+
+
+def list_folder(folder: Path) -> FolderListing:
+    """List a memory folder without following the links in it."""
+    listing = FolderListing()
+    waiting = [(folder, 1)]
+    for place, depth in waiting:  # grows by the subfolders
+        try:
+            with os.scandir(place) as found:
+                entries = [entry for entry in found if not (entry.name.startswith(".") or entry.name in _RAW_NAMES)]
+            for entry in sorted(entries, key=lambda entry: entry.name):
+                if len(listing.files) + len(waiting) > MEMORY_FILES_MAX:
+                    listing.unread[folder] = f"it has more than {MEMORY_FILES_MAX} files"
+                    return listing
+                if entry.is_symlink():
+                    listing.unread[Path(entry.path)] = "it is a symbolic link"
+                elif entry.is_dir() and depth < MEMORY_DEPTH_MAX:
+                    waiting.append((Path(entry.path), depth + 1))
+                elif entry.is_file() and entry.name.endswith(".md"):
+                    status = entry.stat()
+                    listing.files[Path(entry.path)] = (status.st_size, max(status.st_mtime_ns, status.st_ctime_ns))
+        except OSError as error:
+            listing.unread[place] = error.strerror or str(error)
+    return listing
+
+
+def compute_stamp(found: list[MemoryFolder]) -> int:
+    """A checksum that changes with any file of the folders."""
+    return zlib.crc32(ascii([list_folder(Path(folder.path)) for folder in found]).encode())
+
+
+def is_saved(chosen: Settings, root: Path, stamp: int) -> bool:
+    """Whether the folders had this stamp when they were last saved for the repository at `root`."""
+    try:
+        return _stamp_path(chosen, root).read_bytes() == _format_stamp(chosen, stamp)
+    except OSError:
+        return False
+
+
+def mark_saved(chosen: Settings, root: Path, stamp: int) -> None:
+    """Record what `is_saved` asks for."""
+    folders.make_folder(chosen.home, "followed")
+    files.replace_whole(_stamp_path(chosen, root), _format_stamp(chosen, stamp))
+
+
+def _format_stamp(chosen: Settings, stamp: int) -> bytes:
+    """With the identity of the private file, since a new one has none of the notes."""
+    status = files.stat_or_none(chosen.private_db)
+    return b"%d %d" % (stamp, status.st_ino if status else 0)
+
+
+def _stamp_path(chosen: Settings, root: Path) -> Path:
+    return chosen.home / "hooks" / "followed" / ids.uuid8(ascii((str(chosen.private_db), str(root))))

@@ -1,0 +1,153 @@
+"""Split a memory file of Claude Code or Codex into notes, each of which becomes one fact."""
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+from msgspec import Struct
+
+from cortex import ids
+from cortex.errors import TooLarge
+from cortex.importers import decoding
+from cortex.importers.notes import front_matter
+from cortex.quoting import abridge
+from cortex.sensitive import credentials, personal
+from cortex.sensitive.match import redact
+from cortex.system import files
+from cortex.transcripts.private_text import list_words, split_private
+
+MEMORY_FILE_BYTES_MAX = 1 << 20
+NOTE_CHARS_MAX = 2_000
+FILE_NOTES_MAX = 2_000
+
+# Claude Code's types of notes about the user and about how to work.
+_PREFERENCE_TYPES = frozenset({"user", "feedback"})
+_HEADING = re.compile(r"(#{1,6}) +(.*)")
+_BULLET = re.compile(r"(?:[-*+]|\d+[.)]) +")
+_FENCE = re.compile(r"\s*(?:```|~~~)")
+# A line of Claude Code's index, which points to a note in another file.
+_POINTER = re.compile(r"(?:\*\*)?\[[^\]]*\]\([^):]*\.md\)|(?:See )?`?[\w./-]+\.md`?(?: *[-–—:]| for |$)")
+# Codex's sections that only route to other files.
+_ROUTING = re.compile(r"(?i)task \d+\b|rollout_summary_files|keywords$|what.s in memory")
+_CODEX_HEADER = re.compile(r"v\d+$|scope:|applies_to:")
+_TASK_GROUP = "Task Group:"
+_TASK_REFERENCE = re.compile(r" *\[Task \d+\]")
+_CWD = re.compile(r"cwd=([^;\n]*?)(?:;|, \w+=|\)?$)", re.MULTILINE)
+_PATH = re.compile(r"(?:^|(?<=[\s`\"'(]))(?:~|[A-Za-z]:)?[/\\][^\s`\"',;)*]*")
+
+
+class MemoryNote(Struct, frozen=True):
+    """`id` is that of its fact. `folders` are those that a note of Codex is about; None if it names no project."""
+
+    id: str
+    text: str
+    type: str
+    folders: tuple[str, ...] | None = None
+
+
+def name_whole_file(path: Path) -> str:
+    """The id of the fact of a file that holds one note."""
+    return ids.uuid8(f"memory\n{str(path)!a}")
+
+
+def read_notes(client: str, path: Path) -> list[MemoryNote]:
+    """The notes of a file, without secrets and private text. Raises OSError, Invalid or TooLarge."""
+    content = files.read_start(path, MEMORY_FILE_BYTES_MAX + 1)
+    if len(content) > MEMORY_FILE_BYTES_MAX:
+        raise TooLarge(f"it has more than {MEMORY_FILE_BYTES_MAX} bytes", "split it")
+    text = content.decode(decoding.find_encoding(path).codec, "replace").removeprefix("\ufeff")
+    lines = _remove_secrets(split_private(text)[0]).splitlines() or [""]
+    properties = {one.name: one.value for one in front_matter.take(lines).properties}
+    if properties and path.name != "MEMORY.md":
+        return _read_whole_file(path, properties, "\n".join(lines).strip())
+    notes = [note for group in _split_groups(lines) for note in _read_group(client, path, group)]
+    if len(notes) > FILE_NOTES_MAX:
+        raise TooLarge(f"it has more than {FILE_NOTES_MAX} notes", "split it")
+    if len(notes) == 1 and path.name not in {"MEMORY.md", "memory_summary.md"}:
+        return [MemoryNote(name_whole_file(path), notes[0].text, notes[0].type, notes[0].folders)]
+    return notes
+
+
+def _read_whole_file(path: Path, properties: dict[str, front_matter.Value], body: str) -> list[MemoryNote]:
+    nested = properties.get("metadata")
+    kind = properties.get("type") or (nested.get("type", "") if isinstance(nested, dict) else "")
+    description = front_matter.value_text(properties.get("description", ""))
+    words = list_words(description)
+    # The description often names the subject that the body takes for granted.
+    text = f"{description}\n{body}" if 2 * len(words & list_words(body)) < len(words) else body
+    is_preference = front_matter.value_text(kind) in _PREFERENCE_TYPES
+    folders = (front_matter.value_text(properties["cwd"]),) if "cwd" in properties else None
+    note = MemoryNote(name_whole_file(path), _tidy(text), "preference" if is_preference else "knowledge", folders)
+    return [note] if list_words(note.text) else []
+
+
+def _split_groups(lines: list[str]) -> Iterator[list[str]]:
+    """Codex's MEMORY.md has a group for each task, which names its folder. Any other file is one group."""
+    starts = [number for number, line in enumerate(lines) if line.startswith(f"# {_TASK_GROUP}")]
+    for start, end in zip([0, *starts], [*starts, len(lines)], strict=True):
+        yield lines[start:end]
+
+
+def _read_group(client: str, path: Path, lines: list[str]) -> Iterator[MemoryNote]:
+    whole = "\n".join(lines)
+    if "source=external_agent_import" in whole and "rollout_summaries/" not in whole:
+        return  # Codex's copy of another client's notes
+    folders = _find_folders(whole) if client == "codex" else None
+    for headings, item in _split_items(lines):
+        if client == "codex" and (_CODEX_HEADER.match(item) or any(map(_ROUTING.match, headings))):
+            continue
+        if path.name == "MEMORY.md" and _POINTER.match(item):
+            continue
+        heading = headings[-1] if headings else ""
+        # Codex has the same few headings everywhere. Those of Claude Code name the subject.
+        text = _tidy(f"{heading}: {item}" if heading and client != "codex" else _TASK_REFERENCE.sub("", item))
+        if list_words(item):
+            fact_id = ids.uuid8(f"memory\n{(str(path), _TASK_REFERENCE.sub('', item), folders)!a}")
+            yield MemoryNote(fact_id, text, "preference" if "preference" in heading.lower() else "knowledge", folders)
+
+
+def _find_folders(group: str) -> tuple[str, ...] | None:
+    """The folder that a group applies to. If that is given in words, those of the sessions that it came from."""
+    values = [value.strip(" `\"'") for value in _CWD.findall(group)]
+    for value in values:
+        if paths := _PATH.findall(value):
+            return tuple(dict.fromkeys((value, *paths) if value.startswith(paths[0]) else paths))
+    return () if values or group.startswith(f"# {_TASK_GROUP}") else None
+
+
+def _split_items(lines: list[str]) -> Iterator[tuple[list[str], str]]:
+    """Each paragraph and each outermost list item, with the headings above it."""
+    headings: dict[int, str] = {}
+    item: list[str] = []
+    in_code = is_after_blank = False
+    for line in [*lines, "# end"]:
+        heading = None if in_code else _HEADING.fullmatch(line)
+        is_fence = _FENCE.match(line) is not None
+        # A line that ends with a colon introduces the list below it.
+        continues = (
+            in_code or is_fence or line[:1].isspace() or bool(item and item[0].endswith(":") and not is_after_blank)
+        )
+        if item and (heading or (line and not continues and (is_after_blank or _BULLET.match(line)))):
+            yield list(headings.values()), "\n".join(item)
+            item = []
+        in_code, is_after_blank = in_code != is_fence, not line.strip()
+        if heading:
+            level = len(heading[1])
+            headings = {above: text for above, text in headings.items() if above < level} | {level: heading[2].strip()}
+        elif line.strip():
+            bullet = None if item else _BULLET.match(line)
+            item.append(line[bullet.end() if bullet else 0 :].rstrip())
+    if item[:-1]:  # a code block that nothing closed
+        yield list(headings.values()), "\n".join(item[:-1])
+
+
+def _tidy(text: str) -> str:
+    # Once more: joining and cutting may produce the form of a secret.
+    return _remove_secrets(
+        abridge(_remove_secrets(re.sub(r"\n\s*\n", "\n", text.replace("**", "")).strip()), NOTE_CHARS_MAX)
+    )
+
+
+def _remove_secrets(text: str) -> str:
+    text = redact(text, credentials.find(text))
+    return redact(text, personal.find(text))

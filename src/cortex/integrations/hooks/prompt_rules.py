@@ -1,0 +1,118 @@
+"""At a prompt: queue the rules that the user states explicitly, or nudge the model where there may be one."""
+
+import time
+import zlib
+from contextlib import closing
+from typing import NamedTuple
+
+from cortex import ids, settings
+from cortex.integrations.hooks import save_queue, sessions
+from cortex.integrations.hooks.events import Event
+from cortex.integrations.hooks.save_queue import QueuedRule
+from cortex.quoting import quote
+from cortex.settings import Settings
+from cortex.settings.project_detection import USER
+from cortex.transcripts import rules
+from cortex.transcripts.private_text import PrivateWords, split_private, strip_client_text
+
+PROMPT_RULES_MAX = 3
+SESSION_RULES_MAX = 20
+SESSION_NUDGES_MAX = 5
+PROMPT_CHARS_MAX = 100_000
+
+NUDGE = (
+    "If the user just stated something that holds beyond this task, save it as one self-contained sentence with"
+    " cortex_store. Otherwise do nothing."
+)
+
+
+class RuleReply(NamedTuple):
+    """A text for the model, and one for the user where the client can show it."""
+
+    context: str = ""
+    notice: str = ""
+
+
+def answer_prompt(event: Event, flags: dict[str, str]) -> RuleReply:
+    """Queue the explicit rules of a prompt, and say which. Raises if they cannot be queued."""
+    if event.subagent or len(event.prompt) > PROMPT_CHARS_MAX:
+        return RuleReply()
+    public, private = split_private(event.prompt)
+    typed = strip_client_text(public)
+    if not rules.hints_at_rule(typed):
+        return RuleReply()
+    chosen = settings.load(flags=flags, cwd=event.folder)
+    stated = rules.find_rules(typed)
+    allowed = [rule for rule in stated if _may_store(chosen, rule, event.prompt, PrivateWords([private], [typed]))]
+    with sessions.session_state(settings.home(), event.session) as remembered:
+        if _is_repeated(remembered, typed):
+            return RuleReply()
+        kept = allowed[: max(0, min(PROMPT_RULES_MAX, SESSION_RULES_MAX - remembered.rules))]
+        remembered.rules += len(kept)
+        # A nudge would have the model store the very secret or private text that was left out here.
+        if not kept and not private.strip() and allowed == stated and remembered.nudges < SESSION_NUDGES_MAX:
+            remembered.nudges += 1
+            return RuleReply(NUDGE)
+    return _describe(_enqueue(chosen, event, flags, kept), len(stated) - len(kept)) if kept else RuleReply()
+
+
+def _is_repeated(remembered: sessions.Session, typed: str) -> bool:
+    """A client that also runs another client's hooks reports each prompt twice."""
+    checksum, now = zlib.crc32(typed.encode(errors="replace")), time.time()
+    (last, at), remembered.last_cue = remembered.last_cue, (checksum, now)
+    return last == checksum and 0 <= now - at < sessions.HOOK_TWICE_SECONDS
+
+
+def _may_store(chosen: Settings, rule: str, prompt: str, private: PrivateWords) -> bool:
+    """Whether the memory will accept a rule, and no part of it was private."""
+    from cortex.sensitive import credentials, personal  # few prompts state a rule
+
+    if not rule.isprintable() or rule not in " ".join(prompt.replace("**", "").split()) or private.are_in(rule):
+        return False
+    secrets = (prompt[found.start : found.end] for found in credentials.find(prompt))
+    if credentials.find(rule) or any(secret in rule and not secret.isalpha() for secret in secrets):
+        return False
+    return not (chosen.store_personal == "refuse" and personal.find(rule))
+
+
+def _enqueue(chosen: Settings, event: Event, flags: dict[str, str], texts: list[str]) -> list[QueuedRule]:
+    # Few prompts state a rule.
+    from cortex import times
+    from cortex.db.connect import connect
+    from cortex.integrations.hooks.recall_from_file import HOOK_BUSY_MS
+    from cortex.memory import captured
+    from cortex.memory.personal_preferences import is_about_person
+
+    settled = save_queue.settle_flags(event, flags)
+    queued = []
+    for text in texts:
+        is_personal = chosen.project is None and is_about_person(rules.strip_opener(text))
+        project = USER if is_personal else settled["project"]
+        if chosen.private_db.exists():
+            with closing(connect(chosen.private_db, busy_timeout_ms=HOOK_BUSY_MS)) as tx:
+                # Another process may be creating the file.
+                fact_id = captured.choose_rule_id(tx if tx.table_exists("main", "fact") else None, project, text)
+        else:
+            fact_id = captured.choose_rule_id(None, project, text)
+        queued.append(
+            QueuedRule(
+                id=fact_id,
+                text=text,
+                type="preference" if is_personal or rules.is_order(text) else "knowledge",
+                host=event.host,
+                at=times.now(),
+                flags=settled | {"project": project},
+            )
+        )
+    save_queue.enqueue_rules(settings.home(), queued)
+    return queued
+
+
+def _describe(queued: list[QueuedRule], left_out: int) -> RuleReply:
+    listed = "\n".join(f"- {quote(rule.text)} (undo: `cortex retract {ids.short(rule.id)}`)" for rule in queued)
+    notice = f"Cortex stored this for future sessions, privately on this machine:\n{listed}"
+    if left_out:
+        notice += "\nThe other rules in this prompt were not stored."
+    return RuleReply(
+        f"{notice}\nDo not store the listed text again. Tell the user in one line that it is saved.", notice
+    )

@@ -1,0 +1,178 @@
+"""Following the memory folders of Claude Code and Codex."""
+
+import json
+from pathlib import Path
+
+import pytest
+from homes import Home
+
+from cortex.integrations.hooks import memory_notes
+from cortex.system.client_folders import locate_claude_notes
+
+FOLLOW = "--follow-memory"
+FACT = "Integration tests need a real database."
+
+HANDBOOK = """\
+# Task Group: shop billing
+scope: invoices
+applies_to: cwd={here}; reuse_rule=safe in this checkout
+
+## Task 1: fix rounding, success
+### rollout_summary_files
+- rollout_summaries/a.md (cwd={here}, thread_id=1)
+### keywords
+- rounding, cents
+
+## User preferences
+- Keep commits small [Task 1]
+
+## Reusable knowledge
+- Invoices round half up [Task 1][Task 2]
+
+# Task Group: blog
+scope: posts
+applies_to: cwd={other}; reuse_rule=safe
+
+## Reusable knowledge
+- Posts are built with Hugo [Task 1]
+"""
+SUMMARY = "v1\n\n## User preferences\n- Answer in British English\n\n## What's in Memory\n### blog\n- Hugo notes\n"
+
+
+@pytest.fixture
+def notes(home: Home) -> Path:
+    for name in ("CLAUDE_CONFIG_DIR", "CODEX_HOME"):
+        home.environ.pop(name, None)
+    folder = locate_claude_notes(home.folder / ".claude", home.work.resolve())
+    folder.mkdir(parents=True)
+    return folder
+
+
+def write_note(path: Path, text: str = FACT, encoding: str = "utf-8") -> Path:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(f"---\nname: tests\nmetadata:\n  type: feedback\n---\n\n{text}\n", encoding)
+    return path
+
+
+def follow(home: Home, host: str = "claude-code") -> list[str]:
+    home.answer(host, "Stop", FOLLOW)
+    home.save()
+    assert "not saved" not in home.trouble()
+    return sorted(fact.content for fact in home.private_facts())
+
+
+def start(home: Home, host: str, session: str) -> str:
+    return home.answer(host, "SessionStart", FOLLOW, session_id=session)
+
+
+def test_note_is_stored_revised_ended_and_restored(home: Home, notes: Path) -> None:
+    path = write_note(notes / "tests.md")
+    (notes / "MEMORY.md").write_text("# Index\n- [Tests](tests.md) — real database\n")
+    assert [FACT] == follow(home)
+    (first,) = home.private_facts()
+    assert ("preference", ["memory:claude-code"], "here") == (first.type, first.tags, first.project)
+
+    write_note(path, "Integration tests use SQLite.")
+    assert ["Integration tests use SQLite."] == follow(home, "codex")
+    path.unlink()
+    assert [] == follow(home)
+    write_note(path)
+    assert [FACT] == follow(home)
+    assert [first.id] == [fact.id for fact in home.private_facts()]
+    assert "" == home.trouble()
+
+
+def test_nothing_is_followed_without_the_option(home: Home, notes: Path) -> None:
+    write_note(notes / "tests.md")
+
+    home.answer("claude-code", "SessionEnd")
+    home.answer("claude-code", "SessionEnd", FOLLOW, "--no-keep")
+
+    assert [] == home.private_facts()
+
+
+def test_other_clients_see_a_note_even_before_it_is_saved(home: Home, notes: Path) -> None:
+    path = write_note(notes / "tests.md")
+
+    assert FACT in start(home, "codex", "1")
+    assert "" == start(home, "claude-code", "2")
+    home.save()
+    assert FACT in start(home, "codex", "3")
+    assert "" == start(home, "claude-code", "4")
+    path.unlink()
+    assert "" == start(home, "codex", "5")
+
+
+def test_retracted_and_forgotten_notes_stay_gone(home: Home, notes: Path) -> None:
+    paths = [write_note(notes / f"{name}.md", f"The {name} job runs nightly.") for name in ("backup", "export")]
+    follow(home)
+    first, second = home.private_facts()
+    with home.open() as memory:
+        memory.retract(first.id)
+        memory.forget(second.id)
+
+    for path in paths:
+        write_note(path, f"{path.stem} runs hourly.")
+
+    assert "" == start(home, "codex", "1")
+    assert [] == follow(home)
+
+
+def test_unreadable_notes_end_nothing(home: Home, notes: Path) -> None:
+    linked, huge = write_note(notes / "a.md", "Alpha is first."), write_note(notes / "b.md", "Beta is second.")
+    before = follow(home)
+
+    linked.unlink()
+    linked.symlink_to(write_note(home.folder / "elsewhere.md", "Not a note."))
+    huge.write_bytes(b"x" * (memory_notes.MEMORY_FILE_BYTES_MAX + 1))
+    assert before == follow(home)
+    assert "symbolic link" in home.trouble()
+    notes.rename(notes.with_name("away"))
+    assert before == follow(home)
+
+
+def test_notes_are_decoded_and_lose_their_secrets(home: Home, notes: Path) -> None:
+    write_note(notes / "a.md", "Die Größe zählt.", "utf-16")
+    write_note(notes / "b.md", f"CI uses ghp_{'aB3dE5gH7jK9' * 3}.<private>Zanzibar</private>")
+    (notes / "MEMORY.md").write_text("## Build\n- Run make first\n  and wait\n- Never use sudo\n")
+
+    expected = ["Build: Never use sudo", "Build: Run make first\n  and wait", "CI uses [GitHub token removed]."]
+    assert [*expected, "Die Größe zählt."] == follow(home)
+
+
+def test_codex_notes_go_to_their_own_projects(home: Home, notes: Path) -> None:
+    home.environ["CODEX_HOME"] = str(home.folder / "codex")
+    folder = home.folder / "codex" / "memories"
+    write_note(folder / "rollout_summaries" / "a.md")
+    write_note(locate_claude_notes(home.folder / ".claude", home.folder / "blog") / "a.md")
+    (folder / "MEMORY.md").write_text(HANDBOOK.format(here=home.work, other=home.folder / "blog"))
+    (folder / "memory_summary.md").write_text(SUMMARY)
+
+    follow(home)
+
+    assert {
+        ("Keep commits small", "preference", "here"),
+        ("Invoices round half up", "knowledge", "here"),
+        ("Answer in British English", "preference", "user"),
+    } == {(fact.content, fact.type, fact.project) for fact in home.private_facts()}
+    assert "" == start(home, "codex", "1")
+
+
+def test_repository_moves_the_folder_only_where_claude_code_runs(home: Home, notes: Path) -> None:
+    write_note(home.folder / "moved" / "a.md")
+    (home.work / ".claude").mkdir()
+    (home.work / ".claude" / "settings.json").write_text(json.dumps({"autoMemoryDirectory": "~/moved"}))
+
+    assert [] == follow(home, "codex")
+    assert [FACT] == follow(home)
+
+
+@pytest.mark.parametrize(
+    ("root", "ending"),
+    [
+        ("/home/ana/h/my_shöp😀.x", "h-my-sh-p---x"),
+        (f"/tmp/{'a' * 120}/{'b' * 120}", "bbb-k4vqaw"),
+    ],
+)
+def test_folder_names_are_those_of_claude_code(root: str, ending: str) -> None:
+    assert locate_claude_notes(Path("claude"), Path(root)).parent.name.endswith(ending)

@@ -1,0 +1,135 @@
+"""Rules in prompts: which are stored, what the hook says, and where they never go."""
+
+import json
+import re
+import socket
+
+import pytest
+from homes import Home
+from tests.integrations.test_hook_lessons import turn
+
+from cortex.integrations.hooks import prompt_rules
+from cortex.transcripts import cues, rules
+
+RULE = "From now on, use pnpm instead of npm."
+TOKEN = "ghp_" + "aB3dE5gH7jK9" * 3
+
+
+def prompt(home: Home, text: str, *options: str, session: str = "1", **more: str) -> dict[str, str]:
+    reply = home.answer("claude-code", "UserPromptSubmit", *options, prompt=text, session_id=session, **more)
+    parsed = json.loads(reply or '{"hookSpecificOutput": {}}')
+    return {"model": parsed["hookSpecificOutput"].get("additionalContext", ""), "user": parsed.get("systemMessage", "")}
+
+
+@pytest.mark.parametrize(
+    "rule",
+    [
+        RULE,
+        "Remember that staging listens on port 5544.",
+        "remember: we don’t deploy on fridays",
+        "Please keep in mind that this project targets Python 3.11.",
+        "Going forward, put `--frozen` on every install.",
+        'From now on name branches "fix/ticket" and never "wip".',
+        "Run the linter before each commit from now on!",
+        "For future reference, the VPN config is in ops/vpn.",
+        "From now on, when a test fails, fix the code and don't skip it.",
+    ],
+)
+def test_explicit_rules_are_found_as_typed(rule: str) -> None:
+    assert [rule] == rules.find_rules(f"The build is green. {rule}\nNow fix the header.")
+    assert cues.may_hint_at_rule(rule)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Should we use pnpm from now on?",
+        "Do you remember that we use pnpm",
+        "I remember that we used pnpm once.",
+        "Remember that for this task we skip the tests.",
+        "From now on do it like that.",
+        "Remember to update the changelog.",
+        "Always use pnpm for installs.",
+        f"```\n{RULE}\n```",
+        f"~~~text\n{RULE}",
+        f"> {RULE}",
+        f'The README says "Be careful. {RULE} Thanks" and I disagree.',
+        f"Ana sent this message:\n\n{RULE}",
+        "Ana said that from now on we use pnpm.",
+        f"<pasted>{RULE}</pasted>",
+        f"/review {RULE}",
+        f"{RULE} {'word ' * 600}",
+        "The cursor keeps going forward when I press the key.",
+    ],
+)
+def test_other_sentences_are_no_rules(text: str) -> None:
+    assert [] == rules.find_rules(text)
+
+
+def test_rule_is_stored_privately_and_can_be_undone(home: Home) -> None:
+    reply = prompt(home, f"Fix the build. {RULE}")
+    prompt(home, RULE, session="2")
+
+    (fact,) = home.private_facts()
+    assert (RULE, "preference", "stated", "here") == (fact.content, fact.type, fact.confidence, fact.project)
+    assert RULE in reply["user"]
+    assert "Do not store" in reply["model"]
+    assert prompt_rules.NUDGE not in reply["model"]
+    assert RULE in home.answer("codex", "SessionStart", session_id="3")
+    with home.open() as memory:
+        memory.retract(re.findall(r"cortex retract (\w+)", reply["user"])[0])
+    assert [] == home.private_facts()
+    prompt(home, RULE, session="4")
+    assert [RULE] == [fact.content for fact in home.private_facts()]
+
+
+def test_refused_rules_are_neither_stored_nor_claimed(home: Home) -> None:
+    home.environ["CORTEX_STORE_PERSONAL"] = "refuse"
+    replies = [
+        prompt(home, RULE, "--no-keep"),
+        prompt(home, RULE, agent_id="sub"),
+        prompt(home, f"<private>{RULE}</private>"),
+        prompt(home, "From now on, call <private>Zanzibar</private> before each release."),
+        prompt(home, f"<system-reminder>{RULE}</system-reminder>Fix it"),
+        prompt(home, f"Remember that the token is {TOKEN}"),
+        prompt(home, "From now on, send reports to ana@firm.de first."),
+    ]
+
+    assert [{"model": "", "user": ""}] * len(replies) == replies
+    assert [] == home.private_facts()
+
+
+def test_rule_is_not_claimed_if_it_cannot_be_queued(home: Home) -> None:
+    (home.own / "hooks").mkdir(parents=True)
+    (home.own / "hooks" / "waiting").touch()
+
+    assert {"model": "", "user": ""} == prompt(home, RULE)
+    assert "FileExistsError" in home.trouble()
+
+
+def test_nudges_are_limited(home: Home) -> None:
+    replies = [prompt(home, f"No, we never edit migration {number}")["model"] for number in range(7)]
+
+    assert [prompt_rules.NUDGE] * prompt_rules.SESSION_NUDGES_MAX + ["", ""] == replies
+    assert "" == prompt(home, "Fix the header", session="2")["model"]
+    assert [] == home.private_facts()
+
+
+def test_rule_does_not_reach_the_shared_file(home: Home) -> None:
+    answer = "Understood: I will use pnpm and not npm. The build passes."
+
+    home.end_session(*turn(f"Fix the build. {RULE}", answer, "Edit"))
+
+    (episode,) = home.episodes()
+    assert {"asked": ["Fix the build."]} == episode.meta
+    assert episode.content.endswith("“The build passes.”")
+
+
+def test_rule_stays_on_the_client_of_a_node(home: Home) -> None:
+    with socket.socket() as closed:  # bound, but not listening: a node that is down
+        closed.bind(("127.0.0.1", 0))
+        home.environ["CORTEX_URL"] = f"http://127.0.0.1:{closed.getsockname()[1]}"
+
+        assert RULE in prompt(home, RULE)["user"]
+        assert [RULE] == [fact.content for fact in home.private_facts()]
+    assert not (home.own / "cortex.db").exists()
