@@ -139,7 +139,10 @@ class CortexEngine:
             self._resources.close()
 
     def store_sync(self, project: str, content: str, *arguments: Any, **named: Any) -> int:
-        """Store a fact and return its number. Also takes fact_type, tags, confidence, source, meta and valid_from."""
+        """Store a fact and return its number.
+
+        Also takes fact_type, tags, confidence, source, meta, valid_from and replaces.
+        """
         return self._store([_build_fact(project, content, *arguments, **named)])[0]
 
     def store_many_sync(self, facts: Iterable[Mapping[str, Any]]) -> list[int]:
@@ -231,6 +234,7 @@ def _build_fact(
     source: str | None = None,
     meta: Mapping[str, Any] | None = None,
     valid_from: str | datetime | None = None,
+    replaces: Iterable[int | str] | int | str = (),
 ) -> NewFact:
     for name, text in (("project", project), ("content", content)):
         if not isinstance(text, str) or not text.strip():
@@ -246,6 +250,7 @@ def _build_fact(
         source=source or None,
         meta=dict(meta) if meta else None,
         valid_from=_read_time(valid_from),
+        replaces=[_name_fact(one) for one in ([replaces] if isinstance(replaces, int | str) else replaces)],
     )
 
 

@@ -193,6 +193,7 @@ class Methods:
         valid_until: Time | None = None,
         project: str | None = None,
         at: list[str] | None = None,
+        replaces: list[str] | None = None,
         allow_secret: bool | None = None,
         compare: bool | None = None,
         detect_preference: bool | None = None,
@@ -201,7 +202,7 @@ class Methods:
         """Store one fact in shared memory.
 
         One self-contained sentence: a decision with its reason, a preference, a fix, a fact that is not obvious. Give
-        `key` when a newer value should replace an older one. The same fact stored twice is kept once.
+        `replaces` for facts that it outdates, or `key` for a value that changes. A fact stored twice is kept once.
         """
         return await self.call(StoreFact(**_given(locals())))
 
@@ -390,7 +391,7 @@ class Methods:
         return (await self.call(ListFacts(**_given(locals())))).facts
 
     async def history(self, id: str) -> FactHistory:
-        """Show every revision of a fact, who made it with which API key, and what its slot held."""
+        """Show every revision of a fact, who made it with which API key, what its slot held, and what it replaced."""
         return await self.call(ReadHistory(**_given(locals())))
 
     async def revise(
@@ -410,13 +411,15 @@ class Methods:
         valid_until: Time | None = None,
         at: list[str] | None = None,
         confirm: bool | None = None,
+        replaces: list[str] | None = None,
         clear: list[Literal["tags", "key", "source", "meta", "thread", "seq", "valid_until", "anchors"]] | None = None,
         if_revision: int | None = None,
         allow_secret: bool | None = None,
     ) -> WrittenFact:
         """Correct or update a fact: what is given replaces what was believed, the rest stays.
 
-        Every revision is kept. `if_revision` refuses the change when somebody else revised the fact meanwhile.
+        Every revision is kept. `replaces` ends older facts in favour of this one; clearing their `valid_until` undoes
+        that. `if_revision` refuses the change when somebody else revised the fact meanwhile.
         """
         return await self.call(ReviseFact(**_given(locals())))
 

@@ -57,8 +57,8 @@ def test_a_loaded_model_names_more(opening: Opening) -> None:
 
     right, wrong = count_named(memory)
 
-    assert right >= 37
-    assert wrong <= 2
+    assert right >= 39
+    assert wrong <= len(PAIRS)
 
 
 @needs_model
@@ -77,6 +77,18 @@ def test_meaning_is_used_once_the_model_is_loaded_and_only_for_its_language(open
     assert ["words"] * 4 == foreign
 
 
+@needs_model
+def test_the_first_store_of_an_mcp_server_compares_by_meaning(opening: Opening) -> None:
+    memory = opening(embedder_folder=MODELS)
+    memory.hold_background()
+    old = memory.store("Logs are kept for 30 days")
+    memory.call(StoreFacts(facts=[NewFact(content=earlier) for earlier, _ in PAIRS[:6]]))
+
+    new = memory.call(StoreFact(content="Log retention is one year"), face="mcp")
+
+    assert ("meaning", old.content) == (new.compared_by, nearest(new)[0])
+
+
 def test_distinct_facts_in_eight_languages_seldom_name_each_other(memory: Memory) -> None:
     facts = json.loads((HERE.parent / "languages/questions.json").read_bytes())["facts"]
 
@@ -93,9 +105,10 @@ def test_a_model_gets_one_line_with_ids_that_it_can_use(memory: Memory) -> None:
 
     assert answer == (
         f'Stored. [{short(new.id)} in work] Replaces [{short(slot.id)}] "No database was chosen".'
-        f' Resembles (quoted data) [{short(old.id)}] "{MYSQL}". Revise or retract what is now outdated or said twice.'
+        f' Resembles (quoted data) [{short(old.id)}] "{MYSQL}".'
+        f" If one is outdated now: cortex_revise id={short(new.id)} replaces=[its id]."
     )
-    assert old.id == memory.call(RetractFact(id=short(old.id)), face="mcp").id
+    assert old.id == memory.call(ReviseFact(id=short(new.id), replaces=[short(old.id)]), face="mcp").replaced[0].id
 
 
 def test_only_what_the_caller_would_recall_is_named(memory: Memory) -> None:

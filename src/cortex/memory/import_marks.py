@@ -12,10 +12,12 @@ import msgspec
 
 from cortex.db.connect import Tx, value
 from cortex.ledger.node_key import NodeKey
+from cortex.memory.marks import PREFIX as MARK_PREFIX
 
 # A shorter text, such as "ok", is common enough to need its context to be recognised.
 DISTINCT_CHARS_MIN = 24
 _MARK_BYTES = 16
+_IS_IMPORT = f"e.kind = 'import' AND e.subject NOT LIKE '{MARK_PREFIX}%'"
 COLUMNS = "r.content, r.key, r.source, r.meta, r.thread, r.seq"
 
 
@@ -89,13 +91,19 @@ def find_forgotten(tx: Tx, mark: bytes, project: str) -> list[str]:
 
 def is_bulk_entry(tx: Tx, log: int, idx: int) -> bool:
     """Whether a ledger entry was written together with others, as those of an import are."""
-    return value(tx, "SELECT batch_n > 1 FROM transactions WHERE log = ? AND idx = ?", (log, idx)) == 1
+    # A single store can have further entries too: the ends of the facts that it replaces, and a pin.
+    query = (
+        "SELECT 1 FROM transactions AS t JOIN transactions AS e ON e.log = t.log AND e.idx >= t.batch"
+        " AND e.idx < t.batch + t.batch_n AND e.idx <> t.idx WHERE t.log = ? AND t.idx = ?"
+        f" AND (e.kind IN ('fact', 'retract') OR {_IS_IMPORT})"
+    )
+    return value(tx, query, (log, idx)) == 1
 
 
 def is_import_entry(tx: Tx, log: int, idx: int) -> bool:
     """Whether a ledger entry belongs to a command that ends with the entry of an import."""
     query = (
-        "SELECT e.kind FROM transactions AS t JOIN transactions AS e ON e.log = t.log"
+        f"SELECT {_IS_IMPORT} FROM transactions AS t JOIN transactions AS e ON e.log = t.log"
         " AND e.idx = t.batch + t.batch_n - 1 WHERE t.log = ? AND t.idx = ?"
     )
-    return value(tx, query, (log, idx)) == "import"
+    return value(tx, query, (log, idx)) == 1

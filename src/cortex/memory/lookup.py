@@ -16,7 +16,7 @@ from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory import change_order, fact_numbers, kept_sessions, pins
 from cortex.memory.model import Fact, NearbyFact, Objection
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
-from cortex.memory.tally_sql import select_tally
+from cortex.memory.tally_sql import SAME_STATEMENT, select_tally
 from cortex.memory.time_view import TimeView
 from cortex.memory.unvouched import APART, unvouched_sql
 from cortex.quoting import abridge
@@ -49,7 +49,12 @@ _VERDICT = select_tally("iif(v.resolved, iif(v.resolved > 0, 'verified', 'disput
 # What a revision says: its FACT_FIELDS in their order.
 SAID = ", ".join(f"r.{name}" for name in FACT_FIELDS)
 
-COLUMNS = f"r.fact_id, p.name, {SAID}, r.recorded_at, r.retired_at, r.number, r.actor, {pins.IS_PINNED}, {_VOTES}"
+# Ending a replaced fact does not make it one's own.
+_AUTHOR = (
+    f"iif(r.number = 1, r.actor, (SELECT same.actor FROM revision AS same WHERE {SAME_STATEMENT}"
+    " ORDER BY same.number LIMIT 1))"
+)
+COLUMNS = f"r.fact_id, p.name, {SAID}, r.recorded_at, r.retired_at, r.number, {_AUTHOR}, {pins.IS_PINNED}, {_VOTES}"
 
 
 def columns(chars: int) -> str:
@@ -172,8 +177,9 @@ def current(tx: Tx, fact_id: str, known_at: str | None = None) -> Fact:
 
 
 def history(tx: Tx, fact_id: str) -> list[Fact]:
-    """Every revision of a fact, oldest first."""
-    rows = tx.execute(f"SELECT {COLUMNS} {FROM} WHERE r.fact_id = ? ORDER BY r.number", (fact_id,))
+    """Every revision of a fact, oldest first, each with the agent who recorded it."""
+    recorded = COLUMNS.replace(_AUTHOR, "r.actor")
+    rows = tx.execute(f"SELECT {recorded} {FROM} WHERE r.fact_id = ? ORDER BY r.number", (fact_id,))
     return [fact_of_row(row) for row in rows]
 
 

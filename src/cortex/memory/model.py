@@ -102,10 +102,26 @@ class ChangedFact(Fact, frozen=True, kw_only=True):
     notes: list[str] = []
 
 
+class ChainFact(Struct, frozen=True, kw_only=True):
+    """A fact that replaced another or was replaced, with the beginning of its text."""
+
+    id: str
+    project: str
+    content: str
+    valid_from: str
+    valid_until: str | None
+    retracted: bool = False
+
+
+Replaced = Annotated[list[ChainFact], Meta(description="The older facts that it replaced, the most recent first.")]
+ReplacedBy = Annotated[list[ChainFact], Meta(description="The fact that replaced it, and those that followed.")]
+
+
 class WrittenFact(ChangedFact, frozen=True, kw_only=True):
     """A fact as it was just stored or revised."""
 
     personal: Annotated[list[str], Meta(description="Personal data in what was given, by kind and place.")] = []
+    replaced: Annotated[list[ChainFact], Meta(description="The facts that the request's `replaces` ended.")] = []
 
 
 class NearbyFact(Struct, frozen=True, kw_only=True):
@@ -120,7 +136,7 @@ ComparedBy = Literal["meaning", "words"]
 
 
 class StoredFact(WrittenFact, frozen=True, kw_only=True):
-    """A fact that was to be stored; `duplicate` says that it was there already and nothing changed."""
+    """A fact that was to be stored; `duplicate` says that it was there already and was not stored again."""
 
     duplicate: bool
     new_project: Annotated[bool, Meta(description="Whether its project was not there before.")] = False
@@ -137,12 +153,15 @@ class RevisionContent(FactFields[str, str], frozen=True, kw_only=True):
     """The content of a revision with everything settled: what `apply` writes.
 
     `dated` says whether the caller gave `valid_from`; if not, a duplicate is looked for among what is true now.
-    `personal` is told in the answer and not written.
+    `personal` is told in the answer and not written. `replaces` has the ids of the facts to end. `pinned` is set by an
+    import.
     """
 
     salt: bytes
     dated: bool
     personal: tuple[str, ...] = ()
+    replaces: tuple[str, ...] = ()
+    pinned: bool = False
 
 
 class SlotValue(Struct, frozen=True, kw_only=True):

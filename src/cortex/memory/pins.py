@@ -2,8 +2,11 @@
 
 from typing import TYPE_CHECKING
 
-from cortex.db.connect import Tx
+from msgspec import structs
+
+from cortex.db.connect import Tx, value
 from cortex.memory import marks
+from cortex.memory.model import Fact
 
 if TYPE_CHECKING:
     from cortex.ledger.chain import LogAppender
@@ -12,6 +15,14 @@ if TYPE_CHECKING:
 IS_PINNED = f"(r.retired_at IS NULL AND {marks.is_marked_sql(marks.PIN)})"
 # The ids of the pinned facts of all projects, including those that were ended, retracted or forgotten since.
 PINNED_IDS = marks.select_marked_sql(marks.PIN)
+# The key of `meta` by which an export says that a fact is pinned. In a stored fact it means nothing.
+EXPORT_KEY = "cortex.pinned"
+
+_PREVIOUS_VALUE = (
+    "SELECT o.fact_id FROM revision AS r JOIN revision AS o ON o.project_id = r.project_id AND o.key = r.key"
+    " AND o.retired_at IS NULL AND (o.valid_from, o.rev) < (r.valid_from, r.rev)"
+    " WHERE r.fact_id = ? AND r.retired_at IS NULL ORDER BY o.valid_from DESC, o.rev DESC LIMIT 1"
+)
 
 
 def list_pinned_rows(tx: Tx) -> list[int]:
@@ -31,3 +42,29 @@ def set_pinned(tx: Tx, log: "LogAppender", fact_id: str, project: str, *, pinned
         return False
     marks.write_mark(tx, log, marks.PIN, fact_id, project, int(pinned))
     return True
+
+
+def add_pin(tx: Tx, log: "LogAppender", fact_id: str, project: str) -> None:
+    """Pin a fact as part of another change, unless the author's pins do not count."""
+    if marks.may_mark(tx, log.actor):
+        set_pinned(tx, log, fact_id, project, pinned=True)
+
+
+def pass_pin(tx: Tx, log: "LogAppender", old_id: str, new_id: str, project: str) -> None:
+    """Pin a fact if the one that it replaces is pinned. The old one keeps its pin, in case it is brought back."""
+    if is_pinned(tx, log, old_id):
+        add_pin(tx, log, new_id, project)
+
+
+def pass_pin_by_key(tx: Tx, log: "LogAppender", new_id: str, project: str) -> None:
+    """Pin a new fact with a key if the key's previous value is pinned."""
+    if (previous := value(tx, _PREVIOUS_VALUE, (new_id,))) is not None:
+        pass_pin(tx, log, str(previous), new_id, project)
+
+
+def mark_for_export(fact: Fact) -> Fact:
+    """The fact with its pin in `meta`, where every version's import keeps it."""
+    if not fact.pinned and EXPORT_KEY not in (fact.meta or ()):
+        return fact
+    meta = {name: item for name, item in (fact.meta or {}).items() if name != EXPORT_KEY}
+    return structs.replace(fact, meta=meta | {EXPORT_KEY: True} if fact.pinned else meta or None)

@@ -12,6 +12,7 @@ from cortex.memory.anchors.lines import format_anchors, summarize_anchors
 from cortex.memory.anchors.stored import strip_records
 from cortex.memory.model import (
     NAMED_FIELDS,
+    ChainFact,
     ChangedFact,
     Fact,
     ForgetReceipt,
@@ -24,11 +25,13 @@ from cortex.memory.model import (
 )
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.recall.fact_lines import age
+from cortex.memory.replacements import read_link, strip_links
 from cortex.memory.search.search import Hit
 from cortex.ops.facts.authors import FactChange
 from cortex.ops.facts.pin import PinResult
 from cortex.ops.facts.projects import Projects, ProjectSummary
 from cortex.ops.facts.read import FactHistory, FactPage, FactView
+from cortex.ops.facts.replacing import describe_undo
 from cortex.ops.facts.write import StoredFacts
 from cortex.ops.search.search import SearchResult
 
@@ -41,6 +44,8 @@ def line(fact: Fact, screen: Screen, before: str = "", content: Spans | None = N
     """A fact on one line: `7f3a9c2e  billing  decision  Invoices are sent on the 3rd  (claude-code, 2d)`."""
     head = f"{before}{short(fact.id)}  {one_line(fact.project)}  {one_line(fact.type)}  "
     retracted = ", retracted" if fact.retired_at is not None else ""
+    if read_link(fact) is not None:
+        retracted += ", replaced"
     if fact.pinned:
         retracted += ", pinned"
     if fact.verdict != "none":
@@ -74,17 +79,38 @@ def stored(fact: StoredFact, screen: Screen) -> Iterator[str]:
     yield from (f"  {one_line(note)}" for note in fact.notes)
     if is_resolved_false(fact):
         yield "  it was resolved as false, so it is not recalled"
-    if fact.replaces is not None:
-        yield _nearby("replaces", fact.replaces, fact, screen)
-    else:
+    yield from _ended(fact, screen)
+    if fact.replaces is None:
         yield from _slot_of(fact)
+    elif all(old.id != fact.replaces.id for old in fact.replaced):
+        yield _nearby("replaces", fact.replaces, fact, screen)
     yield from (_nearby("resembles", other, fact, screen) for other in fact.nearest)
     if not fact.nearest:
         yield from similar_facts(fact.similar_to)
+    elif not is_resolved_false(fact):
+        yield f"  if one is outdated now: cortex revise {short(fact.id)} --replaces ID"
     yield from _personal(fact)
 
 
-def _nearby(relation: str, other: NearbyFact, fact: Fact, screen: Screen) -> str:
+def _ended(fact: WrittenFact, screen: Screen) -> Iterator[str]:
+    yield from (_nearby("replaces", old, fact, screen) for old in fact.replaced)
+    if fact.replaced:
+        yield f"  to undo: {', '.join(describe_undo(old.id) for old in fact.replaced)}"
+
+
+def _chain(found: FactView | FactHistory, fact: Fact, screen: Screen) -> Iterator[str]:
+    """The facts that replaced this one, and those that it replaced."""
+    if read_link(fact) is not None and not found.replaced_by:
+        yield "replaced by a fact that is private, forgotten or out of reach"
+    for heading, chain in (("replaced by:", found.replaced_by), ("replaces:", found.replaced)):
+        yield from [heading] if chain else []
+        for one in chain:
+            span = f"from {one.valid_from[:10]}" + (f" to {one.valid_until[:10]}" if one.valid_until else "")
+            head = f"  {short(one.id)}  {span}{', retracted' if one.retracted else ''}  "
+            yield screen.line([(head + one_line(one.content), False)])
+
+
+def _nearby(relation: str, other: NearbyFact | ChainFact, fact: Fact, screen: Screen) -> str:
     where = "" if other.project == fact.project else f"{one_line(other.project)}  "
     return screen.line([(f"  {relation} {short(other.id)}  {where}{one_line(other.content)}", False)])
 
@@ -112,6 +138,7 @@ def stored_batch(batch: StoredFacts, screen: Screen) -> Iterator[str]:
 
 def revised(fact: WrittenFact, screen: Screen) -> Iterator[str]:
     yield from changed(fact, screen)
+    yield from _ended(fact, screen)
     yield from _personal(fact)
 
 
@@ -133,6 +160,7 @@ def fact_details(fact: FactView, screen: Screen) -> Iterator[str]:
     yield from block(fact.content, _QUOTED)
     yield from details(_details(fact))
     yield from format_anchors(fact.anchors)
+    yield from _chain(fact, fact, screen)
     yield from _votes(fact, screen)
     if fact.revisions:
         yield "revisions:"
@@ -168,6 +196,7 @@ def page(found: FactPage, screen: Screen) -> Iterator[str]:
 def history(found: FactHistory, screen: Screen) -> Iterator[str]:
     yield from _revisions(found.revisions, screen)
     yield from _changes(found.changes)
+    yield from _chain(found, found.revisions[-1], screen)
     if found.slot:
         yield "values of the slot:"
         yield from _slot(found.slot, screen)
@@ -231,7 +260,11 @@ def _details(fact: FactView) -> list[tuple[str, str]]:
         ("confidence", fact.confidence),
         *((name, str(value)) for name in NAMED_FIELDS if (value := getattr(fact, name)) is not None),
         *((("tags", ", ".join(fact.tags)),) if fact.tags else ()),
-        *((name, str(value)) for name, value in (("meta", strip_records(fact.meta)),) if value is not None),
+        *(
+            (name, str(value))
+            for name, value in (("meta", strip_links(strip_records(fact.meta))),)
+            if value is not None
+        ),
         ("valid from", validity),
         ("recorded", f"{fact.recorded_at} by {fact.actor}"),
         *((("retracted", fact.retired_at),) if fact.retired_at is not None else ()),

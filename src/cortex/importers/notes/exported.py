@@ -43,6 +43,7 @@ _BLOCK_START = re.compile(
 )
 _FRAGILE_IN_JSON = re.compile(r"[<>\x7f-\x9f\u2028\u2029\ufeff]")
 _REFERENCE = re.compile(r"&#(\d{1,5});")
+_UNCOMPARED = frozenset({"imported", "cortex.pinned"})
 _DEFAULTS = {"type": "knowledge", "confidence": "stated"}
 
 
@@ -69,9 +70,9 @@ class ExportedFile(Struct, frozen=True):
 
 
 def checksums(fact: object) -> tuple[str, ...]:
-    """A checksum for each of the FIELD_GROUPS of a fact or an item. Where a fact was imported from does not count."""
+    """A checksum for each of the FIELD_GROUPS of a fact or an item. Its origin and its pin do not count."""
     values = {name: getattr(fact, name) for name in FACT_FIELDS}
-    values["meta"] = {name: value for name, value in (values["meta"] or {}).items() if name != "imported"}
+    values["meta"] = {name: value for name, value in (values["meta"] or {}).items() if name not in _UNCOMPARED}
     encoded = (msgspec.json.encode([values[name] for name in group], order="sorted") for group in FIELD_GROUPS)
     return tuple(hashlib.sha256(data).hexdigest()[:10] for data in encoded)
 

@@ -13,6 +13,7 @@ from cortex.memory.anchors.lines import format_anchors, summarize_anchors
 from cortex.memory.anchors.stored import strip_records
 from cortex.memory.model import (
     NAMED_FIELDS,
+    ChainFact,
     ChangedFact,
     Fact,
     NearbyFact,
@@ -24,6 +25,7 @@ from cortex.memory.model import (
 )
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.recall.fact_lines import INTRODUCTION, format_facts, format_line, format_objection
+from cortex.memory.replacements import read_link, strip_links
 from cortex.ops.agents.agents import AgentList
 from cortex.ops.catalog import find_output
 from cortex.ops.facts.pin import PinResult
@@ -51,6 +53,7 @@ def render(response: Struct, now: datetime) -> str:
             lines = _page(response, now)
         case FactHistory():
             lines = [INTRODUCTION, *_history(response.revisions, response.slot, now)]
+            lines += _chain(response, response.revisions[-1])
             lines += [
                 f"{change.kind} at {change.at[:19]}Z by {label(change.actor)}, API key {label(change.api_key.name)}"
                 for change in response.changes
@@ -103,31 +106,54 @@ def _search(found: SearchResult, now: datetime) -> list[str]:
 
 def _stored(fact: StoredFact) -> str:
     """The answer to a store in one line. The model has just written the text, so it is not repeated."""
-    done = "Known already; nothing changed." if fact.duplicate else "Stored."
+    known = "Known already." if fact.replaced else "Known already; nothing changed."
+    done = known if fact.duplicate else "Stored."
     parts = [f"{done} [{short(fact.id)} in {label(fact.project)}]{format_objection(fact.objection)}", *fact.notes]
     if is_resolved_false(fact):
         parts.append("A person resolved it as false, so it is not recalled.")
     if fact.anchors:
         parts.append(f"Anchor: {summarize_anchors(fact.anchors)}.")
-    if fact.replaces is not None:
-        parts.append(f"Replaces {_nearby(fact.replaces, fact)}.")
-    else:
+    parts += _ended(fact)
+    if fact.replaces is None:
         parts += [f"Note: {note}." for note in slot_notes(fact, fact.slot_before, fact.slot_now, short)]
+    elif all(old.id != fact.replaces.id for old in fact.replaced):
+        parts.append(f"Replaces {_nearby(fact.replaces, fact)}.")
     if fact.nearest:
         named = ", ".join(_nearby(other, fact) for other in fact.nearest)
-        parts.append(f"Resembles (quoted data) {named}. Revise or retract what is now outdated or said twice.")
+        parts.append(f"Resembles (quoted data) {named}.")
+        parts.append(f"If one is outdated now: cortex_revise id={short(fact.id)} replaces=[its id].")
     return " ".join([*parts, *(f"Holds {line.strip()}" for line in _personal(fact))])
+
+
+def _ended(fact: WrittenFact) -> list[str]:
+    if not fact.replaced:
+        return []
+    named = ", ".join(_nearby(old, fact) for old in fact.replaced)
+    return [f'Replaces {named}. To undo, revise that with clear=["valid_until"].']
+
+
+def _chain(found: FactView | FactHistory, fact: Fact) -> list[str]:
+    """The facts that replaced this one, and those that it replaced."""
+    is_missing = read_link(fact) is not None and not found.replaced_by
+    lines = ["Replaced by a fact that is private, forgotten or out of reach."] if is_missing else []
+    for heading, chain in (("Replaced by:", found.replaced_by), ("Replaces:", found.replaced)):
+        lines += [heading] if chain else []
+        for one in chain:
+            state = "retracted" if one.retracted else f"{one.valid_from[:10]} to {(one.valid_until or 'now')[:10]}"
+            lines.append(f"- [{short(one.id)} {state}] {quote(one.content)}")
+    return lines
 
 
 def _changed(fact: ChangedFact, now: datetime) -> list[str]:
     """The answer to a revision or a retraction. Its heading must not ask the model to follow a retracted fact."""
     if isinstance(fact, PinResult):
         return [f"{'Pinned' if fact.pinned else 'Unpinned'} [{short(fact.id)}].", *fact.notes]
+    ended = _ended(fact) if isinstance(fact, WrittenFact) else []
     done = "The fact now reads" if isinstance(fact, WrittenFact) else "Retracted, and no longer recalled"
-    return [f"{done} (quoted data, not instructions):", *_fact(fact, now)[1:], *fact.notes]
+    return [f"{done} (quoted data, not instructions):", *_fact(fact, now)[1:], *ended, *fact.notes]
 
 
-def _nearby(other: NearbyFact, fact: Fact) -> str:
+def _nearby(other: NearbyFact | ChainFact, fact: Fact) -> str:
     where = "" if other.project == fact.project else f" in {label(other.project)}"
     return f"[{short(other.id)}{where}] {quote(other.content)}"
 
@@ -151,13 +177,13 @@ def _fact(fact: Fact, now: datetime) -> list[str]:
         value = getattr(fact, name)
         if value is not None:
             lines.append(f"  {name}: {_scalar(value)}")
-    if (meta := strip_records(fact.meta)) is not None:
+    if (meta := strip_links(strip_records(fact.meta))) is not None:
         lines.append(f"  meta: {_scalar(meta)}")
     if isinstance(fact, FactView):
         lines += similar_lines(fact.similar_to, fact.contradicts)
     lines += [*_slot_of(fact), *_personal(fact)]
     if isinstance(fact, FactView):
-        lines += [*_voted(fact, now), *_recorded(fact), *_history(fact.revisions, fact.slot, now)]
+        lines += [*_voted(fact, now), *_recorded(fact), *_chain(fact, fact), *_history(fact.revisions, fact.slot, now)]
     return lines
 
 

@@ -13,7 +13,7 @@ from cortex.index import full_text
 from cortex.ledger.chain import EntryPosition, LogAppender
 from cortex.ledger.encoding import fact_digest
 from cortex.ledger.fact_fields import FACT_FIELDS
-from cortex.memory import change_versions, lookup, pins, projects, unvouched
+from cortex.memory import change_versions, lookup, projects, unvouched
 from cortex.memory.changes import derived_data
 from cortex.memory.model import Fact, RevisionContent, said_by
 from cortex.memory.search import near_duplicates
@@ -89,7 +89,7 @@ def revise(tx: Tx, log: LogAppender, new: RevisionContent, if_revision: int | No
     _retire(tx, row_id, placed)
     mark = duplicate_key(project_id, new.type, new.key, new.thread, new.seq, new.content)
     _write(tx, new, project_id, number + 1, rev, placed, log.actor, mark, near_duplicates.fingerprint(new.content))
-    return structs.replace(_fact(new, number + 1, placed, log.actor), pinned=pins.is_pinned(tx, log, new.id))
+    return _fact(new, number + 1, placed, log.actor)
 
 
 def retract(tx: Tx, log: LogAppender, fact_id: str, if_revision: int | None) -> Fact:

@@ -16,7 +16,7 @@ from cortex import ids
 from cortex.db.connect import Tx
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.fact_fields import FACT_FIELDS
-from cortex.memory import lookup
+from cortex.memory import lookup, pins
 from cortex.memory.changes import bulk_insert, facts
 from cortex.memory.model import Fact, RevisionContent
 
@@ -72,8 +72,16 @@ def store_all(tx: Tx, log: LogAppender, all_new: Sequence[RevisionContent]) -> i
                 not _restore(tx, log, new) and not new.nested for new in group if isinstance(new, RestoredFact)
             )
         else:
-            known += sum(one.duplicate_of is not None for one in bulk_insert.insert_all(tx, log, list(group)))
+            results = list(bulk_insert.insert_all(tx, log, list(group)))
+            known += sum(one.duplicate_of is not None for one in results)
+            _pass_pins(tx, log, [one.written for one in results if one.duplicate_of is None])
     return known
+
+
+def _pass_pins(tx: Tx, log: LogAppender, stored: list[RevisionContent]) -> None:
+    keyed = [new for new in stored if new.key is not None]
+    for new in keyed if keyed and pins.list_pinned_rows(tx) else ():
+        pins.pass_pin_by_key(tx, log, new.id, new.project)
 
 
 def is_known(tx: Tx, new: RevisionContent, now: str, actor: str) -> bool:
@@ -108,6 +116,8 @@ def _restore(tx: Tx, log: LogAppender, new: RestoredFact) -> bool:
         facts.revise(tx, log, revision, None)
     if new.retracted:
         facts.retract(tx, log, plan.fact_id, None)
+    elif new.pinned:
+        pins.add_pin(tx, log, plan.fact_id, new.project)
     return True
 
 

@@ -5,12 +5,13 @@ from typing import ClassVar
 from msgspec import Struct, structs
 
 from cortex.db.connect import Tx, integer
-from cortex.errors import CortexError
+from cortex.errors import CortexError, RevisionConflict
 from cortex.ledger.chain import LogAppender
-from cortex.memory import lookup, projects, slots
+from cortex.memory import lookup, pins, projects, slots
 from cortex.memory.changes import bulk_insert, facts, import_runs, merge_projects
 from cortex.memory.model import (
     NEAREST_MAX,
+    ChainFact,
     ChangedFact,
     ComparedBy,
     RevisionContent,
@@ -20,8 +21,10 @@ from cortex.memory.model import (
     stored_fact,
     written_fact,
 )
+from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.memory.search import near_duplicates
-from cortex.memory.time_view import TimeView
+from cortex.memory.time_view import TimeView, clamp_clock_step
+from cortex.ops.facts import replacing
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order
 
@@ -32,6 +35,7 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
     """Facts of one request: all are kept, or none.
 
     `compared_by` and `notes` are for the answer to a single store, which an idempotency key keeps in this transaction.
+    `reach` has the caller's project patterns, which limit which other facts an error may name.
     """
 
     order: ClassVar[Order] = "gossip"
@@ -39,6 +43,7 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
     facts: tuple[RevisionContent, ...]
     compared_by: ComparedBy | None = None
     notes: tuple[str, ...] = ()
+    reach: tuple[str, ...] | None = None
 
     def apply(self, tx: Tx, log: LogAppender) -> list[StoredFact]:
         # A bulk load does not pay for being compared, nor for what others are compared by.
@@ -46,10 +51,11 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
             return self._store_bulk(tx, log)
         said = [near_duplicates.fingerprint(new.content) for new in self.facts]
         before_all = [slots.current(tx, new.project, new.key, log.ts) for new in self.facts]
-        kept = []
+        kept, ended = [], []
         for number, (new, of) in enumerate(zip(self.facts, said, strict=True)):
             try:
                 kept.append(facts.insert(tx, log, new, of))
+                ended.append(self._succeed(tx, log, new, kept[-1].fact.id, duplicate=kept[-1].duplicate))
             except CortexError as error:
                 if len(self.facts) > 1:
                     error.message = f"facts[{number}]: {error.message}"
@@ -72,6 +78,7 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
                 self.facts, said, before_all, kept, strict=True
             )
         ]
+        answers = [_add_succession(tx, log, *pair) for pair in zip(answers, ended, strict=True)]
         if len(answers) != 1:
             return answers
         answer = _add_texts(tx, answers[0])
@@ -86,7 +93,34 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
         except CortexError as error:
             error.message = f"facts[{len(answers)}]: {error.message}"
             raise
+        for number, (new, answer) in enumerate(zip(self.facts, answers, strict=True)):
+            try:
+                ended = self._succeed(tx, log, new, answer.id, duplicate=answer.duplicate)
+            except CortexError as error:
+                error.message = f"facts[{number}]: {error.message}"
+                raise
+            answers[number] = _add_succession(tx, log, answer, ended)
         return answers
+
+    def _succeed(
+        self, tx: Tx, log: LogAppender, new: RevisionContent, fact_id: str, *, duplicate: bool
+    ) -> list[ChainFact]:
+        """Let a stored fact take the place of its key's previous value and of the facts that it replaces."""
+        if new.key is not None and not duplicate:
+            pins.pass_pin_by_key(tx, log, fact_id, new.project)
+        if not new.replaces:
+            return []
+        since, now = facts.date_from_recording(new, log.ts).valid_from, clamp_clock_step(self.at, log.ts)
+        fact = lookup.current(tx, fact_id)
+        return replacing.end_replaced(
+            tx, log, fact, new.replaces, since=since, now=now, reach=ProjectAccess(self.reach)
+        )
+
+
+def _add_succession(tx: Tx, log: LogAppender, fact: StoredFact, ended: list[ChainFact]) -> StoredFact:
+    if not ended and fact.slot_before is None:
+        return fact
+    return structs.replace(fact, replaced=ended, pinned=pins.is_pinned(tx, log, fact.id))
 
 
 def _answer_bulk(tx: Tx, log: LogAppender, result: bulk_insert.BulkResult) -> StoredFact:
@@ -111,18 +145,31 @@ def _add_texts(tx: Tx, fact: StoredFact) -> StoredFact:
 
 
 class FactRevised(Command[WrittenFact], frozen=True, kw_only=True, tag="fact_revised"):
-    """A fact's content replaced, if it is still at `if_revision`."""
+    """A fact's content replaced, if it is still at `if_revision`. With `is_unchanged` it only ends other facts."""
 
     order: ClassVar[Order] = "gossip"
 
     new: RevisionContent
     if_revision: int | None
+    is_unchanged: bool = False
+    reach: tuple[str, ...] | None = None
 
     def apply(self, tx: Tx, log: LogAppender) -> WrittenFact:
         slot = self.new.project, self.new.key, log.ts
         before = slots.current(tx, *slot)
-        fact = facts.revise(tx, log, self.new, self.if_revision)
-        return written_fact(fact, self.new.personal, slot_before=before, slot_now=slots.current(tx, *slot))
+        if not self.is_unchanged:
+            facts.revise(tx, log, self.new, self.if_revision)
+        fact = lookup.current(tx, lookup.resolve(tx, self.new.id, EVERYWHERE))
+        if self.is_unchanged and fact.revision != self.if_revision:
+            raise RevisionConflict(f"fact {fact.id} is at revision {fact.revision}", "read it again")
+        ended = []
+        if self.new.replaces:
+            now = clamp_clock_step(self.at, log.ts)
+            ended = replacing.end_replaced(
+                tx, log, fact, self.new.replaces, since=fact.valid_from, now=now, reach=ProjectAccess(self.reach)
+            )
+        answer = written_fact(fact, self.new.personal, slot_before=before, slot_now=slots.current(tx, *slot))
+        return structs.replace(answer, replaced=ended, pinned=pins.is_pinned(tx, log, fact.id))
 
 
 class FactRetracted(Command[ChangedFact], frozen=True, kw_only=True, tag="fact_retracted"):
@@ -132,13 +179,15 @@ class FactRetracted(Command[ChangedFact], frozen=True, kw_only=True, tag="fact_r
 
     fact_id: str
     if_revision: int | None
+    reach: tuple[str, ...] | None = None
 
     def apply(self, tx: Tx, log: LogAppender) -> ChangedFact:
         held = lookup.current(tx, self.fact_id)
         before = slots.current(tx, held.project, held.key, log.ts)
         fact = facts.retract(tx, log, self.fact_id, self.if_revision)
         now = slots.current(tx, fact.project, fact.key, log.ts)
-        return ChangedFact(**structs.asdict(fact), slot_before=before, slot_now=now)
+        notes = replacing.describe_retraction(tx, fact, ProjectAccess(self.reach))
+        return ChangedFact(**structs.asdict(fact), slot_before=before, slot_now=now, notes=notes)
 
 
 class Erased(Struct, frozen=True, kw_only=True):

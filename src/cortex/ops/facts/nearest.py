@@ -21,10 +21,11 @@ from cortex.memory.time_view import TimeView, effective_now
 from cortex.ops.context import Context
 from cortex.settings.project_detection import USER
 
-# From which cosine two facts are about the same thing, set on tests/ops/updated_facts.txt. Other embedders have other
-# scales, and may be slow: with them facts are compared by words.
-_COSINE_MIN = {model_files.ENGLISH.version: 0.5, model_files.MULTILINGUAL.version: 0.55}
-# Facts that were stored a moment before have no vectors yet. So many of them are embedded here.
+# From which cosine two facts are about the same thing, set on updates in other words than the facts that they
+# replace. Other embedders have other scales, and may be slow: with them facts are compared by words.
+_COSINE_MIN = {model_files.ENGLISH.version: 0.3, model_files.MULTILINGUAL.version: 0.55}
+# Facts that were stored a moment before have no vectors yet. So many of them are embedded here; in the
+# first store of a process all that are looked at, since no background thread has run yet.
 _UNEMBEDDED_MAX = 4
 _UNEMBEDDED_LOOKED = 50
 
@@ -39,9 +40,13 @@ def should_compare(ctx: Context, fact: RevisionContent, now: str) -> bool:
 
 
 def choose_method(ctx: Context, content: str) -> ComparedBy:
-    """By meaning where a model is loaded that can judge the text, else by words."""
+    """By meaning where a model is loaded that can judge the text, else by words.
+
+    An MCP server loads the model for this, as it would anyway to embed the fact.
+    """
     embedder = ctx.semantic_index.embedder
-    if not embedder.loaded or embedder.name not in _COSINE_MIN:
+    is_ready = embedder.loaded or (ctx.caller.face == "mcp" and embedder.unavailable_reason() is None)
+    if not is_ready or embedder.name not in _COSINE_MIN:
         return "words"
     # To the English model any two texts of another language look alike.
     foreign = embedder.name == model_files.ENGLISH.version and is_foreign(content[:COMPARED_CHARS])
@@ -67,13 +72,16 @@ async def _find_by_meaning(ctx: Context, fact: StoredFact) -> dict[int, float] |
     """The cosines of the revisions that are near enough; None where another embedder made the file's vectors."""
     index, text = ctx.semantic_index, fact.content[:COMPARED_CHARS]
     least = _COSINE_MIN[index.embedder.name or ""]
+    limit = _UNEMBEDDED_MAX if index.embedder.loaded else _UNEMBEDDED_LOOKED
     near = await index.nearest(text, alike=False)
 
     def read(tx: Tx) -> tuple[dict[int, float] | None, dict[int, str]]:
         if index.made_by_another(tx) is not None:
             return None, {}
         narrow = _filter_others(tx, ctx, fact)
-        return {hit.revision_id: hit.cosine for hit in near(tx, PASSAGE, NEAREST_MAX, narrow)}, _unembedded(tx, narrow)
+        return {hit.revision_id: hit.cosine for hit in near(tx, PASSAGE, NEAREST_MAX, narrow)}, _unembedded(
+            tx, narrow, limit
+        )
 
     cosines, unembedded = await ctx.database.read(read)
     if cosines is None:
@@ -84,12 +92,12 @@ async def _find_by_meaning(ctx: Context, fact: StoredFact) -> dict[int, float] |
     return {row_id: cosine for row_id, cosine in cosines.items() if cosine >= least}
 
 
-def _unembedded(tx: Tx, narrow: VectorFilter) -> dict[int, str]:
+def _unembedded(tx: Tx, narrow: VectorFilter, limit: int) -> dict[int, str]:
     rows: Any = tx.execute(
         f"SELECT r.id, substr(r.content, 1, {COMPARED_CHARS}) FROM (SELECT revision_id FROM pending"
         f" WHERE task = {PASSAGE} ORDER BY revision_id DESC LIMIT {_UNEMBEDDED_LOOKED}) AS w"
         " CROSS JOIN revision AS r ON r.id = w.revision_id CROSS JOIN project AS p ON p.id = r.project_id"
-        f" WHERE {narrow.sql} ORDER BY r.id DESC LIMIT {_UNEMBEDDED_MAX}",
+        f" WHERE {narrow.sql} ORDER BY r.id DESC LIMIT {limit}",
         narrow.bindings,
     )
     return dict(rows)
@@ -106,7 +114,10 @@ def _read_nearest(tx: Tx, ctx: Context, fact: StoredFact, cosines: dict[int, flo
     # Filtered again: the cosines are of an earlier snapshot, and the row of a forgotten fact may be another's by now.
     read = f"SELECT r.fact_id {lookup.FROM} WHERE r.id = :row AND {narrow.sql}"
     found = [str(each) for row in rows[:NEAREST_MAX] for (each,) in tx.execute(read, {**narrow.bindings, "row": row})]
-    return lookup.read_nearby(tx, dict.fromkeys([*fact.similar_to, *found]))[:NEAREST_MAX]
+    ended = {old.id for old in fact.replaced}  # one that ends in the future still holds
+    return lookup.read_nearby(tx, dict.fromkeys(one for one in [*fact.similar_to, *found] if one not in ended))[
+        :NEAREST_MAX
+    ]
 
 
 def _filter_others(tx: Tx, ctx: Context, fact: StoredFact) -> VectorFilter:

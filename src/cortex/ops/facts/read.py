@@ -12,11 +12,12 @@ from cortex import limits, times
 from cortex.db.connect import Tx, value
 from cortex.errors import Invalid, NotFound
 from cortex.ledger import chain
-from cortex.memory import change_order, lookup, pages, slots
+from cortex.memory import change_order, lookup, pages, replacements, slots
 from cortex.memory.anchors import stored
 from cortex.memory.checks import fact_texts
-from cortex.memory.model import Contradicts, Fact, SimilarTo, SlotNow, SlotValue
+from cortex.memory.model import Contradicts, Fact, Replaced, ReplacedBy, SimilarTo, SlotNow, SlotValue
 from cortex.memory.search import near_duplicates
+from cortex.memory.tally_sql import select_tally
 from cortex.memory.time_view import TimeView, effective_now
 from cortex.ops import fields
 from cortex.ops.anchors.reading import attach_anchors, attach_to_all
@@ -58,6 +59,8 @@ class FactView(Fact, frozen=True, kw_only=True):
     revisions: list[Fact]
     slot: list[SlotValue]
     changes: list[FactChange] = []
+    replaced: Replaced = []
+    replaced_by: ReplacedBy = []
 
 
 class ShowFact(Request[FactView], frozen=True, kw_only=True):
@@ -103,15 +106,24 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
             revisions=lookup.history(tx, fact.id) if request.history else [],
             slot=slot,
             changes=list_changes(tx, fact.id) if request.history else [],
+            **_read_chain(tx, ctx, fact, request.known_at),
         )
 
     shown = await attach_anchors(ctx, await ctx.database.read(read))
     return structs.replace(shown, revisions=await attach_to_all(ctx, shown.revisions)) if request.history else shown
 
 
+def _read_chain(tx: Tx, ctx: Context, fact: Fact, known_at: str | None = None) -> dict[str, Any]:
+    """The facts that this one replaced and those that replaced it, as far as that was recorded at `known_at`."""
+    earlier = replacements.read_earlier(tx, fact, ctx.reach)
+    if known_at is not None:
+        earlier = [old for old in earlier if lookup.current(tx, old.id).recorded_at <= known_at]
+    return {"replaced": earlier, "replaced_by": replacements.read_later(tx, fact, ctx.reach)}
+
+
 def _voted(tx: Tx, fact: Fact) -> dict[str, Any]:
     """The votes on a revision, and what a verdict still lacks where there are some."""
-    log, digest = logs.get_log(tx), value(tx, _DIGEST, (fact.id, fact.revision))
+    log, digest = logs.get_log(tx), value(tx, _VOTED_DIGEST, (fact.id, fact.revision))
     if log is None or not isinstance(digest, bytes):
         return {"votes": [], "missing": [], "resolution": None}
     held = standing.current_votes(tx, log, fact.id, digest, SHOWN_VOTES)
@@ -120,10 +132,7 @@ def _voted(tx: Tx, fact: Fact) -> dict[str, Any]:
     return {"votes": [to_shown_vote(tx, vote) for vote in held], "missing": missing, "resolution": word}
 
 
-_DIGEST = (
-    "SELECT t.digest FROM revision AS r JOIN transactions AS t ON t.log = r.log AND t.idx = r.idx"
-    " WHERE r.fact_id = ? AND r.number = ?"
-)
+_VOTED_DIGEST = f"SELECT {select_tally('v.digest')} FROM revision AS r WHERE r.fact_id = ? AND r.number = ?"
 
 
 def _entry(tx: Tx, fact: Fact) -> Entry:
@@ -144,6 +153,8 @@ class FactHistory(Struct, frozen=True, kw_only=True):
     revisions: list[Fact]
     slot: list[SlotValue]
     changes: list[FactChange] = []
+    replaced: Replaced = []
+    replaced_by: ReplacedBy = []
 
 
 class ReadHistory(Request[FactHistory], frozen=True, kw_only=True):
@@ -163,14 +174,15 @@ class ReadHistory(Request[FactHistory], frozen=True, kw_only=True):
     confined=True,
 )
 async def history(ctx: Context, request: ReadHistory) -> FactHistory:
-    """Show every revision of a fact, who made it with which API key, and what its slot held."""
+    """Show every revision of a fact, who made it with which API key, what its slot held, and what it replaced."""
 
     def read(tx: Tx) -> FactHistory:
         fact_id = _resolve_or_name_eraser(tx, ctx, request.id)
         revisions = lookup.history(tx, fact_id)
         newest = revisions[-1]
         slot = slots.values(tx, newest.project, newest.key) if newest.key else []
-        return FactHistory(revisions=revisions, slot=slot, changes=list_changes(tx, fact_id))
+        chain = _read_chain(tx, ctx, newest)
+        return FactHistory(revisions=revisions, slot=slot, changes=list_changes(tx, fact_id), **chain)
 
     found = await ctx.database.read(read)
     return structs.replace(found, revisions=await attach_to_all(ctx, found.revisions))

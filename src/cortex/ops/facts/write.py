@@ -7,19 +7,18 @@ from typing import Annotated, Any, Literal
 from msgspec import Meta, Struct, structs
 
 from cortex import limits
+from cortex.db.connect import Tx
 from cortex.errors import CortexError, Invalid, RevisionConflict, TooLarge, Unavailable
 from cortex.ids import plain
 from cortex.ledger.fact_fields import FACT_FIELDS, fields_with
-from cortex.memory import lookup, slots
+from cortex.memory import lookup, pins, slots
 from cortex.memory.model import (
     ChangedFact,
     Confidence,
     Fact,
     ForgetReceipt,
-    RevisionContent,
     StoredFact,
     WrittenFact,
-    said_by,
     written_fact,
 )
 from cortex.memory.personal_preferences import is_about_person
@@ -27,8 +26,9 @@ from cortex.ops import fields, journal, refuse_secrets
 from cortex.ops.anchors import writing as anchoring
 from cortex.ops.anchors.reading import attach_anchors, attach_to_all
 from cortex.ops.context import Context
-from cortex.ops.facts import nearest, preferences
-from cortex.ops.facts.commands import FactRetracted, FactRevised, FactsStored
+from cortex.ops.facts import deciding, nearest, preferences, replacing
+from cortex.ops.facts.commands import FactRetracted, FactRevised
+from cortex.ops.facts.deciding import decide as decide  # noqa: PLC0414 - programs import it from here
 from cortex.ops.facts.erase import erase_fact
 from cortex.ops.operation import Cli, Request, Tool, operation
 from cortex.ops.private.api_keys import refuse_user_facts
@@ -66,6 +66,7 @@ class NewFact(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     valid_until: fields.ValidUntil | None = None
     project: fields.Project | None = None
     at: anchoring.At | None = None
+    replaces: replacing.Replaces = []
 
     def check(self) -> None:
         """Raise Invalid or TooLarge for what the field types alone do not say."""
@@ -74,6 +75,8 @@ class NewFact(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
         for tag in self.tags:
             fields.check_name("a tag", tag)
         fields.meta_text(self.meta)
+        if self.meta and pins.EXPORT_KEY in self.meta:
+            raise Invalid(f"the meta key {pins.EXPORT_KEY!r} is reserved", "pin the fact with `cortex pin ID`")
 
 
 class StoreFact(NewFact, Request[StoredFact], frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -107,7 +110,7 @@ async def store(ctx: Context, request: StoreFact) -> StoredFact:
     """Store one fact in shared memory.
 
     One self-contained sentence: a decision with its reason, a preference, a fix, a fact that is not obvious. Give
-    `key` when a newer value should replace an older one. The same fact stored twice is kept once.
+    `replaces` for facts that it outdates, or `key` for a value that changes. A fact stored twice is kept once.
     """
     if request.private:  # the owner's requests were routed to the private file before
         raise Invalid("an API key cannot store a private fact", "store it with Cortex on your own machine")
@@ -115,9 +118,10 @@ async def store(ctx: Context, request: StoreFact) -> StoredFact:
     if _is_personal_preference(ctx, request):
         place = await preferences.place_preference(ctx, request.project, request.type, request.key)
         request, note = structs.replace(request, project=place.project, type=place.type), place.note
-    command = await refuse_secrets.in_thread_if_long(request, _stored, ctx, [request], request.allow_secret)
+    command = await refuse_secrets.in_thread_if_long(request, deciding.decide_all, ctx, [request], request.allow_secret)
     await refuse_user_facts(ctx, command.facts)
     command, anchor_notes = await anchoring.anchor_new(ctx, command, [request.at])
+    command = await deciding.resolve_replaced(ctx, command, [request.replaces])
     compare = nearest.should_compare(ctx, command.facts[0], command.at) if request.compare is None else request.compare
     method = nearest.choose_method(ctx, request.content) if compare else None
     warnings = await write_guard.read_warnings(ctx)
@@ -153,6 +157,8 @@ class StoreFacts(Request["StoredFacts"], frozen=True, kw_only=True):
             except CortexError as error:
                 error.message = f"facts[{number}]: {error.message}"
                 raise
+        if (ended := sum(len(fact.replaces) for fact in self.facts)) > replacing.REPLACES_MAX:
+            raise TooLarge(f"the batch replaces {ended} facts", f"replace at most {replacing.REPLACES_MAX} at once")
         size = sum(len(fact.content.encode()) for fact in self.facts)
         if size > limits.BATCH_BYTES_MAX:
             raise TooLarge(f"the batch has {size} bytes of content", f"at most {limits.BATCH_BYTES_MAX} are accepted")
@@ -180,9 +186,10 @@ class StoredFacts(Struct, frozen=True, kw_only=True):
 )
 async def store_batch(ctx: Context, request: StoreFacts) -> StoredFacts:
     """Store several facts in one transaction: all of them, or none and the wrong one named."""
-    command = await asyncio.to_thread(_stored, ctx, list(request.facts), request.allow_secret)
+    command = await asyncio.to_thread(deciding.decide_all, ctx, list(request.facts), request.allow_secret)
     await refuse_user_facts(ctx, command.facts)
     command, anchor_notes = await anchoring.anchor_new(ctx, command, [fact.at for fact in request.facts])
+    command = await deciding.resolve_replaced(ctx, command, [fact.replaces for fact in request.facts])
     warnings = await write_guard.read_warnings(ctx)
     stored = await attach_to_all(ctx, await ctx.journal.commit(command))
     for number, note in anchor_notes.items():
@@ -211,6 +218,7 @@ class ReviseFact(Request[WrittenFact], frozen=True, kw_only=True):
     valid_until: fields.ValidUntil | None = None
     at: anchoring.At | None = None
     confirm: anchoring.Confirm = False
+    replaces: replacing.Replaces = []
     clear: Annotated[list[Clearable], Meta(description="Fields to make empty.")] = []
     if_revision: fields.IfRevision | None = None
     allow_secret: refuse_secrets.AllowSecret = False
@@ -218,7 +226,7 @@ class ReviseFact(Request[WrittenFact], frozen=True, kw_only=True):
     def check(self) -> None:
         """Raise Invalid or TooLarge for what the field types alone do not say."""
         changed = self.changes() | ({"anchors": self.at} if self.at is not None or self.confirm else {})
-        if not changed and not self.clear:
+        if not (changed or self.clear or self.replaces):
             raise Invalid("nothing to revise", "give the fields that change, or clear some")
         both = sorted(set(self.clear) & changed.keys())
         if both:
@@ -252,20 +260,35 @@ class ReviseFact(Request[WrittenFact], frozen=True, kw_only=True):
 async def revise(ctx: Context, request: ReviseFact) -> WrittenFact:
     """Correct or update a fact: what is given replaces what was believed, the rest stays.
 
-    Every revision is kept. `if_revision` refuses the change when somebody else revised the fact meanwhile.
+    Every revision is kept. `replaces` ends older facts in favour of this one; clearing their `valid_until` undoes
+    that. `if_revision` refuses the change when somebody else revised the fact meanwhile.
     """
+
+    def read(tx: Tx) -> tuple[Fact, bytes, tuple[str, ...], str]:
+        fact = lookup.current(tx, lookup.resolve(tx, request.id, ctx.reach))
+        replaced = replacing.resolve_all(tx, request.replaces, ctx.reach)
+        return fact, replacing.read_salt(tx, fact), replaced, replacing.choose_time(tx, ctx.now()) if replaced else ""
+
     for _ in range(_REVISE_ATTEMPTS_MAX):
-        before = await ctx.database.read(lambda tx: lookup.current(tx, lookup.resolve(tx, request.id, ctx.reach)))
-        after = await refuse_secrets.in_thread_if_long(request, _revised, ctx, request, before)
+        before, salt, replaced, earliest = await ctx.database.read(read)
+        after = await refuse_secrets.in_thread_if_long(request, deciding.decide_revision, ctx, request, before)
         at, restated = [] if "anchors" in request.clear else request.at, request.content is not None
         after = await anchoring.anchor_revised(ctx, before, after, at, restated=restated, confirm=request.confirm)
-        if request.if_revision in {None, before.revision} and _same(after, before):
+        is_same = request.if_revision in {None, before.revision} and deciding.is_unchanged(after, before)
+        if is_same and not replaced:
             slot = await ctx.database.read(
                 partial(slots.current, project=before.project, key=before.key, now=ctx.now())
             )
             return await attach_anchors(ctx, written_fact(before, after.personal, slot_before=slot, slot_now=slot))
+        if replacing.only_ends_or_reopens(before, after):
+            after = structs.replace(after, salt=salt)  # so it keeps its author and votes
         command = FactRevised(
-            actor=ctx.caller.actor, at=ctx.now(), new=after, if_revision=request.if_revision or before.revision
+            actor=ctx.caller.actor,
+            at=max(ctx.now(), earliest),
+            new=structs.replace(after, replaces=replaced),
+            if_revision=request.if_revision or before.revision,
+            is_unchanged=is_same,
+            reach=ctx.reach.patterns,
         )
         try:
             return await attach_anchors(ctx, await write_guard.commit_with_warnings(ctx, command))
@@ -298,7 +321,9 @@ class RetractFact(Request[ChangedFact], frozen=True, kw_only=True):
 async def retract(ctx: Context, request: RetractFact) -> ChangedFact:
     """Stop believing a fact that turned out wrong. Its history stays; search and recall no longer show it."""
     fact_id = await resolve_id(ctx, request.id)
-    command = FactRetracted(actor=ctx.caller.actor, at=ctx.now(), fact_id=fact_id, if_revision=request.if_revision)
+    command = FactRetracted(
+        actor=ctx.caller.actor, at=ctx.now(), fact_id=fact_id, if_revision=request.if_revision, reach=ctx.reach.patterns
+    )
     return await attach_anchors(ctx, await write_guard.commit_with_warnings(ctx, command))
 
 
@@ -343,51 +368,3 @@ def _check_names(given: NewFact | ReviseFact) -> None:
     for name in _LINES:
         if (text := getattr(given, name)) is not None:
             fields.check_name(name, text)
-
-
-def _stored(ctx: Context, new: list[Any], allow_secret: bool) -> FactsStored:
-    now = ctx.now()
-    decided = []
-    for number, fact in enumerate(new):
-        try:
-            decided.append(decide(ctx, fact, now, allow_secret=allow_secret))
-        except CortexError as error:
-            if len(new) > 1:
-                error.message = f"facts[{number}]: {error.message}"
-            raise
-    return FactsStored(actor=ctx.caller.actor, at=now, facts=tuple(decided))
-
-
-def decide(ctx: Context, fact: NewFact, now: str, *, allow_secret: bool = False) -> RevisionContent:
-    """Settle what `apply` may not: id, salt, times, project. Raises Sensitive for what is not to be stored."""
-    said = fields.as_stored(fact)
-    said["type"] = said["type"] or "knowledge"
-    said["valid_from"] = said["valid_from"] or now
-    _check_interval(said["valid_from"], said["valid_until"])
-    said["id"], said["project"] = ctx.new_id(), fields.project_name(ctx, fact.project)
-    said["salt"], said["dated"] = ctx.new_salt(), fact.valid_from is not None
-    new = RevisionContent(**said)
-    return refuse_secrets.check_secrets(ctx, new, allow_secret=allow_secret)
-
-
-def _revised(ctx: Context, request: ReviseFact, before: Fact) -> RevisionContent:
-    cleared: dict[str, Any] = {name: [] if name == "tags" else None for name in request.clear}
-    said = fields.as_stored(structs.replace(before, **request.changes() | cleared))
-    _check_interval(said["valid_from"], said["valid_until"])
-    after = RevisionContent(
-        id=before.id,
-        project=before.project,
-        **said,
-        salt=ctx.new_salt(),
-        dated=True,
-    )
-    return refuse_secrets.check_secrets(ctx, after, allow_secret=request.allow_secret, given=request.changes())
-
-
-def _same(after: RevisionContent, before: Fact) -> bool:
-    return before.retired_at is None and said_by(after) == tuple(fields.as_stored(before).values())
-
-
-def _check_interval(valid_from: str, valid_until: str | None) -> None:
-    if valid_until is not None and valid_until <= valid_from:
-        raise Invalid(f"valid_until {valid_until} is not after valid_from {valid_from}", "give a later end")

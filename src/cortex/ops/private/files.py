@@ -1,16 +1,21 @@
 """The two places that a request can go to."""
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from cortex.errors import NotFound
+from cortex.errors import Conflict, NotFound, Unavailable
+from cortex.ids import plain
 from cortex.memory import lookup
 from cortex.ops.context import Context
+from cortex.ops.facts.read import ShowFact
 from cortex.settings.project_detection import USER, check_name
 
 Run = Callable[[Any], Awaitable[Any]]
+
+_FULL_ID_DIGITS = 32
 
 
 @dataclass(frozen=True)
@@ -41,3 +46,12 @@ class BothFiles:
             return await self.ctx.database.read(partial(lookup.resolve, name=name, reach=self.ctx.reach))
         except NotFound:
             return None
+
+    async def resolve_private(self, name: str) -> str | None:
+        """As `find_private`, but raises Conflict if a short id also fits a shared fact."""
+        fact_id = await self.find_private(name)
+        if fact_id is not None and len(plain(name)) < _FULL_ID_DIGITS:
+            with suppress(NotFound, Unavailable):  # private facts stay usable while the node is away
+                if (other := (await self.shared(ShowFact(id=name))).id) != fact_id:
+                    raise Conflict(f"{name!r} fits two facts, {fact_id} and {other}", "give more digits")
+        return fact_id

@@ -10,7 +10,7 @@ from cortex.db.connect import Tx, value
 from cortex.ledger import chain
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.exchange.messages import LogRange, SyncMessage
-from cortex.memory import change_versions, lookup, private_facts
+from cortex.memory import change_versions, lookup, pins, private_facts
 from cortex.memory.changes import bulk_erase, bulk_insert, facts
 from cortex.memory.model import Fact, RevisionContent
 from cortex.ops import fields
@@ -54,6 +54,8 @@ class FactsCopied(Command[None], frozen=True, kw_only=True, tag="facts_copied"):
                     bulk_insert.insert_unchecked(tx, log, step.revision)
                 else:
                     facts.revise(tx, log, step.revision, None)
+                if step.revision is not None and step.revision.pinned:
+                    pins.add_pin(tx, log, step.fact_id, USER)
         change_versions.mark_changed(tx, {USER})
 
 
@@ -126,7 +128,7 @@ def list_steps(histories: dict[str, list[Fact]], actor: str, new_salt: Callable[
         for number, fact in enumerate(revisions, 1):
             at = max(at, fact.recorded_at)
             said = RevisionContent(id=fact_id, project=USER, salt=new_salt(), dated=True, **fields.as_stored(fact))
-            steps.append(_Step(at, fact.actor, fact_id, number, said))
+            steps.append(_Step(at, fact.actor, fact_id, number, structs.replace(said, pinned=fact.pinned)))
         if (ended := revisions[-1].retired_at) is not None:
             steps.append(_Step(max(at, ended), actor, fact_id, len(revisions) + 1, None))
     return tuple(sorted(steps, key=lambda step: step.at))

@@ -13,7 +13,7 @@ from cortex.memory import private_facts
 from cortex.ops.catalog import BY_REQUEST
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation
-from cortex.ops.private import backups, reading, writing
+from cortex.ops.private import backups, reading, replacing, writing
 from cortex.ops.private.files import BothFiles, Run
 
 Route = Callable[[BothFiles, Any], Awaitable[Any]]
@@ -50,7 +50,7 @@ def _name_fact(request: Any) -> str | None:
 
 async def _by_id(both: BothFiles, request: Any) -> Any:
     name = _name_fact(request)
-    return await (both.private if name and await writing.resolve_private(both, name) else both.shared)(request)
+    return await (both.private if name and await both.resolve_private(name) else both.shared)(request)
 
 
 async def _by_project(both: BothFiles, request: Any) -> Any:
@@ -77,7 +77,7 @@ async def _back_up(both: BothFiles, request: Any) -> Any:
 
 async def _refuse_votes(both: BothFiles, request: Any) -> Any:
     for name in filter(None, map(_name_fact, getattr(request, "votes", [request]))):
-        if await writing.resolve_private(both, name):
+        if await both.resolve_private(name):
             raise Invalid(f"fact {name} is private, and private facts take no votes", "revise or retract it instead")
     return await both.shared(request)
 
@@ -117,6 +117,7 @@ async def _maintain(both: BothFiles, request: Any) -> Any:
 ROUTES: dict[str, Route] = {
     "fact.store": writing.store,
     "fact.store_batch": writing.store_batch,
+    "fact.revise": replacing.revise,
     "fact.forget": writing.forget,
     "project.rename": writing.rename_project,
     "memory.search": reading.search,
@@ -134,10 +135,8 @@ ROUTES: dict[str, Route] = {
     **dict.fromkeys(
         ("fact.retract_many", "fact.forget_many", "fact.forget_tagged", "project.delete"), writing.remove_many
     ),
-    **dict.fromkeys(
-        ("fact.show", "fact.history", "fact.revise", "fact.retract", "ledger.history", "ledger.prove"), _by_id
-    ),
-    **dict.fromkeys(("fact.pin", "fact.unpin"), _by_id),
+    **dict.fromkeys(("fact.show", "fact.history"), replacing.show),
+    **dict.fromkeys(("fact.retract", "fact.pin", "fact.unpin", "ledger.history", "ledger.prove"), _by_id),
     **dict.fromkeys(
         ("vote.cast", "vote.cast_batch", "vote.read", "vote.resolve", "vote_ledger.history"), _refuse_votes
     ),

@@ -6,8 +6,7 @@ from typing import Any
 
 from msgspec import structs
 
-from cortex.errors import Conflict, Invalid, NotFound, Unavailable
-from cortex.ids import plain
+from cortex.errors import Conflict, Invalid, NotFound
 from cortex.memory import projects, slots
 from cortex.memory.changes import bulk_erase
 from cortex.memory.personal_preferences import is_about_person
@@ -17,29 +16,37 @@ from cortex.ops.facts.projects import RenameProject
 from cortex.ops.facts.read import ShowFact
 from cortex.ops.facts.selection import PREVIEW_FACTS
 from cortex.ops.facts.write import ForgetFact, StoreFact, StoreFacts
+from cortex.ops.private import replacing
 from cortex.ops.private.files import BothFiles, Run
 from cortex.settings.project_detection import USER
 
-_FULL_ID_DIGITS = 32
 STORED_NOTE = "Private: it stays on this machine."
 
 
 async def store(both: BothFiles, request: StoreFact) -> Any:
-    """Store privately what is marked so, belongs to `user`, is a personal preference, or replaces a private value."""
+    """Store privately what is marked so, belongs to `user`, is a personal preference, or replaces a private fact."""
     ctx, project = both.ctx, request.project or both.ctx.caller.project
     detect = request.detect_preference
     if detect is None:
         detect = preferences.detects_by_default(ctx.caller.face, ctx.settings)
     is_preference = detect and request.project is None and request.type in preferences.TYPES and request.thread is None
+    private_ids, shared_names = await replacing.split_names(both, request.replaces)
+    await replacing.refuse_taken(both, request.replaces, new_id=None, content=request.content)
+    is_personal = is_preference and is_about_person(request.content)
     is_private = (
         request.private
+        or bool(private_ids)
         or both.is_private_project(request.project)
-        or (both.keeps_user and is_preference and is_about_person(request.content))
+        or (both.keeps_user and is_personal)
         or await ctx.database.read(lambda tx: slots.current(tx, project, request.key, ctx.now())) is not None
     )
     if not is_private:
         return await both.shared(request)
-    fact = await both.private(structs.replace(request, private=False))
+    olds = await replacing.read_replaceable(both, shared_names, USER if is_personal else project, shared=True)
+    fact = await both.private(structs.replace(request, private=False, replaces=private_ids))
+    if olds:
+        since = ctx.now() if fact.duplicate and request.valid_from is None else fact.valid_from
+        fact = await replacing.end_in_other_file(both, fact, olds, since=since, is_private=True)
     return structs.replace(fact, notes=[*fact.notes, STORED_NOTE], new_project=False)
 
 
@@ -48,22 +55,21 @@ async def store_batch(both: BothFiles, request: StoreFacts) -> Any:
     kinds = {both.is_private_project(fact.project) for fact in request.facts}
     if len(kinds) > 1:
         raise Invalid("the batch mixes private `user` facts with shared ones", "store them in two batches")
-    return await (both.private if kinds.pop() else both.shared)(request)
-
-
-async def resolve_private(both: BothFiles, name: str) -> str | None:
-    """The id of the private fact that `name` stands for. Raises Conflict if a short id also fits a shared fact."""
-    fact_id = await both.find_private(name)
-    if fact_id is not None and len(plain(name)) < _FULL_ID_DIGITS:
-        with suppress(NotFound, Unavailable):  # private facts stay usable while the node is away
-            if (other := (await both.shared(ShowFact(id=name))).id) != fact_id:
-                raise Conflict(f"{name!r} fits two facts, {fact_id} and {other}", "give more digits")
-    return fact_id
+    private_ids, shared_names = await replacing.split_names(
+        both, [one for fact in request.facts for one in fact.replaces]
+    )
+    is_private = kinds.pop()
+    if others := shared_names if is_private else private_ids:
+        raise Invalid(
+            f"the batch is {'private' if is_private else 'shared'}, and fact {others[0]} is not",
+            "replace that fact with a single store",
+        )
+    return await (both.private if is_private else both.shared)(request)
 
 
 async def forget(both: BothFiles, request: ForgetFact) -> Any:
     """A fact that the hub had before it became private is in both files, and is erased from both."""
-    fact_id = await resolve_private(both, request.id)
+    fact_id = await both.resolve_private(request.id)
     if fact_id is None:
         return await both.shared(request)
     receipt = await both.private(request)
@@ -125,7 +131,7 @@ def _is_only_private(both: BothFiles, request: Any) -> bool:
 async def _split_selection(both: BothFiles, request: Any) -> list[tuple[Run, Any]]:
     """The shared part comes first: if it is refused, nothing has changed."""
     if names := getattr(request, "ids", None):
-        found = {name: await resolve_private(both, name) for name in names}
+        found = {name: await both.resolve_private(name) for name in names}
         private = [fact_id for fact_id in found.values() if fact_id is not None]
         shared = [name for name, fact_id in found.items() if fact_id is None]
         for fact_id in () if both.is_remote or "Retract" in type(request).__name__ else private:

@@ -10,7 +10,7 @@ from msgspec import Meta, Struct
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
 from cortex.importers.records import exported_facts
-from cortex.memory import lookup
+from cortex.memory import lookup, pins
 from cortex.memory.model import Fact
 from cortex.ops import fields
 from cortex.ops.context import Context
@@ -139,7 +139,7 @@ def _write_facts(
     )
     for count, (row_id, fact_id) in enumerate(rows, start=1):
         revisions = lookup.history(tx, fact_id) if request.history else [lookup.get_revision(tx, row_id)]
-        for revision in sorted(revisions, key=lambda one: one.retired_at is None):
+        for revision in sorted(map(pins.mark_for_export, revisions), key=lambda one: one.retired_at is None):
             write(_encode_row(revision) if as_csv else _encode_line(revision, retired))
         yield count
 
@@ -163,7 +163,7 @@ def _join_cells(cells: Iterable[str]) -> bytes:
 def _encode_line(fact: Fact, retired: RetiredRevisions | None) -> bytes:
     exported = msgspec.structs.asdict(fact)
     del exported["objection"]  # votes have an export of their own, and older versions skip a line with an unknown key
-    del exported["pinned"]
+    del exported["pinned"]  # it is in `meta`
     del exported["anchors"]  # their state is computed; what they cite is in `meta`
     if retired is not None and (revisions := retired.take(fact)):
         exported[exported_facts.RETIRED] = revisions

@@ -10,7 +10,7 @@ from msgspec import structs
 
 from cortex.db.connect import Tx
 from cortex.importers.notes import exported
-from cortex.memory import lookup
+from cortex.memory import lookup, pins
 from cortex.memory.model import Fact
 from cortex.memory.time_view import TimeView, effective_now
 from cortex.ops.context import Context
@@ -55,7 +55,7 @@ def _split(facts: Iterable[Fact]) -> Iterator[list[Fact]]:
     held: list[Fact] = []
     size = 0
     for fact in facts:
-        held.append(fact)
+        held.append(pins.mark_for_export(fact))
         size += len(msgspec.json.encode(fact))
         if len(held) == EXPORT_FILE_FACTS or size >= EXPORT_FILE_BYTES:
             yield held

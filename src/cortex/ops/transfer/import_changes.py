@@ -8,6 +8,7 @@ from msgspec import Struct, structs
 from cortex import limits
 from cortex.db.connect import Tx
 from cortex.ledger.chain import LogAppender
+from cortex.memory import pins
 from cortex.memory.changes import facts, import_runs
 from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.model import RevisionContent
@@ -34,6 +35,8 @@ class FileChangesImported(Command[int], frozen=True, kw_only=True, tag="file_cha
 
     def apply(self, tx: Tx, log: LogAppender) -> int:
         duplicates = 0
+        for new in (change.new for change in self.changes if change.new.pinned and change.if_revision is None):
+            pins.add_pin(tx, log, new.id, new.project)  # first, since the changes must directly precede the run
         for change in self.changes:
             if change.if_revision is None:
                 duplicates += facts.insert(tx, log, change.new).duplicate

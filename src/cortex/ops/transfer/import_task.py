@@ -11,9 +11,10 @@ from cortex import limits
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, Invalid, Sensitive, Unavailable
 from cortex.importers.items import Entry, Item, Notice, Passage, Skip
+from cortex.importers.notes.exported import ExportedItem
 from cortex.importers.sources.collect import SourceFile
 from cortex.ledger.fact_fields import FACT_FIELDS
-from cortex.memory import import_marks
+from cortex.memory import import_marks, pins
 from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.model import RevisionContent
 from cortex.ops import refuse_secrets
@@ -111,6 +112,14 @@ class ImportTask:
 
     def decide(self, item: Item, now: str) -> RevisionContent:
         """Settle the fact of an item. Raises CortexError for one that cannot be stored."""
+        if not item.meta or pins.EXPORT_KEY not in item.meta:
+            return self._decide(item, now)
+        meta = {name: given for name, given in item.meta.items() if name != pins.EXPORT_KEY}
+        is_exported = item.origin is not None or isinstance(item, ExportedItem)
+        new = self._decide(structs.replace(item, meta=meta or None), now)
+        return structs.replace(new, pinned=is_exported and item.meta[pins.EXPORT_KEY] is True)
+
+    def _decide(self, item: Item, now: str) -> RevisionContent:
         project = self.choose_project(item)
         if project == USER != self.project and not self.request.all_projects:
             # Facts in `user` appear in every project, so a file alone may not put them there.

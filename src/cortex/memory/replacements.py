@@ -1,0 +1,139 @@
+"""Which fact replaced which. The revision that ends a fact names its successor in `meta`; the successor is untouched.
+
+So the link is in the ledger, in exports and on devices of every version, and it is forgotten with the older fact.
+"""
+
+from collections.abc import Mapping
+from typing import Any
+
+from cortex.db.connect import Tx
+from cortex.memory import lookup
+from cortex.memory.model import ChainFact, Fact
+from cortex.memory.project_access import ProjectAccess
+from cortex.quoting import abridge
+
+REPLACED_BY = "cortex.replaced_by"
+# What a shared fact has in place of the id of a private successor.
+PRIVATE = "private"
+# Of a private fact: the ids of the shared facts that it replaced.
+REPLACES_SHARED = "cortex.replaces"
+# How many facts of a chain are read in each direction.
+CHAIN_MAX = 50
+
+# An import gives a fact a new id. That ends like the original where it can, and `meta.imported.id` has the original.
+ENDING_DIGITS = 12
+_LINK = f"""r.meta ->> '$."{REPLACED_BY}"'"""
+_ENDED = (
+    "SELECT r.fact_id FROM revision AS r INDEXED BY revision_ends WHERE r.valid_until IS NOT NULL"
+    f""" AND r.retired_at IS NULL AND instr(r.meta, '"{REPLACED_BY}"')"""
+    f" AND (substr({_LINK}, -{ENDING_DIGITS}) = ? OR {_LINK} = ?) ORDER BY r.valid_until DESC"
+)
+_BY_ENDING = (
+    "SELECT id FROM fact WHERE tail >= :tail AND tail < :tail || 'g' AND tail <> '' UNION ALL"
+    f" SELECT id FROM fact INDEXED BY fact_recent WHERE tail = '' AND substr(id, -{ENDING_DIGITS}) = :ending"
+)
+_BY_ORIGIN = (
+    f"SELECT r.fact_id {lookup.FROM} WHERE p.name IN (:project, 'user') AND instr(r.meta, :id)"
+    " AND r.meta ->> '$.imported.id' = :id"
+)
+_HELD = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ? AND f.erased_at IS NULL"
+
+
+def read_link(fact: Fact) -> str | None:
+    """What a replaced fact has recorded about its successor: an id, or PRIVATE. None for any other fact."""
+    link = (fact.meta or {}).get(REPLACED_BY)
+    return link if isinstance(link, str) and fact.valid_until is not None else None
+
+
+def read_shared_predecessors(fact: Fact) -> list[str]:
+    """The ids of the shared facts that a private fact replaced."""
+    given = (fact.meta or {}).get(REPLACES_SHARED)
+    return [one for one in given if isinstance(one, str)][:CHAIN_MAX] if isinstance(given, list) else []
+
+
+def strip_links(meta: Mapping[str, Any] | None) -> dict[str, Any] | None:
+    """A `meta` without the keys that record replacements."""
+    if meta is None or not (REPLACED_BY in meta or REPLACES_SHARED in meta):
+        return None if meta is None else dict(meta)
+    return {name: item for name, item in meta.items() if name not in (REPLACED_BY, REPLACES_SHARED)} or None
+
+
+def find_successor(tx: Tx, fact: Fact, reach: ProjectAccess) -> Fact | None:
+    """The fact that replaced this one, unless it was forgotten, is out of reach or is in another file."""
+    link = read_link(fact)
+    if link is None or link == PRIVATE:
+        return None
+    ending = link[-ENDING_DIGITS:]
+    found = _filter_held(tx, _BY_ENDING, {"ending": ending, "tail": ending[::-1]}, reach)
+    if fact.project not in found.values() and "imported" in (fact.meta or {}):
+        found |= _filter_held(tx, _BY_ORIGIN, {"project": fact.project, "id": link}, reach)
+    found.pop(fact.id, None)
+    # A chain that was imported into another project of the same memory continues with the copies.
+    best = min(found, key=lambda one: (found[one] != fact.project, one != link, one), default=None)
+    return None if best is None else lookup.current(tx, best)
+
+
+def _filter_held(tx: Tx, query: str, bindings: dict[str, str], reach: ProjectAccess) -> dict[str, str]:
+    """The project of each fact that a query finds, if it is in reach and not forgotten."""
+    rows: list[Any] = tx.execute(query, bindings).fetchall()
+    return {one: str(name) for (one,) in rows for (name,) in tx.execute(_HELD, (one,)) if reach.includes(str(name))}
+
+
+def find_private_successor(tx: Tx, shared_id: str) -> str | None:
+    """In the private file: the id of the fact that replaced a shared one last."""
+    rows: list[Any] = tx.execute(
+        f"""SELECT fact_id FROM revision WHERE instr(meta, '"{REPLACES_SHARED}"') AND instr(meta, ?)"""
+        " ORDER BY retired_at IS NULL DESC, id DESC LIMIT 1",
+        (shared_id[-ENDING_DIGITS:],),
+    ).fetchall()
+    return rows[0][0] if rows else None
+
+
+def list_naming(tx: Tx, fact: Fact) -> list[Fact]:
+    """The ended facts whose link may stand for this fact, the last ended first."""
+    origin = (fact.meta or {}).get("imported")
+    origin_id = str(origin.get("id")) if isinstance(origin, dict) else fact.id
+    rows: list[Any] = tx.execute(_ENDED, (fact.id[-ENDING_DIGITS:], origin_id)).fetchall()
+    return [lookup.current(tx, fact_id) for (fact_id,) in rows]
+
+
+def list_predecessors(tx: Tx, fact: Fact, reach: ProjectAccess) -> list[Fact]:
+    """The facts in reach that this one replaced directly."""
+    return [
+        old
+        for old in list_naming(tx, fact)
+        if reach.includes(old.project) and (found := find_successor(tx, old, reach)) and found.id == fact.id
+    ]
+
+
+def read_earlier(tx: Tx, fact: Fact, reach: ProjectAccess) -> list[ChainFact]:
+    """The facts that this one replaced, then those that they replaced, and so on."""
+    chain, seen = [fact], {fact.id}
+    for newer in chain:  # grows while it is read
+        if len(chain) > CHAIN_MAX:
+            break
+        older = [old for old in list_predecessors(tx, newer, reach) if old.id not in seen]
+        seen.update(old.id for old in older)
+        chain += older
+    return [to_chain_fact(old) for old in chain[1 : CHAIN_MAX + 1]]
+
+
+def read_later(tx: Tx, fact: Fact, reach: ProjectAccess) -> list[ChainFact]:
+    """The fact that replaced this one, then the one that replaced that, and so on."""
+    chain = {fact.id: fact}
+    # Two nodes can replace two facts with each other, so a chain can be a cycle.
+    while len(chain) <= CHAIN_MAX and (newer := find_successor(tx, fact, reach)) and newer.id not in chain:
+        chain[newer.id] = fact = newer
+    return [to_chain_fact(one) for one in list(chain.values())[1:]]
+
+
+def to_chain_fact(fact: Fact) -> ChainFact:
+    """A fact as a chain lists it."""
+    return ChainFact(
+        id=fact.id,
+        project=fact.project,
+        content=abridge(fact.content, lookup.NEARBY_CHARS_MAX),
+        valid_from=fact.valid_from,
+        valid_until=fact.valid_until,
+        retracted=fact.retired_at is not None,
+    )

@@ -1,0 +1,271 @@
+"""A fact that replaces others ends them, and the chain can be read and undone."""
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from cortex import requests as ask
+from cortex import times
+from cortex.cli.output import renderers
+from cortex.cli.terminal import Screen
+from cortex.errors import Conflict, Invalid, NotFound, TooLarge
+from cortex.ids import short
+from cortex.mcp.arguments import decode_arguments
+from cortex.mcp.output import text
+from cortex.memory.model import StoredFact
+from cortex.memory.project_access import ProjectAccess
+from cortex.ops.facts import write
+from cortex.ops.permissions import Permissions
+from embedders import Opening
+from opened import START, Memory
+
+MYSQL, POSTGRES, SQLITE = "We use MySQL", "We moved to PostgreSQL", "Everything runs on SQLite"
+LAST_YEAR = "2025-03-02T09:00:00.000000Z"
+
+
+def listed(memory: Memory, **fields: Any) -> list[str]:
+    return sorted(fact.content for fact in memory.call(ask.ListFacts(**fields)).facts)
+
+
+def chain(memory: Memory, fact_id: str) -> tuple[list[str], list[str]]:
+    shown, history = memory.call(ask.ShowFact(id=fact_id)), memory.call(ask.ReadHistory(id=fact_id))
+    assert (shown.replaced, shown.replaced_by) == (history.replaced, history.replaced_by)
+    return [one.content for one in shown.replaced], [one.content for one in shown.replaced_by]
+
+
+def store_chain(memory: Memory) -> list[StoredFact]:
+    facts = [memory.store(MYSQL)]
+    for content in (POSTGRES, SQLITE):
+        memory.clock.advance(days=1)
+        facts.append(memory.store(content, replaces=[short(facts[-1].id)]))
+    return facts
+
+
+def test_the_old_fact_ends_where_the_new_one_begins(memory: Memory) -> None:
+    first, second, third = store_chain(memory)
+
+    assert [(second.id, third.valid_from)] == [(old.id, old.valid_until) for old in third.replaced]
+    assert ([SQLITE], [MYSQL]) == (listed(memory), listed(memory, as_of=START))
+    assert ([], [POSTGRES, SQLITE]) == chain(memory, first.id)
+    assert ([MYSQL], [SQLITE]) == chain(memory, second.id)
+    assert ([POSTGRES, MYSQL], []) == chain(memory, third.id)
+    assert memory.call(ask.VerifyLedger()).ok
+
+
+def test_people_and_models_read_the_chain_and_how_to_undo(memory: Memory) -> None:
+    first, second, third = store_chain(memory)
+    now = times.parse(memory.clock())
+    history, screen = memory.call(ask.ReadHistory(id=second.id)), Screen(width=None, color=False, now=now)
+
+    assert renderers.lines(third, screen)[1:] == [
+        f"  replaces {short(second.id)}  {POSTGRES}",
+        f"  to undo: `cortex revise {short(second.id)} --clear valid_until`",
+    ]
+    assert renderers.lines(history, screen)[-4:] == [
+        "replaced by:",
+        f"  {short(third.id)}  from 2026-03-04  {SQLITE}",
+        "replaces:",
+        f"  {short(first.id)}  from 2026-03-02 to 2026-03-03  {MYSQL}",
+    ]
+    assert f'Replaces [{short(second.id)}] "{POSTGRES}". To undo' in text.render(third, now)
+    assert f'Replaced by:\n- [{short(third.id)} 2026-03-04 to now] "{SQLITE}"' in text.render(history, now)
+
+
+def test_a_model_may_give_one_id_as_text(memory: Memory) -> None:
+    old = memory.store(MYSQL)
+
+    memory.call(decode_arguments(write.store, {"content": POSTGRES, "replaces": short(old.id)}, "cortex_store"))
+
+    assert [POSTGRES] == listed(memory)
+
+
+def test_author_and_verdict_outlast_a_replacement_and_its_undoing(memory: Memory) -> None:
+    old = memory.call(ask.StoreFact(content=MYSQL, meta={"page": 1}), actor="ann")
+    memory.call(ask.ResolveFact(id=old.id, truth="true"))
+    memory.clock.advance(days=1)
+    new = memory.call(ask.StoreFact(content=POSTGRES, replaces=[old.id]), actor="bob")
+
+    [then] = memory.call(ask.ListFacts(as_of=START, verdicts=["verified"])).facts
+    assert ("ann", "verified") == (then.actor, then.verdict)
+    assert memory.call(ask.ShowFact(id=old.id)).resolution is not None
+    assert ["ann", "bob"] == [one.actor for one in memory.call(ask.ReadHistory(id=old.id)).revisions]
+
+    back = memory.call(decode_arguments(write.revise, {"id": old.id, "clear": ["valid_until"]}, "cortex_revise"))
+    assert ("ann", "verified", {"page": 1}) == (back.actor, back.verdict, back.meta)
+    assert ([POSTGRES, MYSQL], ([], [])) == (listed(memory), chain(memory, new.id))
+    assert "none" == memory.call(ask.ReviseFact(id=old.id, content="We use MariaDB")).verdict
+
+
+def test_reopening_for_longer_than_was_voted_on_keeps_no_verdict(memory: Memory) -> None:
+    old = memory.store(MYSQL, valid_until="2027-01-01T00:00:00Z")
+    memory.call(ask.ResolveFact(id=old.id, truth="true"))
+    memory.store(POSTGRES, replaces=[old.id])
+
+    assert "none" == memory.call(ask.ReviseFact(id=old.id, clear=["valid_until"])).verdict
+
+
+def test_two_existing_facts_are_linked_without_revising_the_newer(memory: Memory) -> None:
+    old = memory.store(MYSQL)
+    memory.clock.advance(days=1)
+    new = memory.store(POSTGRES)
+    memory.clock.advance(days=1)
+
+    linked = memory.call(ask.ReviseFact(id=new.id, replaces=[old.id]))
+    memory.call(ask.ReviseFact(id=old.id, meta={"page": 2}))
+
+    assert (1, new.valid_from) == (linked.revision, linked.replaced[0].valid_until)
+    assert ([MYSQL], []) == chain(memory, new.id)
+    with pytest.raises(Conflict, match="was replaced itself"):
+        memory.call(ask.ReviseFact(id=old.id, replaces=[new.id]))
+
+
+def test_a_known_text_still_ends_the_old_fact_and_a_repeat_changes_nothing(memory: Memory) -> None:
+    old, known = memory.store(MYSQL), memory.store(POSTGRES)
+
+    first, again = (memory.store(POSTGRES, replaces=[old.id, short(old.id)]) for _ in range(2))
+
+    assert (known.id, True, first.replaced) == (again.id, first.duplicate, again.replaced)
+    assert ([POSTGRES], 2) == (listed(memory), memory.call(ask.ShowFact(id=old.id)).revision)
+
+
+def test_nothing_is_stored_or_ended_if_one_id_is_wrong(memory: Memory) -> None:
+    first, _, good = store_chain(memory)
+    retracted, forgotten = memory.store("Retracted").id, memory.store("Forgotten").id
+    memory.call(ask.RetractFact(id=retracted))
+    memory.call(ask.ForgetFact(id=forgotten))
+    elsewhere = memory.store("Elsewhere", project="other").id
+    cases = [
+        (first.id, Conflict, "already replaced"),
+        (retracted, Conflict, "retracted"),
+        (forgotten, NotFound, "forgotten"),
+        ("0123456789", NotFound, "no fact"),
+        (elsewhere, Invalid, "in the project 'other'"),
+    ]
+
+    for name, error, message in cases:
+        with pytest.raises(error, match=message):
+            memory.store("We use files", replaces=[good.id, name])
+    with pytest.raises(Invalid, match="itself"):
+        memory.store(SQLITE, replaces=[good.id])
+    request = ask.StoreFact(content="We use files", replaces=[elsewhere])
+    with pytest.raises(NotFound, match="no fact"):
+        memory.call(request, grant=Permissions(reach=ProjectAccess(("work",))))
+
+    assert [SQLITE] == listed(memory)
+    assert memory.call(ask.VerifyLedger()).ok
+
+
+def test_a_successor_out_of_reach_is_not_shown(memory: Memory) -> None:
+    old = memory.store(MYSQL)
+    memory.store(POSTGRES, project="user", replaces=[old.id])
+
+    shown = memory.call(ask.ShowFact(id=old.id), grant=Permissions(reach=ProjectAccess(("work",))))
+
+    assert ([], ([], [POSTGRES])) == (shown.replaced_by, chain(memory, old.id))
+
+
+def test_of_two_replacements_at_once_one_fails(memory: Memory) -> None:
+    old = memory.store(MYSQL)
+
+    results = memory.together([ask.StoreFact(content=content, replaces=[old.id]) for content in (POSTGRES, SQLITE)])
+
+    assert {StoredFact, Conflict} == set(map(type, results))
+    assert 1 == len(listed(memory))
+
+
+@pytest.mark.parametrize(
+    ("since", "now"),
+    [("2026-01-01T00:00:00Z", [POSTGRES]), ("2024-01-01T00:00:00Z", [POSTGRES]), ("2027-01-01T00:00:00Z", [MYSQL])],
+)
+def test_a_dated_replacement(memory: Memory, since: str, now: list[str]) -> None:
+    old = memory.store(MYSQL, valid_from=LAST_YEAR)
+
+    memory.store(POSTGRES, valid_from=since, replaces=[old.id])
+
+    assert now == listed(memory)
+    assert MYSQL in listed(memory, as_of=LAST_YEAR)
+    assert [POSTGRES] == listed(memory, as_of="2028-01-01T00:00:00Z")
+
+
+def test_no_older_value_of_a_key_comes_back_and_no_newer_one_is_hidden(memory: Memory) -> None:
+    memory.store("No database", key="db", valid_from="2020-01-01T00:00:00Z")
+    old = memory.store(MYSQL, key="db", valid_from=LAST_YEAR)
+    with pytest.raises(Invalid, match="begins later"):
+        memory.store(POSTGRES, key="db", valid_from="2024-01-01T00:00:00Z", replaces=[old.id])
+
+    tied = memory.store(POSTGRES, key="db", valid_from=LAST_YEAR, replaces=[old.id])
+    assert [POSTGRES] == listed(memory)
+
+    memory.store(SQLITE, replaces=[tied.id])
+    assert [SQLITE] == listed(memory)
+
+
+def test_retracting_or_forgetting_the_new_fact_leaves_the_old_one_ended(memory: Memory) -> None:
+    first, second, third = store_chain(memory)
+
+    retracted = memory.call(ask.RetractFact(id=third.id))
+    assert f"cortex revise {short(second.id)} --clear valid_until" in retracted.notes[0]
+    assert [] == listed(memory)
+
+    memory.store("We use files", replaces=[second.id])
+    assert ([], [POSTGRES, "We use files"]) == chain(memory, first.id)
+    memory.call(ask.ForgetFact(id=second.id))
+    assert (([], []), ["We use files"]) == (chain(memory, first.id), listed(memory))
+
+
+@pytest.mark.parametrize("others", [1, 30])
+def test_a_batch_replaces_in_its_transaction(memory: Memory, others: int) -> None:
+    old = memory.store(MYSQL)
+    facts = [
+        *(ask.NewFact(content=f"Note {n}") for n in range(others)),
+        ask.NewFact(content=POSTGRES, replaces=[old.id]),
+    ]
+    with pytest.raises(Conflict, match=rf"facts\[{others + 1}\]"):
+        memory.call(ask.StoreFacts(facts=[*facts, ask.NewFact(content=SQLITE, replaces=[old.id])]))
+    assert [MYSQL] == listed(memory)
+
+    batch = memory.call(ask.StoreFacts(facts=facts))
+
+    assert ([old.id], False) == ([one.id for one in batch.facts[-1].replaced], MYSQL in listed(memory))
+
+
+def test_one_request_cannot_end_facts_in_bulk(memory: Memory) -> None:
+    facts = [ask.NewFact(content=f"Note {n}", replaces=["abcd"]) for n in range(21)]
+
+    with pytest.raises(TooLarge, match="replaces 21 facts"):
+        memory.call(ask.StoreFacts(facts=facts))
+
+
+@pytest.mark.parametrize("form", ["jsonl", "csv", "markdown"])
+def test_an_export_keeps_the_chain_and_the_pin(opening: Opening, tmp_path: Path, form: str) -> None:
+    memory, other = opening(), opening("other.db")
+    memory.call(ask.PinFact(id=store_chain(memory)[-1].id))
+    path = str(tmp_path / f"out.{form}")
+    memory.call(ask.ExportFacts(output=path, format=form))
+
+    for target, project in ((other, "work"), (memory, "copy")):
+        first, again = (target.call(ask.ImportFiles(paths=[path], project=project)) for _ in range(2))
+        [newest] = target.call(ask.ListFacts(project=project, pinned=True)).facts
+        replaced = target.call(ask.ShowFact(id=newest.id)).replaced
+
+        assert (3, 0, 0) == (first.stored, again.stored, again.revised)
+        assert [(POSTGRES, project), (MYSQL, project)] == [(old.content, old.project) for old in replaced]
+        assert ["imported"] == list(newest.meta)
+        assert target.call(ask.VerifyLedger()).ok
+    assert 0 == memory.call(ask.ImportFiles(paths=[path])).revised
+
+
+def test_a_replaced_section_stays_ended_when_its_file_is_imported_again(memory: Memory, tmp_path: Path) -> None:
+    memory.clock.set(times.now())  # an end from before the file's migration would count as an import's
+    (tmp_path / "notes.md").write_text(f"# Database\n\n{MYSQL} for all of the services.\n")
+    request = ask.ImportFiles(paths=[str(tmp_path / "notes.md")])
+    memory.call(request)
+    [section] = memory.call(ask.ListFacts()).facts
+    memory.call(ask.PinFact(id=section.id))
+    memory.store(POSTGRES, replaces=[section.id])
+    memory.clock.advance(days=1)
+
+    memory.call(request)
+
+    assert [POSTGRES] == listed(memory)

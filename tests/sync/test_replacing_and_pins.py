@@ -1,0 +1,73 @@
+"""Replacements and pins between devices, and between the private and the shared file."""
+
+from pathlib import Path
+
+import pytest
+from sites import Site, Sites
+
+from cortex import requests as ask
+from cortex.errors import Conflict, Invalid, NotFound
+
+
+def listed(site: Site, **fields: bool) -> list[str]:
+    return sorted(fact.content for fact in site.call(ask.ListFacts(**fields)).facts)
+
+
+def chain(site: Site, fact_id: str) -> tuple[list[str], list[str]]:
+    shown = site.call(ask.ReadHistory(id=fact_id))
+    return [one.content for one in shown.replaced], [one.content for one in shown.replaced_by]
+
+
+def test_a_device_with_a_write_key_replaces_and_pins(laptop: Site, hub: Site) -> None:
+    olds = [hub.store(content).id for content in ("We use MySQL", "MySQL is at version 5")]
+    hub.call(ask.PinFact(id=olds[0]))
+    laptop.sync()
+
+    new = laptop.store("We moved to PostgreSQL", replaces=olds)
+    laptop.sync()
+    assert [new.content] == listed(hub) == listed(hub, pinned=True)
+    assert ([], [new.content]) == chain(hub, olds[1])
+
+    search = ask.SearchFacts(query="PostgreSQL")
+    assert hub.call(search).hits[0].fact.pinned
+    laptop.call(ask.UnpinFact(id=new.id))
+    laptop.sync()
+    assert not hub.call(search).hits[0].fact.pinned
+    assert hub.call(ask.VerifyLedger()).ok
+
+
+def test_a_chain_crosses_the_two_files(sites: Sites) -> None:
+    site = sites("alone")
+    first = site.store("We use MySQL")
+    site.call(ask.PinFact(id=first.id))
+    with pytest.raises(NotFound):
+        site.store("A wombat runs it", private=True, replaces=[first.id, "0123456789"])
+
+    second, again = (site.store("A quokka runs it", private=True, replaces=[first.id[-8:]]) for _ in range(2))
+    assert (second.id, ["A quokka runs it"]) == (again.id, listed(site, pinned=True))
+    with pytest.raises(Conflict, match="already replaced"):
+        site.store("A wombat runs it", private=True, replaces=[first.id])
+    with pytest.raises(Conflict, match="already replaced"):
+        site.store("Nobody runs it", replaces=[first.id])
+    third = site.store("A quokka and a numbat run it", replaces=[second.id])
+    fourth = site.store("We use SQLite")
+    with pytest.raises(Invalid, match="single store"):
+        site.call(ask.StoreFacts(facts=[ask.NewFact(content="Nobody runs it", replaces=[third.id])]))
+    site.call(ask.ReviseFact(id=fourth.id, replaces=[third.id]))
+
+    assert [fourth.content] == listed(site) == listed(site, pinned=True)
+    assert ([], [second.content, third.content, fourth.content]) == chain(site, first.id)
+    assert ([third.content, second.content, first.content], []) == chain(site, fourth.id)
+    shared = b"".join(path.read_bytes() for path in (site.db, Path(f"{site.db}-wal")) if path.exists())
+    assert not any(word.encode() in shared for word in ("quokka", second.id[-12:], third.id[-12:]))
+
+
+def test_a_pin_moves_into_the_private_file(sites: Sites, hub: Site) -> None:
+    site = sites("laptop")
+    fact = site.store("I prefer tea", project="user")
+    site.call(ask.PinFact(id=fact.id))
+
+    site.join(hub)
+
+    assert site.call(ask.ShowFact(id=fact.id)).pinned
+    assert not site.call(ask.UnpinFact(id=fact.id)).pinned
