@@ -74,6 +74,7 @@ class Query(Struct, frozen=True):
     """An FTS5 expression made from a person's words, with what was used and what was left out.
 
     `parts` are what was looked up of words in unspaced scripts, `prefixes` the stems of words that are not English.
+    `spellings` are other ways to write the terms.
     """
 
     words: str
@@ -82,6 +83,7 @@ class Query(Struct, frozen=True):
     ignored: tuple[str, ...]
     parts: tuple[str, ...] = ()
     prefixes: tuple[str, ...] = ()
+    spellings: tuple[str, ...] = ()
 
     def expression(self, index: Index) -> str:
         """The whole expression for the columns of `index`."""

@@ -9,6 +9,23 @@ from cortex import limits, times
 from cortex.db.connect import Tx
 
 
+class Period(Struct, frozen=True, kw_only=True):
+    """The period that a time phrase in a query was taken to mean. Both ends are included; `label` has local dates."""
+
+    phrase: str
+    since: str | None
+    until: str
+    label: str
+
+    def covers(self, stored: str) -> bool:
+        """Whether a stored time is inside the period."""
+        return (self.since or "") <= stored <= self.until
+
+    def describe(self) -> str:
+        """The note for a reader."""
+        return f"preferring facts dated {self.label}"
+
+
 class LogSizes(Struct, frozen=True):
     """A snapshot of a merged file: (log, size) for some logs, and of all others the entries up to `horizon`."""
 

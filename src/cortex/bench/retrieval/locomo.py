@@ -12,7 +12,7 @@ from typing import Any
 
 from cortex import times
 from cortex.bench.retrieval.collection import Collection, Document, Intake, Question, text_of
-from cortex.memory.search.named_months import MONTH_NUMBERS
+from cortex.memory.search.calendar_words import MONTH_NUMBERS
 
 FORM = "LoCoMo"
 # Questions whose answer the conversation does not hold.

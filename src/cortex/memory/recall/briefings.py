@@ -14,6 +14,7 @@ from cortex.memory.model import Contradicts, Fact, Objection
 from cortex.memory.recall import arranging, fact_lines, folding
 from cortex.memory.recall.arranging import Arrangement
 from cortex.memory.recall.line_writer import CHARS_PER_TOKEN, RECALL_LINE_TOKENS, BriefingLine, LineWriter
+from cortex.memory.time_view import Period
 from cortex.plurals import counted
 from cortex.quoting import flatten
 from cortex.trust.tally import Verdict
@@ -69,6 +70,7 @@ class Briefing(Struct, frozen=True, kw_only=True):
     omitted: int
     folded: int
     notes: list[str] = []
+    period: Period | None = None
 
 
 def capacity(max_tokens: int) -> int:

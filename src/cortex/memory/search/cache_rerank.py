@@ -19,7 +19,7 @@ from cortex.index.fuse import ListName, Ranked, fuse, positions_in
 from cortex.index.vector_query import VectorFilter
 from cortex.index.vector_store import PASSAGE
 from cortex.memory import lookup, projects
-from cortex.memory.search import search
+from cortex.memory.search import ranked_lists, search
 from cortex.memory.search.cache_revalidate import NewFacts
 from cortex.memory.search.search import Hit, Ranking, SearchQuery
 from cortex.memory.time_view import TimeView
@@ -133,7 +133,7 @@ def _near(
     near = [one for one in before if one[0] not in gone]
     if new:
         assert wanted.near is not None, "it was found by meaning"
-        near = sorted([*near, *search.scores(wanted.near(tx, PASSAGE, depth, narrow, among=new))], key=_place)
+        near = sorted([*near, *ranked_lists.scores(wanted.near(tx, PASSAGE, depth, narrow, among=new))], key=_place)
     if not kept.whole:
         # Behind the last that was known others may stand.
         near = [one for one in near if _place(one) <= _place(before[-1])]

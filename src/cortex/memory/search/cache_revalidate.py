@@ -12,7 +12,7 @@ from typing import Any
 
 from cortex import limits
 from cortex.db.connect import Tx
-from cortex.index import full_text
+from cortex.index import full_text, spellings
 from cortex.memory import lookup, projects
 from cortex.memory.search import search
 
@@ -66,7 +66,7 @@ def _has_a_word(
     tx: Tx, shown: CachedAnswer, narrow: lookup.Filters, numbers: tuple[int, ...] | None, last: int, hidden: list[int]
 ) -> bool:
     """Whether a fact that came has a word of the query, or one that went where that counts."""
-    parsed = full_text.parse(shown.query, numbers)
+    parsed = spellings.parse_search(tx, shown.query, numbers)
     if parsed is None:
         return False
     if tx.execute(_HAS_A_WORD, (parsed.expression(full_text.FACTS), last)).fetchone() is not None:

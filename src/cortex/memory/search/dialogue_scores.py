@@ -11,8 +11,6 @@ from typing import Any, NamedTuple
 
 from cortex.db.connect import Tx
 from cortex.index.fuse import Fused
-from cortex.memory.search import named_months
-from cortex.memory.search.first_recorded import FIRST_RECORDED
 from cortex.memory.search.speakers import IS_TURN, SPEAKER, Speakers, name_pattern
 
 # The length at which a turn and its window count the same. The shorter a turn, the more its neighbours explain it.
@@ -25,28 +23,25 @@ ENDS_IN_QUESTION = -0.17
 LENGTH = 0.10
 USUAL_CHARS = 150
 MENTIONS_SPEAKER = 0.17
-NAMED_MONTH = 0.30
 
 # How much of a fact is searched for the name of a speaker.
 _MENTION_CHARS = 4_000
 
 
 class Turn(NamedTuple):
-    """What is known of a turn apart from its words. `date` is None unless it was stored with one."""
+    """What is known of a turn apart from its words."""
 
     speaker: str
     chars: int
     asks: bool
     has_window: bool
-    date: str | None
 
 
 def read_turns(tx: Tx, row_ids: Collection[int]) -> dict[int, Turn]:
     """Those of these revisions that are turns."""
     rows: Any = tx.execute(
         f"SELECT r.id, {SPEAKER}, length(content), substr(rtrim(content, char(10, 13, 32)), -1) IN ('?', '？'),"
-        " EXISTS (SELECT 1 FROM turn_window AS w WHERE w.id = r.id),"
-        f" iif(abs(unixepoch({FIRST_RECORDED}) - unixepoch(valid_from)) > 60, valid_from, NULL)"
+        " EXISTS (SELECT 1 FROM turn_window AS w WHERE w.id = r.id)"
         f" FROM json_each(?) AS j CROSS JOIN revision AS r ON r.id = j.value WHERE {IS_TURN}",
         (json.dumps(list(row_ids)),),
     )
@@ -62,15 +57,11 @@ def window_shares(turns: Mapping[int, Turn]) -> dict[int, float]:
     }
 
 
-def add_priors(tx: Tx, fused: list[Fused], turns: Mapping[int, Turn], speakers: Speakers, question: str) -> list[Fused]:
+def add_priors(tx: Tx, fused: list[Fused], turns: Mapping[int, Turn], speakers: Speakers) -> list[Fused]:
     """The results in the order that they have with their priors. No score falls below 0."""
-    months = named_months.find_months(question, names=speakers.named)
     priors = {row_id: _score_turn(turn, speakers) for row_id, turn in turns.items() if turn.speaker in speakers.known}
     others = [one.id for one in fused if one.id not in priors]
     priors |= dict.fromkeys(_find_mentions(tx, others, speakers.named), MENTIONS_SPEAKER)
-    for row_id, turn in turns.items():
-        if turn.date is not None and any(month.covers(turn.date) for month in months):
-            priors[row_id] = priors.get(row_id, 0.0) + NAMED_MONTH
     ordered = sorted((-round(one.score + priors.get(one.id, 0.0), 9), one.id) for one in fused)
     return [Fused(row_id, max(0.0, -score)) for score, row_id in ordered]
 

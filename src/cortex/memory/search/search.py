@@ -8,23 +8,32 @@ import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from itertools import islice, takewhile
+from functools import cached_property
 from typing import Annotated, Any, Literal
 
 from msgspec import Meta, Struct
 
 from cortex import limits, times
 from cortex.db.connect import Tx, integer
-from cortex.index import boost, full_text
+from cortex.index import boost, full_text, spellings
 from cortex.index.fuse import WEIGHTS, WORDS_FIRST, Fused, Fusion, ListName, ListPosition, Ranked, fuse, positions_in
 from cortex.index.vector_query import VectorFilter, VectorHit, VectorSearch
 from cortex.index.vector_store import PASSAGE, WINDOW
 from cortex.memory import change_order, lookup, projects
 from cortex.memory.model import Fact
-from cortex.memory.search import dialogue_scores, fitting_passage, relevance, reranking, scoped_bm25, snippets
+from cortex.memory.search import (
+    dialogue_scores,
+    fitting_passage,
+    period_ranking,
+    relevance,
+    reranking,
+    snippets,
+)
 from cortex.memory.search.first_recorded import FIRST_RECORDED
+from cortex.memory.search.ranked_lists import ListReader
 from cortex.memory.search.snippets import Snippet
 from cortex.memory.search.speakers import Speakers
+from cortex.memory.search.time_phrases import TimePhrase
 from cortex.memory.time_view import TimeView
 from cortex.trust import tally
 
@@ -75,6 +84,13 @@ class SearchQuery:
     floor: relevance.Floor | None = None
     # The cross-encoder of the deep mode.
     rerank: reranking.ScoreTexts | None = None
+    # The time phrase of the query, whose period is preferred.
+    phrase: TimePhrase | None = None
+
+    @cached_property
+    def words(self) -> str:
+        """What is looked up: the query without its time phrase."""
+        return period_ranking.choose_words(self.query, self.phrase)
 
     @property
     def weights(self) -> Mapping[ListName, float]:
@@ -136,26 +152,22 @@ def search_beginnings(
 
 def _ranked(tx: Tx, wanted: SearchQuery, filters: lookup.Filters, view: TimeView) -> _Found:
     numbers = projects.find_numbers(tx, filters.projects, filters.reach)
-    parsed = full_text.parse(wanted.query, numbers) if wanted.mode != "semantic" else None
     if numbers == ():
-        return _Found([], parsed, {}, {}, [])
+        return _Found([], full_text.parse(wanted.words, None) if wanted.mode != "semantic" else None, {}, {}, [])
+    parsed = spellings.parse_search(tx, wanted.words, numbers) if wanted.mode != "semantic" else None
     narrow = vector_filter(filters, view, numbers)
-    lists: dict[ListName, Ranked] = {}
-    parts: dict[int, VectorHit] = {}
-    spare: Ranked = []
     windows = wanted.windows and has_turns(tx, numbers)
     depth = depth_of(wanted, windows=windows)
-    if wanted.mode != "semantic":
-        lists["text"] = _by_text(tx, parsed, full_text.FACTS, narrow, depth, facts_alone=filters.sessions == "without")
-        if windows:
-            lists["text-window"] = _by_text(tx, parsed, full_text.WINDOWS, narrow, depth)
-    if wanted.near is not None:
-        near = wanted.near(tx, PASSAGE, depth + limits.LIST_SPARE, narrow)
-        parts = {one.revision_id: one for one in near}
-        lists["vector"], spare = scores(near[:depth]), scores(near[depth:])
-        if windows:
-            lists["vector-window"] = scores(wanted.near(tx, WINDOW, depth, narrow))
+    reader = ListReader(
+        tx, parsed, wanted.near, depth, windows, wanted.mode != "semantic", filters.sessions == "without"
+    )
+    lists = reader.read(narrow)
+    parts, spare = reader.parts, reader.spare
     nearness = relevance.judge_relevance(tx, lists, parsed, wanted.floor, understood=wanted.understood)
+    lifts: dict[int, float] = {}
+    if wanted.phrase is not None:
+        dated = period_ranking.PeriodSearch(tx, wanted.query, wanted.phrase, narrow, depth, wanted.weights, reader.read)
+        lifts, nearness = period_ranking.find_lifts(dated, lists, wanted.fusion, nearness)
     if nearness == "none":
         return _Found([], parsed, parts, lists, spare, close=False)
     fused = (
@@ -163,13 +175,15 @@ def _ranked(tx: Tx, wanted: SearchQuery, filters: lookup.Filters, view: TimeView
         if windows
         else fuse(lists, wanted.fusion, not_embedded(tx, lists), weights=wanted.weights)
     )
-    # A few kept sessions beside the facts are not worth as much time again.
-    if wanted.rerank is None or filters.sessions == "only":
+    fused = period_ranking.add_lifts(fused, lifts)
+    # A few kept sessions beside the facts are not worth as much time again. Without a subject, nothing can be judged.
+    if wanted.rerank is None or filters.sessions == "only" or (lifts and wanted.words == wanted.query):
         return _Found(ranked(tx, wanted, fused), parsed, parts, lists, spare, nearness == "close")
     fused = _boosted(tx, wanted, fused) if wanted.boosts else fused
     best = fused[: reranking.RERANKED]
     texts = {one.id: fitting_passage.read_passage(tx, one.id, parsed, parts.get(one.id)) for one in best}
-    fused = reranking.reorder(tx, fused, texts, wanted.query, wanted.rerank)
+    # The reranker knows no dates, and spreads the scores about twice as far.
+    fused = period_ranking.add_lifts(reranking.reorder(tx, fused, texts, wanted.words, wanted.rerank), lifts)
     return _Found(_take_best(wanted, fused), parsed, parts, lists, spare, nearness == "close")
 
 
@@ -178,12 +192,13 @@ def find_passage(tx: Tx, wanted: SearchQuery, fact: Fact) -> str:
     row_id = integer(tx, "SELECT id FROM revision WHERE fact_id = ? AND number = ?", (fact.id, fact.revision))
     anywhere = VectorFilter(sql="1", bindings={}, projects=None, believed=False)
     near = wanted.near(tx, PASSAGE, 1, anywhere, among=[row_id]) if wanted.near else []
-    return fitting_passage.read_passage(tx, row_id, full_text.parse(wanted.query, None), near[0] if near else None)
+    parsed = spellings.parse_search(tx, wanted.words, None)
+    return fitting_passage.read_passage(tx, row_id, parsed, near[0] if near else None)
 
 
 def depth_of(wanted: SearchQuery, *, windows: bool) -> int:
     """How many results each list has at most. One list alone needs no more than was asked for."""
-    single = wanted.mode in {"text", "semantic"} and not windows and not wanted.boosts
+    single = wanted.mode in {"text", "semantic"} and not windows and not wanted.boosts and wanted.phrase is None
     return wanted.top_k if single else max(limits.LIST_DEPTH, 2 * wanted.top_k)
 
 
@@ -210,7 +225,7 @@ def _fuse_dialogues(tx: Tx, wanted: SearchQuery, lists: dict[ListName, Ranked], 
         # By words alone or by meaning alone, a turn is found best when its window counts as much as it does.
         return fuse(lists, wanted.fusion, unjudged)
     fused = fuse(lists, wanted.fusion, unjudged, shares, wanted.weights)
-    return dialogue_scores.add_priors(tx, fused, turns, wanted.speakers, wanted.query)
+    return dialogue_scores.add_priors(tx, fused, turns, wanted.speakers)
 
 
 def not_embedded(tx: Tx, lists: dict[ListName, Ranked]) -> dict[int, frozenset[ListName]]:
@@ -234,10 +249,6 @@ def not_embedded(tx: Tx, lists: dict[ListName, Ranked]) -> dict[int, frozenset[L
 
 
 _BY_MEANING: tuple[ListName, ...] = ("vector", "vector-window")
-
-
-def scores(near: list[VectorHit]) -> Ranked:
-    return [(one.revision_id, one.cosine) for one in near]
 
 
 def _stand_in(lists: dict[ListName, Ranked], windowed: set[int], depth: int) -> None:
@@ -305,38 +316,6 @@ def vector_filter(filters: lookup.Filters, view: TimeView, numbers: tuple[int, .
         believed=view.known_at is None and view.before is None,
         apart=filters.reach.limited,
     )
-
-
-def _by_text(
-    tx: Tx,
-    parsed: full_text.Query | None,
-    index: full_text.Index,
-    narrow: VectorFilter,
-    depth: int,
-    *,
-    facts_alone: bool = False,
-) -> Ranked:
-    """Row numbers and scores of the best `depth`, best first."""
-    if parsed is None:
-        return []
-    if narrow.apart:
-        return scoped_bm25.ranked(tx, parsed, index, narrow, depth)
-    if facts_alone and (facts := scoped_bm25.count_facts_among_sessions(tx)) is not None:
-        return scoped_bm25.rank_among(tx, parsed, index, narrow, facts)[:depth]
-    merged = change_order.is_merged(tx)
-    # CROSS JOIN keeps the index as the outer loop: rows come best first, and reading stops at the last that passes.
-    rows: Any = tx.execute(
-        f"SELECT f.rank, {'r.rev' if merged else 'r.id'}, r.id"
-        f" FROM {index.table} AS f CROSS JOIN revision AS r ON r.id = f.rowid"
-        " JOIN project AS p ON p.id = r.project_id"
-        f" WHERE f.{index.table} MATCH :match AND f.rank MATCH 'bm25({index.weights})' AND {narrow.sql}"
-        " ORDER BY f.rank LIMIT :limit",
-        {**narrow.bindings, "match": parsed.expression(index), "limit": depth + merged * change_order.TIES_MAX},
-    )
-    best = list(islice(rows, depth))
-    # In a merged file, rows that tie with the last come in another order on each node.
-    best += takewhile(lambda row: row[0] == best[-1][0], rows)
-    return [(row_id, -rank) for rank, _, row_id in sorted(best)[:depth]]
 
 
 def _facts(tx: Tx, fused: Sequence[Fused], columns: str) -> dict[int, Fact]:

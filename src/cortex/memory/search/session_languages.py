@@ -3,6 +3,7 @@
 import re
 
 from cortex.index import full_text
+from cortex.memory.search.calendar_words import DAYS_AGO
 
 # So much of a question is searched for phrases.
 QUESTION_CHARS_MAX = 2_000
@@ -43,11 +44,7 @@ _VAGUE_UNSPACED = re.compile(
 _CONTINUE = re.compile(
     r"\b(?:let.?s |please )?(?:continue|resume|pick up|carry on)(?= (?:from )?(?:where|what)\b)", re.IGNORECASE
 )
-_DAYS = {
-    **dict.fromkeys(("yesterday", "gestern", "ayer", "вчера", "昨天", "昨日", "어제"), 1),
-    **dict.fromkeys(("today", "heute", "hoy", "сегодня", "今天", "今日", "오늘"), 0),
-}
-_BESIDE = _DONE | _VAGUE | _DAYS.keys() | full_text.STOP_WORDS
+_BESIDE = _DONE | _VAGUE | DAYS_AGO.keys() | full_text.STOP_WORDS
 # "have we renewed", "who built", "recent work"; and the name of a file or a commit, which sessions list.
 _DONE_PHRASE = re.compile(
     r"\b(?:have|has|had|was|were|who|we|i|you)\b[^.?!]{0,60}"
@@ -78,11 +75,6 @@ def find_subject(query: str) -> list[str]:
     text = _VAGUE_UNSPACED.sub(" ", _DONE_UNSPACED.sub(" ", _CONTINUE.sub(" ", query)))
     words = (word for word in _split_words(text) if word not in _BESIDE)
     return [word for word in words if len(word) > 1 or word.isdigit()]
-
-
-def find_days_ago(query: str) -> int | None:
-    """0 for a question about today, 1 for yesterday; None where it names neither."""
-    return next((day for word, day in _DAYS.items() if word in query.lower()), None)
 
 
 def _split_words(text: str) -> tuple[str, ...]:

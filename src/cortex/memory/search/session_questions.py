@@ -8,13 +8,12 @@ from dataclasses import replace
 
 from msgspec import structs
 
-from cortex import limits, times
+from cortex import limits
 from cortex.db.connect import Tx
 from cortex.index import full_text
 from cortex.memory import kept_sessions, lookup
 from cortex.memory.model import Fact
-from cortex.memory.search import search, session_languages, snippets
-from cortex.memory.search.first_recorded import first_recorded_at
+from cortex.memory.search import period_ranking, search, session_languages, snippets
 from cortex.memory.search.search import Hit, Ranking, SearchQuery
 from cortex.memory.time_view import TimeView
 
@@ -47,7 +46,7 @@ def search_with_sessions(
     sessions = _sessions(tx, wanted, filters, view, len(hits))
     if not sessions:
         return hits, parsed, ranking
-    first = _facts_before(wanted.query, len(hits))
+    first = _facts_before(wanted, len(hits), sessions[0].fact)
     score = hits[max(0, first - 1)].score if hits else sessions[0].score
     sessions = [structs.replace(hit, score=score) for hit in sessions]
     return [*hits[:first], *sessions, *hits[first:]][: wanted.top_k], parsed, Ranking({}, [], [], close=True)
@@ -59,18 +58,20 @@ def search_beginnings(
     """As `search.search_beginnings`, with sessions where `search_with_sessions` has them."""
     facts, close = search.search_beginnings(tx, wanted, filters, view, chars=chars)
     sessions = [hit.fact for hit in _sessions(tx, wanted, filters, view, len(facts))]
-    first = _facts_before(wanted.query, len(facts))
+    first = _facts_before(wanted, len(facts), sessions[0]) if sessions else 0
     return [*facts[:first], *sessions, *facts[first:]][: wanted.top_k], close or bool(sessions)
 
 
-def _facts_before(query: str, facts: int) -> int:
+def _facts_before(wanted: SearchQuery, facts: int, session: Fact) -> int:
     """How many facts come before the sessions: all of them, unless what was done is asked for.
 
-    Then it is the best one, since the words that ask for it may mean something else.
+    Then it is the best one, since the words that ask for it may mean something else. If the query names a period and
+    the best `session` is outside of it, all facts come first.
     """
-    if not asks_for_sessions(query):
+    query, phrase = wanted.query, wanted.phrase
+    if not asks_for_sessions(query) or (phrase is not None and not phrase.covers(session.valid_from)):
         return facts
-    return 0 if session_languages.asks_only_for_sessions(query) else min(facts, 1)
+    return 0 if session_languages.asks_only_for_sessions(phrase.rest if phrase else query) else min(facts, 1)
 
 
 def _sessions(tx: Tx, wanted: SearchQuery, filters: lookup.Filters, view: TimeView, facts: int) -> list[Hit]:
@@ -78,7 +79,8 @@ def _sessions(tx: Tx, wanted: SearchQuery, filters: lookup.Filters, view: TimeVi
     if filters.sessions != "without" or filters.types or not _has_sessions(tx, filters):
         return []
     only = structs.replace(filters, sessions="only")
-    subject = session_languages.find_subject(wanted.query)
+    phrase = wanted.phrase
+    subject = period_ranking.find_subject(phrase) if phrase else session_languages.find_subject(wanted.query)
     if not asks_for_sessions(wanted.query):
         if facts >= wanted.top_k or wanted.mode == "semantic" or wanted.min_score is not None:
             return []
@@ -86,10 +88,14 @@ def _sessions(tx: Tx, wanted: SearchQuery, filters: lookup.Filters, view: TimeVi
     elif subject:
         found = _find_by_words(tx, wanted, subject, only, view) if wanted.mode != "semantic" else []
         found = found or _find_by_meaning(tx, wanted, only, view)
+    elif phrase is not None:
+        asked = SearchQuery(phrase.text, "text", SESSIONS_LOOKED, now=wanted.now, windows=False, phrase=phrase)
+        inside = [hit for hit in search.search(tx, asked, only, view)[0] if phrase.covers(hit.fact.valid_from)]
+        found = inside or _latest(tx, only, view)
     else:
         found = _latest(tx, only, view)
-    if (day := session_languages.find_days_ago(wanted.query)) is not None:
-        found.sort(key=lambda hit: _days_ago(hit.fact, wanted.now) != day)
+    if phrase is not None:
+        found.sort(key=lambda hit: not phrase.covers(hit.fact.valid_from))
     return found[:SESSIONS_SHOWN]
 
 
@@ -105,7 +111,11 @@ def _has_sessions(tx: Tx, filters: lookup.Filters) -> bool:
 
 def _find_by_words(tx: Tx, wanted: SearchQuery, subject: list[str], only: lookup.Filters, view: TimeView) -> list[Hit]:
     """The sessions that have at least half of the subject's words, or several: one word in common is often chance."""
-    asked = SearchQuery(" ".join(subject), "text", SESSIONS_LOOKED, boosts=("recency",), now=wanted.now, windows=False)
+    text = " ".join(subject)
+    phrase = wanted.phrase and wanted.phrase._replace(rest=text)
+    asked = SearchQuery(
+        text, "text", SESSIONS_LOOKED, boosts=("recency",), now=wanted.now, windows=False, phrase=phrase
+    )
     hits = search.search(tx, asked, only, view)[0]
     words = (full_text.parse(word, None) for word in subject[:SUBJECT_WORDS_MAX])
     matchers = [snippets.Matcher(tx, word) for word in words if word is not None]
@@ -135,8 +145,3 @@ def _latest(tx: Tx, only: lookup.Filters, view: TimeView) -> list[Hit]:
     return [
         Hit(fact=fact, score=0.0, snippet=text, highlights=marks, context=[], explain=[]) for fact, text, marks in shown
     ]
-
-
-def _days_ago(fact: Fact, now: str) -> int:
-    """How many midnights of this machine lie between."""
-    return (times.parse(now).astimezone().date() - times.parse(first_recorded_at(fact)).astimezone().date()).days

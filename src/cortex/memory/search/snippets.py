@@ -34,7 +34,7 @@ class Matcher:
     def __init__(self, tx: Tx, asked: Query) -> None:
         # As the index was made (migration 0001).
         self._tokenizer = tx.fts5_tokenizer("porter", ["unicode61", "remove_diacritics", "2"])
-        self._stems = {stem for _, _, stem in self._tokens(" ".join(asked.terms))}
+        self._stems = {stem for _, _, stem in self._tokens(" ".join((*asked.terms, *asked.spellings)))}
         self._prefixes = tuple(stem for _, _, stem in self._tokens(" ".join(asked.prefixes)))
         self._asked = asked
 
@@ -67,7 +67,7 @@ class Matcher:
         Shortly before the word of the query that is rarest in it: a frequent one says little about where the answer is.
         """
         stems = [term[: max(_STEM_CHARS_MIN, len(term) - _ENDING_CHARS)] for term in self._asked.terms]
-        stems += [prefix for prefix in self._asked.prefixes if prefix not in stems]
+        stems += [other for other in (*self._asked.prefixes, *self._asked.spellings) if other not in stems]
         lower = content.lower()
         counts = sorted((count, stem) for stem in (*stems, *self._asked.parts) if (count := lower.count(stem)))
         for _, stem in counts[:_RAREST_TRIED]:

@@ -36,6 +36,7 @@ _PARTS = {
     **dict.fromkeys(("mid", "middle"), (0.3, 0.7)),
     **dict.fromkeys(("late", "end"), (0.6, 1.0)),
 }
+_LOOKING_BACK = frozenset({"ago", "back", "earlier", "from", "last", "past", "previous", "since", "yesterday"})
 _PAST = frozenset({"did", "was", "were", "had", "happened", "went", "said", "made", "got", "came", "broke", "found"})
 _PRESENT = frozenset({"is", "are", "do", "does", "will", "should", "can", "must", "happens", "starts", "ends"})
 
@@ -45,7 +46,8 @@ class TimePhrase(NamedTuple):
 
     The period runs from `since` up to, but not including, `until`; both are stored times. `others` are less likely
     readings, such as the Octobers of earlier years. `spellings` are the ways in which a fact's text may name the same
-    time. `tense` is that of the question.
+    time. `tense` is that of the question. `is_date` says that it names a day of a month, `is_past` that its wording
+    looks back ("last week", but not "on Monday").
     """
 
     text: str
@@ -55,6 +57,8 @@ class TimePhrase(NamedTuple):
     others: tuple[tuple[str, str], ...]
     spellings: tuple[str, ...]
     tense: Tense
+    is_date: bool
+    is_past: bool
 
     def covers(self, stored: str) -> bool:
         """Whether a stored time is inside the period."""
@@ -82,6 +86,12 @@ def find_time_phrase(query: str, now: str) -> TimePhrase | None:
     return None
 
 
+def find_expiry(phrase: TimePhrase, now: str) -> str:
+    """The time from which a phrase may mean another period: the next midnight, or for hours the next minute."""
+    is_whole_days = phrase.since == EARLIEST or times.read_span("today", phrase.since)[0] == phrase.since
+    return times.next_midnight(now) if is_whole_days else times.later(f"{now[:17]}00.000000Z", seconds=60)
+
+
 def _make_phrase(query: str, found: list[re.Match[str]], words: Words, at: int, reading: Reading) -> TimePhrase:
     first = at - (words[at - 1] == "the")
     first -= words[first - 1] in known.PREPOSITIONS
@@ -94,7 +104,10 @@ def _make_phrase(query: str, found: list[re.Match[str]], words: Words, at: int, 
     )
     rest = " ".join(f"{query[:start]} {query[end:]}".split()).replace(" ?", "?").lstrip(",: ")
     spellings = tuple(dict.fromkeys((core, *reading.spellings)))
-    return TimePhrase(query[start:end], rest, since, until, tuple(others), spellings, _find_tense(words))
+    is_date = any(re.fullmatch(r"\d{4}-\d\d-\d\d", spelling) for spelling in spellings)
+    is_past = not _LOOKING_BACK.isdisjoint(words[place] for place in range(first, reading.end))
+    tense = _find_tense(words)
+    return TimePhrase(query[start:end], rest, since, until, tuple(others), spellings, tense, is_date, is_past)
 
 
 def _store(local: datetime) -> str:

@@ -6,11 +6,13 @@ import itertools
 import shutil
 import tempfile
 from collections import Counter
+from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from msgspec import structs
 
+from cortex import times
 from cortex.errors import Invalid
 from cortex.memory import private_facts
 from cortex.memory.model import Fact
@@ -18,14 +20,18 @@ from cortex.memory.prompts.selection import HookFacts
 from cortex.memory.recall import briefings
 from cortex.memory.recall.arranging import Arrangement
 from cortex.memory.recall.briefings import Briefing
+from cortex.memory.search import period_ranking
 from cortex.memory.search.relevance import FAR_NOTE
 from cortex.memory.search.search import Hit
+from cortex.memory.search.time_phrases import EARLIEST, TimePhrase
+from cortex.memory.time_view import Period
 from cortex.ops.facts.projects import ListProjects, Projects, ProjectSummary
 from cortex.ops.facts.read import FactPage, ListFacts
 from cortex.ops.private import marks
 from cortex.ops.private.files import BothFiles
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts, SearchResult
+from cortex.ops.search.search_plan import read_phrase
 from cortex.system import files
 
 if TYPE_CHECKING:
@@ -47,11 +53,16 @@ async def search(both: BothFiles, request: SearchFacts) -> SearchResult:
     visible = [hit for hit in shared.hits if not both.is_hidden(hit.fact.project) and hit.fact.id not in own]
     lists = [(visible, shared.close and bool(visible)), (private.hits, private.close)]
     close = any(is_close for _, is_close in lists)
+    period = _choose_period(
+        (shared.period, [hit.fact for hit in visible]), (private.period, [hit.fact for hit in private.hits])
+    )
+    phrase = _read_phrase(both, request, period)
 
     def measure(hit: Hit) -> float:
         cosine = max((one.score for one in hit.explain if one.list == "vector"), default=0.0)
         words = len({hit.snippet[start:end].lower() for start, end in hit.highlights})
-        return cosine + _WORDS_WEIGHT * min(1.0, words / max(1, len(shared.terms)))
+        fit = cosine + _WORDS_WEIGHT * min(1.0, words / max(1, len(shared.terms)))
+        return fit if phrase is None else period_ranking.weigh_across_files(phrase, hit.fact, fit)
 
     # Beside close hits, those of a file with nothing close count only if they share a word with the query.
     kept = ([hit for hit in hits if is_close or not close or hit.highlights] for hits, is_close in lists)
@@ -61,7 +72,39 @@ async def search(both: BothFiles, request: SearchFacts) -> SearchResult:
         hits.append(structs.replace(hit, score=score, explain=hit.explain if request.explain else []))
     notes = [note for note in dict.fromkeys([*shared.notes, *private.notes]) if note != FAR_NOTE or not close]
     pending = shared.pending + private.pending
-    return structs.replace(shared, hits=hits[: request.top_k], close=close, notes=notes, pending=pending)
+    return structs.replace(shared, hits=hits[: request.top_k], close=close, notes=notes, pending=pending, period=period)
+
+
+def _choose_period(*results: tuple[Period | None, Sequence[Fact]]) -> Period | None:
+    """Each file settles which October is meant. The latest that has a result wins."""
+    periods = [(period, facts) for period, facts in results if period is not None]
+    ranked = (
+        (any(period.covers(fact.valid_from) for fact in facts), period.until, period) for period, facts in periods
+    )
+    return max(ranked, key=lambda one: one[:2])[2] if periods else None
+
+
+def _read_phrase(both: BothFiles, request: SearchFacts | Recall, period: Period | None) -> TimePhrase | None:
+    """The time phrase of the query, with the period that the files took it to mean."""
+    phrase = read_phrase(request.query or "", request.as_of, request.known_at, both.ctx.now())
+    if phrase is None or period is None:
+        return None
+    return phrase._replace(since=period.since or EARLIEST, until=times.later(period.until, seconds=1e-6))
+
+
+def _put_dated_first(
+    merged: list[Fact], lists: Sequence[list[Fact]], phrase: TimePhrase, apart: set[str]
+) -> list[Fact]:
+    """Move up the facts that each file ranked first for the period, so that the other file's do not come between."""
+
+    def is_standing(fact: Fact) -> bool:
+        return fact.pinned or fact.type == "preference"
+
+    def is_dated(fact: Fact) -> bool:
+        return is_standing(fact) or phrase.covers(fact.valid_from) or period_ranking.names_time(phrase, fact.content)
+
+    first = {fact.id for facts in lists for fact in itertools.takewhile(is_dated, facts)}
+    return sorted(merged, key=lambda fact: (fact.id in apart, not is_standing(fact), fact.id not in first))
 
 
 async def recall(both: BothFiles, request: Recall) -> Briefing:
@@ -80,8 +123,14 @@ async def recall(both: BothFiles, request: Recall) -> Briefing:
     recalled = (*shared.facts, *private.facts)
     apart = {fact.id for fact in recalled if not fact.vouched}
     visible = [fact for fact in list_facts(shared) if not both.is_hidden(fact.project)]
+    own = list_facts(private)
+    facts = private_facts.merge_facts(visible, own, apart=apart, by_type=not request.query)
+    period = _choose_period((shared.period, visible), (private.period, own))
+    if (phrase := _read_phrase(both, request, period)) is not None:
+        facts = _put_dated_first(facts, (visible, own), phrase, apart)
+    notes = (shared if period == shared.period else private).notes
     links = Arrangement(
-        facts=private_facts.merge_facts(visible, list_facts(private), apart=apart, by_type=not request.query),
+        facts=facts,
         later={fact.id: fact.later for fact in recalled if fact.later},
         repeats={fact.id: fact.repeats for fact in recalled},
     )
@@ -91,11 +140,11 @@ async def recall(both: BothFiles, request: Recall) -> Briefing:
         max_tokens=shared.max_tokens,
         now=both.ctx.now(),
         apart=apart,
-        notes=[note for note in shared.notes if not (is_close and note in _FAR_NOTES)],
+        notes=[note for note in notes if not (is_close and note in _FAR_NOTES)],
         links=links,
         unread=None if request.query else omitted,
     )
-    return structs.replace(merged, omitted=merged.omitted + omitted) if request.query else merged
+    return structs.replace(merged, omitted=merged.omitted + omitted, period=period) if request.query else merged
 
 
 async def select_hook_facts(both: BothFiles, request: Any) -> HookFacts:

@@ -5,7 +5,9 @@ from typing import TypeVar
 import msgspec
 from msgspec import Struct, structs
 
+from cortex import times
 from cortex.memory import lookup
+from cortex.memory.search.time_phrases import TimePhrase, find_expiry
 from cortex.ops.context import Context
 from cortex.ops.operation import encode_custom
 from cortex.runtime.answer_cache import Renew
@@ -22,11 +24,20 @@ async def find_cached(
     return known or await ctx.answers.ask(question, narrow.projects, ctx.now(), kind)
 
 
-def make_cache_key(ctx: Context, request: Struct, narrow: lookup.Filters, lacking: str | None) -> bytes:
+def make_cache_key(
+    ctx: Context, request: Struct, narrow: lookup.Filters, lacking: str | None, phrase: TimePhrase | None
+) -> bytes:
     """What the answer depends on besides the file and the time; requests with equal keys share a cached answer."""
     alike = structs.replace(request, project=None, consistency="local")
-    by = (ctx.reach.patterns, ctx.semantic_index.embedder.name, lacking, ctx.settings.search_fusion)
+    by = (ctx.reach.patterns, ctx.semantic_index.embedder.name, lacking, ctx.settings.search_fusion, phrase)
     return msgspec.msgpack.encode((type(request).__name__, alike, narrow.projects, by), enc_hook=encode_custom)
+
+
+def find_calendar_expiry(phrase: TimePhrase | None, now: str, *given: str | None) -> str:
+    """When the same request may mean other times. Those `given` may have been typed as "today"."""
+    if phrase is not None:
+        return find_expiry(phrase, now)
+    return times.next_midnight(now) if any(given) else times.LAST
 
 
 def make_warmup_request(ctx: Context, request: Struct, narrow: lookup.Filters) -> Struct | None:

@@ -20,9 +20,16 @@ from cortex.ops.anchors.reading import check_facts, load_code_jobs
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, Tool, operation
-from cortex.ops.search.cached_answers import find_cached, make_cache_key, make_warmup_request
+from cortex.ops.search.cached_answers import find_cached, find_calendar_expiry, make_cache_key, make_warmup_request
 from cortex.ops.search.search import Mode
-from cortex.ops.search.search_plan import SearchPlan, check_embedder, embed_query, speakers_changed
+from cortex.ops.search.search_plan import (
+    SearchPlan,
+    check_embedder,
+    embed_query,
+    read_phrase,
+    settle_period,
+    speakers_changed,
+)
 from cortex.runtime.answer_cache import CachedResult, holds_until, last_row
 
 
@@ -82,7 +89,8 @@ async def brief(ctx: Context, request: Recall) -> briefings.Briefing:
     budget = request.max_tokens or ctx.settings.recall_tokens
     asked = bool(request.query and request.query.strip())
     lacking = ctx.semantic_index.embedder.unavailable_reason() if asked else None
-    question = make_cache_key(ctx, structs.replace(request, max_tokens=budget), narrow, lacking)
+    phrase = read_phrase(request.query or "", request.as_of, request.known_at, ctx.now())
+    question = make_cache_key(ctx, structs.replace(request, max_tokens=budget), narrow, lacking, phrase)
 
     def renew(tx: Tx, before: CachedResult[briefings.Briefing]) -> CachedResult[briefings.Briefing] | None:
         facts = frozenset(fact.id for fact in before.answer.facts)
@@ -98,7 +106,7 @@ async def brief(ctx: Context, request: Recall) -> briefings.Briefing:
         return known
     mode = request.mode if asked else "text"
     dialogues = None if request.as_of or request.known_at else narrow
-    plan = await embed_query(ctx, request.query or "", mode, dialogues=dialogues, tell=False)
+    plan = await embed_query(ctx, request.query or "", mode, dialogues=dialogues, tell=False, phrase=phrase)
     anchors = BriefingAnchors()
 
     def read(tx: Tx) -> tuple[CachedResult[briefings.Briefing], search.Mode]:
@@ -140,19 +148,26 @@ def _read_briefing(
     wall, budget = ctx.now(), request.max_tokens or ctx.settings.recall_tokens
     now = effective_now(tx, wall)
     seen = fields.view(request.as_of, request.known_at, now)
-    plan = check_embedder(tx, ctx, plan)
+    plan, period = settle_period(tx, check_embedder(tx, ctx, plan), narrow, seen)
     query = (request.query or "").strip()
     if query:
-        wanted = plan.make_query(query, limits.RECALL_FACTS_MAX, now, boosts=("recency", "consensus"))
-        notes = plan.notes if request.mode == "deep" else []
+        # A query that names a period does not ask for what is recent.
+        boosts = ("consensus",) if period else ("recency", "consensus")
+        wanted = plan.make_query(query, limits.RECALL_FACTS_MAX, now, boosts=boosts)
+        notes = [
+            *(plan.notes if request.mode == "deep" else []),
+            *([f"{period.describe().capitalize()}."] if period else []),
+        ]
         briefing = by_question.brief_on_question(
             tx, wanted, narrow, seen, max_tokens=budget, notes=notes, anchors=anchors
         )
+        briefing = structs.replace(briefing, period=period)
     else:
         briefing = essentials.brief_essentials(tx, narrow, seen, max_tokens=budget, now=now, anchors=anchors)
     until = wall if speakers_changed(tx, plan, narrow, query) else holds_until(tx, narrow.projects, now, wall)
     until = min(until, briefings.ages_until(briefing, now), search.recency_until(now))
-    by_words = query and plan.near is None and not session_questions.asks_for_sessions(query)
+    until = min(until, find_calendar_expiry(plan.phrase, wall, request.as_of, request.known_at))
+    by_words = query and plan.near is None and period is None and not session_questions.asks_for_sessions(query)
     # A new fact may cite a unit that the query names, without sharing a word with it.
     by_words = by_words and not (ctx.code.has_workspaces(ctx.settings) and find_mentions(query))
     versions = change_versions.read_versions(tx, narrow.projects)

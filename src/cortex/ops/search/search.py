@@ -14,14 +14,21 @@ from cortex.memory import change_versions, lookup
 from cortex.memory.anchors import stored
 from cortex.memory.search import cache_rerank, cache_revalidate, near_duplicates, relevance, search, session_questions
 from cortex.memory.search.cache_revalidate import CachedAnswer
-from cortex.memory.time_view import TimeView, effective_now
+from cortex.memory.time_view import Period, TimeView, effective_now
 from cortex.ops import fields
 from cortex.ops.anchors.reading import check_facts
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, Tool, operation
-from cortex.ops.search.cached_answers import find_cached, make_cache_key, make_warmup_request
-from cortex.ops.search.search_plan import SearchPlan, check_embedder, embed_query, speakers_changed
+from cortex.ops.search.cached_answers import find_cached, find_calendar_expiry, make_cache_key, make_warmup_request
+from cortex.ops.search.search_plan import (
+    SearchPlan,
+    check_embedder,
+    embed_query,
+    read_phrase,
+    settle_period,
+    speakers_changed,
+)
 from cortex.plurals import counted
 from cortex.runtime.answer_cache import CachedResult, holds_until, last_row
 
@@ -52,6 +59,7 @@ class SearchResult(Struct, frozen=True, kw_only=True):
     pending: int
     notes: list[str]
     close: Annotated[bool, Meta(description="False where nothing is close: hits, if any, are only the nearest.")] = True
+    period: Annotated[Period | None, Meta(description="What a time phrase in the query was taken to mean.")] = None
 
     def describe_pending(self) -> str:
         """What a reader is told about `pending`."""
@@ -109,7 +117,8 @@ class SearchFacts(Request[SearchResult], frozen=True, kw_only=True):
 async def find(ctx: Context, request: SearchFacts) -> SearchResult:
     """Search the facts of the current project and of the user.
 
-    Plain words, best hits first; nothing in the query is an operator. Search before deciding what may have been
+    Plain words, best hits first; nothing in the query is an operator. A time such as "last week" prefers facts dated
+    then. Search before deciding what may have been
     decided.
     """
     result = await _search_cached(ctx, request)
@@ -125,7 +134,8 @@ async def _search_cached(ctx: Context, request: SearchFacts) -> SearchResult:
     ).without_false(request.known_at)
     narrow = session_questions.set_apart(narrow)
     lacking = ctx.semantic_index.embedder.unavailable_reason()
-    question = make_cache_key(ctx, request, narrow, lacking)
+    phrase = read_phrase(request.query, request.as_of, request.known_at, ctx.now())
+    question = make_cache_key(ctx, request, narrow, lacking, phrase)
 
     def renew(tx: Tx, before: CachedResult[SearchResult]) -> CachedResult[SearchResult] | None:
         return _renewed(tx, ctx, request, narrow, before)
@@ -133,9 +143,8 @@ async def _search_cached(ctx: Context, request: SearchFacts) -> SearchResult:
     known = await find_cached(ctx, question, narrow, SearchResult, renew) if request.use_cache else None
     if known is not None:
         return known
-    sought = await embed_query(
-        ctx, request.query, request.mode, dialogues=None if request.as_of or request.known_at else narrow
-    )
+    dialogues = None if request.as_of or request.known_at else narrow
+    sought = await embed_query(ctx, request.query, request.mode, dialogues=dialogues, phrase=phrase)
 
     made = await ctx.database.read(lambda tx: _read_answer(tx, ctx, request, narrow, sought))
     result = made.answer
@@ -162,6 +171,7 @@ def _read_answer(
     result, ranking = _searched(tx, ctx, request, narrow, seen, sought, now)
     outdated = speakers_changed(tx, sought, narrow, request.query)
     until = wall if outdated else holds_until(tx, narrow.projects, now, wall)
+    until = min(until, find_calendar_expiry(sought.phrase, wall, request.as_of, request.known_at))
     exact = not result.pending or backlog.count_pending_in(tx, narrow.projects, ctx.reach)[1]
     if not exact:
         # That number changes with every project.
@@ -173,7 +183,11 @@ def _read_answer(
     steady = (
         request.min_score is None and request.mode != "deep" and not session_questions.asks_for_sessions(request.query)
     )
-    last = last_row(tx) if steady and ranking.close and (lists or result.mode == "text") else None
+    last = (
+        last_row(tx)
+        if steady and sought.phrase is None and ranking.close and (lists or result.mode == "text")
+        else None
+    )
     return CachedResult(
         result, change_versions.read_versions(tx, narrow.projects), wall, until, last, lists and (sought, lists)
     )
@@ -211,7 +225,7 @@ def _renewed(
 def _searched(
     tx: Tx, ctx: Context, request: SearchFacts, narrow: lookup.Filters, seen: TimeView, embedded: SearchPlan, now: str
 ) -> tuple[SearchResult, search.Ranking]:
-    sought = check_embedder(tx, ctx, embedded)
+    sought, period = settle_period(tx, check_embedder(tx, ctx, embedded), narrow, seen)
     hits, parsed, ranking = session_questions.search_with_sessions(tx, _wanted(request, sought, now), narrow, seen)
     similar = near_duplicates.find_similar(tx, [hit.fact for hit in hits], seen)
     result = SearchResult(
@@ -222,6 +236,7 @@ def _searched(
         pending=backlog.count_pending_in(tx, narrow.projects, ctx.reach)[0] if sought.near is not None else 0,
         notes=[*sought.notes, relevance.FAR_NOTE] if hits and not ranking.close else sought.notes,
         close=bool(hits) and ranking.close,
+        period=period,
     )
     return result, ranking
 

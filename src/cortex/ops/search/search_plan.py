@@ -10,10 +10,12 @@ from cortex.errors import CortexError, Unavailable
 from cortex.index.fuse import Fusion
 from cortex.memory import projects
 from cortex.memory.lookup import Filters
-from cortex.memory.search import search, speakers
+from cortex.memory.search import period_ranking, search, speakers
 from cortex.memory.search.relevance import Floor
 from cortex.memory.search.reranking import ScoreTexts
 from cortex.memory.search.speakers import Speakers
+from cortex.memory.search.time_phrases import TimePhrase, find_time_phrase
+from cortex.memory.time_view import Period, TimeView
 from cortex.ops.context import Context
 
 EMBED_BEFORE_SEARCH_MS = 1_000
@@ -34,6 +36,7 @@ class SearchPlan(Struct, frozen=True, kw_only=True):
     understood: bool = True
     floor: Floor | None = None
     rerank: ScoreTexts | None = None
+    phrase: TimePhrase | None = None
 
     def make_query(self, query: str, top_k: int, now: str, **options: Any) -> search.SearchQuery:
         """The search by this plan; `options` are further fields of a SearchQuery."""
@@ -49,20 +52,38 @@ class SearchPlan(Struct, frozen=True, kw_only=True):
             understood=self.understood,
             floor=self.floor,
             rerank=self.rerank,
+            phrase=self.phrase,
             **options,
         )
 
 
+def read_phrase(query: str, as_of: str | None, known_at: str | None, now: str) -> TimePhrase | None:
+    """The time phrase of a query. "Yesterday" counts from the time that the request looks at."""
+    return find_time_phrase(query, as_of or min(known_at or now, now))
+
+
 async def embed_query(
-    ctx: Context, query: str, mode: search.Mode, *, dialogues: Filters | None = None, tell: bool = True
+    ctx: Context,
+    query: str,
+    mode: search.Mode,
+    *,
+    dialogues: Filters | None = None,
+    tell: bool = True,
+    phrase: TimePhrase | None = None,
 ) -> SearchPlan:
     """Embed the query where the mode asks for it. Raises where it cannot be and nothing else was asked for.
 
     `dialogues` says where to look for speakers. It is None for a question about another time: windows and speakers are
     of what is believed now. Unless `tell`, a missing model is not noted, which is done only once.
     """
+    query = period_ranking.choose_words(query, phrase)
     plan = SearchPlan(
-        mode="text", near=None, notes=[], fusion=ctx.settings.search_fusion, windows=dialogues is not None
+        mode="text",
+        near=None,
+        notes=[],
+        fusion=ctx.settings.search_fusion,
+        windows=dialogues is not None,
+        phrase=phrase,
     )
     if mode == "text":
         return plan
@@ -104,6 +125,14 @@ def speakers_changed(tx: Tx, plan: SearchPlan, filters: Filters, query: str) -> 
     if not plan.windows or plan.mode in {"text", "semantic"} or not speakers.file_has_turns(tx):
         return False
     return _find_speakers(tx, filters, query).known != (plan.speakers.known if plan.speakers else frozenset())
+
+
+def settle_period(tx: Tx, plan: SearchPlan, filters: Filters, view: TimeView) -> tuple[SearchPlan, Period | None]:
+    """The plan with one reading of its time phrase, and that period."""
+    phrase = period_ranking.choose_reading(tx, plan.phrase, filters, view)
+    if phrase is None:
+        return plan, None
+    return structs.replace(plan, phrase=phrase), period_ranking.describe_period(phrase)
 
 
 def check_embedder(tx: Tx, ctx: Context, sought: SearchPlan) -> SearchPlan:

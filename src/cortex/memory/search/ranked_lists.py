@@ -1,0 +1,82 @@
+"""The ranked lists of a search, by words and by vectors, with every filter inside."""
+
+from dataclasses import dataclass, field
+from itertools import islice, takewhile
+from typing import Any
+
+from cortex import limits
+from cortex.db.connect import Tx
+from cortex.index import full_text
+from cortex.index.fuse import ListName, Ranked
+from cortex.index.vector_query import VectorFilter, VectorHit, VectorSearch
+from cortex.index.vector_store import PASSAGE, WINDOW
+from cortex.memory import change_order
+from cortex.memory.search import scoped_bm25
+
+
+@dataclass
+class ListReader:
+    """Reads the lists of one query. It keeps each fact's nearest passage, and what follows the last list of vectors."""
+
+    tx: Tx
+    parsed: full_text.Query | None
+    near: VectorSearch | None
+    depth: int
+    has_windows: bool
+    has_words: bool
+    facts_alone: bool
+    parts: dict[int, VectorHit] = field(default_factory=dict)
+    spare: Ranked = ()
+
+    def read(self, narrow: VectorFilter, among: list[int] | None = None) -> dict[ListName, Ranked]:
+        """The best results that pass `narrow`. `among` lists their rows, if those are few and known."""
+        tx, depth = self.tx, self.depth
+        lists: dict[ListName, Ranked] = {}
+        if self.has_words:
+            lists["text"] = rank_by_text(tx, self.parsed, full_text.FACTS, narrow, depth, facts_alone=self.facts_alone)
+            if self.has_windows:
+                lists["text-window"] = rank_by_text(tx, self.parsed, full_text.WINDOWS, narrow, depth)
+        if self.near is not None:
+            near = self.near(tx, PASSAGE, depth + limits.LIST_SPARE, narrow, among)
+            self.parts |= {one.revision_id: one for one in near}
+            lists["vector"], self.spare = scores(near[:depth]), scores(near[depth:])
+            if self.has_windows:
+                lists["vector-window"] = scores(self.near(tx, WINDOW, depth, narrow, among))
+        return lists
+
+
+def scores(near: list[VectorHit]) -> Ranked:
+    """Rows and cosines."""
+    return [(one.revision_id, one.cosine) for one in near]
+
+
+def rank_by_text(
+    tx: Tx,
+    parsed: full_text.Query | None,
+    index: full_text.Index,
+    narrow: VectorFilter,
+    depth: int,
+    *,
+    facts_alone: bool = False,
+) -> Ranked:
+    """Row numbers and scores of the best `depth`, best first."""
+    if parsed is None:
+        return []
+    if narrow.apart:
+        return scoped_bm25.ranked(tx, parsed, index, narrow, depth)
+    if facts_alone and (facts := scoped_bm25.count_facts_among_sessions(tx)) is not None:
+        return scoped_bm25.rank_among(tx, parsed, index, narrow, facts)[:depth]
+    merged = change_order.is_merged(tx)
+    # CROSS JOIN keeps the index as the outer loop: rows come best first, and reading stops at the last that passes.
+    rows: Any = tx.execute(
+        f"SELECT f.rank, {'r.rev' if merged else 'r.id'}, r.id"
+        f" FROM {index.table} AS f CROSS JOIN revision AS r ON r.id = f.rowid"
+        " JOIN project AS p ON p.id = r.project_id"
+        f" WHERE f.{index.table} MATCH :match AND f.rank MATCH 'bm25({index.weights})' AND {narrow.sql}"
+        " ORDER BY f.rank LIMIT :limit",
+        {**narrow.bindings, "match": parsed.expression(index), "limit": depth + merged * change_order.TIES_MAX},
+    )
+    best = list(islice(rows, depth))
+    # In a merged file, rows that tie with the last come in another order on each node.
+    best += takewhile(lambda row: row[0] == best[-1][0], rows)
+    return [(row_id, -rank) for rank, _, row_id in sorted(best)[:depth]]
