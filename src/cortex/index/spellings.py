@@ -34,11 +34,13 @@ def parse_search(tx: Tx, words: str, project_ids: tuple[int, ...] | None) -> Que
     parsed = full_text.parse(words, project_ids)
     if parsed is None:
         return None
+    typed = dict.fromkeys(name.lower() for name in _CAMEL_CASE.findall(words[: WORDS_MAX * WORD_CHARS_MAX]))
+    names = [name for name in typed if name in parsed.terms][:WORDS_MAX]
     # The stemmer also cuts prefixes: "getuser" to "getus", "getkey" to "getkei". After an added e it cuts only that.
-    names = (name.lower() for name in _CAMEL_CASE.findall(words[: WORDS_MAX * WORD_CHARS_MAX]))
-    prefixes = [f"{name}e" for name in dict.fromkeys(names) if name in parsed.terms][:WORDS_MAX]
-    prefixes += _respell(tx, parsed, parsed.prefixes)
-    others = _respell(tx, parsed, parsed.terms)
+    extended = [name for name in names if _has_match(tx, parsed, f'"{name}e" * NOT "{name}"')]
+    prefixes = [*(f"{name}e" for name in extended), *_respell(tx, parsed, parsed.prefixes)]
+    # Such a name counts twice, so that it ranks above the longer ones.
+    others = [*extended, *_respell(tx, parsed, parsed.terms)]
     phrases = [parsed.words, *(f'"{word}"' for word in others), *(f'"{prefix}" *' for prefix in prefixes)]
     return structs.replace(
         parsed, words=" OR ".join(phrases), prefixes=(*parsed.prefixes, *prefixes), spellings=tuple(others)
@@ -75,9 +77,11 @@ def _replace_next(start: str, rest: str) -> Iterator[tuple[str, str]]:
 
 
 def _has_prefix(tx: Tx, parsed: Query, prefixes: list[str]) -> bool:
-    if not prefixes:
-        return False
-    asked = structs.replace(parsed, words=" OR ".join(f'"{prefix}" *' for prefix in prefixes))
+    return bool(prefixes) and _has_match(tx, parsed, " OR ".join(f'"{prefix}" *' for prefix in prefixes))
+
+
+def _has_match(tx: Tx, parsed: Query, words: str) -> bool:
+    asked = structs.replace(parsed, words=words)
     sql = "SELECT 1 FROM revision_fts WHERE revision_fts MATCH ? LIMIT 1"
     return tx.execute(sql, (asked.expression(full_text.FACTS),)).fetchone() is not None
 

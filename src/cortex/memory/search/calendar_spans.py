@@ -196,7 +196,7 @@ def _read_lone_number(words: Words, at: int) -> Reading | None:
     day = _read_day_number(words[at])
     if not day or words[at - 1] != "the" or not words[at][0].isdigit() or words[at].isdigit():
         return None
-    if words[at + 1].isalpha() and words[at + 1] not in {"about", "regarding", "and", "to", "we", "what", "for"}:
+    if words[at + 1].isalpha() and words[at + 1] not in known.FUNCTION_WORDS:
         return None  # "on the 3rd attempt"
     months = (find_unit(words.today, "month", back) for back in range(3))
     days = (start + DAY * (day - 1) for start, end in months if start + DAY * (day - 1) < end)

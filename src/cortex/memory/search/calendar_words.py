@@ -50,3 +50,7 @@ UNITS = {
 PREPOSITIONS = frozenset(
     {"in", "on", "during", "from", "of", "over", "within", "throughout", "around", "im", "am", "en", "le", "el", "в"}
 )
+# After one of these, "the 12th" is a day and counts nothing.
+FUNCTION_WORDS = frozenset(
+    {"about", "regarding", "and", "or", "to", "for", "in", "on", "at", "with", "we", "i", "what", "when", "did", "was"}
+)

@@ -1,0 +1,44 @@
+"""Search finds other spellings of a word, and identifiers that start with one."""
+
+import pytest
+
+from cortex.requests import SearchFacts
+from embedders import contents
+
+SPELLINGS = [
+    ("Straße", "strasse"), ("Łódź", "lodz"), ("Wrocław", "Wroclaw"), ("Białołęka", "bialoleka"),
+    ("København", "kobenhavn"), ("Søren", "Soeren"), ("Ærø", "aero"), ("Đorđe", "djordje"), ("Đà", "da"),
+    ("cœur", "coeur"), ("Þórður", "thordur"), ("Diyarbakır", "diyarbakir"), ("Großschifffahrtsstraße", "GROSSSCHIFFFAHRTSSTRASSE"),
+]  # fmt: skip
+
+
+def find_marked(memory, query):
+    hits = memory.call(SearchFacts(query=query, mode="text")).hits
+    return [hit.snippet[start:end] for hit in hits for start, end in hit.highlights]
+
+
+@pytest.mark.parametrize("pairs", [SPELLINGS, [pair[::-1] for pair in SPELLINGS]], ids=["to letters", "to ASCII"])
+def test_special_letters_match_their_ascii_spelling(memory, pairs):
+    for stored, _ in pairs:
+        memory.store(f"Meet at {stored} soon")
+
+    assert [[stored] for stored, _ in pairs] == [find_marked(memory, asked) for _, asked in pairs]
+
+
+def test_an_identifier_finds_those_that_start_with_it(memory):
+    for name in ("getUserProfile", "getUser", "getUsage", "getKeyName", "UserProfileCache", "username"):
+        memory.store(f"Call {name} first")
+
+    assert ["getUser", "getUserProfile"] == find_marked(memory, "where is getUser()?")
+    assert ["getKeyName"] == find_marked(memory, "getKey")
+    assert ["UserProfileCache"] == find_marked(memory, "UserProfile")
+    assert [] == find_marked(memory, "user")
+
+
+def test_a_new_spelling_ends_a_cached_result(memory):
+    memory.store("The strasse is closed")
+    request = SearchFacts(query="strasse", mode="text")
+    memory.call(request)
+    memory.store("Die Straße ist offen")
+
+    assert 2 == len(contents(memory.call(request)))
