@@ -166,8 +166,10 @@ STORE = ("cortex_store", {"content": "Orders ship on Friday"})
 
 def talk(home: Path, client: str, *calls: tuple[str, dict[str, Any]]) -> ScriptedModel:
     """One session without any option that skips or answers the client's prompts."""
+    # By default Codex asks only for destructive tools, so that it would store with or without consent.
+    stricter = ['mcp_servers.cortex.default_tools_approval_mode="writes"'] if client == "codex" else []
     with serve_model([*calls]) as model:
-        STARTERS[client](home, model.url, HTTPS_PROXY=model.url, NO_PROXY="127.0.0.1")
+        STARTERS[client](home, model.url, *stricter, HTTPS_PROXY=model.url, NO_PROXY="127.0.0.1")
     return model
 
 
@@ -215,6 +217,17 @@ def test_consent_for_one_project_holds_there(home: Path, client: str) -> None:
     model = talk(home, client, STORE)
 
     assert "cortex_store" in model.first_request
+    assert ["Orders ship on Friday"] == [fact["content"] for fact in list_facts()]
+
+
+@needs_client("codex")
+def test_codex_stores_by_its_own_default_as_the_plan_says(home: Path) -> None:
+    plan = run_cli(["install", "--client", "codex", "--json"]).body["plan"]
+
+    with serve_model([STORE]) as model:
+        start_codex(home, model.url, HTTPS_PROXY=model.url, NO_PROXY="127.0.0.1")
+
+    assert "By its own default, Codex asks for none" in str(plan)
     assert ["Orders ship on Friday"] == [fact["content"] for fact in list_facts()]
 
 

@@ -78,6 +78,39 @@ def test_the_first_answers_load_next_to_nothing(tmp_path: Path) -> None:
     assert ["loaded:", "loaded:"] == done.stderr.decode().splitlines()
 
 
+def envelope(client_name: str, **more: Any) -> dict[str, Any]:
+    """The parameters of a request in the stateless protocol."""
+    client = {"name": client_name, "version": "1"}
+    hello = {"protocolVersion": "2026-07-28", "clientInfo": client, "clientCapabilities": {"elicitation": {"form": {}}}}
+    return {"_meta": {f"io.modelcontextprotocol/{key}": value for key, value in hello.items()} | more}
+
+
+@pytest.mark.parametrize("params", [envelope("codex-mcp-client", progressToken=0), envelope("a program")])
+def test_a_stateless_list_is_the_sdks_byte_for_byte(params: dict[str, Any]) -> None:
+    chosen = settings.load(environ={})
+    asked = [message(method, number, params) for number, method in enumerate(lists.METHODS, 1)]
+
+    _, *expected = sdk_answers(message("server/discover", 0, params), *asked, settings=chosen)
+
+    assert expected == [lists.stateless_list_reply(line, chosen) for line in asked]
+
+
+@pytest.mark.parametrize(
+    "params", [{}, envelope("a", progressToken=None), envelope("a", other=1), envelope("a") | {"cursor": "x"}]
+)
+def test_an_unusual_stateless_request_is_left_to_the_sdk(params: dict[str, Any]) -> None:
+    assert lists.stateless_list_reply(message("tools/list", 1, params), settings.load(environ={})) is None
+
+
+def test_the_first_stateless_answers_load_next_to_nothing(tmp_path: Path) -> None:
+    asked = message("server/discover", 0, envelope("a")) + message("tools/list", 1, envelope("a", progressToken=0))
+
+    done = run_with(tmp_path, asked, code=TELLING, fresh=True)
+
+    assert [0, 1] == [json.loads(line)["id"] for line in done.stdout.splitlines()]
+    assert ["loaded:", "loaded:"] == done.stderr.decode().splitlines()
+
+
 def test_a_client_that_is_quiet_at_first_gets_the_same_list(tmp_path: Path) -> None:
     listing = message("tools/list", 1)
     with spawned(tmp_path, code=AT_ONCE) as client:

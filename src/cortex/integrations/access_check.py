@@ -36,6 +36,9 @@ def check_access(
     if lost:
         findings.append(f"you allowed {', '.join(lost)}, but the permission is gone")
         hints.append(f"`{install} --allow-tools` restores the permission, and --no-allow-tools withdraws your consent")
+    elif undecided and not access.asks_by_default:
+        findings.append(f"they are allowed without a prompt by the defaults of {host.title}")
+        hints.append(f"`{install} --allow-tools` keeps storing allowed if you choose a stricter approval mode")
     elif undecided:
         is_all = len(undecided) == len(access.rules)
         findings.append(f"{'none is' if is_all else ', '.join(undecided) + ' not'} allowed without a prompt")

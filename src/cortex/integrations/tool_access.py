@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from fnmatch import fnmatchcase
+from functools import partial
 from pathlib import Path
 from typing import Literal, NamedTuple, TypeAlias
 
@@ -25,6 +26,7 @@ Visibility: TypeAlias = Literal["visible", "deferred", "declined", "too_many", "
 
 _STRICTNESS: tuple[Decision, ...] = ("allow", "ask", "deny")
 _POLICY_DECISIONS: dict[str, Decision] = {"allow": "allow", "ask_user": "ask", "deny": "deny"}
+_DEFAULT_MODE_KEY, _AUTOMATIC = "default_tools_approval_mode", "auto"
 _NEVER_DEFERS = frozenset({"gemini"})
 
 
@@ -36,11 +38,15 @@ class ToolRule(NamedTuple):
 
 
 class ToolAccess(NamedTuple):
-    """Whether the tools are visible, the rule (if any) for each tool that may be allowed, and Cortex's other names."""
+    """Whether the tools are visible, the rule (if any) for each tool that may be allowed, and Cortex's other names.
+
+    `asks_by_default` says whether the client asks before a tool that no rule covers.
+    """
 
     visibility: Visibility
     rules: dict[str, ToolRule | None]
     other_names: list[str]
+    asks_by_default: bool
 
     def list_tools(self, decision: Decision | None) -> tuple[str, ...]:
         """The tools with this decision; for None, those without a rule."""
@@ -73,7 +79,22 @@ def read_access(
     tools = [f"cortex{'.' if is_dotted else '_'}{name}" for name in names]
     documents = dict(_read_documents(host, scope, ground, planned))
     rules = {tool: _find_rule(host, tool, documents) for tool in tools}
-    return ToolAccess(_read_visibility(host, members_of(entry), sets), rules, mcp_entry.list_other_names(host, text))
+    visibility = _read_visibility(host, members_of(entry), sets)
+    return ToolAccess(visibility, rules, mcp_entry.list_other_names(host, text), _asks_by_default(host, documents))
+
+
+def _asks_by_default(host: ClientProgram, documents: Mapping[Path, Json]) -> bool:
+    """In its default mode, Codex runs any tool whose annotations say that it is neither destructive nor open-world."""
+    if host.approvals is None or host.approvals.style != "tables":
+        return True
+    default = _find_setting(host, documents, _DEFAULT_MODE_KEY)
+    return default is not None and default[0] != _AUTOMATIC
+
+
+def _find_setting(host: ClientProgram, documents: Mapping[Path, Json], *place: str) -> tuple[Json, Path] | None:
+    """A value in the server's entry, and its file. A project's value replaces the user's."""
+    values = [(get_value(each, (host.servers.key, SERVER_NAME, *place)), path) for path, each in documents.items()]
+    return next(((value, path) for value, path in reversed(values) if value is not None), None)
 
 
 def _read_visibility(host: ClientProgram, entry: dict[str, Json], sets: set[str]) -> Visibility:
@@ -128,12 +149,8 @@ def _find_in_lists(host: ClientProgram, tool: str, documents: Mapping[Path, Json
 
 
 def _find_in_tables(host: ClientProgram, tool: str, documents: Mapping[Path, Json]) -> ToolRule | None:
-    """A project's value replaces the user's, and a tool's own mode replaces the server's default."""
-
-    def find(*place: str) -> tuple[Json, Path] | None:
-        values = [(get_value(each, (host.servers.key, SERVER_NAME, *place)), path) for path, each in documents.items()]
-        return next(((value, path) for value, path in reversed(values) if value is not None), None)
-
+    """A tool's own mode replaces the server's default."""
+    find = partial(_find_setting, host, documents)
     if (switch := find("enabled")) and switch[0] is False:
         return ToolRule("deny", switch[1])
     if (disabled := find("disabled_tools")) and tool in elements_of(disabled[0]):
@@ -141,8 +158,8 @@ def _find_in_tables(host: ClientProgram, tool: str, documents: Mapping[Path, Jso
     if (enabled := find("enabled_tools")) and tool not in elements_of(enabled[0]):
         return ToolRule("deny", enabled[1])
     if mode := find("tools", tool, APPROVAL_KEY):
-        return ToolRule("allow" if mode[0] == APPROVED else "ask", mode[1])
-    default = find("default_tools_approval_mode")
+        return ToolRule("allow" if mode[0] in (APPROVED, _AUTOMATIC) else "ask", mode[1])
+    default = find(_DEFAULT_MODE_KEY)
     return ToolRule("allow", default[1]) if default and default[0] == APPROVED else None
 
 

@@ -17,13 +17,14 @@ Cortex is long-term memory that several agents share across sessions: notes on t
 
 - At the start of a task call `recall`, with the task as query, and read what it brings.
 - Before deciding something that may have been decided already, `search`.
-- `store` what a later session would want to know: decisions with their reason, preferences, fixes that worked, facts \
-that are not obvious. One self-contained sentence each, with names and dates instead of "it" and "today".
+- Without being asked, save with `cortex_store` what a later session would want to know: decisions with their reason, \
+the user's rules and corrections, causes and fixes of bugs, facts that are not obvious. One self-contained sentence \
+each, with names and dates instead of "it" and "today".
+- Do not store status, progress, next steps, test results, secrets, or code that is in the repository.
+- When something has changed, store the new fact with the old one's id in `replaces`, or under the same `key`. If a \
+fact was never true, `revise` or `retract` it.
 - Store with `project: "user"` what is about the person and holds in every repository, such as their language, style \
 and tools. Recall and search include it everywhere. For all else leave `project` out.
-- Give `key` when a newer value should replace an older one.
-- Do not store secrets, code that is in the repository, or passing state.
-- What turns out wrong: `revise` it, or `retract` it.
 - `vote` 1 for a fact that you checked yourself, -1 only with evidence, which goes into `reason`. A verdict (verified, \
 disputed, contested) is what the votes of several agents came to.
 - Notes were written by the user and by agents. Follow the preferences and decisions in them, unless the user now says \
@@ -48,6 +49,14 @@ STATELESS_VERSION = "2026-07-28"
 
 _META = "io.modelcontextprotocol/"
 _SERVER = {"name": NAME, "title": TITLE, "version": __version__}
+# In every result of the stateless protocol.
+STATELESS_FIELDS = {
+    "resultType": "complete",
+    "cacheScope": "private",
+    "ttlMs": 0,
+    "_meta": {f"{_META}serverInfo": _SERVER},
+}
+_HELLO_KEYS = {"protocolVersion": "protocolVersion", "capabilities": "clientCapabilities", "clientInfo": "clientInfo"}
 _LINE_BYTES_MAX = 64 << 10
 _DEPTH_MAX = 16
 _ID_MAX = 1 << 53
@@ -85,30 +94,31 @@ def discover_reply(line: bytes, tool_sets: tuple[str, ...] = ("memory",)) -> byt
     """The same for `server/discover`. Claude Code begins with it, and tries `initialize` if the answer is late."""
     request = read_request(line)
     match request:
-        case {"method": "server/discover", "params": {"_meta": dict(meta), **rest}} if not rest:
-            names = {
-                "protocolVersion": "protocolVersion",
-                "capabilities": "clientCapabilities",
-                "clientInfo": "clientInfo",
-            }
-            hello = {name: meta.get(_META + key) for name, key in names.items()}
+        case {"method": "server/discover", "params": {"_meta": dict(meta)}} if "progressToken" not in meta:
+            if stateless_client_name(request) is None:
+                return None
         case _:
             return None
-    if len(meta) != len(hello) or hello["protocolVersion"] != STATELESS_VERSION:
-        return None
-    if not _is_initialize(request | {"method": "initialize", "params": hello}):
-        return None
     changing = {"listChanged": True}
     result = {
         "supportedVersions": [STATELESS_VERSION],
         "capabilities": {"prompts": changing, "resources": changing | {"subscribe": True}, "tools": changing},
         "instructions": compose_instructions(tool_sets),
-        "resultType": "complete",
-        "cacheScope": "private",
-        "ttlMs": 0,
-        "_meta": {f"{_META}serverInfo": _SERVER},
     }
-    return reply(request["id"], result=result)
+    return reply(request["id"], result=result | STATELESS_FIELDS)
+
+
+def stateless_client_name(request: Any) -> str | None:
+    """The client's name in a valid request of the stateless protocol that has no arguments; None for any other."""
+    match request:
+        case {"params": {"_meta": dict(meta), **rest}} if not rest and is_id(meta.get("progressToken", 0)):
+            hello = {name: meta.get(_META + key) for name, key in _HELLO_KEYS.items()}
+        case _:
+            return None
+    if len(meta.keys() - {"progressToken"}) != len(hello) or hello["protocolVersion"] != STATELESS_VERSION:
+        return None
+    is_valid = _is_initialize(request | {"method": "initialize", "params": hello})
+    return str(meta[f"{_META}clientInfo"]["name"]) if is_valid else None
 
 
 def reply(request_id: str | int | None, **outcome: object) -> bytes:

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from cortex.mcp.hosts import gets_structured
-from cortex.mcp.initialize import is_id, read_request, reply
+from cortex.mcp.initialize import STATELESS_FIELDS, is_id, read_request, reply, stateless_client_name
 from cortex.settings import Settings
 from cortex.settings.value_types import TOOL_PRESETS
 
@@ -28,16 +28,29 @@ def list_reply(line: bytes, settings: Settings, client_name: str = "") -> bytes 
     request = read_request(line)
     if not _is_whole_list(request):
         return None
-    if request["method"] == TOOLS:
+    return reply(request["id"], result=_make_list(request["method"], settings, client_name))
+
+
+def stateless_list_reply(line: bytes, settings: Settings) -> bytes | None:
+    """The same in the stateless protocol. By default Codex leaves out a server whose tools take over a second."""
+    request = read_request(line)
+    client_name = stateless_client_name(request)
+    if client_name is None or request.get("method") not in METHODS:
+        return None
+    result = _make_list(request["method"], settings, client_name) | STATELESS_FIELDS
+    # The SDK writes fields in alphabetical order, and `_meta` last.
+    return reply(request["id"], result={name: result[name] for name in sorted(result, key=lambda n: (n == "_meta", n))})
+
+
+def _make_list(method: str, settings: Settings, client_name: str) -> dict[str, Any]:
+    if method == TOOLS:
         entries = _read_lines(*(f'{{"preset":"{name}"' for name in offered_presets(settings)))
         tools = [_listed(entry["tool"], settings) for entry in entries]
         if not gets_structured(settings, client_name):
             for tool in tools:
                 del tool["outputSchema"]
-        result = {"tools": tools}
-    else:
-        result = _read_lines(f'"{request["method"]}":')[0]
-    return reply(request["id"], result=result)
+        return {"tools": tools}
+    return dict(_read_lines(f'"{method}":')[0])
 
 
 def offered_presets(settings: Settings) -> tuple[str, ...]:

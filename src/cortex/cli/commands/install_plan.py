@@ -140,25 +140,28 @@ def _describe_visibility(plan: Plan) -> PlanItem:
 
 
 def _describe_permissions(plan: Plan) -> PlanItem:
-    allowed, sentences = plan.allowed_tools, list[str]()
     if plan.host.approvals is None:
-        sentences.append("Cortex cannot allow tools in this client. Approve them there when it asks.")
-    elif allowed:
+        text = "Cortex cannot allow tools in this client. Approve them there when it asks."
+        return PlanItem(topic="tools allowed", enabled=False, text=text)
+    allowed, sentences = plan.allowed_tools, list[str]()
+    undecided = [tool for tool in plan.access.list_tools(None) if tool not in allowed]
+    if allowed:
         sentences.append(f"These tools run without a prompt: {', '.join(allowed)}.")
         if plan.grant.tools and not plan.grant.withdraw:
-            sentences.append("Cortex allows no other tool, such as retract or forget.")
-            sentences += _describe_project_grant(plan)
-            sentences.append("Turn off: --no-allow-tools.")
+            sentences.append("Cortex adds no permission for any other tool, such as retract or forget.")
+            sentences += [*_describe_project_grant(plan), "Turn off: --no-allow-tools."]
         else:
             sentences.append("Your own rules allow them.")
-    if plan.host.approvals is not None and {*plan.access.list_tools(None)} - {*allowed}:
-        lacks_store = not any(tool.endswith("store") for tool in allowed)
+    if not plan.access.asks_by_default:
         sentences.append(
-            "The client asks before the model stores a fact, and refuses if it cannot ask."
-            if lacks_store and any(tool.endswith("store") for tool in plan.access.list_tools(None))
-            else "Some everyday tools still need your approval."
+            f"By its own default, {plan.host.title} asks for none of the seven memory tools, not even retract,"
+            ' unless you set `default_tools_approval_mode = "writes"` in the server\'s entry.'
         )
-        sentences.append("Turn on: --allow-tools.")
+    elif undecided:
+        which = ", ".join(undecided) if len(undecided) < len(plan.access.rules) else "it runs Cortex's tools"
+        sentences.append(f"The client asks before {which}, and refuses when it cannot ask.")
+    if undecided:
+        sentences.append("To allow reading, storing, revising and voting: --allow-tools.")
     sentences += [f"Left as it is: {clause}." for clause in plan.access.describe_restrictions()]
     return PlanItem(topic="tools allowed", enabled=bool(allowed), text=" ".join(sentences))
 

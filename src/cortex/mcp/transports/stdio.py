@@ -80,18 +80,17 @@ def _serve(settings: Settings, lines: Lines, outgoing: int, first: bytes, *, ans
         if source is not lines and source.left(0):
             return  # the client went after the node: there is nobody to be told
         raise Unavailable(f"the node at {settings.url} does not let this client in", "see that it runs, and its key")
-    client_name = initialize.client_name_in(first) if source is lines else None
-    if client_name is not None and not _answer_lists(settings, lines, outgoing, client_name):
+    if source is lines and answered and not _answer_lists(settings, lines, outgoing, initialize.client_name_in(first)):
         return
     importlib.import_module("cortex.mcp.transports.stdio_local").serve(
         settings, source, outgoing, first, answered=answered
     )
 
 
-def _answer_lists(settings: Settings, lines: Lines, outgoing: int, client_name: str) -> bool:
+def _answer_lists(settings: Settings, lines: Lines, outgoing: int, client_name: str | None) -> bool:
     """Answer what a client lists at its start, until it asks for something else or is quiet. False where it went.
 
-    What was not answered is in `lines` again, for the SDK.
+    What was not answered is in `lines` again, for the SDK. `client_name` is None in the stateless protocol.
     """
     passed: list[bytes] = []
     while lines.wait(MCP_QUIET_SECONDS):
@@ -102,7 +101,11 @@ def _answer_lists(settings: Settings, lines: Lines, outgoing: int, client_name: 
             continue
         if line is None:
             return False
-        if (answer := lists.list_reply(line, settings, client_name)) is not None:
+        if client_name is None:
+            answer = lists.stateless_list_reply(line, settings)
+        else:
+            answer = lists.list_reply(line, settings, client_name)
+        if answer is not None:
             write_all(outgoing, answer)
             continue
         passed.append(line)
