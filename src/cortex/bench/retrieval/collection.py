@@ -21,20 +21,24 @@ class Document(Struct, frozen=True):
     thread: str | None = None
     seq: int | None = None
     date: str | None = None
+    session: str | None = None
 
 
 class Question(Struct, frozen=True):
     """A question and the documents that answer it, with how much each is worth.
 
-    `without` is a document that is not counted among the hits: the one that the question itself is.
+    `without` is a document that is not counted among the hits: the one that the question itself is. `sessions` are
+    the sessions that answer it, if the data names them. `asked_at` is the time that search takes for now.
     """
 
     id: str
     text: str
     relevant: dict[str, float]
     part: str = "data"
-    category: int | None = None
+    category: int | str | None = None
     without: str | None = None
+    sessions: list[str] = []
+    asked_at: str | None = None
 
 
 class Collection(Struct, frozen=True, kw_only=True):

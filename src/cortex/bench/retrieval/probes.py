@@ -1,12 +1,17 @@
-"""The probes that measure answers: storing a set, embedding it, and asking its questions in one mode."""
+"""The probes that measure answers: storing a set, embedding it, and asking its questions in one mode.
+
+A task's folder has a subfolder for each collection. Each gets its own database, so that none affects another's BM25.
+"""
 
 import asyncio
 import time
+from dataclasses import replace
 from pathlib import Path
 from typing import cast
 
 import msgspec
 
+from cortex import limits
 from cortex.app import App
 from cortex.bench import fixture
 from cortex.bench.figures import Figure
@@ -32,59 +37,83 @@ def answers_file(folder: Path, mode: str) -> Path:
 
 def store(task: Task) -> list[Figure]:
     """Store every document, and write down which fact is which."""
-    collection = _collection(task)
-    ids: dict[str, str] = {}
-
-    async def stored(app: App) -> None:
-        for batch in batches(collection.documents):
-            done = await app.call(StoreFacts(facts=[_fact(document) for document in batch], allow_secret=True))
-            for fact, document in zip(done.facts, batch, strict=True):
-                ids.setdefault(fact.id, document.id)
-
-    fixture.run(task.path / _FILE, stored)
-    (task.path / _IDS).write_bytes(msgspec.json.encode(ids))
+    for folder in _list_folders(task):
+        _store_collection(folder)
     return []
 
 
 def embed(task: Task) -> list[Figure]:
     """Embed all of it."""
-    with fixture.meant(task.path / _FILE) as app:
-        left = fixture.go(app, lambda app: app.call(EmbedFacts())).pending
-    if left:
-        raise Unavailable(f"{left} texts could not be embedded")
+    for folder in _list_folders(task):
+        with fixture.meant(folder / _FILE) as app:
+            left = fixture.go(app, lambda app: app.call(EmbedFacts())).pending
+        if left:
+            raise Unavailable(f"{left} texts could not be embedded")
     return []
 
 
 def ask(task: Task) -> list[Figure]:
     """Ask every question once, and leave the answers in a file."""
-    collection = _collection(task)
-    ids = msgspec.json.decode((task.path / _IDS).read_bytes(), type=dict[str, str])
-    with fixture.meant(task.path / _FILE) as app, asyncio.Runner() as loop:
-        # The first search opens files and loads the model: not what a question costs.
-        loop.run(app.call(SearchFacts(query="ready?", mode=cast("Mode", task.mode))))
-        answers = [_answered(app, loop, question, task.mode, ids) for question in collection.questions]
+    answers = [one for folder in _list_folders(task) for one in _ask_collection(folder, cast("Mode", task.mode))]
     answers_file(task.path, task.mode).write_bytes(msgspec.json.encode(answers))
     return []
 
 
-def _answered(app: App, loop: asyncio.Runner, question: Question, mode: str, ids: dict[str, str]) -> Answered:
-    request = SearchFacts(
-        query=question.text,
-        project=question.part,
-        mode=cast("Mode", mode),
-        top_k=TOP_K if question.without is None else TOP_K + 1,
-    )
-    started = time.perf_counter()
-    result = loop.run(app.call(request))
-    ms = (time.perf_counter() - started) * 1e3
+def _store_collection(folder: Path) -> None:
+    collection = _read_collection(folder)
+    ids: dict[str, str] = {}
+
+    async def stored(app: App) -> None:
+        _set_clock(app, collection)
+        for batch in batches(collection.documents):
+            done = await app.call(StoreFacts(facts=[_fact(document) for document in batch], allow_secret=True))
+            for fact, document in zip(done.facts, batch, strict=True):
+                ids.setdefault(fact.id, document.id)
+
+    fixture.run(folder / _FILE, stored)
+    (folder / _IDS).write_bytes(msgspec.json.encode(ids))
+
+
+def _ask_collection(folder: Path, mode: Mode) -> list[Answered]:
+    collection = _read_collection(folder)
+    ids = msgspec.json.decode((folder / _IDS).read_bytes(), type=dict[str, str])
+    sessions = {document.id: document.session for document in collection.documents if document.session is not None}
+    answers = []
+    with fixture.meant(folder / _FILE) as app, asyncio.Runner() as loop:
+        _set_clock(app, collection)
+        # The first search opens files and loads the model: not what a question costs.
+        loop.run(app.call(SearchFacts(query="ready?", mode=mode)))
+        for question in collection.questions:
+            started = time.perf_counter()
+            found = loop.run(_search(app, question, mode, TOP_K + (question.without is not None)))
+            ms = round((time.perf_counter() - started) * 1e3, 3)
+            names = [ids[fact_id] for fact_id in found if ids[fact_id] != question.without]
+            # Ten turns rarely come from ten sessions, so the sessions are taken from a longer list.
+            turns = loop.run(_search(app, question, mode, limits.TOP_K_MAX)) if question.sessions else []
+            ranked = list(dict.fromkeys(sessions[ids[fact_id]] for fact_id in turns))
+            answers.append(Answered(names[:TOP_K], ms, ranked[:TOP_K]))
+    return answers
+
+
+async def _search(app: App, question: Question, mode: Mode, top_k: int) -> list[str]:
+    result = await app.call(SearchFacts(query=question.text, project=question.part, mode=mode, top_k=top_k))
     if result.mode != mode or result.pending:
         raise Unavailable(f"searched as {result.mode}, {result.pending} texts pending: {' '.join(result.notes)}")
-    found = [ids[hit.fact.id] for hit in result.hits]
-    return Answered([name for name in found if name != question.without][:TOP_K], round(ms, 3))
+    return [hit.fact.id for hit in result.hits]
 
 
-def _collection(task: Task) -> Collection:
-    return msgspec.json.decode((task.path / COLLECTION).read_bytes(), type=Collection)
+def _set_clock(app: App, collection: Collection) -> None:
+    """Stop the clock at the time of the collection's question, if it has one."""
+    if asked_at := collection.questions[0].asked_at:
+        app.context = replace(app.context, clock=lambda: asked_at)
+
+
+def _list_folders(task: Task) -> list[Path]:
+    return sorted((path.parent for path in task.path.glob(f"*/{COLLECTION}")), key=lambda folder: int(folder.name))
+
+
+def _read_collection(folder: Path) -> Collection:
+    return msgspec.json.decode((folder / COLLECTION).read_bytes(), type=Collection)
 
 
 def _fact(document: Document) -> NewFact:

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import Annotated
 
 import numpy as np
-from msgspec import Meta, Struct, field
+from msgspec import Meta, Struct, field, structs
 from numpy.typing import NDArray
 
 from cortex.bench import figures
@@ -19,10 +19,11 @@ _DIGITS = 4
 
 
 class Answered(Struct, frozen=True):
-    """What one question found, best first, and in how many milliseconds."""
+    """What one question found, best first, and in how many milliseconds. `sessions` are ordered by their best turn."""
 
     found: list[str]
     ms: float
+    sessions: list[str] = []
 
 
 class Judged(Struct, frozen=True):
@@ -66,6 +67,21 @@ class Scores(Measures, frozen=True):
     latency_ms: Percentiles
 
 
+class SessionJudged(Struct, frozen=True):
+    """The session-level measures of one question, under LongMemEval's names."""
+
+    any_5: float = field(name="recall_any@5")
+    all_5: float = field(name="recall_all@5")
+    ndcg_5: float = field(name="ndcg_any@5")
+    any_10: float = field(name="recall_any@10")
+    all_10: float = field(name="recall_all@10")
+    ndcg_10: float = field(name="ndcg_any@10")
+
+
+# By the name of a session-level measure.
+SessionScores = dict[str, Spread]
+
+SESSION_NAMES = SessionJudged.__struct_encode_fields__
 MEASURES = Judged.__struct_fields__
 NAMES = Judged.__struct_encode_fields__
 
@@ -85,6 +101,27 @@ def judge(question: Question, answered: Answered) -> Judged:
     )
 
 
+def judge_sessions(question: Question, answered: Answered) -> SessionJudged:
+    """Compare the first 5 and the first 10 sessions with those that answer the question."""
+    values: list[float] = []
+    for k in (5, 10):
+        are_right = [session in question.sessions for session in answered.sessions[:k]]
+        ideal = [True] * min(k, len(question.sessions))
+        ndcg = _sum_session_gains(are_right) / _sum_session_gains(ideal)
+        values += [float(any(are_right)), float(sum(are_right) == len(question.sessions)), ndcg]
+    return SessionJudged(*values)
+
+
+def _sum_session_gains(are_right: Sequence[bool]) -> float:
+    """LongMemEval discounts by log2(place), so the first two places count the same."""
+    return math.fsum(is_right / math.log2(max(2, place)) for place, is_right in enumerate(are_right, 1))
+
+
+def score_sessions(judged: Sequence[SessionJudged]) -> SessionScores:
+    """Average the session-level measures of one mode over all questions."""
+    return _spreads(_table(judged), SESSION_NAMES)
+
+
 def score(judged: Sequence[Judged], answers: Sequence[Answered]) -> Scores:
     """All questions of one mode."""
     walls = [answered.ms for answered in answers]
@@ -101,11 +138,11 @@ def _discounted(worths: Sequence[float]) -> float:
     return math.fsum(worth / math.log2(place + 1) for place, worth in enumerate(worths, 1))
 
 
-def _table(judged: Sequence[Judged]) -> NDArray[np.float64]:
-    return np.array([[getattr(one, name) for name in MEASURES] for one in judged], dtype=np.float64)
+def _table(judged: Sequence[Judged] | Sequence[SessionJudged]) -> NDArray[np.float64]:
+    return np.array([structs.astuple(one) for one in judged], dtype=np.float64)
 
 
-def _spreads(table: NDArray[np.float64]) -> dict[str, Spread]:
+def _spreads(table: NDArray[np.float64], names: Sequence[str] = MEASURES) -> dict[str, Spread]:
     """For each measure, by bootstrap with the same draws for all measures and all modes."""
     count = len(table)
     source = np.random.Generator(np.random.PCG64(_SEED))
@@ -114,7 +151,7 @@ def _spreads(table: NDArray[np.float64]) -> dict[str, Spread]:
         times = np.bincount(source.integers(0, count, count), minlength=count)
         draws[number] = times @ table / count
     lows, highs = np.percentile(draws, (2.5, 97.5), axis=0)
-    columns = zip(MEASURES, table.mean(axis=0), lows, highs, strict=True)
+    columns = zip(names, table.mean(axis=0), lows, highs, strict=True)
     return {name: Spread(*(round(float(value), _DIGITS) for value in values)) for name, *values in columns}
 
 

@@ -1,9 +1,13 @@
 """The suite `retrieval`: how well questions are answered by words, by meaning, and by both."""
 
 import importlib.resources
+import shutil
 import time
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import nullcontext
+from dataclasses import dataclass, field
+from itertools import islice
 from pathlib import Path
 from typing import Annotated, BinaryIO
 
@@ -14,14 +18,15 @@ from cortex import limits, times
 from cortex.bench import fixture, machine
 from cortex.bench.figures import Machine
 from cortex.bench.probe_process import measure
-from cortex.bench.retrieval import datasets, docstrings, locomo, probes, scores
-from cortex.bench.retrieval.collection import Collection, decoded
-from cortex.bench.retrieval.scores import Answered, Judged, Measures, Scores
+from cortex.bench.retrieval import datasets, docstrings, locomo, longmemeval, probes, scores
+from cortex.bench.retrieval.collection import Collection, Intake, Question, decoded
+from cortex.bench.retrieval.scores import Answered, Judged, Measures, Scores, SessionJudged, SessionScores
 from cortex.bench.steps import Counted, Options, throwaway
 from cortex.bench.task import Task
 from cortex.embed import choose
 from cortex.errors import Unavailable
 from cortex.memory.search.search import Mode
+from cortex.plurals import counted
 from cortex.progress import Progress
 from cortex.system import files
 
@@ -30,8 +35,13 @@ BENCH_RETRIEVAL_SECONDS = 6 * 3_600
 MODES: tuple[Mode, ...] = ("text", "semantic", "hybrid", "deep")
 
 DIALOGUES = "dialogues"
+TRANSCRIPTS = "transcripts"
+_QUICK_HAYSTACKS = 3
 _QUICK_QUESTIONS = 40
 _QUICK_DOCUMENTS = 200
+# Haystacks are stored, searched and deleted in batches, which end at either limit.
+_BATCH_DOCUMENTS = 2_000
+_BATCH_HAYSTACKS = 25
 
 
 class Measured(Struct, frozen=True, kw_only=True):
@@ -50,6 +60,9 @@ class Measured(Struct, frozen=True, kw_only=True):
     hybrid_minus_text: Measures | None
     hybrid_minus_semantic: Measures | None
     notes: list[str]
+    sessions: Annotated[
+        dict[Mode, SessionScores] | None, Meta(description="Session-level measures, if the data names answer sessions.")
+    ] = None
 
 
 class Retrieval(Measured, frozen=True, kw_only=True):
@@ -71,40 +84,56 @@ class RetrievalSets(Struct, frozen=True, kw_only=True):
     sets: list[Measured]
 
 
-class Row(Struct, frozen=True, kw_only=True):
+class Row(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A line of the results file: one question in one mode."""
 
     data: str
     id: str
     part: str
     query: str
-    category: int | None
+    category: int | str | None
     mode: Mode
     relevant: dict[str, float]
     found: list[str]
     ms: float
-    scores: Judged
+    scores: Judged | None
+    answer_sessions: list[str] = []
+    found_sessions: list[str] = []
+    session_scores: SessionJudged | None = None
+
+
+@dataclass
+class _DataSet:
+    """A set to measure. `read_batches` yields its collections, as many at a time as are stored together."""
+
+    name: str
+    form: str
+    read_batches: Callable[[], Iterable[list[Collection]]]
+    left_out: Counter[str] = field(default_factory=Counter)
+    questions: list[Question] = field(default_factory=list)
+    batch_sizes: list[int] = field(default_factory=list)
+
+    def count(self, batch: list[Collection]) -> None:
+        self.batch_sizes.append(sum(len(collection.documents) for collection in batch))
+        for collection in batch:
+            self.questions += collection.questions
+            self.left_out.update(collection.left_out)
 
 
 def run(options: Options, progress: Progress) -> Retrieval | RetrievalSets:
     """Measure the named data, or the sets that come with Cortex."""
     started_at, started = times.now(), time.monotonic()
-    collections = [datasets.read(Path(options.data))] if options.data else list(own())
-    if options.quick:
-        collections = [shortened(collection) for collection in collections]
-    needed = limits.BENCH_FACT_BYTES * sum(len(collection.documents) for collection in collections)
+    sets = _read_sets(options)
+    needed = limits.BENCH_FACT_BYTES * max(size for one in sets for size in one.batch_sizes)
     # Deep takes ten times as long as the others together.
     modes = [mode for mode in MODES if mode != "deep" or not options.quick]
-    told = Counted(progress, len(collections) * (2 + len(modes)))
+    told = Counted(progress, sum(len(one.batch_sizes) for one in sets) * (2 + len(modes)))
     with (
         files.new_file(Path(options.results)) if options.results else nullcontext() as out,
         throwaway(needed) as folder,
     ):
         described = machine.describe(folder, quick=options.quick)
-        done = [
-            _measured(collection, folder / str(number), told, out, modes)
-            for number, collection in enumerate(collections)
-        ]  # fmt: skip
+        done = [_measure_set(one, folder / "batch", told, out, modes) for one in sets]
     whole = RetrievalSets(
         suite=options.suite,
         started_at=started_at,
@@ -127,10 +156,50 @@ def _flat(whole: RetrievalSets) -> Retrieval:
 
 
 def own() -> Iterator[Collection]:
-    """The sets that come with Cortex: dialogues, and the functions of the interpreter's standard library."""
-    data = importlib.resources.files("cortex.bench").joinpath("data", f"{DIALOGUES}.json").read_bytes()
-    yield locomo.read(DIALOGUES, decoded(data))
+    """The sets that come with Cortex: dialogues, the functions of the standard library, and transcripts."""
+    yield _read_bundled(DIALOGUES)
     yield docstrings.read()
+    yield _read_bundled(TRANSCRIPTS)
+
+
+def _read_bundled(name: str) -> Collection:
+    data = importlib.resources.files("cortex.bench").joinpath("data", f"{name}.json").read_bytes()
+    return locomo.read(name, decoded(data))
+
+
+def _read_sets(options: Options) -> list[_DataSet]:
+    """Read all data once, so that a malformed file is refused before hours of embedding."""
+    path = Path(options.data)
+    if options.data and longmemeval.has_format(path):
+        sets = [_DataSet(path.name, longmemeval.FORM, lambda: _batch_haystacks(path, quick=options.quick))]
+    else:
+        collections = [datasets.read(path)] if options.data else own()
+        sets = [_wrap_collection(shortened(one) if options.quick else one) for one in collections]
+    for one in sets:
+        for batch in one.read_batches():
+            one.count(batch)
+        if not one.questions:
+            reasons = ", ".join(f"{count} {what}" for what, count in one.left_out.items())
+            raise Intake(one.name).wrong("all of it", f"no question can be measured (left out: {reasons})")
+    return sets
+
+
+def _wrap_collection(collection: Collection) -> _DataSet:
+    return _DataSet(collection.name, collection.form, lambda: [[collection]])
+
+
+def _batch_haystacks(path: Path, *, quick: bool) -> Iterator[list[Collection]]:
+    haystacks = longmemeval.read_haystacks(path)
+    if quick:
+        haystacks = map(shortened, islice((one for one in haystacks if one.questions), _QUICK_HAYSTACKS))
+    batch: list[Collection] = []
+    for haystack in haystacks:
+        batch.append(haystack)
+        if len(batch) >= _BATCH_HAYSTACKS or sum(len(one.documents) for one in batch) >= _BATCH_DOCUMENTS:
+            yield batch
+            batch = []
+    if batch:
+        yield batch
 
 
 def shortened(collection: Collection) -> Collection:
@@ -147,36 +216,60 @@ def shortened(collection: Collection) -> Collection:
     return structs.replace(collection, questions=questions, documents=documents)
 
 
-def _measured(collection: Collection, folder: Path, told: Counted, out: BinaryIO | None, modes: list[Mode]) -> Measured:
-    folder.mkdir()
-    (folder / probes.COLLECTION).write_bytes(msgspec.json.encode(collection))
+def _measure_set(data: _DataSet, folder: Path, told: Counted, out: BinaryIO | None, modes: list[Mode]) -> Measured:
     notes: list[str] = []
-    _step("store questions", folder, told)
-    embedder = _embedded(folder, told, notes)
-    answers = {mode: _asked(mode, folder, told, notes) for mode in modes if mode == "text" or embedder}
-    judged = {
-        mode: [scores.judge(question, one) for question, one in zip(collection.questions, found, strict=True)]
+    answers, embedder = _collect_answers(data, folder, told, modes, notes)
+    rows = {
+        mode: [_judge(data.name, mode, *pair) for pair in zip(data.questions, found, strict=True)]
         for mode, found in answers.items()
-        if found
     }
     if out is not None:
-        _write(out, collection, answers, judged)
-    totals = {mode: scores.score(judged[mode], answers[mode]) if mode in judged else None for mode in MODES}
-    both = "text" in judged and "hybrid" in judged
+        out.writelines(msgspec.json.encode(row) + b"\n" for of_mode in rows.values() for row in of_mode)
+    judged = {mode: [row.scores for row in of_mode if row.scores] for mode, of_mode in rows.items()}
+    by_session = {mode: [row.session_scores for row in of_mode if row.session_scores] for mode, of_mode in rows.items()}
+    if unmarked := sum(not question.relevant for question in data.questions):
+        notes.append(f"measured by session only, since no turn has `has_answer`: {counted(unmarked, 'question')}")
+    totals = {mode: scores.score(judged[mode], answers[mode]) if judged.get(mode) else None for mode in MODES}
+    gains = {
+        other: scores.gain(judged["hybrid"], judged[other]) if judged.get("hybrid") and judged.get(other) else None
+        for other in MODES[:2]
+    }
     return Measured(
-        data=collection.name,
-        format=collection.form,
-        facts=len(collection.documents),
-        questions=len(collection.questions),
-        left_out=collection.left_out,
+        data=data.name,
+        format=data.form,
+        facts=sum(data.batch_sizes),
+        questions=len(data.questions),
+        left_out=dict(data.left_out),
         embedder=embedder,
         **totals,
-        hybrid_minus_text=scores.gain(judged["hybrid"], judged["text"]) if both else None,
-        hybrid_minus_semantic=(
-            scores.gain(judged["hybrid"], judged["semantic"]) if both and "semantic" in judged else None
-        ),
+        hybrid_minus_text=gains["text"],
+        hybrid_minus_semantic=gains["semantic"],
         notes=notes,
+        sessions={mode: scores.score_sessions(found) for mode, found in by_session.items() if found} or None,
     )
+
+
+def _collect_answers(
+    data: _DataSet, folder: Path, told: Counted, modes: list[Mode], notes: list[str]
+) -> tuple[dict[Mode, list[Answered]], str | None]:
+    """The answers of each mode that worked for all batches, and the name of the embedder."""
+    answers: dict[Mode, list[Answered]] = {mode: [] for mode in modes}
+    embedder = None
+    for batch in data.read_batches():
+        folder.mkdir()
+        for number, collection in enumerate(one for one in batch if one.questions):
+            (folder / str(number)).mkdir()
+            (folder / str(number) / probes.COLLECTION).write_bytes(msgspec.json.encode(collection))
+        _step("store questions", folder, told)
+        if len(answers) > 1 and not (embedder := _embedded(folder, told, notes)):
+            answers = {"text": answers["text"]}
+        for mode in list(answers):
+            if (found := _asked(mode, folder, told, notes)) is None:
+                del answers[mode]
+            else:
+                answers[mode] += found
+        shutil.rmtree(folder)
+    return answers, embedder
 
 
 def _embedded(folder: Path, told: Counted, notes: list[str]) -> str | None:
@@ -193,15 +286,15 @@ def _embedded(folder: Path, told: Counted, notes: list[str]) -> str | None:
     return None
 
 
-def _asked(mode: Mode, folder: Path, told: Counted, notes: list[str]) -> list[Answered]:
-    """The answers; none and a note where the mode could not be measured."""
+def _asked(mode: Mode, folder: Path, told: Counted, notes: list[str]) -> list[Answered] | None:
+    """The answers; None and a note where the mode could not be measured."""
     try:
         _step("ask questions", folder, told, mode)
     except Unavailable as error:
         if mode == "text":
             raise
         notes.append(f"{mode} was not measured: {error.message}")
-        return []
+        return None
     return msgspec.json.decode(probes.answers_file(folder, mode).read_bytes(), type=list[Answered])
 
 
@@ -213,21 +306,19 @@ def _step(probe: str, folder: Path, told: Counted, mode: str = "") -> None:
     told.step()
 
 
-def _write(
-    out: BinaryIO, collection: Collection, answers: dict[Mode, list[Answered]], judged: dict[Mode, list[Judged]]
-) -> None:
-    for mode, verdicts in judged.items():
-        for question, answered, verdict in zip(collection.questions, answers[mode], verdicts, strict=True):
-            row = Row(
-                data=collection.name,
-                id=question.id,
-                part=question.part,
-                query=question.text,
-                category=question.category,
-                mode=mode,
-                relevant=question.relevant,
-                found=answered.found,
-                ms=answered.ms,
-                scores=verdict,
-            )
-            out.write(msgspec.json.encode(row) + b"\n")
+def _judge(data: str, mode: Mode, question: Question, answered: Answered) -> Row:
+    return Row(
+        data=data,
+        id=question.id,
+        part=question.part,
+        query=question.text,
+        category=question.category,
+        mode=mode,
+        relevant=question.relevant,
+        found=answered.found,
+        ms=answered.ms,
+        scores=scores.judge(question, answered) if question.relevant else None,
+        answer_sessions=question.sessions,
+        found_sessions=answered.sessions,
+        session_scores=scores.judge_sessions(question, answered) if question.sessions else None,
+    )

@@ -1,0 +1,148 @@
+"""The format of LongMemEval: each question comes with its own history of user/assistant sessions, its haystack.
+
+The published files have up to several gigabytes, so they are read one question at a time.
+"""
+
+import re
+from collections.abc import Iterator
+from datetime import datetime
+from pathlib import Path
+from typing import Annotated, Any
+
+import msgspec
+from msgspec import Meta, Struct
+
+from cortex import times
+from cortex.bench.retrieval.collection import Collection, Document, Intake, Question, readable, shown
+from cortex.errors import Invalid
+from cortex.importers import files
+from cortex.importers.items import Skip
+from cortex.importers.records import json_records
+
+FORM = "LongMemEval"
+_ABSTENTION = "_abs"
+
+_OWN_KEY = re.compile(rb'"(?:haystack_(?:sessions|session_ids|dates)|answer_session_ids)"\s*:')
+_DATE = re.compile(r"([12][0-9]{3})[/-]([0-9]{1,2})[/-]([0-9]{1,2})(?: \(\w+\))?(?:[ T]([0-9]{1,2}):([0-9]{2}).*)?")
+# A question is asked at least this long after its last session, since search does not return facts of the future.
+_ASKED_AFTER_SECONDS = 120
+
+
+class _HaystackTurn(Struct):
+    role: Annotated[str, Meta(min_length=1)]
+    content: str
+    has_answer: bool | None = None
+
+
+class _Instance(Struct):
+    question_id: str | int
+    question: str
+    haystack_sessions: list[list[_HaystackTurn]]
+    haystack_session_ids: list[str | int]
+    answer_session_ids: list[str | int]
+    haystack_dates: list[str] | None = None
+    question_date: str | None = None
+    question_type: str | None = None
+
+
+def has_format(path: Path) -> bool:
+    """Whether a file starts like one of LongMemEval."""
+    if not path.is_file():
+        return False
+    files.check_size(path)
+    return _OWN_KEY.search(files.read_head(path)) is not None
+
+
+def read_haystacks(path: Path) -> Iterator[Collection]:
+    """Yield a collection for each question. That of a question which is left out is empty, and says why.
+
+    Raises Invalid with the place and the cause when it reaches a malformed part.
+    """
+    for number, record in enumerate(json_records.read_values(path, "utf-8-sig"), 1):
+        intake = Intake(path.name)
+        if isinstance(record, Skip):
+            raise intake.wrong(record.where, record.reason)
+        _add_instance(intake, f"question {number}", record.value)
+        yield Collection(
+            name=path.name,
+            form=FORM,
+            documents=list(intake.documents.values()) if intake.questions else [],
+            questions=intake.questions,
+            left_out=intake.left_out,
+        )
+
+
+def _add_instance(intake: Intake, where: str, value: Any) -> None:
+    try:
+        instance = msgspec.convert(value, _Instance)
+    except msgspec.ValidationError as error:
+        raise intake.wrong(where, f"invalid {FORM} question: {error}") from None
+    where = f"{where} ({shown(str(instance.question_id))})"
+    if _ABSTENTION in str(instance.question_id):
+        intake.leave_out("abstention questions")
+        return
+    if not readable(instance.question):
+        raise intake.wrong(where, "`question` is empty")
+    sessions = list(dict.fromkeys(map(str, instance.answer_session_ids)))
+    if missing := set(sessions).difference(map(str, instance.haystack_session_ids)):
+        raise intake.wrong(where, f"answer session {shown(min(missing))} is not in `haystack_session_ids`")
+    if not sessions:
+        intake.leave_out("questions without evidence")
+        return
+    evidence = _add_sessions(intake, where, instance)
+    intake.questions.append(
+        Question(
+            str(instance.question_id),
+            instance.question,
+            dict.fromkeys(evidence, 1.0),
+            category=instance.question_type,
+            sessions=sessions,
+            asked_at=_choose_time(intake, where, instance),
+        )
+    )
+
+
+def _add_sessions(intake: Intake, where: str, instance: _Instance) -> list[str]:
+    """Add every turn as a document, and return the ids of those with `has_answer`."""
+    sessions, ids, dates = instance.haystack_sessions, instance.haystack_session_ids, instance.haystack_dates
+    for key, values in (("haystack_session_ids", ids), ("haystack_dates", dates)):
+        if values is not None and len(values) != len(sessions):
+            raise intake.wrong(where, f"`{key}` has {len(values)} entries, but `haystack_sessions` has {len(sessions)}")
+    evidence = []
+    for index, (session, turns) in enumerate(zip(map(str, ids), sessions, strict=True)):
+        place = f"{where}, session {index + 1}"
+        date = _read_date(intake, place, dates[index]) if dates else None
+        for seq, turn in enumerate(turns):
+            name = f"{session}_{seq + 1}"
+            if ("data", name) in intake.documents:
+                # Published haystacks repeat some sessions under another date.
+                name = f"{name} (session {index + 1})"
+            text = f"{turn.role}: {turn.content.strip()}" if readable(turn.content) else ""
+            # The thread is not named after the session, because the ids of answer sessions contain "answer".
+            document = Document(name, text, thread=f"session-{index + 1}", seq=seq, date=date, session=session)
+            intake.add(f"{place}, turn {seq + 1}", document)
+            if turn.has_answer and text:
+                evidence.append(name)
+    return evidence
+
+
+def _choose_time(intake: Intake, where: str, instance: _Instance) -> str | None:
+    """The time from which phrases such as "last week" are counted: `question_date`, unless a session is later."""
+    dates = [document.date for document in intake.documents.values() if document.date]
+    asked_at = _read_date(intake, where, instance.question_date) if instance.question_date else None
+    if not dates:
+        return asked_at
+    return max(asked_at or times.now(), times.later(max(dates), seconds=_ASKED_AFTER_SECONDS))
+
+
+def _read_date(intake: Intake, where: str, text: str) -> str:
+    """Read a date as local time, which is also how search reads the dates in a query."""
+    error = intake.wrong(where, f"invalid date {shown(text)}, expected one like '2023/05/20 (Sat) 02:21'")
+    found = _DATE.fullmatch(text.strip())
+    if found is None:
+        raise error
+    year, month, day, hour, minute = (int(part or 0) for part in found.groups())
+    try:
+        return times.canonical(datetime(year, month, day, hour, minute).astimezone())
+    except (ValueError, OverflowError, OSError, Invalid):
+        raise error from None
