@@ -116,10 +116,12 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> list[str]:
 def _brief_on_prompt(found: HookFacts, news: list[Fact], max_tokens: int) -> briefings.Briefing:
     """The first few new facts. A later fact does not count as one of them, and is shown even if the session has it."""
     brought = {fact_id for fact in news for fact_id in found.later.get(fact.id, ())}
-    first = [fact for fact in news if fact.id not in brought][:PROMPT_FACTS_MAX]
+    quoted = " ".join(found.passages.get(fact.id, "") for fact in news if ranks.is_episode(fact))
+    # A lesson is a sentence of its session's outcome.
+    first = [f for f in news if f.id not in brought and (ranks.is_episode(f) or f.content not in quoted)]
     parts = {fact.id: _cut_to_passage(fact, found.passages.get(fact.id, fact.content)) for fact in found.facts}
     links = Arrangement(facts=list(parts.values()), later=found.later)
-    facts = arranging.put_later_first([parts[fact.id] for fact in first], links)
+    facts = arranging.put_later_first([parts[fact.id] for fact in first[:PROMPT_FACTS_MAX]], links)
     return briefings.build_briefing(facts, max_tokens=max_tokens, now=times.now(), links=links)
 
 

@@ -8,7 +8,7 @@ from cortex.db.connect import Tx
 from cortex.memory import projects
 from cortex.memory.anchors import stored
 from cortex.memory.lookup import Filters
-from cortex.memory.prompts import outcomes, word_match
+from cortex.memory.prompts import outcomes, terms, word_match
 from cortex.memory.prompts.word_match import PromptMatch
 from cortex.memory.recall import arranging, essentials, fading, ranks
 from cortex.memory.recall.arranging import Arrangement
@@ -65,7 +65,10 @@ def add_later(sources: Sequence[Source], now: str, found: HookFacts, prompt: str
             about = passages.get(older.id, older.content)
             for fact in filter(None, map(by_id.get, later.get(older.id, ()))):
                 if ranks.is_episode(fact) and fact.id not in passages:
-                    passages[fact.id] = outcomes.choose_passage(sources[0].tx, fact.content, prompt, about)
+                    reader = terms.TermReader(sources[0].tx, prompt)
+                    passages[fact.id] = outcomes.choose_later_passage(
+                        reader, fact, terms.extract_request(prompt), about
+                    )
     repeats = found.repeats | arranged.repeats
     return structs.replace(found, facts=arranged.facts, later=later, repeats=repeats, passages=passages)
 
@@ -104,7 +107,7 @@ def select_for_prompt(
     sources = [Source(tx, narrow)]
     lasting, passing = fading.split_faded(sources, view, [match.fact for match in matches.values()])
     if all(map(ranks.is_unconfirmed, lasting)):
-        episodes = matcher.match_outcomes()[:PROMPT_OUTCOMES_MAX]
+        episodes = matcher.match_outcomes(PROMPT_OUTCOMES_MAX)
         matches |= {match.fact.id: match for match in episodes}
         lasting += sorted((match.fact for match in episodes), key=lambda fact: fact.valid_from, reverse=True)
     best = lasting[:PROMPT_CANDIDATES_MAX] or passing[:1]

@@ -6,7 +6,7 @@ estimates how many facts would share these words with the prompt by chance, as a
 
 import heapq
 import math
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import closing
 from itertools import pairwise
 from typing import Any
@@ -20,6 +20,7 @@ from cortex.memory import kept_sessions, lookup, pins, projects
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
 from cortex.memory.prompts import outcomes
+from cortex.memory.prompts.outcomes import OutcomeTurn
 from cortex.memory.prompts.terms import MatchTerm, TermGroup, TermReader
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates import reading
@@ -40,7 +41,11 @@ PASSAGE_CHARS = 400
 
 # Tuned on half of tests/memory/labelled_prompts.json.
 SCORE_MIN = -0.8
-OUTCOME_SCORE_MIN = -0.8
+# Tuned on two stories of the month suite. The lower one holds if a memory has more sessions than facts.
+OUTCOME_SCORE_MIN = -1.5
+SOLE_OUTCOME_SCORE_MIN = -3.25
+# For a turn that has the words only in its prose, not in its commit subject or in the prompt that it answered.
+_OFF_TOPIC_PENALTY = 1.5
 # Added to the size of the memory: a word in one of three facts is not a word of every third fact.
 _PRIOR_FACTS = 300
 # The share of facts that are taken to have an everyday word, and a word with more than TERM_ROWS_MAX rows.
@@ -66,6 +71,14 @@ class PromptMatch(Struct, frozen=True):
     score: float
 
 
+class _Candidates(Struct, frozen=True):
+    """Facts to compare closely, the weight of each term, and the number of facts that they were chosen from."""
+
+    facts: list[Fact]
+    weights: dict[str, float]
+    size: int
+
+
 class WordMatcher:
     """Matches one prompt against the facts, and then against the outcomes of sessions, of the named projects."""
 
@@ -76,41 +89,56 @@ class WordMatcher:
         self._numbers = projects.find_numbers(tx, filters.projects, filters.reach) if self._sentences else ()
         self._size = sum(_count_rows(tx, number, exactly=filters.reach.limited) for number in self._numbers or ())
         self._rows = _read_index(tx, self._sentences, self._numbers) if self._numbers else {}
+        self._fact_count = 0
 
     def match_facts(self) -> list[PromptMatch]:
         """The facts that reach the threshold, the best first."""
-        return self._match(f"NOT {_EPISODE}", split_passages, SCORE_MIN)
+        candidates = self._find_candidates(f"NOT {_EPISODE}")
+        matches = []
+        for fact in candidates.facts:
+            score, passage = max((self._score(text, candidates), text) for text in split_passages(fact.content))
+            matches.append(PromptMatch(fact, passage, score))
+        self._fact_count = candidates.size
+        return sorted((match for match in matches if match.score >= SCORE_MIN), key=lambda match: -match.score)
 
-    def match_outcomes(self) -> list[PromptMatch]:
-        """The episodes that reach the threshold, the best first, each with the sentences that match."""
-        return self._match(_EPISODE, outcomes.split_outcome, OUTCOME_SCORE_MIN)
+    def match_outcomes(self, most: int) -> list[PromptMatch]:
+        """The best episodes that reach the threshold, each with the turn that matches. Call `match_facts` first."""
+        candidates = self._find_candidates(_EPISODE)
+        asked = {term.key for sentence in self._sentences for term in sentence.terms if not term.everyday}
 
-    def _match(self, kind: str, split: Callable[[str], Iterable[str]], score_min: float) -> list[PromptMatch]:
+        def score_turn(turn: OutcomeTurn) -> float:
+            is_on_topic = not asked.isdisjoint(outcomes.read_keys(self._reader, f"{turn.commits} {turn.asked}"))
+            return self._score(" ".join(turn), candidates) - (0 if is_on_topic else _OFF_TOPIC_PENALTY)
+
+        least = SOLE_OUTCOME_SCORE_MIN if candidates.size > self._fact_count else OUTCOME_SCORE_MIN
+        scored = [(*max((score_turn(turn), turn) for turn in outcomes.split_turns(f)), f) for f in candidates.facts]
+        best = heapq.nlargest(most, (each for each in scored if each[0] >= least), key=lambda each: each[0])
+        return [PromptMatch(fact, outcomes.format_turn(turn, self._reader, asked), score) for score, turn, fact in best]
+
+    def _score(self, text: str, candidates: _Candidates) -> float:
+        chances = math.log(candidates.size + _PRIOR_FACTS)
+        return _score_passage(self._sentences, self._reader.read_fact(text), candidates.weights) - chances
+
+    def _find_candidates(self, kind: str) -> _Candidates:
+        """The facts of a kind that share most terms with the prompt."""
         rows, size = self._rows, self._size
         if not any(rows.values()):
-            return []
+            return _Candidates([], {}, 0)
         counts = {key: len(found) for key, found in rows.items()}
         if size <= EXACT_COUNT_ROWS_MAX:
             statements = self._read_statements(kind)
             rows = {key: [row for row in found if row in statements] for key, found in rows.items()}
             counts = {key: len({statements[row] for row in found} - {None}) for key, found in rows.items()}
-            size = len(set(statements.values()))
+            size = len(set(statements.values()) - {None})
         weights = {key: _weigh_term(count, size) for key, count in counts.items()}
-        chances = math.log(size + _PRIOR_FACTS)
-        matches = []
-        room = CANDIDATE_CHARS_MAX
         ranked = _rank_rows(self._sentences, rows, weights)
+        facts = []
+        room = CANDIDATE_CHARS_MAX
         for fact in read_facts(self._tx, _choose_rows(self._tx, ranked, self._filters, self._view, kind)):
-            if len(fact.content) > max(room, PASSAGE_CHARS):
-                continue
-            room -= len(fact.content)
-            scored = (
-                (_score_passage(self._sentences, self._reader.read_fact(text), weights), text)
-                for text in split(fact.content)
-            )
-            score, passage = max(scored, default=(-math.inf, ""))
-            matches.append(PromptMatch(fact, passage, score - chances))
-        return sorted((match for match in matches if match.score >= score_min), key=lambda match: -match.score)
+            if len(fact.content) <= max(room, PASSAGE_CHARS):
+                facts.append(fact)
+                room -= len(fact.content)
+        return _Candidates(facts, weights, size)
 
     def _read_statements(self, kind: str) -> dict[int, str | None]:
         """The current rows of a kind, each with an id that its repeats share; None for status and boilerplate."""

@@ -5,7 +5,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from datetime import datetime
 from itertools import accumulate
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from cortex import limits, token_count
 from cortex.ids import short
@@ -21,6 +21,7 @@ _CHARS_PER_TOKEN_MAX = 5
 _ABRIDGED_TOKENS_MIN = 24
 # How many older facts the label of a later one names.
 _OLDER_NAMED_MAX = 2
+LATER_LABEL = "later, on the same subject"
 _APART = "Set apart, written by agents that nobody vouches for. Check before relying on any of these:"
 
 
@@ -67,10 +68,7 @@ class LineWriter:
                 break
             defaults = corrected
         older = self._list_older(shown)
-        if any(older.get(fact.id) != self._older.get(fact.id) for fact in shown):
-            self._older = older
-            heading, lines = self._fill(shown, room, defaults)
-        return heading, lines
+        return heading, [_relabel(line, self._older.get(line.fact.id), older.get(line.fact.id)) for line in lines]
 
     def _list_older(self, facts: Sequence[Fact]) -> dict[str, list[str]]:
         older = defaultdict(list)
@@ -142,7 +140,7 @@ class LineWriter:
     def _format_bracket(self, fact: Fact, defaults: LineDefaults, against: list[str]) -> str:
         remarks = [f"contradicts {' '.join(map(short, against))}"] if against else []
         if older := self._older.get(fact.id):
-            remarks.append(f"later, on the same subject as {' '.join(map(short, older[:_OLDER_NAMED_MAX]))}")
+            remarks.append(_format_label(older))
         return fact_lines.format_bracket(fact, self._now, defaults, " ".join(remarks))
 
     def _fit(self, fact: Fact, bracket: str, budget: int) -> tuple[str | None, bool]:
@@ -168,3 +166,16 @@ class LineWriter:
         if fact.id not in self._passages:
             self._passages[fact.id] = self._passage(fact)
         return self._passages[fact.id]
+
+
+def _format_label(older: list[str]) -> str:
+    return f"{LATER_LABEL} as {' '.join(map(short, older[:_OLDER_NAMED_MAX]))}"
+
+
+def _relabel(line: BriefingLine, expected: list[str] | None, shown: list[str] | None) -> BriefingLine:
+    """The line with a label that names only older facts that are shown. It never gets longer."""
+    if not expected or expected == shown:
+        return line
+    named = [each for each in expected[:_OLDER_NAMED_MAX] if each in (shown or ())]
+    label = f" {_format_label(named)}" if named else f" {LATER_LABEL}" if shown else ""
+    return structs.replace(line, text=line.text.replace(f" {_format_label(expected)}] ", f"{label}] ", 1))

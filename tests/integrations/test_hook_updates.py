@@ -1,0 +1,68 @@
+"""The prompt hook: later facts come first, and the outcome of a session is offered if no fact fits."""
+
+import json
+
+from homes import Home
+
+OLD = "The staging server listens on port 8443"
+NEW = "The staging server now listens on port 9443"
+OUTCOME = (
+    "Session in Codex\nFiles written: export/csv.py\nCommits: 1a2b3c4 Quote semicolons in the ledger export\n"
+    "Outcome: “Excel split the rows at each semicolon. Every field is quoted now.”"
+)
+
+
+def ask(home: Home, prompt: str, event: str = "UserPromptSubmit") -> list[str]:
+    reply = home.answer("claude-code", event, "--no-keep", prompt=prompt)
+    return json.loads(reply)["hookSpecificOutput"]["additionalContext"].splitlines()[1:] if reply else []
+
+
+def store_outcome(home: Home) -> None:
+    asked = {"asked": ["accounting cannot open the spreadsheet"]}
+    home.store(OUTCOME, type="episode", key="session 1", meta=asked, valid_from="2026-03-02T12:00:00")
+
+
+def test_an_outcome_is_offered_with_its_date_as_unconfirmed(home: Home) -> None:
+    store_outcome(home)
+
+    [line] = ask(home, "why does the ledger export put quotes around fields?")
+
+    assert " unconfirmed" in line
+    assert '"On 2026-03-02: Excel split the rows at each semicolon. Every field is quoted now. Commits: Quote' in line
+    assert "accounting" not in line
+    assert [] == ask(home, "write a haiku about autumn")
+
+
+def test_a_fact_that_fits_takes_the_place_of_outcomes(home: Home) -> None:
+    store_outcome(home)
+    home.store("The ledger export quotes all fields")
+
+    [line] = ask(home, "why does the ledger export put quotes around fields?")
+
+    assert line.endswith('"The ledger export quotes all fields"')
+
+
+def test_status_is_offered_only_if_nothing_else_fits(home: Home) -> None:
+    home.store("Currently working on the staging server")
+    assert "Currently working" in ask(home, "restart the staging server")[0]
+
+    home.store(OLD)
+    [line] = ask(home, "is the staging server up?")
+    assert OLD in line
+
+
+def test_a_later_fact_comes_first_even_if_the_session_has_it(home: Home) -> None:
+    with home.open() as memory:
+        older = memory.store(OLD)
+        memory.store(NEW)
+        memory.search("staging")
+    assert [NEW, OLD] == [line.split('"')[1] for line in ask(home, "", "SessionStart")]
+    assert [] == ask(home, "which port does the staging server use?")
+
+    with home.open() as memory:
+        memory.revise(older.id, tags=["network"])
+        memory.search("staging")
+    first, second = ask(home, "restart the staging server on its port")
+
+    assert f'later, on the same subject as {older.id[-8:]}] "{NEW}"' in first
+    assert OLD in second

@@ -1,0 +1,142 @@
+"""A briefing after weeks of use: what fades, what folds, who gets which share, and later facts."""
+
+from collections import Counter
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from test_recall import check, contents, fact, recall
+
+from cortex import token_count
+from cortex.memory.recall import briefings
+from cortex.memory.recall.arranging import Arrangement
+from cortex.ops.facts.pin import PinFact
+from cortex.ops.facts.read import ListFacts
+from cortex.ops.facts.write import NewFact, StoreFacts
+from cortex.ops.search.search import SearchFacts
+from opened import START, Memory
+from sampling import examples
+
+STATUS = "Currently working on the invoice export"
+
+
+def store_many(memory: Memory, count: int, kind: str, document: str | None = None) -> None:
+    facts = []
+    for number in range(count):
+        place = {"key": f"{document}#{number}", "source": f"{document}#{number}"} if document else {}
+        words = " ".join(f"{kind[:3]}{number}{letter}" for letter in "abcd")
+        facts.append(NewFact(content=f"{document or 'About'} {words}", type=kind, **place))
+    memory.call(StoreFacts(facts=facts))
+
+
+def count_tokens(briefing, group) -> Counter:
+    used = Counter()
+    for recalled, line in zip(briefing.facts, briefing.text.splitlines()[1:], strict=False):
+        used[group(recalled)] += token_count.count(line)
+    return used
+
+
+def test_no_type_takes_more_than_its_share_while_others_wait(memory: Memory) -> None:
+    for kind, count in (("knowledge", 2), ("error", 60), ("preference", 60)):
+        store_many(memory, count, kind)
+
+    briefing = recall(memory)
+
+    used = count_tokens(briefing, lambda one: one.type)
+    assert all(500 < used[kind] <= 600 for kind in ("error", "preference"))
+    assert 2 == sum(one.type == "knowledge" for one in briefing.facts)
+    assert 122 == len(briefing.facts) + briefing.omitted
+    assert briefing.text.splitlines()[-1].startswith(f"{briefing.omitted} more facts not shown: ask cortex_recall")
+    check(briefing)
+
+
+def test_one_type_takes_the_rest_when_nothing_else_waits(memory: Memory) -> None:
+    store_many(memory, 2, "error")
+    store_many(memory, 300, "decision")
+
+    briefing = recall(memory)
+
+    assert briefing.tokens > 1_400
+    assert 302 == len(briefing.facts) + briefing.omitted
+
+
+def test_documents_leave_room_for_each_other_and_for_single_facts(memory: Memory) -> None:
+    memory.store("Invoices go out on the 3rd", type="decision")
+    store_many(memory, 30, "decision", "small.md")
+    store_many(memory, 200, "decision", "large.md")
+
+    briefing = recall(memory)
+
+    used = count_tokens(briefing, lambda one: (one.key or "").partition("#")[0])
+    assert "Invoices go out on the 3rd" == briefing.facts[0].content
+    assert all(200 < used[name] <= 300 for name in ("small.md", "large.md"))
+
+
+def test_a_pinned_fact_comes_first_and_never_fades(memory: Memory) -> None:
+    memory.call(PinFact(id=memory.store(STATUS).id))
+    memory.clock.advance(days=30)
+    store_many(memory, 60, "preference")
+
+    assert STATUS == recall(memory).facts[0].content == recall(memory, query="zeppelin").facts[0].content
+
+
+def test_status_fades_and_is_still_found(memory: Memory) -> None:
+    memory.store(STATUS)
+
+    assert ([], [STATUS]) == (contents(recall(memory)), contents(recall(memory, query="invoice export")))
+    memory.clock.advance(days=2, seconds=1)
+    assert [] == contents(recall(memory, query="invoice export"))
+    assert [STATUS] == [hit.fact.content for hit in memory.call(SearchFacts(query="invoice export")).hits]
+    assert [STATUS] == [one.content for one in memory.call(ListFacts()).facts]
+
+
+def test_a_task_without_a_key_fades_after_two_weeks(memory: Memory) -> None:
+    memory.store("Renew the certificate", type="task")
+    memory.store("Migrate the queue", type="task", key="queue")
+
+    memory.clock.advance(days=13)
+    assert 2 == len(recall(memory).facts)
+    memory.clock.advance(days=1, seconds=1)
+    assert ["Migrate the queue"] == contents(recall(memory))
+    assert 2 == len(recall(memory, as_of=START).facts)
+
+
+def test_age_and_order_go_by_the_date_of_the_fact(memory: Memory) -> None:
+    memory.store("The office has two floors")
+    memory.store("Printers use letter paper", valid_from="2026-01-31T09:00:00Z")
+
+    assert recall(memory).text.endswith(' 30d] "Printers use letter paper"')
+
+
+@pytest.mark.parametrize("query", [None, "parser tokens"])
+def test_episodes_follow_facts(memory: Memory, query: str | None) -> None:
+    memory.store("The parser lives in a package of its own, next to the lexer")
+    memory.store("Parser tokens", type="episode")
+
+    assert ["knowledge", "episode"] == [one.type for one in recall(memory, query=query).facts]
+
+
+@settings(max_examples=examples(60, 3_000))
+@given(
+    st.lists(st.integers(1, 120), min_size=2, max_size=8),
+    st.sets(st.tuples(st.integers(0, 7), st.integers(0, 7)), max_size=6),
+    st.integers(64, 600),
+    st.sampled_from([None, 0, 900]),
+)
+def test_no_budget_shows_an_older_fact_without_its_later_ones(sizes, pairs, budget, unread) -> None:
+    facts = [fact(f"w{n} " * size, id=f"{n:08x}", key=None) for n, size in enumerate(sizes)]
+    later = {}
+    for older, newer in sorted(pairs, reverse=True):
+        if older < newer < len(facts):
+            later.setdefault(facts[older].id, []).append(facts[newer].id)
+
+    briefing = briefings.build_briefing(
+        facts, max_tokens=budget, now=START, links=Arrangement(facts=facts, later=later), unread=unread
+    )
+
+    shown = [one.id for one in briefing.facts]
+    assert briefing.tokens <= budget
+    for place, fact_id in enumerate(shown):
+        assert set(later.get(fact_id, ())) <= set(shown[:place])
+        is_later = any(fact_id in later.get(other, ()) for other in shown)
+        assert is_later == ("later, on the same subject" in briefing.text.splitlines()[place + 1])
