@@ -18,9 +18,9 @@ class ToolText:
 
 TOOL_TEXTS = {
     "cortex_store": ToolText(
-        "Store one fact for later sessions: a decision with its reason, a preference, a fix, something not obvious. "
-        'Give project: "user" for what is about the person and holds in every repository. '
-        "If the answer names an outdated fact, revise or retract it.",
+        "Store one fact for later sessions, without being asked: a decision with its reason, a preference or "
+        "correction, a bug's cause and fix. Never status or progress. For an update, pass the old id in replaces. "
+        'Give project: "user" for what is about the person and holds in every repository.',
         {
             "content": "One self-contained sentence.",
             "type": "knowledge (default), decision, preference, error, task or pattern.",
