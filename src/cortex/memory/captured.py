@@ -11,6 +11,7 @@ from cortex.memory.time_view import effective_now
 
 LESSON_TAG = "unconfirmed"
 RULE_TAG = "from-prompt"
+FOLLOWED_CLIENTS = ("claude-code", "codex")
 # The key in `meta` under which the fact of a client's note names its file.
 ORIGIN_KEY = "memory_note"
 
@@ -27,7 +28,7 @@ def memory_tag(client: str) -> str:
 
 def find_own_tag(agent: str) -> str | None:
     """The tag of the notes that an agent's client loads by itself, by a name such as `codex@laptop`."""
-    return next((memory_tag(client) for client in ("claude-code", "codex") if agent.startswith(client)), None)
+    return next((memory_tag(client) for client in FOLLOWED_CLIENTS if agent.startswith(client)), None)
 
 
 def is_used(tx: Tx, fact_id: str) -> bool:

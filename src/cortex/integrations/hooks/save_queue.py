@@ -24,6 +24,7 @@ from cortex.transcripts import cues
 # How often a session is saved while it goes on.
 HOOK_SAVE_SECONDS = 600
 HOOK_WAITING_MAX = 100
+RULE_STUCK_SECONDS = 120
 HOOK_WAITING_SECONDS = 7 * 86_400
 
 _TAKEN = ".taken"
@@ -89,6 +90,12 @@ def enqueue_folders(home: Path, queued: QueuedFolders) -> None:
 
 def _write(home: Path, name: str, entry: QueueEntry) -> None:
     files.replace_whole(folders.make_folder(home, "waiting") / f"{name}.json", msgspec.json.encode(entry))
+
+
+def count_stuck_rules(home: Path) -> int:
+    """How many rules have waited for longer than saving takes."""
+    stamps = (files.stat_or_none(path) for path in _folder(home).glob(f"{_RULE}*"))
+    return sum(stamp is not None and time.time() - stamp.st_mtime > RULE_STUCK_SECONDS for stamp in stamps)
 
 
 def start_saving(home: Path) -> None:

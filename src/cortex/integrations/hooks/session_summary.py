@@ -18,22 +18,19 @@ from cortex.transcripts.outcomes import extract_prose, find_lessons
 from cortex.transcripts.private_text import PrivateWords
 from cortex.transcripts.rules import StatedRules
 
-# What is kept of a session. A briefing has a quarter of its budget for the last one.
+# Beyond this size an episode lists fewer files, since prompts match those least often.
 EPISODE_TOKENS = 330
 EPISODE_PROMPTS = 4
 EPISODE_PROMPT_CHARS = 140
 EPISODE_FILES = 10
+EPISODE_FILES_MIN = 3
 EPISODE_PATH_CHARS = 80
-EPISODE_COMMITS = 8
+EPISODE_COMMITS = 12
 EPISODE_COMMIT_CHARS = 80
+# The turns share this much prose, but each gets at least EPISODE_TURN_CHARS.
 EPISODE_ANSWER_CHARS = 800
-EPISODE_TURNS = 8
-# Files, commits and characters of prose, tried in this order until the text fits. Prompts match files least often.
-_EPISODE_SIZES = (
-    *((files, EPISODE_COMMITS, EPISODE_ANSWER_CHARS) for files in range(EPISODE_FILES, 0, -1)),
-    *((1, EPISODE_COMMITS, chars) for chars in (720, 640, 560, 480)),
-    *((1, commits, 80 * commits) for commits in range(5, 0, -1)),
-)
+EPISODE_TURN_CHARS = 160
+EPISODE_TURNS = 12
 LESSON_CHARS = 300
 TURN_LESSONS_MAX = 3
 SESSION_LESSONS_MAX = 12
@@ -121,10 +118,12 @@ def summarize(title: str, happened: SessionLog, folder: Path) -> SessionSummary 
     if not (has_changes or outcomes):
         return None
     paths = [_short(path, EPISODE_PATH_CHARS) for path in files[-EPISODE_FILES:]]
-    for files_max, commits_max, chars in _EPISODE_SIZES:
-        lines = [f"Session in {title}", *_list(FILES, paths[-files_max:], len(files))]
-        lines += _list(COMMITS, commits[-commits_max:], len(commits))
-        lines += _format_outcomes(outcomes, chars, OUTCOME if has_changes else FOUND)
+    results = [
+        *_list(COMMITS, commits[-EPISODE_COMMITS:], len(commits)),
+        *_format_outcomes(outcomes, OUTCOME if has_changes else FOUND),
+    ]
+    for files_max in range(EPISODE_FILES, EPISODE_FILES_MIN - 1, -1):
+        lines = [f"Session in {title}", *_list(FILES, paths[-files_max:], len(files)), *results]
         # Once more: where texts were cut and put together, a memory may see what it refuses.
         content = remove_sensitive("\n".join(lines))
         if token_count.count(content) <= EPISODE_TOKENS:
@@ -185,9 +184,9 @@ def _has_found(log: SessionLog, turn: SessionTurn) -> bool:
     return looked and asked_bytes >= FINDING_ASKED_BYTES and answer_bytes >= FINDING_BYTES
 
 
-def _format_outcomes(outcomes: list[_Outcome], chars: int, name: str) -> list[str]:
-    """A line for each turn. They share `chars` evenly, and a short one leaves the rest of its share to the others."""
-    texts = {}
+def _format_outcomes(outcomes: list[_Outcome], name: str) -> list[str]:
+    """A line for each turn. They share the room evenly, and a short one leaves the rest of its share to the others."""
+    texts, chars = {}, max(EPISODE_ANSWER_CHARS, EPISODE_TURN_CHARS * len(outcomes))
     for done, prose in enumerate(sorted((one.prose for one in outcomes), key=len)):
         texts[prose] = _short(prose, chars // (len(outcomes) - done))
         chars -= len(texts[prose])

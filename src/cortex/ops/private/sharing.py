@@ -1,0 +1,120 @@
+"""Moving private facts to the shared file."""
+
+from collections.abc import Iterator
+from functools import partial
+from typing import Annotated, NoReturn
+
+from msgspec import Meta, Struct
+
+from cortex.errors import Conflict, CortexError, Forbidden, NotFound
+from cortex.ids import short
+from cortex.ledger.fact_fields import FACT_FIELDS
+from cortex.memory import captured, lookup, slots
+from cortex.memory.model import Fact
+from cortex.ops import fields
+from cortex.ops.context import Context
+from cortex.ops.facts.pin import PinFact
+from cortex.ops.facts.write import ForgetFact, StoreFact
+from cortex.ops.operation import Cli, Output, Request, operation
+from cortex.ops.private.files import BothFiles
+from cortex.quoting import quote
+
+SHARE_FACTS_MAX = 100
+_SHOWN_CHARS = 70
+
+
+class SharedFact(Struct, frozen=True, kw_only=True):
+    """A fact with its `id` in the shared file, and the id that it had in the private one."""
+
+    id: str
+    private_id: str
+    project: str
+    content: str
+
+
+class SharedFacts(Struct, frozen=True, kw_only=True):
+    """The facts in the order given."""
+
+    facts: list[SharedFact]
+
+
+class SharePrivate(Request[SharedFacts], frozen=True, kw_only=True):
+    """Move private facts to the shared file."""
+
+    ids: Annotated[
+        list[fields.FactId], Meta(description="The ids of private facts.", min_length=1, max_length=SHARE_FACTS_MAX)
+    ]
+
+
+def _format_shared(result: SharedFacts) -> Iterator[str]:
+    for fact in result.facts:
+        yield f"Shared {short(fact.private_id)} as {short(fact.id)}: {quote(fact.content, _SHOWN_CHARS)}"
+
+
+@operation(
+    "private.share",
+    effect="write",
+    order="gossip",
+    file="needed",
+    method="share_private",
+    positional=("ids",),
+    cli=(Cli("private share IDS...", group="Memory"),),
+    scope="admin",
+    slow=True,
+    output=Output(text=_format_shared),
+)
+async def share_private(ctx: Context, request: SharePrivate) -> SharedFacts:
+    """Move private facts, such as those that hooks captured, to the shared file.
+
+    Each gets a new id and you as its author. Its earlier revisions are erased, not shared.
+    """
+    if ctx.caller.grant.key is not None:
+        raise Forbidden("an API key cannot share private facts", "run `cortex private share` on their owner's machine")
+    refuse_unknown(request.ids[0])  # with a private file, the request is routed to `share_facts`
+
+
+def refuse_unknown(name: str) -> NoReturn:
+    """Raise NotFound for a name that is not that of a private fact."""
+    raise NotFound(f"there is no private fact {name}", "check the id; the fact may be shared already")
+
+
+async def share_facts(both: BothFiles, request: SharePrivate) -> SharedFacts:
+    """Check all, then store and erase each in turn. A repeated store is a duplicate, so this is safe to run again."""
+    facts = {fact.id: fact for fact in [await _read_shareable(both, name) for name in request.ids]}
+    shared: list[SharedFact] = []
+    for fact in facts.values():
+        try:
+            stored = await both.shared(_make_store(fact))
+            if fact.pinned:
+                await both.shared(PinFact(id=stored.id))
+            await both.private(ForgetFact(id=fact.id))
+        except CortexError as error:
+            done = ", ".join(short(one.private_id) for one in shared) or "none"
+            error.message = f"cannot finish sharing {short(fact.id)} (shared before it: {done}): {error.message}"
+            raise
+        shared.append(SharedFact(id=stored.id, private_id=fact.id, project=fact.project, content=fact.content))
+    return SharedFacts(facts=shared)
+
+
+async def _read_shareable(both: BothFiles, name: str) -> Fact:
+    fact_id = await both.find_private(name) or refuse_unknown(name)
+    fact = await both.ctx.database.read(partial(lookup.current, fact_id=fact_id))
+    now = both.ctx.now()
+    slot = await both.ctx.database.read(partial(slots.current, project=fact.project, key=fact.key, now=now))
+    if fact.retired_at or (fact.valid_until and fact.valid_until <= now) or slot not in {None, fact.id}:
+        raise Conflict(f"cannot share {name}: it was retracted or has ended", "store it again if it still holds")
+    if both.is_private_project(fact.project):
+        raise Conflict(
+            f"cannot share {name}: this memory keeps the project `user` private",
+            "store its text in another project, or use `cortex hub set URL --share-user`",
+        )
+    return fact
+
+
+def _make_store(fact: Fact) -> StoreFact:
+    """A note loses the path of its file, and the tag that would hide it from everybody who uses its client."""
+    own_tags = {captured.memory_tag(client) for client in captured.FOLLOWED_CLIENTS}
+    meta = {key: value for key, value in (fact.meta or {}).items() if key != captured.ORIGIN_KEY}
+    said = {name: getattr(fact, name) for name in FACT_FIELDS}
+    said |= {"tags": [tag for tag in fact.tags if tag not in own_tags], "meta": meta or None}
+    return StoreFact(**said, project=fact.project, compare=False, detect_preference=False)
