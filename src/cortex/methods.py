@@ -62,6 +62,7 @@ from cortex.ops.node.edge import EdgeHealth, EdgeMetrics, InvalidateCache, Inval
 from cortex.ops.node.health import Health, ReadHealth
 from cortex.ops.operation import Request
 from cortex.ops.private.enable import EnablePrivate, PrivateFile
+from cortex.ops.private.sharing import SharedFacts, SharePrivate
 from cortex.ops.search.embed import Embedded, EmbedFacts
 from cortex.ops.search.hook_facts import SelectHookFacts
 from cortex.ops.search.model import ModelStatus, PulledModel, PullModel, ReadModelStatus
@@ -1085,6 +1086,13 @@ class Methods:
         A new `hub set` does this by itself. It is safe to run again, also after an interruption.
         """
         return await self.call(EnablePrivate())
+
+    async def share_private(self, ids: list[str]) -> SharedFacts:
+        """Move private facts, such as those that hooks captured, to the shared file.
+
+        Each gets a new id and you as its author. Its earlier revisions are erased, not shared.
+        """
+        return await self.call(SharePrivate(**_given(locals())))
 
     async def hub_info(self) -> HubInfo:
         """Say what this node holds and what the key may bring, for a device."""

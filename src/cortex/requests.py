@@ -38,6 +38,7 @@ from cortex.ops.node.doctor import Diagnose
 from cortex.ops.node.edge import InvalidateCache, ReadEdgeHealth, ReadEdgeMetrics
 from cortex.ops.node.health import ReadHealth
 from cortex.ops.private.enable import EnablePrivate
+from cortex.ops.private.sharing import SharePrivate
 from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.hook_facts import SelectHookFacts
 from cortex.ops.search.model import PullModel, ReadModelStatus
@@ -307,6 +308,7 @@ __all__ = [
     "SetHub",
     "SetPolicy",
     "SettleConflict",
+    "SharePrivate",
     "ShowAdmin",
     "ShowAgent",
     "ShowCode",

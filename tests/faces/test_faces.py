@@ -51,6 +51,7 @@ from cortex.ops.node.edge import InvalidateCache, ReadEdgeHealth, ReadEdgeMetric
 from cortex.ops.node.health import ReadHealth
 from cortex.ops.operation import Request, encode_custom
 from cortex.ops.private.enable import EnablePrivate
+from cortex.ops.private.sharing import SharePrivate
 from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.hook_facts import SelectHookFacts
 from cortex.ops.search.model import PullModel, ReadModelStatus
@@ -426,7 +427,7 @@ def test_the_scenario_covers_every_operation(tmp_path: Path) -> None:
 
     covered = {type(step(scene)) for step in STEPS}
 
-    in_sync_tests = {AdmitEntries, EnablePrivate, RepairClock}
+    in_sync_tests = {AdmitEntries, EnablePrivate, RepairClock, SharePrivate}
     assert {operation.request for operation in MEMORY_OPERATIONS} - in_sync_tests == covered
 
 

@@ -51,7 +51,7 @@ OF_THE_WHOLE: dict[Scope, str] = {
         vote_ledger.resubmit vote_ledger.export ledger.accept ledger.export node.backup node.reindex key.create
         key.list key.revoke memory.embed model.pull vote_ledger.exports edge.invalidate cluster.init cluster.token
         hub.admit node.repair_clock
-        cluster.join cluster.leave cluster.rejoin hub.set hub.unset private.enable code.stop
+        cluster.join cluster.leave cluster.rejoin hub.set hub.unset private.enable private.share code.stop
     """,
 }
 

@@ -40,7 +40,7 @@ ADMIN = """
     vote_ledger.init vote_ledger.resubmit vote_ledger.export ledger.export cluster.init cluster.token cluster.join
     hub.admit node.repair_clock
     cluster.leave cluster.rejoin hub.set hub.unset workspace.create workspace.delete workspace.import vfs.forget
-    vfs.watch command.set command.unset code.stop private.enable
+    vfs.watch command.set command.unset code.stop private.enable private.share
 """
 NEEDED = dict.fromkeys(WRITE.split(), "write") | dict.fromkeys([*ADMIN.split(), *BULK], "admin")
 

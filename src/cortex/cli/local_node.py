@@ -9,6 +9,7 @@ from cortex.app import actor_of
 from cortex.background import backlog
 from cortex.db.connect import connect
 from cortex.embed import choose
+from cortex.integrations.hooks.recall_from_file import LocalFiles
 from cortex.ops.catalog import BY_REQUEST
 from cortex.ops.cluster.status import ListClusterNodes, ReadClusterStatus
 from cortex.ops.facts.preferences import detects_by_default
@@ -48,9 +49,7 @@ def request_for_node(settings: Settings, request: Request[Any]) -> Request[Any] 
 
     Each of these can be repeated on the file if the node dies while it answers: no fact is stored twice.
     """
-    if isinstance(request, StoreFact | StoreFacts) and (
-        settings.private_db.exists() or getattr(request, "private", False)
-    ):
+    if isinstance(request, StoreFact | StoreFacts) and _may_be_private(settings, request):
         return None  # the node would keep the answer in the shared file, for a repeated request
     if isinstance(request, Recall):
         return structs.replace(request, max_tokens=request.max_tokens or settings.recall_tokens)
@@ -59,6 +58,18 @@ def request_for_node(settings: Settings, request: Request[Any]) -> Request[Any] 
     if BY_REQUEST[type(request)].name == "memory.audit":  # by name: its module imports the readers of files
         return None if getattr(request, "paths", None) else request
     return request if isinstance(request, SearchFacts | StoreFact | StoreFacts | EmbedFacts) else None
+
+
+def _may_be_private(settings: Settings, request: StoreFact | StoreFacts) -> bool:
+    """Whether a store could be routed to the private file."""
+    if getattr(request, "private", False):
+        return True
+    if not settings.private_db.exists():
+        return False
+    if any(fact.key or fact.replaces for fact in (request.facts if isinstance(request, StoreFacts) else [request])):
+        return True
+    with closing(LocalFiles(settings)) as files:
+        return files.keeps_user()
 
 
 def has_foreign_vectors(settings: Settings) -> bool:

@@ -212,6 +212,7 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
     sessions: kept_sessions.Sessions = "with"
     hide_false: bool = False
     without_documents: tuple[str, ...] = ()
+    without_tag: str | None = None
     pinned: bool = False
 
     def without_false(self, known_at: str | None = None) -> "Filters":
@@ -248,6 +249,9 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
             yield f"NOT {APART}"
         if self.hide_false:
             yield _NOT_FALSE
+        if self.without_tag is not None:
+            bindings["without_tag"] = self.without_tag
+            yield "NOT EXISTS (SELECT 1 FROM json_each(r.tags) WHERE value = :without_tag)"
         if self.without_documents:
             names = _named("document", self.without_documents, bindings)
             yield f"(r.key IS NULL OR r.number > 1 OR substr(r.key, 1, instr(r.key, '#') - 1) NOT IN ({names}))"

@@ -36,6 +36,7 @@ from cortex.ops.node.health import health
 from cortex.ops.operation import Operation, Request
 from cortex.ops.private.enable import EnablePrivate, enable_for_client
 from cortex.ops.private.routing import route_request
+from cortex.ops.private.sharing import SharePrivate, refuse_unknown
 from cortex.ops.transfer.import_request import ImportFiles
 from cortex.ops.votes.ballots import CastVote, CastVotes
 from cortex.ops.votes.resubmit import ResubmitVotes
@@ -143,6 +144,8 @@ class Client:
         checked: Any = validate(operation, request)
         creates = isinstance(checked, EnablePrivate) or getattr(checked, "private", False)
         if not (self._may_route and (creates or self._settings.private_db.exists())):
+            if isinstance(checked, SharePrivate):
+                refuse_unknown(checked.ids[0])
             return cast("R", await self._call_node(checked, progress=progress, emit=emit))
         private = replace(private or await self._open_private(), progress=progress, emit=emit)
         if isinstance(checked, EnablePrivate):

@@ -14,7 +14,7 @@ from cortex.cli.operation_command import OperationCommand
 from cortex.cli.run import call_operation, print_result
 from cortex.errors import CortexError
 from cortex.integrations import config_paths, find_installed, self_test
-from cortex.integrations.hooks import error_log, recall_from_file
+from cortex.integrations.hooks import error_log, recall_from_file, save_queue
 from cortex.memory.project_location import locate_project
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.node.doctor import Check, Diagnose, Diagnosis
@@ -111,6 +111,11 @@ def _hosts(settings: Settings) -> list[Check]:
         # It may be long past: what is wrong now is found by trying.
         told = f"the last trouble was at {noted[-1]}"
         checks.append(Check(name="hooks", ok=True, found=told, hint=f"{error_log.log_path(settings.home)} has it all"))
+    if stuck := save_queue.count_stuck_rules(settings.home):
+        told = f"{counted(stuck, 'rule')} from your prompts could not be stored yet"
+        checks.append(
+            Check(name="rules", ok=False, found=told, hint="fix the hooks' trouble, then `cortex hook --waiting`")
+        )
     if settings.url is None:
         return checks
     return [structs.replace(check, name=f"on this machine, {check.name}") for check in checks]

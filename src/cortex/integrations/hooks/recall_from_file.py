@@ -118,4 +118,4 @@ class LocalFiles:
 
 def _make_filters(query: HookQuery, without_tag: str | None, *, hides_user: bool) -> Filters:
     names = (query.project,) if hides_user else tuple(dict.fromkeys((query.project, project_detection.USER)))
-    return Filters(projects=names, without_documents=query.without_documents)
+    return Filters(projects=names, without_documents=query.without_documents, without_tag=without_tag)

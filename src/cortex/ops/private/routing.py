@@ -13,7 +13,7 @@ from cortex.memory import private_facts
 from cortex.ops.catalog import BY_REQUEST
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation
-from cortex.ops.private import backups, reading, replacing, writing
+from cortex.ops.private import backups, reading, replacing, sharing, writing
 from cortex.ops.private.files import BothFiles, Run
 
 Route = Callable[[BothFiles, Any], Awaitable[Any]]
@@ -27,7 +27,7 @@ async def route_locally(
     if ROUTES.get(operation.name) in (None, _back_up):
         return await run(ctx, operation, request)
     private = await ctx.private.open(ctx)
-    shared = replace(ctx, hides_user=await private.database.read(private_facts.keeps_user))
+    shared = replace(ctx, hides_user=True) if await _read_keeps_user(private) else ctx
     return await route_request(private, lambda part: run(shared, BY_REQUEST[type(part)], part), request)
 
 
@@ -40,8 +40,13 @@ async def route_request(private: Context, shared: Run, request: Any, *, is_remot
     async def run_privately(part: Any) -> Any:
         return await BY_REQUEST[type(part)].run(private, part)
 
-    keeps_user = await private.database.read(private_facts.keeps_user)
-    return await route(BothFiles(shared, run_privately, private, keeps_user, is_remote), request)
+    return await route(BothFiles(shared, run_privately, private, await _read_keeps_user(private), is_remote), request)
+
+
+async def _read_keeps_user(private: Context) -> bool:
+    """Without a trip to a reader's thread if possible: most memories have a private file, and every request asks."""
+    keeps = private.database.try_read_now(private_facts.keeps_user)
+    return await private.database.read(private_facts.keeps_user) if keeps is None else keeps
 
 
 def _name_fact(request: Any) -> str | None:
@@ -119,6 +124,7 @@ ROUTES: dict[str, Route] = {
     "fact.store_batch": writing.store_batch,
     "fact.revise": replacing.revise,
     "fact.forget": writing.forget,
+    "private.share": sharing.share_facts,
     "project.rename": writing.rename_project,
     "memory.search": reading.search,
     "memory.recall": reading.recall,

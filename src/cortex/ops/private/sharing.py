@@ -9,7 +9,7 @@ from msgspec import Meta, Struct
 from cortex.errors import Conflict, CortexError, Forbidden, NotFound
 from cortex.ids import short
 from cortex.ledger.fact_fields import FACT_FIELDS
-from cortex.memory import captured, lookup, slots
+from cortex.memory import captured, lookup, replacements, slots
 from cortex.memory.model import Fact
 from cortex.ops import fields
 from cortex.ops.context import Context
@@ -21,6 +21,8 @@ from cortex.quoting import quote
 
 SHARE_FACTS_MAX = 100
 _SHOWN_CHARS = 70
+# A path on this machine, and links that mean something only in the private file.
+_PRIVATE_META = (captured.ORIGIN_KEY, replacements.REPLACED_BY, replacements.REPLACES_SHARED)
 
 
 class SharedFact(Struct, frozen=True, kw_only=True):
@@ -54,7 +56,7 @@ def _format_shared(result: SharedFacts) -> Iterator[str]:
 @operation(
     "private.share",
     effect="write",
-    order="gossip",
+    order="local",
     file="needed",
     method="share_private",
     positional=("ids",),
@@ -112,9 +114,9 @@ async def _read_shareable(both: BothFiles, name: str) -> Fact:
 
 
 def _make_store(fact: Fact) -> StoreFact:
-    """A note loses the path of its file, and the tag that would hide it from everybody who uses its client."""
+    """A note loses the tag that would hide it from everybody who uses its client."""
     own_tags = {captured.memory_tag(client) for client in captured.FOLLOWED_CLIENTS}
-    meta = {key: value for key, value in (fact.meta or {}).items() if key != captured.ORIGIN_KEY}
+    meta = {key: value for key, value in (fact.meta or {}).items() if key not in _PRIVATE_META}
     said = {name: getattr(fact, name) for name in FACT_FIELDS}
     said |= {"tags": [tag for tag in fact.tags if tag not in own_tags], "meta": meta or None}
     return StoreFact(**said, project=fact.project, compare=False, detect_preference=False)

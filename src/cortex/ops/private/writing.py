@@ -38,7 +38,7 @@ async def store(both: BothFiles, request: StoreFact) -> Any:
         or bool(private_ids)
         or both.is_private_project(request.project)
         or (both.keeps_user and is_personal)
-        or await ctx.database.read(lambda tx: slots.current(tx, project, request.key, ctx.now())) is not None
+        or (request.key and await ctx.database.read(lambda tx: slots.current(tx, project, request.key, ctx.now())))
     )
     if not is_private:
         return await both.shared(request)

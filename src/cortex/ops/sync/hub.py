@@ -18,7 +18,7 @@ from cortex.ops.client import http
 from cortex.ops.context import Context
 from cortex.ops.node.api_key_expiry import expires_soon
 from cortex.ops.operation import Cli, Operation, Request, operation
-from cortex.ops.private import enable, moving
+from cortex.ops.private import enable, moving, sharing
 from cortex.ops.sync import admit, devices, hub_file, hub_state, repair_clock, verdicts
 from cortex.ops.sync.hub_file import HubAddress
 from cortex.ops.sync.hub_state import HubInfo
@@ -382,6 +382,7 @@ OPERATIONS: tuple[Operation, ...] = (
     read_hub_status,
     unset_hub,
     enable.enable_private,
+    sharing.share_private,
     read_hub_info,
     admit.admit_entries,
     repair_clock.repair_clock,

@@ -1,0 +1,71 @@
+"""Captured facts stay on their machine until `private share`, and their file changes nothing else."""
+
+import pytest
+from sites import Site, Sites
+
+from cortex import requests as ask
+from cortex.cli import local_node
+from cortex.errors import Conflict, NotFound
+from cortex.integrations.hooks import events, recall
+from cortex.ops.catalog import BY_NAME
+
+NOTE = "Quokka tests need a real database"
+
+
+def test_sharing_moves_the_current_text_only(sites: Sites, hub: Site) -> None:
+    laptop = sites("laptop").join(hub)
+    origin = {"memory_note": {"file": "/home/ana/notes.md", "checksum": 1}}
+    fact = laptop.store("A wombat draft", private=True, tags=["memory:codex", "ci"], meta=origin)
+    laptop.call(ask.ReviseFact(id=fact.id, content=NOTE))
+    laptop.call(ask.PinFact(id=fact.id))
+    laptop.sync()
+    assert [] == hub.texts()
+
+    (shared,) = laptop.call(ask.SharePrivate(ids=[fact.id[-8:], fact.id])).facts
+    laptop.sync()
+
+    assert [NOTE] == hub.texts()
+    (shown,) = laptop.call(ask.ListFacts()).facts
+    assert (shared.id, ["ci"], None, True) == (shown.id, shown.tags, shown.meta, shown.pinned)
+    assert fact.valid_from == shown.valid_from
+    assert laptop.call(ask.VerifyLedger()).ok
+
+
+def test_nothing_is_shared_if_one_fact_cannot_be(sites: Sites, hub: Site) -> None:
+    laptop = sites("laptop").join(hub)
+    fact, gone = laptop.store(NOTE, private=True), laptop.store("Gone", private=True)
+    laptop.call(ask.RetractFact(id=gone.id))
+    personal, public = laptop.store("I prefer tea", project="user"), laptop.store("Lunch is at noon")
+
+    for other, error in ((gone, Conflict), (personal, Conflict), (public, NotFound)):
+        with pytest.raises(error):
+            laptop.call(ask.SharePrivate(ids=[fact.id, other.id]))
+
+    assert ["Lunch is at noon"] == laptop.texts()
+
+
+def test_sharing_has_no_tool_and_no_route() -> None:
+    assert (None, ()) == (BY_NAME["private.share"].mcp, BY_NAME["private.share"].http)
+
+
+def test_private_file_leaves_user_facts_and_stores_as_they_were(sites: Sites) -> None:
+    laptop = sites("laptop")
+    laptop.store(NOTE, private=True)
+
+    laptop.store("I prefer tea", project="user")
+    laptop.store("The port is 80", key="port")
+
+    assert {"I prefer tea", "The port is 80"} == set(laptop.texts())
+    assert laptop.call(ask.Diagnose()).ok
+    assert local_node.request_for_node(laptop.settings, ask.StoreFact(content="Lunch is at noon")) is not None
+
+
+def test_hook_reads_past_a_private_file_that_is_being_created(sites: Sites) -> None:
+    laptop = sites("laptop")
+    laptop.store("Lunch is at noon")
+    laptop.settings.private_db.touch()
+    event = events.read("codex", "SessionStart", b"{}", {})._replace(folder=laptop.folder)
+
+    found = recall._select(laptop.settings, event, recall.HookQuery(project="work"))
+
+    assert ["Lunch is at noon"] == [fact.content for fact in found.facts]
