@@ -255,6 +255,18 @@ def test_a_dry_run_has_the_whole_plan(home: Path) -> None:
     assert {} == tree(home)
 
 
+def test_hooks_are_missed_only_where_they_were_installed(home: Path) -> None:
+    def list_kinds() -> list[str]:
+        return [link.kind for link, _ in find_installed.find_installed(home / ".cortex", config_paths.this_machine())]
+
+    install("claude-code", "--allow-tools")
+    assert ["server"] == list_kinds()
+
+    install("claude-code", "--hooks")
+    write(home / SETTINGS, {})
+    assert ["server", "hooks"] == list_kinds()
+
+
 @pytest.mark.slow
 def test_doctor_names_the_command_that_makes_the_tools_visible_and_allowed(home: Path) -> None:
     def diagnose() -> tuple[int, str]:

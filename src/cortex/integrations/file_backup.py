@@ -13,15 +13,22 @@ from cortex.system import files
 _FOLDER = "hosts"
 
 
-class FileBackup(NamedTuple):
-    """A file before Cortex changed it, None where there was none, and the digest of what Cortex made of it.
+class GrantRecord(Struct, frozen=True):
+    """The tools that Cortex allowed in a file, and whether it has hooks there too. Other permissions are the user's."""
 
-    `granted` are the tools that Cortex allowed in it. Any other permission there is the user's own.
-    """
+    tools: tuple[str, ...] = ()
+    has_hooks: bool = False
+
+
+_NO_GRANT = GrantRecord()
+
+
+class FileBackup(NamedTuple):
+    """A file before Cortex changed it, None where there was none, and the digest of what Cortex made of it."""
 
     content: bytes | None
     written: str
-    granted: tuple[str, ...] = ()
+    granted: GrantRecord = _NO_GRANT
 
 
 class _Record(Struct, frozen=True):
@@ -32,7 +39,7 @@ class _Record(Struct, frozen=True):
     existed: bool
     folders: list[str]
     private: bool = True
-    granted: tuple[str, ...] = ()
+    granted: GrantRecord = _NO_GRANT
 
 
 def files_in_projects(home: Path) -> set[Path]:
@@ -73,15 +80,15 @@ def save(home: Path, target: Path, before: bytes | None, after: bytes, folders: 
     if before is not None:
         files.replace_whole(copy, before)
     made = [str(folder) for folder in folders] or ([] if last is None else last.folders)
-    granted = () if last is None else last.granted
+    granted = _NO_GRANT if last is None else last.granted
     _save_record(home, _Record(str(target), digest(after), before is not None, made, private, granted))
 
 
-def save_granted(home: Path, target: Path, tools: tuple[str, ...]) -> None:
+def save_granted(home: Path, target: Path, granted: GrantRecord) -> None:
     """Record which tools Cortex allowed in a file that it has changed. Raises OSError."""
     record = _record(home, target)
-    if record is not None and record.granted != tools:
-        _save_record(home, structs.replace(record, granted=tools))
+    if record is not None and record.granted != granted:
+        _save_record(home, structs.replace(record, granted=granted))
 
 
 def delete(home: Path, target: Path) -> None:

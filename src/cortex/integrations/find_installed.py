@@ -128,13 +128,19 @@ def _links(home: Path, ground: MachinePaths) -> list[InstalledEntry]:
                 )
             for path in hooks:
                 # Of a file with both nobody knows whether hooks were wanted.
-                known = path not in own and _is_remembered(home, path)
+                known = path not in own and _had_hooks(home, path)
                 links.setdefault(("hooks", path), InstalledEntry(host, scope, "hooks", path, known))
     return list(links.values())
 
 
 def _is_remembered(home: Path, path: Path) -> bool:
     return file_backup.load(home, project_detection.resolve_path(path)) is not None
+
+
+def _had_hooks(home: Path, path: Path) -> bool:
+    """Whether Cortex wrote hooks to a file, which it may also have changed only to allow tools."""
+    backup = file_backup.load(home, project_detection.resolve_path(path))
+    return backup is not None and (backup.granted.has_hooks or not backup.granted.tools)
 
 
 def _read(link: InstalledEntry, ground: MachinePaths) -> TestableCommand | SkipReason | None:

@@ -19,6 +19,7 @@ from cortex.integrations import (
 )
 from cortex.integrations.clients import ClientProgram, Files
 from cortex.integrations.config_paths import MachinePaths, Scope, all_files, files_to_write
+from cortex.integrations.file_backup import GrantRecord
 from cortex.integrations.hooks.command import CODE, FOLLOW_MEMORY, NO_KEEP
 from cortex.integrations.json_edit import elements_of, members_of
 from cortex.integrations.mcp_entry import LaunchCommand
@@ -63,7 +64,11 @@ def install_edits(
                 raise Forbidden(f"{path} leads out of the project, to {target}", "take that link away first")
     actions: dict[str, _Action] = {part: "put" if is_wanted else "keep" for part, is_wanted in wanted.items()}
     actions |= {part: "withdraw" for part, is_withdrawn in withdrawn.items() if is_withdrawn}
-    return [_joined([(edit, actions[part]) for part, edit in parts if edit.path == path]) for path in paths]
+    hook_files = {edit.path for part, edit in parts if part == "hooks" and hooks}
+    return [
+        _joined([(edit, actions[part]) for part, edit in parts if edit.path == path], has_hooks=path in hook_files)
+        for path in paths
+    ]
 
 
 class InstalledState(NamedTuple):
@@ -181,7 +186,7 @@ def _parts(
     return parts
 
 
-def _joined(parts: list[tuple[FileEdit, _Action]]) -> FileEdit:
+def _joined(parts: list[tuple[FileEdit, _Action]], *, has_hooks: bool = False) -> FileEdit:
     """One edit of a file: it puts in what is wanted, and takes out all that may be there."""
     first, _ = parts[0]
 
@@ -196,5 +201,5 @@ def _joined(parts: list[tuple[FileEdit, _Action]]) -> FileEdit:
     def withdraw(text: str, before: str) -> str:
         return reduce(lambda done, edit: edit.take(done, before), unwanted, text)
 
-    granted = next((edit.granted for edit, _ in parts if edit.granted is not None), None)
+    granted = next((GrantRecord(edit.granted.tools, has_hooks) for edit, _ in parts if edit.granted is not None), None)
     return first._replace(put=put, take=take, withdraw=withdraw if unwanted else None, granted=granted)

@@ -35,8 +35,8 @@ class FileEdit(NamedTuple):
     for what the host would not read. `lock` is a folder that the host makes for as long as it writes the file. `marked`
     says whether the host reads a file that begins with a byte order mark.
 
-    `withdraw` works like `take` and runs before `put`, for parts that are no longer wanted. `granted` are the tools
-    that Cortex has allowed in the file afterwards; None leaves that record as it is.
+    `withdraw` works like `take` and runs before `put`, for parts that are no longer wanted. `granted` records what
+    Cortex has allowed in the file afterwards; None leaves that record as it is.
     """
 
     path: Path
@@ -46,7 +46,7 @@ class FileEdit(NamedTuple):
     lock: Path | None = None
     marked: bool = True
     withdraw: Callable[[str, str], str] | None = None
-    granted: tuple[str, ...] | None = None
+    granted: file_backup.GrantRecord | None = None
 
 
 class FileChange(NamedTuple):
@@ -57,7 +57,7 @@ class FileChange(NamedTuple):
     after: bytes | None
     before: bytes | None
     lock: Path | None
-    granted: tuple[str, ...] | None = None
+    granted: file_backup.GrantRecord | None = None
 
 
 def add_part(home: Path, edit: FileEdit) -> FileChange:
@@ -125,8 +125,9 @@ def _write(home: Path, change: FileChange, *, private: bool) -> None:
         known = file_backup.load(home, target)
         if change.after != change.before:
             file_backup.save(home, target, change.before, change.after, folders, private=private)
-            # Before the file: a process that is killed in between must not leave a permission that nobody removes.
-            file_backup.save_granted(home, target, tuple({*(known.granted if known else ()), *(change.granted or ())}))
+        # Before the file: a process that is killed in between must not leave a permission that nobody removes.
+        if change.granted is not None and change.granted.tools:
+            file_backup.save_granted(home, target, change.granted)
         try:
             _replace(change, change.after, private=private)
         except (CortexError, OSError):

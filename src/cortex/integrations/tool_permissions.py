@@ -14,6 +14,7 @@ from cortex.errors import Conflict
 from cortex.integrations import file_backup, json_edit, toml_edit
 from cortex.integrations.clients import ClientProgram, Form
 from cortex.integrations.config_paths import MachinePaths, Scope, all_files
+from cortex.integrations.file_backup import GrantRecord
 from cortex.integrations.json_edit import Json, elements_of, members_of
 from cortex.integrations.mcp_entry import SERVER_NAME, is_written_by_install
 from cortex.integrations.reversible_edit import FileEdit
@@ -45,7 +46,7 @@ def list_granted(host: ClientProgram, scope: Scope, ground: MachinePaths, home: 
     """The tools that `cortex install` allowed for a client."""
     paths = [] if host.approvals is None else all_files(host.approvals.files, scope, ground)
     backups = [file_backup.load(home, project_detection.resolve_path(path)) for path in paths]
-    return tuple(tool for backup in backups if backup is not None for tool in backup.granted)
+    return tuple(tool for backup in backups if backup is not None for tool in backup.granted.tools)
 
 
 def qualify_name(host: ClientProgram, tool: str) -> str:
@@ -66,7 +67,7 @@ def permissions_edit(host: ClientProgram, path: Path, grant: Grant) -> FileEdit:
         place = ("permissions", "allow") if host.approvals.style == "lists" else ("tools", "allowed")
         adding, owned = ([qualify_name(host, tool) for tool in tools] for tools in (grant.adding, grant.tools))
         edit = _edit_list(path, host.approvals.form, place, adding, owned)
-    return edit._replace(marked=host.marked, granted=() if grant.withdraw else grant.tools)
+    return edit._replace(marked=host.marked, granted=GrantRecord(() if grant.withdraw else grant.tools))
 
 
 def _edit_list(path: Path, form: Form, place: tuple[str, str], adding: list[str], owned: list[str]) -> FileEdit:

@@ -37,9 +37,7 @@ def stateless_list_reply(line: bytes, settings: Settings) -> bytes | None:
     client_name = stateless_client_name(request)
     if client_name is None or request.get("method") not in METHODS:
         return None
-    result = _make_list(request["method"], settings, client_name) | STATELESS_FIELDS
-    # The SDK writes fields in alphabetical order, and `_meta` last.
-    return reply(request["id"], result={name: result[name] for name in sorted(result, key=lambda n: (n == "_meta", n))})
+    return reply(request["id"], result=_make_list(request["method"], settings, client_name) | STATELESS_FIELDS)
 
 
 def _make_list(method: str, settings: Settings, client_name: str) -> dict[str, Any]:

@@ -216,6 +216,6 @@ def _describe_privacy(plan: Plan) -> PlanItem:
     text = (
         "Rules, lessons and notes from memory folders are private: they stay on this machine until you share them."
         f" Session outcomes and facts that the model stores are not private: they go to {shared}."
-        " Hooks keep no credentials, and nothing between <private> and </private>."
+        " An outcome may quote a lesson. Hooks keep no credentials, and nothing between <private> and </private>."
     )
     return PlanItem(topic="privacy", enabled=True, text=text)
