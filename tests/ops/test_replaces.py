@@ -256,6 +256,16 @@ def test_an_export_keeps_the_chain_and_the_pin(opening: Opening, tmp_path: Path,
     assert 0 == memory.call(ask.ImportFiles(paths=[path])).revised
 
 
+def test_an_import_of_another_file_keeps_the_chain_and_the_pin(opening: Opening) -> None:
+    memory, other = opening(), opening("other.db")
+    memory.call(ask.PinFact(id=store_chain(memory)[-1].id))
+
+    other.call(ask.ImportFiles(paths=[str(memory.path)]))
+
+    [newest] = other.call(ask.ListFacts(pinned=True)).facts
+    assert ([POSTGRES, MYSQL], []) == chain(other, newest.id)
+
+
 def test_a_replaced_section_stays_ended_when_its_file_is_imported_again(memory: Memory, tmp_path: Path) -> None:
     memory.clock.set(times.now())  # an end from before the file's migration would count as an import's
     (tmp_path / "notes.md").write_text(f"# Database\n\n{MYSQL} for all of the services.\n")

@@ -11,8 +11,8 @@ from typing import Any, NamedTuple
 import msgspec
 
 from cortex.db.connect import Tx, value
+from cortex.ledger.mark_entries import PREFIX as MARK_PREFIX
 from cortex.ledger.node_key import NodeKey
-from cortex.memory.marks import PREFIX as MARK_PREFIX
 
 # A shorter text, such as "ok", is common enough to need its context to be recognised.
 DISTINCT_CHARS_MIN = 24

@@ -14,15 +14,12 @@ from typing import TYPE_CHECKING
 from cortex.db.connect import Tx, value
 from cortex.errors import Conflict
 from cortex.ids import dashed, plain
+from cortex.ledger import mark_entries
+from cortex.ledger.mark_entries import ENTRY_KIND, PREFIX
 from cortex.memory.unvouched import unvouched_sql
 
 if TYPE_CHECKING:
     from cortex.ledger.chain import LogAppender
-
-ENTRY_KIND = "import"
-# The id of a real import is a UUIDv7, which begins with a time and so never with this.
-PREFIX = "fffffc"
-PIN = f"{PREFIX}01"
 
 _COUNTER = slice(16, 24)
 _COUNTER_MAX = 2**64 - 1
@@ -68,18 +65,11 @@ def is_marked_sql(mark: str) -> str:
     """SQL: whether the fact of a revision (aliased `r`) has a mark. Without any such mark, no row pays for it."""
     latest = f"SELECT max(m.digest) FROM transactions AS m WHERE m.subject = '{mark}' || substr(r.fact_id, 9)"
     return (
-        f"iif(EXISTS (SELECT 1 FROM transactions AS m WHERE {_of_kind(mark)}),"
+        f"iif(EXISTS (SELECT 1 FROM transactions AS m WHERE {mark_entries.is_of_kind_sql(mark)}),"
         f" ifnull(substr(({latest} AND {_COUNTS}), 25) > zeroblob(8), 0), 0)"
     )
 
 
 def select_marked_sql(mark: str) -> str:
     """SQL: a query for the ids of the facts that have a mark. It reads only the marks."""
-    return (
-        f"SELECT lower(hex(substr(max(m.digest), 1, 4))) || substr(m.subject, 9) FROM transactions AS m"
-        f" WHERE {_of_kind(mark)} AND {_COUNTS} GROUP BY m.subject HAVING substr(max(m.digest), 25) > zeroblob(8)"
-    )
-
-
-def _of_kind(mark: str) -> str:
-    return f"m.subject > '{mark}' AND m.subject < '{mark}.'"
+    return mark_entries.select_marked_sql(mark, _COUNTS)

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 from msgspec import structs
 
 from cortex.db.connect import Tx, value
+from cortex.ledger.mark_entries import PIN, PIN_EXPORT_KEY
 from cortex.memory import marks
 from cortex.memory.model import Fact
 
@@ -12,11 +13,9 @@ if TYPE_CHECKING:
     from cortex.ledger.chain import LogAppender
 
 # Whether a revision (aliased `r`) is the current one of a pinned fact.
-IS_PINNED = f"(r.retired_at IS NULL AND {marks.is_marked_sql(marks.PIN)})"
+IS_PINNED = f"(r.retired_at IS NULL AND {marks.is_marked_sql(PIN)})"
 # The ids of the pinned facts of all projects, including those that were ended, retracted or forgotten since.
-PINNED_IDS = marks.select_marked_sql(marks.PIN)
-# The key of `meta` by which an export says that a fact is pinned. In a stored fact it means nothing.
-EXPORT_KEY = "cortex.pinned"
+PINNED_IDS = marks.select_marked_sql(PIN)
 
 _PREVIOUS_VALUE = (
     "SELECT o.fact_id FROM revision AS r JOIN revision AS o ON o.project_id = r.project_id AND o.key = r.key"
@@ -33,14 +32,14 @@ def list_pinned_rows(tx: Tx) -> list[int]:
 
 def is_pinned(tx: Tx, log: "LogAppender", fact_id: str) -> bool:
     """Whether a fact is pinned, counting the changes of the current transaction."""
-    return bool(marks.read_mark(tx, log, marks.PIN, fact_id))
+    return bool(marks.read_mark(tx, log, PIN, fact_id))
 
 
 def set_pinned(tx: Tx, log: "LogAppender", fact_id: str, project: str, *, pinned: bool) -> bool:
     """Pin or unpin a fact. Returns whether that changed anything."""
     if is_pinned(tx, log, fact_id) == pinned:
         return False
-    marks.write_mark(tx, log, marks.PIN, fact_id, project, int(pinned))
+    marks.write_mark(tx, log, PIN, fact_id, project, int(pinned))
     return True
 
 
@@ -64,7 +63,7 @@ def pass_pin_by_key(tx: Tx, log: "LogAppender", new_id: str, project: str) -> No
 
 def mark_for_export(fact: Fact) -> Fact:
     """The fact with its pin in `meta`, where every version's import keeps it."""
-    if not fact.pinned and EXPORT_KEY not in (fact.meta or ()):
+    if not fact.pinned and PIN_EXPORT_KEY not in (fact.meta or ()):
         return fact
-    meta = {name: item for name, item in (fact.meta or {}).items() if name != EXPORT_KEY}
-    return structs.replace(fact, meta=meta | {EXPORT_KEY: True} if fact.pinned else meta or None)
+    meta = {name: item for name, item in (fact.meta or {}).items() if name != PIN_EXPORT_KEY}
+    return structs.replace(fact, meta=meta | {PIN_EXPORT_KEY: True} if fact.pinned else meta or None)

@@ -5,14 +5,17 @@ Only columns that every schema has are needed, so the file is neither migrated n
 
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import apsw
+import msgspec
 
 from cortex.errors import Invalid
 from cortex.importers.items import Entry, ReadOptions, Skip
 from cortex.importers.memories import sqlite_tables
 from cortex.importers.records import exported_facts, record_items
 from cortex.importers.records.json_records import Record
+from cortex.ledger import mark_entries
 from cortex.ledger.fact_fields import FACT_FIELDS
 
 _COPIED = (*FACT_FIELDS, "recorded_at", "retired_at", "actor")
@@ -39,13 +42,29 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
 
 def _read_revisions(connection: apsw.Connection) -> Iterator[Record | Skip]:
     projects = dict(sqlite_tables.read_pairs(connection, "project", "id", "name"))
+    pinned = _read_pinned(connection)
     for record in sqlite_tables.read_table(connection, "revision", _HISTORY_ORDER):
         if isinstance(record, Skip):
             yield record
             continue
         row = record.value
         own = {"id": row["fact_id"], "project": projects.get(str(row["project_id"]))}
+        if row["fact_id"] in pinned and row["retired_at"] is None:
+            row = row | {"meta": _add_pin(row["meta"])}
         yield Record(_name_fact(row["fact_id"]), own | {name: row[name] for name in _COPIED})
+
+
+def _read_pinned(connection: apsw.Connection) -> set[object]:
+    if not {"subject", "kind", "digest"} <= sqlite_tables.read_schema(connection).get("transactions", set()):
+        return set()
+    return {fact_id for (fact_id,) in connection.execute(mark_entries.select_marked_sql(mark_entries.PIN))}
+
+
+def _add_pin(meta: Any) -> Any:
+    try:
+        return msgspec.json.decode(meta or "{}", type=dict[str, Any]) | {mark_entries.PIN_EXPORT_KEY: True}
+    except (msgspec.DecodeError, TypeError):
+        return meta  # it is reported when the record is read
 
 
 def _name_fact(fact_id: object) -> str:

@@ -19,6 +19,7 @@ from cortex.importers import files
 from cortex.importers.items import Entry, Item, Passage, ReadOptions, Skip, check_item, place_name
 from cortex.importers.notes.properties import FACT_TYPES
 from cortex.ledger.fact_fields import FACT_FIELDS, fields_with
+from cortex.ledger.mark_entries import PIN_EXPORT_KEY
 
 FORMAT = "cortex-markdown"
 # A file is filled up to a megabyte, and its last fact may have another one that needs escapes throughout.
@@ -43,7 +44,7 @@ _BLOCK_START = re.compile(
 )
 _FRAGILE_IN_JSON = re.compile(r"[<>\x7f-\x9f\u2028\u2029\ufeff]")
 _REFERENCE = re.compile(r"&#(\d{1,5});")
-_UNCOMPARED = frozenset({"imported", "cortex.pinned"})
+_UNCOMPARED = frozenset({"imported", PIN_EXPORT_KEY})
 _DEFAULTS = {"type": "knowledge", "confidence": "stated"}
 
 

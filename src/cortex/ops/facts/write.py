@@ -11,7 +11,8 @@ from cortex.db.connect import Tx
 from cortex.errors import CortexError, Invalid, RevisionConflict, TooLarge, Unavailable
 from cortex.ids import plain
 from cortex.ledger.fact_fields import FACT_FIELDS, fields_with
-from cortex.memory import lookup, pins, slots
+from cortex.ledger.mark_entries import PIN_EXPORT_KEY
+from cortex.memory import lookup, slots
 from cortex.memory.model import (
     ChangedFact,
     Confidence,
@@ -75,8 +76,8 @@ class NewFact(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
         for tag in self.tags:
             fields.check_name("a tag", tag)
         fields.meta_text(self.meta)
-        if self.meta and pins.EXPORT_KEY in self.meta:
-            raise Invalid(f"the meta key {pins.EXPORT_KEY!r} is reserved", "pin the fact with `cortex pin ID`")
+        if self.meta and PIN_EXPORT_KEY in self.meta:
+            raise Invalid(f"the meta key {PIN_EXPORT_KEY!r} is reserved", "pin the fact with `cortex pin ID`")
 
 
 class StoreFact(NewFact, Request[StoredFact], frozen=True, kw_only=True, forbid_unknown_fields=True):

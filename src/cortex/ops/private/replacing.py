@@ -18,8 +18,8 @@ from cortex.ops.facts import replacing
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import FactHistory, FactView, ReadHistory, ShowFact
 from cortex.ops.facts.write import ReviseFact
-from cortex.ops.operation import Instant
 from cortex.ops.private.files import BothFiles, Run
+from cortex.request_base import Deadline
 
 W = TypeVar("W", bound=WrittenFact)
 
@@ -66,7 +66,7 @@ async def end_in_other_file(both: BothFiles, new: W, olds: list[FactView], *, si
             end = replacing.choose_end(old, since, both.ctx.now())
             meta = {**(old.meta or {}), REPLACED_BY: PRIVATE if is_private else new.id}
             request = ReviseFact(
-                id=old.id, valid_until=Instant(end), meta=meta, if_revision=old.revision, allow_secret=True
+                id=old.id, valid_until=Deadline(end), meta=meta, if_revision=old.revision, allow_secret=True
             )
             ended.append(replacements.to_chain_fact(await other(request)))
     except CortexError as error:

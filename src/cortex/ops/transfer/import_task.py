@@ -14,7 +14,8 @@ from cortex.importers.items import Entry, Item, Notice, Passage, Skip
 from cortex.importers.notes.exported import ExportedItem
 from cortex.importers.sources.collect import SourceFile
 from cortex.ledger.fact_fields import FACT_FIELDS
-from cortex.memory import import_marks, pins
+from cortex.ledger.mark_entries import PIN_EXPORT_KEY
+from cortex.memory import import_marks
 from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.model import RevisionContent
 from cortex.ops import refuse_secrets
@@ -112,12 +113,12 @@ class ImportTask:
 
     def decide(self, item: Item, now: str) -> RevisionContent:
         """Settle the fact of an item. Raises CortexError for one that cannot be stored."""
-        if not item.meta or pins.EXPORT_KEY not in item.meta:
+        if not item.meta or PIN_EXPORT_KEY not in item.meta:
             return self._decide(item, now)
-        meta = {name: given for name, given in item.meta.items() if name != pins.EXPORT_KEY}
+        meta = {name: given for name, given in item.meta.items() if name != PIN_EXPORT_KEY}
         is_exported = item.origin is not None or isinstance(item, ExportedItem)
         new = self._decide(structs.replace(item, meta=meta or None), now)
-        return structs.replace(new, pinned=is_exported and item.meta[pins.EXPORT_KEY] is True)
+        return structs.replace(new, pinned=is_exported and item.meta[PIN_EXPORT_KEY] is True)
 
     def _decide(self, item: Item, now: str) -> RevisionContent:
         project = self.choose_project(item)
