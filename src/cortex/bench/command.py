@@ -46,7 +46,7 @@ class _Sizes(click.ParamType[tuple[int, ...]]):
     "--data",
     default="",
     metavar="PATH",
-    help="Questions for retrieval: LoCoMo, JSONL, or a folder of BEIR. For month: a story.",
+    help="Questions for retrieval: LoCoMo, LongMemEval, JSONL, or a folder of BEIR. For month: a story.",
 )
 @click.option(
     "--results", default="", metavar="FILE", help="Write the details of each question (retrieval, month) to a new file."

@@ -6,7 +6,7 @@ from itertools import groupby
 from cortex.bench.figures import AttackRow, Benchmark, Figure, Machine, PeerProduct
 from cortex.bench.month.suite import MonthResult, MonthScore
 from cortex.bench.node.rates import OF_A_LOAD
-from cortex.bench.retrieval.scores import MEASURES, NAMES, Measures, Scores, Spread
+from cortex.bench.retrieval.scores import MEASURES, NAMES, SESSION_NAMES, Measures, Scores, Spread
 from cortex.bench.retrieval.suite import MODES, Measured, Retrieval, RetrievalSets
 from cortex.bench.votes.simulation_suite import COLUMNS
 from cortex.cli import terminal
@@ -196,13 +196,22 @@ def _scored(found: Measured) -> Iterator[str]:
     scores = {mode: getattr(found, mode) for mode in MODES}
     gains = {"hybrid - text": found.hybrid_minus_text, "hybrid - semantic": found.hybrid_minus_semantic}
     rows = [_scores(name, one) for name, one in (scores | gains).items() if one is not None]
-    yield from _table([("", *NAMES, "p50", "p95"), *rows], right={6, 7})
+    if rows:
+        yield from _table([("", *NAMES, "p50", "p95"), *rows], right={6, 7})
+    if found.sessions:
+        yield ""
+        rows = [(mode, *map(_format_spread, spreads.values())) for mode, spreads in found.sessions.items()]
+        yield from _table([("by session", *SESSION_NAMES), *rows], right=())
     yield from found.notes
+
+
+def _format_spread(spread: Spread) -> str:
+    return f"{spread.mean:.3f} ({spread.low:.3f} to {spread.high:.3f})"
 
 
 def _scores(name: str, found: Measures) -> tuple[str, ...]:
     spreads: list[Spread] = [getattr(found, measure) for measure in MEASURES]
-    shown = (f"{one.mean:.3f} ({one.low:.3f} to {one.high:.3f})" for one in spreads)
+    shown = map(_format_spread, spreads)
     if not isinstance(found, Scores):
         return (name, *shown, "", "")
     return (name, *shown, f"{_number(found.latency_ms.p50)} ms", f"{_number(found.latency_ms.p95)} ms")

@@ -58,10 +58,10 @@ def read_haystacks(path: Path) -> Iterator[Collection]:
 
     Raises Invalid with the place and the cause when it reaches a malformed part.
     """
-    for number, record in enumerate(json_records.read_values(path, "utf-8-sig"), 1):
+    for number, record in enumerate(json_records.read_values(path, "utf-8"), 1):
         intake = Intake(path.name)
         if isinstance(record, Skip):
-            raise intake.wrong(record.where, record.reason)
+            raise intake.wrong(record.where, record.reason.partition("; the rest")[0])
         _add_instance(intake, f"question {number}", record.value)
         yield Collection(
             name=path.name,
@@ -74,7 +74,10 @@ def read_haystacks(path: Path) -> Iterator[Collection]:
 
 def _add_instance(intake: Intake, where: str, value: Any) -> None:
     try:
-        instance = msgspec.convert(value, _Instance)
+        # Encoding finds what was not UTF-8 in the file.
+        instance = msgspec.json.decode(msgspec.json.encode(value), type=_Instance)
+    except UnicodeEncodeError:
+        raise intake.wrong(where, "a text is not valid UTF-8") from None
     except msgspec.ValidationError as error:
         raise intake.wrong(where, f"invalid {FORM} question: {error}") from None
     where = f"{where} ({shown(str(instance.question_id))})"
