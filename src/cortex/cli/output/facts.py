@@ -219,6 +219,8 @@ def search_results(result: SearchResult, screen: Screen) -> Iterator[str]:
         words = f" to {one_line(', '.join(result.terms))}" if result.terms else ""
         ignored = f" (left out: {one_line(', '.join(result.ignored))})" if result.ignored else ""
         yield f"nothing close{words}{ignored}"
+    if result.period is not None:
+        yield f"note: {one_line(result.period.describe())}"
     for note in result.notes:
         yield f"note: {one_line(note)}"
     if result.pending:

@@ -96,6 +96,8 @@ def _of_votes(response: Struct, now: datetime) -> list[str]:
 
 def _search(found: SearchResult, now: datetime) -> list[str]:
     notes = [f"Note: {_scalar(note)}" for note in found.notes]
+    if found.period is not None:
+        notes.append(f"Note: {_scalar(found.period.describe())}.")
     if found.pending:
         notes.append(f"Note: {found.describe_pending()}.")
     if found.hits:

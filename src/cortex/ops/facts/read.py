@@ -224,10 +224,19 @@ class ListFacts(Request[FactPage], frozen=True, kw_only=True):
     pinned: Annotated[bool, Meta(description="Only pinned facts.")] = False
     as_of: fields.AsOf | None = None
     known_at: fields.KnownAt | None = None
+    since: fields.Since | None = None
+    until: fields.Until | None = None
     every: Annotated[bool, Meta(description="Also what is not true now: past, future and superseded facts.")] = False
     limit: fields.Limit = limits.PAGE_DEFAULT
     cursor: fields.Cursor | None = None
 
+    def check(self) -> None:
+        """Raise Invalid for an empty range."""
+        fields.check_range(self.since, self.until)
+
+
+# How far a client's clock may be from this one when it turns "7d" into a time for each page.
+_CLOCK_SLACK_SECONDS = 60
 
 _Row = Annotated[int, Meta(ge=0, le=limits.SEQ_MAX)]
 
@@ -243,6 +252,10 @@ class _Place(Struct, frozen=True, array_like=True, omit_defaults=True):
     asked: str
     # In a merged file this replaces `log` and `size`, and `before` is a `rev`.
     snapshot: pages.Snapshot | None = None
+    since: str | None = None
+    until: str | None = None
+    # When the first page was read, in seconds since 1970; 0 unless it was given a time.
+    read_at: _Row = 0
 
 
 @operation(
@@ -268,13 +281,14 @@ async def list_facts(ctx: Context, request: ListFacts) -> FactPage:
     place = _place(request.cursor)
     asked, now = _asked(request, names or ctx.reach.patterns), ctx.now()
     if place is not None:
-        _check_continues(place, request, asked)
+        _check_continues(place, request, asked, now)
 
     def read(tx: Tx) -> FactPage:
         at = place or _first(tx, request, now, asked)
         end = (at.log, at.size) if at.snapshot is None else pages.resolve_snapshot(tx, at.snapshot)
         seen = TimeView(as_of=None if request.every else at.as_of, known_at=at.known_at, before=end if place else None)
-        shown, more = pages.read_page(tx, narrow, seen, before=place.before if place else None, limit=request.limit)
+        dated = narrow.dated(at.since, at.until)
+        shown, more = pages.read_page(tx, dated, seen, before=place.before if place else None, limit=request.limit)
         cursor = _cursor(structs.replace(at, before=shown[-1][0])) if more else None
         return FactPage(facts=[fact for _, fact in shown], next=cursor)
 
@@ -285,15 +299,26 @@ async def list_facts(ctx: Context, request: ListFacts) -> FactPage:
 def _asked(request: ListFacts, names: tuple[str, ...] | None) -> str:
     """What a list was asked for, in a few characters: a cursor goes with that alone."""
     plain = structs.asdict(structs.replace(request, cursor=None, limit=1, as_of=None, known_at=None))
+    del plain["since"], plain["until"]
     plain["projects"] = names
     return hashlib.blake2b(repr(plain).encode(), digest_size=9).hexdigest()
 
 
-def _check_continues(place: _Place, request: ListFacts, asked: str) -> None:
+def _check_continues(place: _Place, request: ListFacts, asked: str, now: str) -> None:
     """Raise Invalid where something beside a cursor says other than the page it comes from."""
-    times = ((request.as_of, place.as_of), (request.known_at, place.known_at))
-    if place.asked != asked or any(given is not None and str(given) != kept for given, kept in times):
+    # "7d" is a little later for each page, and arrives here as a time. The first page's time stays in force.
+    elapsed = times.micros(now) // 1_000_000 - place.read_at + _CLOCK_SLACK_SECONDS if place.read_at else 0
+
+    def is_same(given: str | None, kept: str | None) -> bool:
+        return given is None or (kept is not None and kept <= given <= times.later(kept, seconds=max(0, elapsed)))
+
+    if place.asked != asked or not all(map(is_same, _list_times(request), _list_times(place))):
         raise Invalid("the cursor belongs to another list", "give the same filters and times as for the page before")
+
+
+def _list_times(holder: ListFacts | _Place) -> list[str | None]:
+    given = holder.as_of, holder.known_at, holder.since, holder.until
+    return [None if time is None else str(time) for time in given]
 
 
 def _first(tx: Tx, request: ListFacts, now: str, asked: str) -> _Place:
@@ -301,8 +326,9 @@ def _first(tx: Tx, request: ListFacts, now: str, asked: str) -> _Place:
     snapshot = pages.take_snapshot(tx) if change_order.is_merged(tx) else None
     head = None if snapshot else chain.active_log(tx)
     log, size = (head.id, head.size) if head else (0, 0)
-    as_of = str(request.as_of or effective_now(tx, now))
-    return _Place(0, as_of, None if request.known_at is None else str(request.known_at), log, size, asked, snapshot)
+    as_of, known_at, since, until = given = _list_times(request)
+    read_at = max(0, times.micros(now) // 1_000_000) if any(given) else 0
+    return _Place(0, as_of or effective_now(tx, now), known_at, log, size, asked, snapshot, since, until, read_at)
 
 
 def _cursor(place: _Place) -> str:
@@ -314,7 +340,7 @@ def _place(cursor: str | None) -> _Place | None:
         return None
     try:
         place = msgspec.json.decode(base64.urlsafe_b64decode(cursor + "=" * (-len(cursor) % 4)), type=_Place)
-        if any(given is not None and times.canonical(given) != given for given in (place.as_of, place.known_at)):
+        if any(given is not None and times.canonical(given) != given for given in _list_times(place)):
             raise ValueError("a time in another form")
         return place
     except (msgspec.DecodeError, binascii.Error, ValueError, Invalid):

@@ -77,6 +77,8 @@ class SearchFacts(Request[SearchResult], frozen=True, kw_only=True):
     tags: fields.HasTags = []
     as_of: fields.AsOf | None = None
     known_at: fields.KnownAt | None = None
+    since: fields.Since | None = None
+    until: fields.Until | None = None
     mode: Mode = "hybrid"
     top_k: Annotated[int, Meta(description="How many hits at most.", ge=1, le=limits.TOP_K_MAX)] = limits.TOP_K_DEFAULT
     min_score: Annotated[float, Meta(description="Leave out hits with a lower score.")] | None = None
@@ -93,8 +95,9 @@ class SearchFacts(Request[SearchResult], frozen=True, kw_only=True):
     consistency: Consistency = "local"
 
     def check(self) -> None:
-        """Raise TooLarge for a query beyond QUERY_BYTES_MAX, Invalid for a score that is no number."""
+        """Raise TooLarge for a query beyond QUERY_BYTES_MAX, Invalid for an empty range or a score that is no number."""
         fields.check_bytes("the query", self.query, limits.QUERY_BYTES_MAX)
+        fields.check_range(self.since, self.until)
         if self.min_score is not None and not math.isfinite(self.min_score):
             raise Invalid(f"min_score is {self.min_score}", "give a number")
 
@@ -132,7 +135,7 @@ async def _search_cached(ctx: Context, request: SearchFacts) -> SearchResult:
     narrow = fields.filters(
         ctx, fields.search_projects(ctx, request.project, every=request.all_projects), request.types, request.tags
     ).without_false(request.known_at)
-    narrow = session_questions.set_apart(narrow)
+    narrow = session_questions.set_apart(narrow).dated(request.since, request.until)
     lacking = ctx.semantic_index.embedder.unavailable_reason()
     phrase = read_phrase(request.query, request.as_of, request.known_at, ctx.now())
     question = make_cache_key(ctx, request, narrow, lacking, phrase)
@@ -171,7 +174,8 @@ def _read_answer(
     result, ranking = _searched(tx, ctx, request, narrow, seen, sought, now)
     outdated = speakers_changed(tx, sought, narrow, request.query)
     until = wall if outdated else holds_until(tx, narrow.projects, now, wall)
-    until = min(until, find_calendar_expiry(sought.phrase, wall, request.as_of, request.known_at))
+    given = request.as_of, request.known_at, request.since, request.until
+    until = min(until, find_calendar_expiry(sought.phrase, wall, *given))
     exact = not result.pending or backlog.count_pending_in(tx, narrow.projects, ctx.reach)[1]
     if not exact:
         # That number changes with every project.
