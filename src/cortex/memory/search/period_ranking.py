@@ -9,6 +9,7 @@ import json
 import re
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
+from itertools import takewhile
 from typing import Any
 
 from msgspec import structs
@@ -28,14 +29,16 @@ from cortex.memory.time_view import Period, TimeView
 
 # What is added to the relevance of a fact. One whose text names the time gets more than one that is dated then, unless
 # the question is about the past: "we deploy on Monday", but "what did we decide on Monday".
-DATED = 0.5
+DATED = 0.6
 DATED_IN_PRESENT = 0.25
-NAMED = 0.8
+NAMED = 0.9
 NAMED_IN_PAST = 0.2
 # The lift starts at the first relevance and is complete at the second.
-RELEVANT_FROM, RELEVANT = 0.25, 0.55
+RELEVANT_FROM, RELEVANT = 0.33, 0.48
 # The least relevance of a fact that has every word of the subject.
 ALL_WORDS = 0.7
+# What the cosine counts for a fact that says the same in other words.
+MEANING_ALONE = 0.95
 SUBJECT_WORDS_MAX = 12
 # People talk about an event some days after it, so later turns of a dialogue get a share of the lift.
 TURN_DAYS_AFTER = 10
@@ -47,9 +50,11 @@ _FRAMING = _DECIDING | frozenset(
     """
     came change come discuss discussed fact facts find found give going happen happening happens important interesting
     know learn learned learnt list made make memories new news note noted notes noteworthy record recorded regarding
-    remember s said save saved say stored talk talked update updates went go concerning status
+    remember s said save saved say stored talk talked update updates went go concerning status anything remind
+    summarize summarise summary recap tell show changed changes
     """.split()  # noqa: SIM905 - a list of quoted words is harder to read
 )
+_OPENING = _FRAMING | full_text.STOP_WORDS | {"what's", "any", "all", "please", "us", "again"}
 
 Lists = dict[ListName, Ranked]
 
@@ -73,8 +78,15 @@ def find_subject(phrase: TimePhrase) -> list[str]:
 
 
 def choose_words(query: str, phrase: TimePhrase | None) -> str:
-    """What is looked up and embedded: the query without its phrase, unless that leaves no subject."""
-    return phrase.rest if phrase is not None and find_subject(phrase) else query
+    """What is looked up and embedded: the query without its phrase, unless that leaves no subject.
+
+    An opening such as "what did we decide about" goes too. It would find every decision, whatever its subject.
+    """
+    if phrase is None or not find_subject(phrase):
+        return query
+    words = phrase.rest.split()
+    opening = list(takewhile(_OPENING.__contains__, (word.lower().strip(",:") for word in words)))
+    return phrase.rest if _FRAMING.isdisjoint(opening) else " ".join(words[len(opening) :]).rstrip("?")
 
 
 def choose_reading(tx: Tx, phrase: TimePhrase | None, filters: lookup.Filters, view: TimeView) -> TimePhrase | None:
@@ -280,11 +292,18 @@ def _measure_relevance(search: PeriodSearch, lists: Lists, subject: list[str], r
     }
     kinds: list[ListName] = [kind for kind in ("text", "vector") if kind in lists]
     words = (spellings.parse_search(search.tx, word, search.narrow.projects) for word in subject)
-    each = " AND ".join(f"({word.expression(full_text.FACTS)})" for word in words if word is not None)
-    complete = _match_among(search.tx, each, rows) if each and rows else set()
+    results = {row for ranked in lists.values() for row, _ in ranked}
+    # A word that no result has tells nothing about any of them.
+    having = [
+        found
+        for word in words
+        if word and (found := _match_among(search.tx, word.expression(full_text.FACTS), results))
+    ]
     relevance = {}
     for row in rows:
         best = {kind: max(shares.get(name, {}).get(row, 0.0) for name in lists if kind in name) for kind in kinds}
         mixed = sum(search.weights[kind] * best[kind] for kind in kinds) / sum(search.weights[kind] for kind in kinds)
-        relevance[row] = ALL_WORDS + (1 - ALL_WORDS) * mixed if row in complete else mixed
+        mixed = max(mixed, MEANING_ALONE * best.get("vector", 0.0))
+        least = ALL_WORDS * (sum(row in found for found in having) / max(1, len(having))) ** 2
+        relevance[row] = least + (1 - least) * mixed
     return relevance
