@@ -95,7 +95,7 @@ class SearchFacts(Request[SearchResult], frozen=True, kw_only=True):
     consistency: Consistency = "local"
 
     def check(self) -> None:
-        """Raise TooLarge for a query beyond QUERY_BYTES_MAX, Invalid for an empty range or a score that is no number."""
+        """Raise TooLarge for a query beyond QUERY_BYTES_MAX, Invalid for an empty range or an infinite score."""
         fields.check_bytes("the query", self.query, limits.QUERY_BYTES_MAX)
         fields.check_range(self.since, self.until)
         if self.min_score is not None and not math.isfinite(self.min_score):
