@@ -280,6 +280,8 @@ class Methods:
         tags: list[str] | None = None,
         as_of: Time | None = None,
         known_at: Time | None = None,
+        since: Time | None = None,
+        until: Time | None = None,
         mode: Literal["hybrid", "text", "semantic", "deep"] | None = None,
         top_k: int | None = None,
         min_score: float | None = None,
@@ -291,7 +293,8 @@ class Methods:
     ) -> list[Hit]:
         """Search the facts of the current project and of the user.
 
-        Plain words, best hits first; nothing in the query is an operator. Search before deciding what may have been
+        Plain words, best hits first; nothing in the query is an operator. A time such as "last week" prefers facts dated
+        then. Search before deciding what may have been
         decided.
         """
         return (await self.call(SearchFacts(**_given(locals())))).hits
@@ -384,6 +387,8 @@ class Methods:
         pinned: bool | None = None,
         as_of: Time | None = None,
         known_at: Time | None = None,
+        since: Time | None = None,
+        until: Time | None = None,
         every: bool | None = None,
         limit: int | None = None,
         cursor: str | None = None,

@@ -125,7 +125,7 @@ def test_pages_keep_their_range_across_both_files(memory):
     memory.call(EnablePrivate())
     store_days(memory)
     store_days(memory, private=True, type="decision")
-    asked, cursor, seen = {"since": "300w", "until": DAYS[3], "limit": 3}, None, []
+    asked, cursor, seen = {"since": "2000w", "until": DAYS[3], "limit": 3}, None, []
 
     while True:
         page = memory.call(ListFacts(cursor=cursor, **asked))
@@ -156,15 +156,15 @@ def test_the_command_line_and_mcp_take_dates_and_name_the_period(tmp_path):
         tools = {
             tool["name"]: tool["inputSchema"]["properties"] for tool in client.ask("tools/list")["result"]["tools"]
         }
-        client.text("cortex_store", {"content": "The freeze holds", "valid_from": "2026-02-03", "valid_until": "7d"})
-        found = client.text("cortex_search", {"query": "freeze in February 2026", "since": "2026-02", "until": "today"})
+        client.text("cortex_store", {"content": "The freeze holds", "valid_from": "2025-02-03", "valid_until": "7d"})
+        found = client.text("cortex_search", {"query": "freeze in February 2025", "since": "2025-02", "until": "today"})
         missed = client.text("cortex_search", {"query": "freeze", "since": "7d"})
     db = f"--db={tmp_path / 'memory.db'}"
-    code, out, _ = argv.drive([db, "search", "--all-projects", "freeze on 3 Feb 2026", "--until", "yesterday"])
+    code, out, _ = argv.drive([db, "search", "--all-projects", "freeze on 3 Feb 2025", "--until", "yesterday"])
 
     assert all("format" not in tools["cortex_search"][name] for name in ("since", "until", "as_of"))
     assert "The freeze holds" in found
-    assert "preferring facts dated 2026-02-01 to 2026-02-28" in found
+    assert "preferring facts dated 2025-02-01 to 2025-02-28" in found
     assert "No facts found" in missed
     assert 0 == code
-    assert b"note: preferring facts dated 2026-02-03" in out
+    assert b"note: preferring facts dated 2025-02-03" in out

@@ -214,6 +214,12 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
     without_documents: tuple[str, ...] = ()
     without_tag: str | None = None
     pinned: bool = False
+    since: str | None = None
+    until: str | None = None
+
+    def dated(self, since: str | None, until: str | None) -> "Filters":
+        """These filters for facts whose `valid_from` is in a range, both ends included."""
+        return msgspec.structs.replace(self, since=since and str(since), until=until and str(until))
 
     def without_false(self, known_at: str | None = None) -> "Filters":
         """These filters for search and recall. Asked what was believed at `known_at`, those show false facts too."""
@@ -238,10 +244,11 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
         if self.pinned:
             parts.append(f"r.fact_id IN ({pins.PINNED_IDS})")
         parts += self._exclusions(bindings)
-        for column, wanted in (("key", self.key), ("thread", self.thread)):
-            if wanted is not None:
-                parts.append(f"r.{column} = :only_{column}")
-                bindings[f"only_{column}"] = wanted
+        tests = {"key": "r.key =", "thread": "r.thread =", "since": "r.valid_from >=", "until": "r.valid_from <="}
+        for name, test in tests.items():
+            if (wanted := getattr(self, name)) is not None:
+                parts.append(f"{test} :only_{name}")
+                bindings[f"only_{name}"] = wanted
         return " AND ".join(parts) or "1", bindings
 
     def _exclusions(self, bindings: dict[str, Any]) -> Iterator[str]:
