@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec import to_builtins
 from tests.mcp.client import connected
 
 import cortex
@@ -12,6 +13,7 @@ from cortex.api import SyncCortex
 from cortex.integrations.hooks import session_episode
 from cortex.integrations.hooks.session_summary import summarize
 from cortex.integrations.hooks.transcripts import SessionLog
+from cortex.memory.episodes.model import PatternData
 from cortex.requests import ListUnits
 from repositories import CodeHome, Repository
 
@@ -63,7 +65,7 @@ def test_a_saved_session_names_the_units_of_its_commits(
     episode = session_episode.describe_episode(repository.home.settings, "codex", repository.root, log, summary)
 
     assert episode
-    assert ("Count to three", "success", ["a.py:two"]) == (episode.task, episode.outcome, episode.units)
+    assert ("Count to three", "unknown", ["a.py:two"]) == (episode.task, episode.outcome, episode.units)
 
 
 def test_episodes_that_went_alike_become_one_pattern(memory: SyncCortex) -> None:
@@ -80,6 +82,68 @@ def test_episodes_that_went_alike_become_one_pattern(memory: SyncCortex) -> None
     assert [(1.0, [])] == [(one.success_rate, one.lessons) for one in memory.draw_patterns()]
     memory.retract(pattern.id)
     assert [] == memory.draw_patterns()
+
+
+def save_session(memory: SyncCortex, number: int, subject: str, **episode: Any) -> str:
+    """Store a session as a hook does. Without `basis`, as one of an earlier version did."""
+    content = "Session in Codex\nFiles written: db.py" + f"\nCommits: 1a2b3c{number} {subject}" * bool(subject)
+    meta = {"episode": {"task": subject or "Migrate the users table", "outcome": "success", **episode}}
+    return memory.store(content, type="episode", key=f"session {number}", meta=meta if episode else None).id
+
+
+def list_hook_types(memory: SyncCortex) -> set[str]:
+    found = [*memory.hook_facts().facts, *memory.hook_facts("how do we migrate the users table").facts]
+    return {fact.type for fact in found}
+
+
+def test_a_pattern_of_commits_alone_counts_for_nothing(memory: SyncCortex) -> None:
+    evidence = [save_session(memory, 0, "Migrate the users table")]
+    evidence += [save_session(memory, number, "Migrate the users table", units=["db.py"]) for number in (1, 2)]
+    old = PatternData(
+        task="Migrate the users table",
+        units=[],
+        lessons=[],
+        evidence=evidence,
+        successes=3,
+        success_rate=1,
+        last_used="",
+    )
+    pattern = memory.store(old.format_content(), type="pattern", meta={"pattern": to_builtins(old)}).id
+
+    assert {"unknown"} == {episode.outcome for episode in memory.list_episodes()}
+    assert ([], False) == (memory.list_patterns(), "pattern" in list_hook_types(memory))
+    assert pattern in [hit.fact.id for hit in memory.search("users table")]
+    assert [] == memory.draw_patterns()
+
+    tested = [save_session(memory, 3, "", units=[]), save_session(memory, 4, "Migrate the users table", basis="tested")]
+    tested.append(record(memory, "Migrate the users table"))
+
+    assert [tested] == [one.evidence for one in memory.list_patterns()]
+    assert "pattern" in list_hook_types(memory)
+    memory.retract(tested[0])
+    assert "pattern" not in list_hook_types(memory)
+
+
+@pytest.mark.parametrize(
+    ("task", "outcome", "counts"),
+    [
+        ('Revert "Cache prices in Redis"', "success", (2, 3)),
+        ("Rolled the Redis price cache back", "unknown", (2, 3)),
+        ("Revert the dark theme", "success", (3, 3)),
+        ("Add undo to the editor", "success", (3, 3)),
+        ('Cache prices in Redis, Revert "Cache prices in Redis"', "success", (3, 4)),
+    ],
+)
+def test_a_change_and_its_rollback_are_no_success(
+    memory: SyncCortex, task: str, outcome: str, counts: tuple[int, int]
+) -> None:
+    for _ in range(3):
+        record(memory, "Cache prices in Redis", at=[])
+
+    record(memory, task, outcome=outcome, at=[])
+
+    assert [counts] == [(one.successes, len(one.evidence)) for one in memory.list_patterns()]
+    assert "succeeded in {} of {}".format(*counts) in memory.recall().text
 
 
 def test_an_unused_pattern_fades_and_returns_with_use(memory: SyncCortex) -> None:
@@ -101,6 +165,7 @@ def test_a_written_pattern_gains_evidence_and_keeps_its_text(memory: SyncCortex)
 
     assert [(written.content, [episode])] == [(one.task, one.evidence) for one in memory.list_patterns()]
     assert written.content == memory.show(written.id).content
+    assert "pattern" in list_hook_types(memory)
 
 
 def test_forgetting_an_episode_reaches_its_patterns_also_after_an_import(memory: SyncCortex, tmp_path: Path) -> None:
@@ -122,6 +187,8 @@ def test_forgetting_an_episode_reaches_its_patterns_also_after_an_import(memory:
         ("['bash', '-lc', 'cargo test']", "test result: ok. 3 passed; 0 failed", "success"),
         ("CI=1 go test ./...", "ok  a\nFAIL\tb", "failure"),
         ("python -m pytest; git commit -m Migrate", "2 failed\n[main 1a2b3c4] Migrate", "partial"),
+        ("git commit -m Migrate", "[main 1a2b3c4] Migrate", "unknown"),
+        ("pytest && git commit -m Migrate", "2 passed in 0.1s\n[main 1a2b3c4] Migrate", "success"),
         ("npm test", "The user refused this command", "unknown"),
         ("grep pytest build.log", "1 failed", "unknown"),
     ],

@@ -27,6 +27,7 @@ from cortex.integrations.hooks.session_episode import describe_episode, uses_cod
 from cortex.integrations.hooks.session_summary import SessionSummary
 from cortex.integrations.hooks.transcripts import SessionLog
 from cortex.memory import kept_sessions
+from cortex.memory.episodes.evidence import is_rollback
 from cortex.memory.episodes.model import EPISODE, EpisodeData
 from cortex.ops.episodes.messages import DrawPatterns
 from cortex.ops.facts.projects import ListProjects
@@ -104,7 +105,7 @@ async def _save_episode(
             # It would be refused again.
             error_log.write_line(home, f"what happened in a session is not kept: {error.message}")
             return
-        if episode is not None and episode.outcome != "unknown" and uses_code_memory(chosen):
+        if episode and (episode.outcome != "unknown" or is_rollback(episode.task)) and uses_code_memory(chosen):
             await _draw_patterns(memory, home)
     with sessions.session_state(home, session.session) as remembered:
         remembered.place, remembered.episode = place, fact_id

@@ -5,7 +5,13 @@ from pathlib import Path
 
 from cortex.integrations.hooks.session_summary import SessionSummary
 from cortex.integrations.hooks.transcripts import SessionLog
-from cortex.memory.episodes.model import EPISODE_UNITS_MAX, EpisodeData, EpisodeOutcome, parse_session
+from cortex.memory.episodes.model import (
+    EPISODE_UNITS_MAX,
+    EpisodeData,
+    EpisodeOutcome,
+    parse_session,
+    read_commit_subjects,
+)
 from cortex.sensitive import credentials, personal
 from cortex.settings import Settings
 
@@ -18,7 +24,8 @@ def describe_episode(
 ) -> EpisodeData | None:
     """None where the summary's text says all there is to say."""
     has_code = uses_code_memory(settings)
-    if not (summary.lessons or (summary.files and (has_code or log.tests_passed is not None))):
+    is_tested = log.tests_passed is not None and bool(summary.files or log.commits or log.quiet_commits)
+    if not (summary.lessons or (summary.files and has_code) or is_tested):
         return None
     units: list[str] = []
     # The name of a unit may quote what is private.
@@ -28,12 +35,13 @@ def describe_episode(
         questions = HookQuestions(settings, host, folder, time.monotonic() + TOUCHED_SECONDS, may_register=False)
         since = f"{next(iter(log.commits))}^" if log.commits else None
         units = questions.list_touched([folder / path for path in summary.files], since)
-    parsed = parse_session(summary.content)
-    has_commits = parsed.outcome == "success"
+    subjects = read_commit_subjects(summary.content)
+    outcome = _judge_outcome(log, has_commits=bool(subjects))
     return EpisodeData(
         # Never a prompt: patterns quote the task, and prompts must stay out of searches.
-        task=parsed.task if has_commits else summary.answer or parsed.task,
-        outcome=_judge_outcome(log, has_commits=has_commits),
+        task=subjects or summary.answer or parse_session(summary.content).task,
+        outcome=outcome,
+        basis="assumed" if outcome == "unknown" else "tested",
         lessons=summary.lessons,
         units=list(filter(_is_storable, (units or summary.files)[:EPISODE_UNITS_MAX])),
     )
@@ -45,11 +53,12 @@ def uses_code_memory(settings: Settings) -> bool:
 
 
 def _judge_outcome(log: SessionLog, *, has_commits: bool) -> EpisodeOutcome:
+    """Only tests tell: a commit alone is no success, since a rollback is a commit too."""
     if not (log.files or has_commits):
         return "unknown"
     if log.tests_passed is False:
         return "partial" if has_commits else "failure"
-    return "success" if has_commits or log.tests_passed else "unknown"
+    return "success" if log.tests_passed else "unknown"
 
 
 def _is_storable(address: str) -> bool:

@@ -17,6 +17,8 @@ EPISODE_UNITS_MAX = 100
 _NAMED_UNITS_MAX = 8
 
 EpisodeOutcome: TypeAlias = Literal["success", "partial", "failure", "unknown"]
+# An outcome is assumed if it was neither stated nor tested, as that of a merge without a check.
+OutcomeBasis: TypeAlias = Literal["stated", "tested", "assumed"]
 _Count = Annotated[int, Meta(ge=0, le=1_000_000)]
 
 
@@ -28,6 +30,7 @@ class EpisodeData(Struct, frozen=True, kw_only=True):
     units: list[str] = []
     lessons: list[str] = []
     patterns: list[str] = []
+    basis: OutcomeBasis = "stated"
 
     def format_content(self) -> str:
         """The text of its fact."""
@@ -98,23 +101,44 @@ def read_episode(fact: Fact) -> Episode:
         "actor": fact.actor,
         "happened_at": fact.valid_from,
     }
-    if episode := read_data(fact, Episode, **known):
-        return episode
-    if (fact.key or "").startswith(kept_sessions.KEY_PREFIX):
+    episode = read_data(fact, Episode, **known)
+    is_saved = (fact.key or "").startswith(kept_sessions.KEY_PREFIX)
+    if episode is None and is_saved:
         return Episode(**msgspec.structs.asdict(parse_session(fact.content)), **known)
-    return Episode(task=fact.content, outcome="unknown", **known)
+    if episode is None:
+        return Episode(task=fact.content, outcome="unknown", basis="assumed", **known)
+    if not is_saved or "basis" in (fact.meta or {})[fact.type]:
+        return episode
+    # Earlier versions took any commit for a success, and did not record whether tests had passed too.
+    if episode.outcome == "unknown" or (episode.outcome == "success" and read_commit_subjects(fact.content)):
+        return msgspec.structs.replace(episode, outcome="unknown", basis="assumed")
+    return msgspec.structs.replace(episode, basis="tested")
 
 
 def parse_session(content: str) -> EpisodeData:
-    """The episode in the text that a hook saved. There, a commit is the only sign of success."""
-    title, *lines = content.split("\n")
-    parts = {name: re.sub(r" and \d+ more$", "", text) for name, _, text in (line.partition(": ") for line in lines)}
-    subjects = re.sub(r"(^|, )[0-9a-f]{7,40} ", r"\1", parts.get(kept_sessions.COMMITS, ""))
+    """The episode in the text that a hook saved. The text does not say how the work ended."""
     return EpisodeData(
-        task=subjects or title,
-        outcome="success" if subjects else "unknown",
-        units=list(filter(None, parts.get(kept_sessions.FILES, "").split(", "))),
+        task=read_commit_subjects(content) or content.partition("\n")[0],
+        outcome="unknown",
+        units=list(filter(None, _read_list(content, kept_sessions.FILES).split(", "))),
+        basis="assumed",
     )
+
+
+def read_commit_subjects(content: str) -> str:
+    """The subjects of the commits in the text that a hook saved, with commas between them."""
+    return re.sub(r"(^|, )[0-9a-f]{7,40} ", r"\1", _read_list(content, kept_sessions.COMMITS))
+
+
+def _read_list(content: str, name: str) -> str:
+    return re.sub(r" and \d+ more$", "", content.partition(f"\n{name}: ")[2].partition("\n")[0])
+
+
+def is_drawn(fact: Fact) -> bool:
+    """Whether a fact is a pattern whose text Cortex wrote, and nobody has revised."""
+    data = read_data(fact, PatternData) if fact.type == PATTERN else None
+    # A briefing reads only the beginning of a long text.
+    return data is not None and data.format_content().startswith(fact.content)
 
 
 def read_pattern(fact: Fact) -> PatternData:

@@ -5,10 +5,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from msgspec import structs
+
 from cortex import times
 from cortex.errors import Invalid
+from cortex.memory.episodes.evidence import list_stems, order_by_time
 from cortex.memory.episodes.model import Episode, PatternData
-from cortex.memory.search.near_duplicates import likeness, words
+from cortex.memory.search.near_duplicates import likeness
 from cortex.quoting import abridge
 
 # Episodes went alike if tasks or lessons share half their words, or fewer words and also code.
@@ -24,8 +27,6 @@ _COMPARED_MEMBERS = 3
 _LESSONS_MAX = 5
 _UNITS_MAX = 10
 _TASK_CHARS_MAX = 160
-# Cutting words short makes "migration" and "migrating" one word, in most languages with endings.
-_STEM_CHARS = 5
 
 
 class _Traits(NamedTuple):
@@ -50,11 +51,11 @@ class EpisodeGroup:
 
 def group_episodes(episodes: Sequence[Episode], evidence: Mapping[str, Sequence[str]]) -> list[EpisodeGroup]:
     """Patterns keep their `evidence`. Other episodes join the patterns that they followed, or the most alike group."""
-    by_id = {episode.id: episode for episode in episodes if episode.outcome != "unknown"}
+    by_id = {episode.id: episode for episode in episodes}
     traits = {episode.id: _describe(episode) for episode in by_id.values()}
     groups = [EpisodeGroup(key, [by_id[one] for one in ids if one in by_id]) for key, ids in evidence.items()]
     placed = {episode.id for group in groups for episode in group.episodes}
-    for episode in sorted((one for one in by_id.values() if one.id not in placed), key=_order_by_time):
+    for episode in sorted((one for one in by_id.values() if one.id not in placed), key=order_by_time):
         chosen = [group for group in groups if group.pattern_id in episode.patterns]
         if not chosen:
             scores = [_compare_with_group(traits[episode.id], group, traits) for group in groups]
@@ -69,7 +70,7 @@ def group_episodes(episodes: Sequence[Episode], evidence: Mapping[str, Sequence[
 
 def summarize_group(group: EpisodeGroup) -> PatternData:
     """The pattern of a group: its first task, the units of most episodes, and the commonest and latest lessons."""
-    episodes = sorted(group.episodes, key=_order_by_time)[-EVIDENCE_MAX:]
+    episodes = sorted(group.episodes, key=order_by_time)[-EVIDENCE_MAX:]
     units = Counter(unit for episode in episodes for unit in dict.fromkeys(episode.units))
     lessons = Counter(lesson for episode in reversed(episodes) for lesson in episode.lessons)
     successes = sum(episode.outcome == "success" for episode in episodes)
@@ -84,6 +85,13 @@ def summarize_group(group: EpisodeGroup) -> PatternData:
     )
 
 
+def recount_pattern(pattern: PatternData, episodes: Sequence[Episode]) -> PatternData:
+    """The pattern with the figures of these episodes, and with its own task."""
+    if not episodes:
+        return structs.replace(pattern, lessons=[], evidence=[], successes=0, success_rate=0.0)
+    return structs.replace(summarize_group(EpisodeGroup(episodes=list(episodes))), task=pattern.task)
+
+
 def rank_pattern(pattern: PatternData, now: str) -> float:
     """The success rate, smoothed so that little evidence counts for little, times a factor that fades without use."""
     try:
@@ -92,15 +100,6 @@ def rank_pattern(pattern: PatternData, now: str) -> float:
         days = float("inf")
     recency = FADED_MIN + (1 - FADED_MIN) * float(0.5 ** (max(0, days) / HALF_LIFE_DAYS))
     return round((min(pattern.successes, len(pattern.evidence)) + 1) / (len(pattern.evidence) + 2) * recency, 6)
-
-
-def list_stems(text: str) -> frozenset[str]:
-    """The words of a text as they are compared."""
-    return frozenset(word.removesuffix("s")[:_STEM_CHARS] for word in words(text) if not word.isdigit())
-
-
-def _order_by_time(episode: Episode) -> tuple[str, str]:
-    return episode.happened_at, episode.id
 
 
 def _describe(episode: Episode) -> _Traits:

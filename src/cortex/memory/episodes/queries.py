@@ -6,10 +6,14 @@ from collections.abc import Iterable, Iterator, Sequence
 from cortex import limits
 from cortex.db.connect import Tx
 from cortex.memory import lookup
-from cortex.memory.episodes.model import EPISODE, PATTERN, Episode, read_episode
+from cortex.memory.episodes.evidence import select_evidence
+from cortex.memory.episodes.model import EPISODE, PATTERN, Episode, is_drawn, read_episode, read_pattern
 from cortex.memory.model import Fact
 from cortex.memory.project_access import ProjectAccess
 from cortex.memory.time_view import TimeView
+
+# A briefing shows a drawn pattern only with so many episodes.
+BRIEFED_EVIDENCE_MIN = 2
 
 _BY_TYPE = "FROM project AS p CROSS JOIN revision AS r INDEXED BY revision_type ON r.project_id = p.id"
 
@@ -39,6 +43,23 @@ def read_all_patterns(tx: Tx, project: str) -> list[Fact]:
         (project, PATTERN),
     ).fetchall()
     return [lookup.current(tx, str(fact_id)) for (fact_id,) in rows]
+
+
+def is_unsupported(transactions: Iterable[Tx], view: TimeView, fact: Fact) -> bool:
+    """Whether a fact is a drawn pattern with too little evidence, or with figures that its episodes do not bear out."""
+    if not is_drawn(fact):
+        return False
+    pattern = read_pattern(fact)
+    visible, bindings = view.condition()
+    read = (
+        f"SELECT {lookup.columns(limits.RECALL_FACT_CHARS)} FROM json_each(:ids) AS j CROSS JOIN revision AS r"
+        f" ON r.fact_id = j.value CROSS JOIN project AS p ON p.id = r.project_id WHERE p.name = :project AND {visible}"
+    )
+    bindings = bindings | {"ids": json.dumps(pattern.evidence), "project": fact.project}
+    rows = (row for tx in transactions for row in tx.execute(read, bindings))
+    counted = select_evidence(read_episode(lookup.fact_of_row(row)) for row in rows)
+    successes = sum(episode.outcome == "success" for episode in counted)
+    return len(counted) < max(BRIEFED_EVIDENCE_MIN, len(pattern.evidence)) or successes < pattern.successes
 
 
 def map_imported_ids(facts: Iterable[Fact]) -> dict[str, str]:

@@ -1,4 +1,7 @@
-"""Facts that stop being worth a briefing's room: status, boilerplate and old tasks. Search still finds them."""
+"""Facts that stop being worth a briefing's room: status, boilerplate, old tasks and patterns without evidence.
+
+Search still finds them.
+"""
 
 from collections.abc import Sequence
 from datetime import timedelta
@@ -25,6 +28,8 @@ def split_faded(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]
     status_fades, tasks_fade = subtract_days(view, STATUS_DAYS), subtract_days(view, TASK_DAYS)
     lasting, passing = [], []
     for fact in facts:
+        if fact.type == "pattern" and not fact.pinned and _is_unsupported(sources, view, fact):
+            continue
         trait = traits[fact.id]
         is_old_task = fact.type == "task" and fact.key is None and fact.valid_from <= tasks_fade
         if fact.pinned or not (trait.status or trait.minor or is_old_task):
@@ -32,6 +37,12 @@ def split_faded(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]
         elif not is_old_task and (not trait.status or fact.valid_from > status_fades):
             passing.append(fact)
     return lasting, passing
+
+
+def _is_unsupported(sources: Sequence[Source], view: TimeView, pattern: Fact) -> bool:
+    from cortex.memory.episodes import queries  # few memories have patterns
+
+    return queries.is_unsupported((source.tx for source in sources), view, pattern)
 
 
 def subtract_days(view: TimeView, days: int) -> str:

@@ -1,7 +1,6 @@
 """Bringing the patterns of a project up to date with its episodes."""
 
 from contextlib import suppress
-from itertools import islice
 
 import msgspec
 
@@ -10,8 +9,9 @@ from cortex.errors import Conflict, NotFound, Sensitive, TooLarge
 from cortex.ids import short
 from cortex.memory.anchors import stored
 from cortex.memory.episodes import queries
-from cortex.memory.episodes.model import EPISODE, PATTERN, read_episode, read_pattern
-from cortex.memory.episodes.patterns import EpisodeGroup, group_episodes, summarize_group
+from cortex.memory.episodes.evidence import select_evidence
+from cortex.memory.episodes.model import EPISODE, PATTERN, Episode, read_episode, read_pattern
+from cortex.memory.episodes.patterns import EpisodeGroup, group_episodes, recount_pattern, summarize_group
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
 from cortex.memory.time_view import TimeView, effective_now
@@ -36,20 +36,24 @@ async def update_patterns(ctx: Context, project: str) -> None:
         return
 
 
-def _plan_changes(tx: Tx, project: str, now: str) -> list[write.StoreFact | write.ReviseFact]:
+def read_evidence(tx: Tx, project: str, now: str) -> tuple[list[Episode], dict[str, str]]:
+    """The episodes of a project that count, the oldest first, and the ids of imported ones by their former ids."""
     # An agent that nobody vouches for must not reach briefings through a pattern that bears another's name.
     filters = Filters(projects=(project,), vouched=True).without_false()
     facts = list(queries.read_facts(tx, EPISODE, filters, TimeView(effective_now(tx, now))))
-    local_ids = queries.map_imported_ids(facts)
+    return select_evidence(map(read_episode, facts)), queries.map_imported_ids(facts)
+
+
+def _plan_changes(tx: Tx, project: str, now: str) -> list[write.StoreFact | write.ReviseFact]:
+    counted, local_ids = read_evidence(tx, project, now)
     # Two processes may draw one pattern at once. They give it one key, so the later fact stands for both.
     drawn = {
         fact.id: fact for fact in {one.key or one.id: one for one in queries.read_all_patterns(tx, project)}.values()
     }
     evidence = {fact.id: [local_ids.get(one, one) for one in read_pattern(fact).evidence] for fact in drawn.values()}
     cited = {one for ids in evidence.values() for one in ids}
-    others = (read_episode(fact) for fact in facts if fact.id not in cited)
-    episodes = [read_episode(fact) for fact in facts if fact.id in cited]
-    episodes += islice((one for one in others if one.outcome != "unknown"), GROUPED_EPISODES_MAX)
+    episodes = [one for one in counted if one.id in cited]
+    episodes += [one for one in counted if one.id not in cited][-GROUPED_EPISODES_MAX:]
     changes = (
         _plan_revision(drawn[group.pattern_id], group) if group.pattern_id else _plan_store(project, group)
         for group in group_episodes(episodes, evidence)
@@ -78,15 +82,13 @@ def _plan_revision(fact: Fact, group: EpisodeGroup) -> write.ReviseFact | None:
     before = read_pattern(fact)
     if fact.retired_at is not None:
         return None
-    unsupported = msgspec.structs.replace(before, lessons=[], evidence=[], successes=0, success_rate=0.0)
-    data = summarize_group(group) if group.episodes else unsupported
-    if fact.content != before.format_content():
-        data = msgspec.structs.replace(data, task=before.task)
+    is_rewritten = fact.content != before.format_content()
+    data = recount_pattern(before, group.episodes) if is_rewritten or not group.episodes else summarize_group(group)
     if data == before:
         return None
     return write.ReviseFact(
         id=fact.id,
-        content=data.format_content() if fact.content == before.format_content() else None,
+        content=None if is_rewritten else data.format_content(),
         meta={**(fact.meta or {}), PATTERN: msgspec.to_builtins(data)},
         at=None if stored.read_records(fact.meta) else [],
         if_revision=fact.revision,

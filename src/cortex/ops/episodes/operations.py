@@ -1,5 +1,6 @@
 """The operations on episodes and patterns."""
 
+from collections.abc import Iterator
 from itertools import islice
 from typing import cast
 
@@ -13,29 +14,47 @@ from cortex.errors import Invalid
 from cortex.ids import short
 from cortex.memory import lookup
 from cortex.memory.episodes import model, queries
-from cortex.memory.episodes.model import Episode, EpisodeData, PatternData, WorkPattern
-from cortex.memory.episodes.patterns import list_stems, rank_pattern
+from cortex.memory.episodes.evidence import list_stems
+from cortex.memory.episodes.model import Episode, EpisodeData, OutcomeBasis, PatternData, WorkPattern
+from cortex.memory.episodes.patterns import rank_pattern, recount_pattern
 from cortex.memory.model import Fact
 from cortex.memory.time_view import TimeView, effective_now
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.anchors.reading import load_code_jobs
 from cortex.ops.context import Context
 from cortex.ops.episodes import messages
-from cortex.ops.episodes.drawing import update_patterns
+from cortex.ops.episodes.drawing import read_evidence, update_patterns
 from cortex.ops.facts import write
 from cortex.ops.operation import Cli, Output, Tool, operation
 
 
+@operation(
+    "episode.record",
+    effect="write",
+    order="gossip",
+    method="record_episode",
+    cli=(Cli("episode record TASK", "Memory", rename={"lessons": "lesson", "patterns": "pattern", "tags": "tag"}),),
+    mcp=Tool("all", "Record an episode", hidden=("allow_secret",)),
+    http=("POST /v1/episodes",),
+    confined=True,
+    growing=True,
+    output=Output(text=messages.format_recorded),
+)
 async def record_episode(ctx: Context, request: messages.RecordEpisode) -> messages.RecordedEpisode:
     """Record how a piece of work went: the units touched, the outcome and the lessons.
 
     Episodes that went alike become a pattern. A later episode with the same `key` replaces the earlier one.
     """
+    return await store_episode(ctx, request, "stated")
+
+
+async def store_episode(ctx: Context, request: messages.RecordEpisode, basis: OutcomeBasis) -> messages.RecordedEpisode:
+    """Store an episode and update the patterns. Work sessions call this when they end."""
     project = fields.project_name(ctx, request.project)
     followed = await ctx.database.read(lambda tx: [_find_pattern(tx, ctx, one, project) for one in request.patterns])
     units = await _list_units(ctx, request)
     data = EpisodeData(
-        task=request.task, outcome=request.outcome, units=units, lessons=request.lessons, patterns=followed
+        task=request.task, outcome=request.outcome, units=units, lessons=request.lessons, patterns=followed, basis=basis
     )
     new = write.StoreFact(
         content=data.format_content(),
@@ -53,21 +72,6 @@ async def record_episode(ctx: Context, request: messages.RecordEpisode) -> messa
     await update_patterns(ctx, project)
     supported = [pattern for pattern in await _read_patterns(ctx, (project,)) if fact.id in pattern.evidence]
     return messages.RecordedEpisode(**structs.asdict(model.read_episode(fact)), evidence_for=supported)
-
-
-# Declared apart from its function, which sessions call when they end.
-_RECORD = operation(
-    "episode.record",
-    effect="write",
-    order="gossip",
-    method="record_episode",
-    cli=(Cli("episode record TASK", "Memory", rename={"lessons": "lesson", "patterns": "pattern", "tags": "tag"}),),
-    mcp=Tool("all", "Record an episode", hidden=("allow_secret",)),
-    http=("POST /v1/episodes",),
-    confined=True,
-    growing=True,
-    output=Output(text=messages.format_recorded),
-)(record_episode)
 
 
 @operation(
@@ -139,7 +143,7 @@ async def draw_patterns(ctx: Context, request: messages.DrawPatterns) -> message
     return messages.PatternList(patterns=(await _read_patterns(ctx, (project,)))[: limits.PAGE_DEFAULT])
 
 
-OPERATIONS = (_RECORD, list_episodes, list_patterns, draw_patterns)
+OPERATIONS = (record_episode, list_episodes, list_patterns, draw_patterns)
 
 
 async def _list_units(ctx: Context, request: messages.RecordEpisode) -> list[str]:
@@ -159,16 +163,22 @@ def _find_pattern(tx: Tx, ctx: Context, name: str, project: str) -> str:
 
 
 async def _read_patterns(ctx: Context, projects: tuple[str, ...] | None) -> list[WorkPattern]:
-    def read(tx: Tx) -> list[WorkPattern]:
+    """The patterns by rank. Their stored figures may be outdated, so the evidence is counted again."""
+
+    def read(tx: Tx) -> Iterator[WorkPattern]:
         now, filters = effective_now(tx, ctx.now()), fields.filters(ctx, projects, [], []).without_false()
-        return [_rank_fact(fact, now) for fact in queries.read_facts(tx, model.PATTERN, filters, TimeView(now))]
+        facts = list(queries.read_facts(tx, model.PATTERN, filters, TimeView(now)))
+        for project in dict.fromkeys(fact.project for fact in facts):
+            counted, local_ids = read_evidence(tx, project, now)
+            by_id = {episode.id: episode for episode in counted}
+            for fact in (one for one in facts if one.project == project):
+                data = model.read_pattern(fact)
+                cited = (local_ids.get(one, one) for one in data.evidence)
+                data = recount_pattern(data, [by_id[one] for one in cited if one in by_id]) if data.evidence else data
+                if data.evidence or not model.is_drawn(fact):
+                    yield WorkPattern(**structs.asdict(data), id=fact.id, project=project, rank=rank_pattern(data, now))
 
-    return sorted(await ctx.database.read(read), key=lambda pattern: -pattern.rank)
-
-
-def _rank_fact(fact: Fact, now: str) -> WorkPattern:
-    data = model.read_pattern(fact)
-    return WorkPattern(**structs.asdict(data), id=fact.id, project=fact.project, rank=rank_pattern(data, now))
+    return sorted(await ctx.database.read(lambda tx: list(read(tx))), key=lambda pattern: -pattern.rank)
 
 
 def _matches(item: Episode | PatternData, request: messages.ListEpisodes | messages.ListPatterns) -> bool:

@@ -12,7 +12,7 @@ from cortex.memory.episodes.model import EPISODE_UNITS_MAX
 from cortex.ops.code.declare import run_job
 from cortex.ops.context import Context
 from cortex.ops.episodes.messages import RecordEpisode
-from cortex.ops.episodes.operations import record_episode
+from cortex.ops.episodes.operations import store_episode
 
 
 async def end_with_episode(ctx: Context, job: MergeSession | AbandonSession) -> SessionMerge | SessionDetails:
@@ -31,7 +31,8 @@ async def end_with_episode(ctx: Context, job: MergeSession | AbandonSession) -> 
             project=status.project,
         )
         episode.check()
-        await record_episode(ctx, episode)
+        is_tested = isinstance(result, SessionMerge) and result.check is not None and result.check.passed
+        await store_episode(ctx, episode, "tested" if is_tested else "assumed")
     except CortexError as error:  # the session has ended all the same, so the caller gets this as a note
         return replace(result, notes=[*result.notes, f"No episode was recorded: {error.message}."])
     return result

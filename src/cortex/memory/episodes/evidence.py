@@ -1,0 +1,82 @@
+"""Which episodes are evidence for a pattern: those with a stated or tested outcome, less their rollbacks."""
+
+import re
+from collections.abc import Iterable, Sequence
+
+from msgspec import structs
+
+from cortex.memory.episodes.model import Episode
+from cortex.memory.search.near_duplicates import words
+
+# How many episodes before a rollback may be the change that it undid.
+ROLLBACK_REACH_EPISODES = 200
+# The share of the shorter task's words that a rollback and its change have in common.
+_SHARED_WORDS_MIN = 0.5
+# Cutting words short makes "migration" and "migrating" one word, in most languages with endings.
+_STEM_CHARS = 5
+# The task of a saved session lists its commit subjects, with commas between them.
+_ROLLBACK = re.compile(
+    r"(?:^|, )\W*(?:(?:I|we)(?:'ve| have| had to)? )?"
+    r"(?:revert(?:s|ed|ing)?|undo|undid|rollback|roll(?:s|ed|ing)?(?: \S+){0,4}? back|back(?:ed)? out)\b",
+    re.IGNORECASE,
+)
+_CUE_STEMS = frozenset({"rever", "undo", "undid", "rollb", "roll", "rolle", "rolli", "back", "backe", "out"})
+
+
+def list_stems(text: str) -> frozenset[str]:
+    """The words of a text as they are compared."""
+    return frozenset(word.removesuffix("s")[:_STEM_CHARS] for word in words(text) if not word.isdigit())
+
+
+def order_by_time(episode: Episode) -> tuple[str, str]:
+    """The sort key of episodes."""
+    return episode.happened_at, episode.id
+
+
+def is_rollback(task: str) -> bool:
+    """Whether a task says that it undoes a change. English only."""
+    return bool(_ROLLBACK.search(task))
+
+
+def select_evidence(episodes: Iterable[Episode]) -> list[Episode]:
+    """The episodes that count, the oldest first.
+
+    A change that was rolled back counts as a failure, and the success of its rollback does not count.
+    """
+    ordered = sorted(episodes, key=order_by_time)
+    undone: set[str] = set()
+    undoing: set[str] = set()
+    for place, episode in enumerate(ordered):
+        if episode.outcome == "failure" or not (cue := _ROLLBACK.search(episode.task)):
+            continue
+        subject = list_stems(episode.task[cue.start() :]) - _CUE_STEMS
+        if _measure_overlap(subject, episode.task[: cue.start()]):
+            undone.add(episode.id)  # one session made the change and undid it
+            continue
+        earlier = [one for one in ordered[max(0, place - ROLLBACK_REACH_EPISODES) : place] if one.id not in undone]
+        if change := _find_change(subject, episode, earlier):
+            undone.add(change.id)
+            undoing.add(episode.id)
+    return [
+        structs.replace(episode, outcome="failure") if episode.id in undone else episode
+        for episode in ordered
+        if episode.outcome != "unknown" and episode.basis != "assumed" and episode.id not in undoing
+    ]
+
+
+def _find_change(subject: frozenset[str], rollback: Episode, earlier: Sequence[Episode]) -> Episode | None:
+    """The episode whose task fits best, and of equals the latest. Without any, the last one in the same units."""
+    changes = [one for one in reversed(earlier) if not is_rollback(one.task)]
+    best = max(changes, key=lambda one: _measure_overlap(subject, one.task), default=None)
+    if best and _measure_overlap(subject, best.task):
+        return best
+    last = next((one for one in changes if not set(one.units).isdisjoint(rollback.units)), None)
+    return last if last and set(last.units) == set(rollback.units) else None
+
+
+def _measure_overlap(subject: frozenset[str], task: str) -> float:
+    """0 unless the task is about the subject. One shared word is enough only if either has no other."""
+    stems = list_stems(task)
+    shared, shorter = len(subject & stems), min(len(subject), len(stems))
+    is_enough = shared >= max(1, min(2, shorter), _SHARED_WORDS_MIN * shorter)
+    return shared / len(subject | stems) if is_enough else 0.0
