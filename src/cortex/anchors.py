@@ -28,6 +28,8 @@ class AnchorRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
     commit: _ObjectId | None = None
     # Whether it was found in the fact's text.
     inferred: bool = False
+    # Unlike `body_hash`, it ignores comments and formatting. Older records and files that are not parsed have none.
+    code_hash: _Text | None = None
 
     @property
     def address(self) -> str:
@@ -65,12 +67,16 @@ class Anchor(Struct, frozen=True, kw_only=True):
 
 
 class CodeFact(Struct, frozen=True, kw_only=True):
-    """A fact that is shown beside the code that it cites. `text` is its quoted line."""
+    """A fact that is shown beside the code that it cites. `text` is its quoted line.
+
+    `later` has the ids of later facts on the same subject, which precede it and need not cite any code.
+    """
 
     id: str
     content: str
     anchors: list[Anchor]
     text: str
+    later: list[str] = []
 
 
 def format_address(path: str, name: str) -> str:

@@ -6,6 +6,7 @@ import time
 from msgspec.structs import replace
 
 from cortex.anchors import Anchor, AnchorRecord, leave_unchecked
+from cortex.code.anchors.comparing import CodeComparer
 from cortex.code.anchors.history import trace_unit
 from cortex.code.anchors.jobs import CheckedAnchor
 from cortex.code.anchors.reader import PlacedUnit, UnitReader
@@ -28,7 +29,7 @@ class AnchorChecker:
     """Checks records against a tree. Unless it may `wait`, the search for moved units ends at `code.deadline_ms`."""
 
     def __init__(self, ctx: JobContext, reader: UnitReader, *, wait: bool = False) -> None:
-        self._ctx, self._reader = ctx, reader
+        self._ctx, self._reader, self.comparer = ctx, reader, CodeComparer(reader)
         self._deadline = None if wait else time.monotonic() + ctx.settings.deadline_ms / 1000
 
     def is_about_tree(self, record: AnchorRecord) -> bool:
@@ -40,8 +41,8 @@ class AnchorChecker:
             or any(unit.body_hash == record.body_hash for unit in reader.list_units(record.path))
         )
 
-    def check(self, record: AnchorRecord) -> CheckedAnchor:
-        """The state of a record, which is remembered until the tree changes."""
+    def check(self, record: AnchorRecord, *, renew: bool = False) -> CheckedAnchor:
+        """The state of a record, which is remembered until the tree changes. With `renew`, also its new record."""
         self._ctx.check_cancelled()
         memo, tree = self._reader.view.memo, self._reader.tree
         if record not in memo:
@@ -50,7 +51,7 @@ class AnchorChecker:
             except (NotFound, TimedOut, TooLarge) as error:
                 return CheckedAnchor(record, leave_unchecked(record, error.message))
         anchor, placed = memo[record]
-        renewed = self._reader.cite(placed, inferred=record.inferred) if placed else None
+        renewed = self.comparer.cite(placed, inferred=record.inferred) if placed and renew else None
         return CheckedAnchor(
             record, replace(anchor, workspace=self._reader.workspace.record.name, tree=tree.name), renewed
         )
@@ -60,10 +61,11 @@ class AnchorChecker:
         units = reader.list_units(record.path)
         namesakes = self._list_namesakes(record)
         found = next((placed for placed in namesakes if placed.unit.body_hash == record.body_hash), None)
-        if found:
-            return self._describe(record, found, None), found
+        for placed in [found] if found else namesakes:
+            if self.comparer.is_as_cited(record, placed):
+                return self._describe(record, placed, None), placed
         body = reader.read_cited_body(record)
-        found = self._choose_overload(namesakes, body or "") if namesakes else self._search(record, body)
+        found = found or (self._choose_overload(namesakes, body or "") if namesakes else self._search(record, body))
         if found:
             return self._describe(record, found, body), found
         if units and (record.path in reader.view.syntax_errors or record.path not in reader.view.sources):
@@ -108,7 +110,7 @@ class AnchorChecker:
         anchor = Anchor(path=path, name=unit.qualified_name, state="fresh", line=unit.line, end_line=unit.end_line)
         if anchor.address != record.address:
             anchor = replace(anchor, state="moved", moved_from=record.address)
-        if unit.body_hash == record.body_hash:
+        if self.comparer.is_as_cited(record, placed):
             return anchor
         if is_secret_file(record.path, (body or "").encode()) or self._reader.is_secret(path):
             return replace(anchor, state="stale", reason="changes of a secrets file are not shown")

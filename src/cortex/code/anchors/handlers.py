@@ -9,8 +9,9 @@ from typing import Any, TypeVar
 from msgspec.structs import replace
 
 from cortex.anchors import AnchorRecord, leave_unchecked
-from cortex.code.anchors import citing, jobs
+from cortex.code.anchors import citing, edits, jobs
 from cortex.code.anchors.checking import AnchorChecker
+from cortex.code.anchors.comparing import CodeComparer
 from cortex.code.anchors.reader import UnitReader, open_reader
 from cortex.code.answers.changes import compare_units
 from cortex.code.jobs import TreeJob
@@ -32,15 +33,17 @@ _NO_WORKSPACE = "its repository is no workspace here: run `cortex code index` in
 
 def cite_units(ctx: JobContext, job: jobs.CiteUnits) -> jobs.Citations:
     def cite(reader: UnitReader) -> dict[str, list[AnchorRecord]]:
-        return {name: list(map(reader.cite, citing.find_named(ctx, reader, name))) for name in job.names}
+        comparer = CodeComparer(reader)
+        return {name: list(map(comparer.cite, citing.find_named(ctx, reader, name))) for name in job.names}
 
     return jobs.Citations(_read_tree(ctx, _find_own_target(ctx, job) or find_target(ctx, job), cite))
 
 
 def cite_mentions(ctx: JobContext, job: jobs.CiteMentions) -> jobs.Citations:
     def cite(reader: UnitReader) -> dict[str, list[AnchorRecord]]:
+        comparer = CodeComparer(reader)
         return {
-            name: [reader.cite(placed, inferred=True) for placed in citing.find_mentioned(reader, name, job.names)]
+            name: [comparer.cite(placed, inferred=True) for placed in citing.find_mentioned(reader, name, job.names)]
             for name in job.names
         }
 
@@ -53,7 +56,7 @@ def check_anchors(ctx: JobContext, job: jobs.CheckAnchors) -> jobs.CheckedAnchor
 
     def check(reader: UnitReader) -> list[jobs.CheckedAnchor]:
         checker = AnchorChecker(ctx, reader, wait=job.wait)
-        return [checker.check(record) for record in remaining if checker.is_about_tree(record)]
+        return [checker.check(record, renew=job.renew) for record in remaining if checker.is_about_tree(record)]
 
     for target in _list_targets(ctx, job):
         for one in _read_tree(ctx, target, check):
@@ -72,9 +75,18 @@ def select_anchors(ctx: JobContext, job: jobs.SelectAnchors) -> jobs.CheckedAnch
             return []
         checker = AnchorChecker(ctx, reader)
         records = [record for record in job.records if record.path in paths]
-        records += [record for record in job.records if record.path not in paths and _has_left(reader, record)]
+        records += [record for record in job.records if record.path not in paths and reader.has_left(record)]
         checked = map(checker.check, filter(checker.is_about_tree, records))
         return [one for one in checked if one.anchor.path in paths]
+
+    target = _find_own_target(ctx, job)
+    return jobs.CheckedAnchors(_read_tree(ctx, target, select) if target else [])
+
+
+def select_edited_anchors(ctx: JobContext, job: jobs.SelectEditedAnchors) -> jobs.CheckedAnchors:
+    def select(reader: UnitReader) -> list[jobs.CheckedAnchor]:
+        paths = _locate_paths(reader, job.paths) if job.paths else None
+        return edits.select_changed(reader, AnchorChecker(ctx, reader), job.records, paths)
 
     target = _find_own_target(ctx, job)
     return jobs.CheckedAnchors(_read_tree(ctx, target, select) if target else [])
@@ -97,7 +109,7 @@ def list_touched_units(ctx: JobContext, job: jobs.ListTouchedUnits) -> jobs.Touc
     return jobs.TouchedUnits(_read_tree(ctx, target, compare) if target else [])
 
 
-HANDLERS = (cite_units, cite_mentions, check_anchors, select_anchors, list_touched_units)
+HANDLERS = (cite_units, cite_mentions, check_anchors, select_anchors, select_edited_anchors, list_touched_units)
 
 
 def _read_tree(ctx: JobContext, target: JobTarget, read: Callable[[UnitReader], T]) -> T:
@@ -155,11 +167,3 @@ def _list_working_paths(reader: UnitReader) -> set[str]:
     tree, folder = reader.tree, reader.opened.folder
     changed = tree.previous if tree.kind == "folder" else (change.path for change in reader.workspace.changes(tree))
     return {*changed, *(path for path in (tree.files if folder else ()) if path.startswith(f"{folder}/"))}
-
-
-def _has_left(reader: UnitReader, record: AnchorRecord) -> bool:
-    """Whether the cited file no longer has a unit of the cited name."""
-    entry = reader.tree.files.get(record.path)
-    if entry and entry.blob == record.blob:
-        return False
-    return all(unit.qualified_name != record.name for unit in reader.list_units(record.path))

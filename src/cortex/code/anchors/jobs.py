@@ -25,7 +25,7 @@ class CiteMentions(TreeJob[Citations], frozen=True, kw_only=True):
 
 
 class CheckedAnchor(Struct, frozen=True):
-    """What became of a record. `renewed` cites the unit as it is now, if it was found."""
+    """What became of a record. `renewed` cites the unit as it is now, if that was asked for and it was found."""
 
     record: AnchorRecord
     anchor: Anchor
@@ -48,10 +48,19 @@ class CheckAnchors(TreeJob[CheckedAnchors], frozen=True, kw_only=True):
     records: list[AnchorRecord]
     # Whether to wait for the whole index when a unit has to be searched for.
     wait: bool = False
+    # Whether to cite each unit again.
+    renew: bool = False
 
 
 class SelectAnchors(TreeJob[CheckedAnchors], frozen=True, kw_only=True):
     """Check the records that lead into these files; without any, into the files that the caller is working on."""
+
+    records: list[AnchorRecord]
+    paths: list[str] = []
+
+
+class SelectEditedAnchors(TreeJob[CheckedAnchors], frozen=True, kw_only=True):
+    """Check the records whose code the latest edit of these files changed; without any, of the files changed since."""
 
     records: list[AnchorRecord]
     paths: list[str] = []

@@ -42,6 +42,8 @@ class UnitReader:
         self.opened, self.workspace, self.view, self.tree = opened, opened.workspace, opened.view, opened.view.tree
         self._read_source = lru_cache(_CACHED_FILES_MAX)(lambda path: normalize_source(self.tree.read(path)))
         self.list_former_units = lru_cache(_CACHED_FILES_MAX)(partial(self.workspace.units_of, self.tree))
+        self._read_blob = lru_cache(1)(self.tree.read_blob)
+        self.find_cited = lru_cache(_CACHED_FILES_MAX)(self._find_cited)
         self.open_commit = lru_cache(_CACHED_COMMITS_MAX)(self._open_commit)
 
     def complete_index(self, progress: Progress = silent, deadline: float | None = None) -> bool:
@@ -77,15 +79,38 @@ class UnitReader:
         """Whether a file of the tree is a secrets file, by its name or its content."""
         return is_secret_file(path) or is_secret_file(path, self._read_source(path))
 
+    def list_units_at(self, path: str, blob: str) -> list[Unit]:
+        """Like `list_units`, for an earlier version of the file."""
+        return self.list_former_units(path, blob) or [_make_file_unit(blob)]
+
+    def has_left(self, record: AnchorRecord) -> bool:
+        """Whether the cited file no longer has a unit of the cited name."""
+        entry = self.tree.files.get(record.path)
+        if entry and entry.blob == record.blob:
+            return False
+        return all(unit.qualified_name != record.name for unit in self.list_units(record.path))
+
     def read_cited_body(self, record: AnchorRecord) -> str | None:
         """The text that a record cites; None if neither git nor the kept versions have it."""
+        cited = self.find_cited(record)
+        return self.read_former_body(*cited) if cited else None
+
+    def read_former_body(self, blob: str, unit: Unit) -> str | None:
+        """The text of a unit in an earlier version of its file, if that is on this machine."""
+        with suppress(TooLarge, Unavailable):
+            if (content := self._read_blob(blob)) is not None:
+                return _cut_body(normalize_source(content), unit)
+        return None
+
+    def _find_cited(self, record: AnchorRecord) -> tuple[str, Unit] | None:
+        """A blob that has the cited text, and the unit in it."""
         with suppress(TooLarge, Unavailable):
             for blob in self._list_blobs(record):
-                if (content := self.tree.read_blob(blob)) is None:
+                if self._read_blob(blob) is None:
                     continue
-                for unit in self.list_former_units(record.path, blob) or [_make_file_unit(blob)]:
+                for unit in self.list_units_at(record.path, blob):
                     if (unit.qualified_name, unit.body_hash) == (record.name, record.body_hash):
-                        return _cut_body(normalize_source(content), unit)
+                        return blob, unit
         return None
 
     def has_commit(self, commit: str | None) -> bool:

@@ -5,17 +5,15 @@ import zlib
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from msgspec import structs
-
 from cortex import limits, times
 from cortex.integrations.hooks.code_questions import HookQuestions
 from cortex.integrations.hooks.events import Event
 from cortex.memory.anchors import stored
 from cortex.memory.anchors.briefing import BriefingAnchors, choose_nearby
+from cortex.memory.anchors.with_later import group_lines
 from cortex.memory.model import Fact
 from cortex.memory.prompts.selection import HookFacts
-from cortex.memory.recall.fact_lines import format_line
-from cortex.quoting import abridge
+from cortex.memory.recall.arranging import resolve_later
 from cortex.settings import Settings
 
 # After this a briefing goes out with its anchors unchecked.
@@ -34,9 +32,16 @@ def arrange_briefing(settings: Settings, event: Event, found: HookFacts, anchore
     return anchors.attach_states(anchors.add_nearby(found.facts, frozenset(found.unvouched)))
 
 
-def list_edit_lines(questions: HookQuestions, anchored: Sequence[Fact], paths: list[Path]) -> Iterator[tuple[int, str]]:
-    """A line for each fact about the edited files, with a checksum that changes when the fact is news again."""
-    now = times.parse(times.now())
-    for fact in stored.select_citing(anchored, questions.select_anchors(stored.collect_records(anchored), paths)):
-        checksum = zlib.crc32(repr((fact.id, fact.revision, [anchor.state for anchor in fact.anchors])).encode())
-        yield checksum, format_line(structs.replace(fact, content=abridge(fact.content, _SHOWN_CHARS_MAX)), now)
+def list_edit_lines(
+    questions: HookQuestions, anchored: HookFacts, paths: list[Path]
+) -> Iterator[tuple[int, list[str]]]:
+    """For each fact about the code that an edit changed, the lines of its later facts and its own.
+
+    The checksum changes when the fact is news again.
+    """
+    states = questions.select_edited(stored.collect_records(anchored.facts), paths)
+    citing = stored.select_citing(anchored.facts, states)
+    later = resolve_later(anchored.facts, anchored.later)
+    for group in group_lines(citing, later, times.parse(times.now()), _SHOWN_CHARS_MAX):
+        news = [(fact.id, fact.revision, [anchor.state for anchor in fact.anchors]) for fact, _ in group]
+        yield zlib.crc32(repr(news).encode()), [line.text for line in group]

@@ -2,7 +2,6 @@
 
 import zlib
 from contextlib import AbstractContextManager
-from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -38,7 +37,7 @@ def answer_event(event: Event, flags: dict[str, str], deadline: float) -> list[s
 
 
 def _recall_for_edit(event: Event, edit: edits.ToolEdit, flags: dict[str, str], questions: "HookQuestions") -> str:
-    """The first few facts about the edited files that the model has not heard in their present state."""
+    """The first few facts about the changed code that the model has not heard in their present state."""
     from cortex.integrations.hooks import anchored_facts, recall  # only an edit needs the memory here
 
     anchored = recall.read_anchored(settings.load(flags=flags, cwd=edit.folder), edit.folder)
@@ -46,7 +45,11 @@ def _recall_for_edit(event: Event, edit: edits.ToolEdit, flags: dict[str, str], 
     if not candidates:
         return ""
     with _session_state(event) as session:
-        lines = list(islice((line for key, line in candidates if sessions.add_told(session, [key])), EDIT_FACTS_MAX))
+        news = [(key, group) for key, group in candidates if key not in session.told]
+        sessions.add_told(session, [key for key, _ in news[:EDIT_FACTS_MAX]])
+    lines = list(dict.fromkeys(line for _, group in news[:EDIT_FACTS_MAX] for line in group))
+    if len(news) > EDIT_FACTS_MAX:
+        lines.append(f"{len(news) - EDIT_FACTS_MAX:,} more: `cortex code facts --state stale --state gone`.")
     return "\n".join([_FACTS_HEADING, *lines]) if lines else ""
 
 

@@ -9,7 +9,7 @@ from typing import TypeVar
 from msgspec import Struct
 
 from cortex.anchors import Anchor, AnchorRecord
-from cortex.code.anchors.jobs import CheckAnchors, ListTouchedUnits, SelectAnchors
+from cortex.code.anchors.jobs import CheckAnchors, ListTouchedUnits, SelectAnchors, SelectEditedAnchors
 from cortex.code.answers.questions import EDITED_FILES_MAX, DescribeEdit, DrawCodeMap
 from cortex.code.jobs import Job, JobCaller
 from cortex.code.worker.client import CodeClient
@@ -74,6 +74,13 @@ class HookQuestions:
     def select_anchors(self, records: list[AnchorRecord], paths: list[Path]) -> dict[AnchorRecord, Anchor]:
         """The states of the records that lead into these files; without any, into those that are being worked on."""
         answer = self._try_asking(SelectAnchors(records=records, paths=list(map(str, paths)))) if records else None
+        return answer.by_record if answer else {}
+
+    def select_edited(self, records: list[AnchorRecord], paths: list[Path]) -> dict[AnchorRecord, Anchor]:
+        """The states of the records whose code the edit of these files changed; without any, that of any file."""
+        answer = (
+            self._try_asking(SelectEditedAnchors(records=records, paths=list(map(str, paths)))) if records else None
+        )
         return answer.by_record if answer else {}
 
     def list_touched(self, paths: list[Path], since: str | None) -> list[str]:

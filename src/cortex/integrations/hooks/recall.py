@@ -64,7 +64,7 @@ def answer_start(event: Event, flags: dict[str, str], unsaved: QueuedFolders | N
     location = locate_project(chosen, event.folder)
     query = HookQuery(project=location.name, former_projects=location.elsewhere, max_tokens=budget)
     found = _select_with_unsaved(chosen, event, query, unsaved) if unsaved else _select(chosen, event, query)
-    anchored = _select_anchored(chosen, event.folder)
+    anchored = read_anchored(chosen, event.folder)
     links = Arrangement(
         facts=[*anchored.facts, *found.facts], later=anchored.later | found.later, repeats=found.repeats
     )
@@ -132,12 +132,8 @@ def _cut_to_passage(fact: Fact, passage: str) -> Fact:
     return structs.replace(fact, content=passage)
 
 
-def read_anchored(chosen: Settings, folder: Path) -> list[Fact]:
-    """The anchored facts of a folder's project, where code memory is in use."""
-    return _select_anchored(chosen, folder).facts
-
-
-def _select_anchored(chosen: Settings, folder: Path) -> HookFacts:
+def read_anchored(chosen: Settings, folder: Path) -> HookFacts:
+    """The anchored facts of a folder's project with their later facts, if code memory is in use."""
     if not (_has_memory(chosen) and chosen.code_enabled != "off" and chosen.code_folder.is_dir()):
         return HookFacts(facts=[])
     try:

@@ -93,13 +93,15 @@ class LocalFiles:
     def link_files(self, found: HookFacts, query: HookQuery, *, hides_user: bool) -> HookFacts:
         """The merged facts of both files, with the repeats and later facts that one file has for the other."""
         with self._read(self._settings.db) as shared, self._read(self._settings.private_db) as private:
-            if query.anchored or not found.facts or is_cortex4(shared):
+            if not found.facts or is_cortex4(shared):
                 return found
             sources = [
                 Source(shared, _make_filters(query, None, hides_user=hides_user)),
                 Source(private, _make_filters(query, self._without_tag, hides_user=False)),
             ]
             now = max(effective_now(tx, times.now()) for tx in (shared, private))
+            if query.anchored:
+                return selection.link_anchored(sources, now, found)
             return selection.add_later(sources, now, found, query.prompt)
 
     @contextmanager

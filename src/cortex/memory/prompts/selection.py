@@ -74,13 +74,21 @@ def add_later(sources: Sequence[Source], now: str, found: HookFacts, prompt: str
 
 
 def select_anchored(tx: Tx, filters: Filters, now: str) -> HookFacts:
-    """The facts that cite code, with their records in `meta`: only the hook knows the tree to check them in."""
-    facts = stored.find_unasked(tx, filters, TimeView(as_of=now), ANCHORED_FACTS_MAX + 1)
+    """The lasting facts that cite code, with their records in `meta`: only the hook knows the tree to check them in."""
+    view, sources = TimeView(as_of=now), [Source(tx, filters.without_false())]
+    facts = stored.find_unasked(tx, filters, view, ANCHORED_FACTS_MAX + 1)
     note = f"Hooks show only the newest {ANCHORED_FACTS_MAX:,} facts about code; `cortex code show` has all."
-    linked = arranging.attach_later(
-        [Source(tx, filters.without_false())], TimeView(as_of=now), facts[:ANCHORED_FACTS_MAX]
+    lasting, _ = fading.split_faded(sources, view, facts[:ANCHORED_FACTS_MAX])
+    return link_anchored(
+        sources, now, HookFacts(facts=lasting, notes=[note] if len(facts) > ANCHORED_FACTS_MAX else [])
     )
-    return HookFacts(facts=linked.facts, later=linked.later, notes=[note] if len(facts) > ANCHORED_FACTS_MAX else [])
+
+
+def link_anchored(sources: Sequence[Source], now: str, found: HookFacts) -> HookFacts:
+    """Put later facts first. Repeats are not folded, since each may cite other code."""
+    sources = [Source(tx, filters.without_false()) for tx, filters in sources]
+    linked = arranging.attach_later(sources, TimeView(as_of=now), found.facts)
+    return structs.replace(found, facts=linked.facts, later=linked.later)
 
 
 def narrow_for_prompt(filters: Filters) -> Filters:

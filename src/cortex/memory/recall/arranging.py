@@ -4,6 +4,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 from msgspec import Struct, structs
 
+from cortex.memory.anchors import stored
 from cortex.memory.model import Fact
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates import reading
@@ -59,7 +60,8 @@ def resolve_later(facts: Sequence[Fact], later: Mapping[str, Sequence[str]]) -> 
 
 def _must_stay(fact: Fact) -> bool:
     """Whether another wording would lose something that people or agents attached to this one."""
-    return fact.pinned or fact.objection is not None or fact.verdict != "none" or "anchors" in (fact.meta or ())
+    has_anchors = stored.META_KEY in (fact.meta or ())
+    return fact.pinned or fact.objection is not None or fact.verdict != "none" or has_anchors
 
 
 def _only_vouched(source: Source) -> Source:

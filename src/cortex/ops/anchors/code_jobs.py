@@ -42,9 +42,11 @@ class AnchorJobs:
         found = await (run_job(self._ctx, job) if wait else self._run_briefly(job))
         return list(dict.fromkeys(record for records in found.records.values() for record in records))
 
-    async def check(self, records: list[AnchorRecord], *, wait: bool = False) -> jobs.CheckedAnchors:
+    async def check(
+        self, records: list[AnchorRecord], *, wait: bool = False, renew: bool = False
+    ) -> jobs.CheckedAnchors:
         """What became of the records. If code memory cannot say, they are unchecked for that reason."""
-        job = jobs.CheckAnchors(records=records, wait=wait)
+        job = jobs.CheckAnchors(records=records, wait=wait, renew=renew)
         try:
             return await (run_job(self._ctx, job) if wait else self._run_briefly(job))
         except CortexError as error:

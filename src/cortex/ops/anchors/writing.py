@@ -87,7 +87,7 @@ async def anchor_revised(
 
 async def _renew(ctx: Context, records: list[AnchorRecord], *, confirm: bool) -> list[AnchorRecord]:
     """The records as of now. A fresh one stays as it is, so that confirming twice makes one revision."""
-    checked = {one.record: one for one in (await load_code_jobs(ctx).check(records, wait=confirm)).checked}
+    checked = {one.record: one for one in (await load_code_jobs(ctx).check(records, wait=confirm, renew=True)).checked}
     renewed = []
     for record in records:
         anchor = checked[record].anchor

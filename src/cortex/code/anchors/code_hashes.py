@@ -1,0 +1,55 @@
+"""A hash of a unit's code that comments, docstrings and formatting do not change."""
+
+import hashlib
+import re
+from functools import cached_property
+
+import msgspec
+from tree_sitter import Tree
+
+from cortex.code.anchors.syntax_shapes import Shape, read_shape
+from cortex.code.anchors.token_shapes import TOKEN_READERS
+from cortex.code.units import Unit
+from cortex.errors import ParseError
+from cortex.syntax.parsing import parse_source
+
+# A syntax tree takes up to a hundred times the bytes of its source.
+HASHED_BYTES_MAX = 512 << 10
+
+
+class CodeHasher:
+    """Hashes the units of one normalized source. It parses in this process, so the indexer must have read it first."""
+
+    def __init__(self, source: bytes, language: str) -> None:
+        self._source, self._language = source, language
+
+    def hash_unit(self, unit: Unit) -> str | None:
+        """The hash, which leaves out the unit's own name. None if the code is too large or too deeply nested."""
+        if len(self._source) > HASHED_BYTES_MAX:
+            return None
+        try:
+            return hashlib.blake2b(msgspec.json.encode(self._read_shape(unit)), digest_size=8).hexdigest()
+        except (ParseError, RecursionError):
+            return None
+
+    @cached_property
+    def _tree(self) -> Tree:
+        # The indexer's own parsers may blank out parts of the source.
+        return parse_source(self._source, self._language)
+
+    def _read_shape(self, unit: Unit) -> Shape:
+        source, start, end = self._source, unit.start_byte, unit.end_byte
+        name_start, name_end = self._find_name(unit)
+        if read_tokens := TOKEN_READERS.get(self._language):
+            text = source[start:end] if name_start < 0 else source[start:name_start] + b"_" + source[name_end:end]
+            return list(read_tokens(text.decode(errors="replace")))
+        return read_shape(source, self._language, self._tree.root_node, (start, end), name_start)
+
+    def _find_name(self, unit: Unit) -> tuple[int, int]:
+        """Where the unit's name is. That of a CSS rule is its selector, which is code."""
+        position = unit.start_byte
+        for _ in range(unit.name_line - unit.line):
+            position = self._source.find(b"\n", position) + 1
+        word = re.compile(rb"(?<!\w)%b(?!\w)" % re.escape(unit.name.encode()))
+        found = word.search(self._source, position, unit.end_byte) if unit.name and self._language != "css" else None
+        return found.span() if found else (-1, -1)

@@ -1,0 +1,87 @@
+"""Which anchors lead to the code that an edit changed."""
+
+from collections.abc import Iterable, Mapping
+from functools import cached_property
+from weakref import WeakKeyDictionary
+
+from cortex.anchors import Anchor, AnchorRecord, format_address
+from cortex.code.anchors.checking import AnchorChecker
+from cortex.code.anchors.comparing import CodeComparer, UnitVersion
+from cortex.code.anchors.jobs import CheckedAnchor
+from cortex.code.anchors.reader import PlacedUnit, UnitReader
+from cortex.code.trees.model import FileEntry
+from cortex.code.trees.tree import Tree
+
+# How many of the files that changed last are looked at after a shell command.
+RECENT_FILES_MAX = 200
+
+# The version of each file at the last edit, so that a shell command does not bring up earlier edits again.
+_reported: WeakKeyDictionary[Tree, dict[str, FileEntry | None]] = WeakKeyDictionary()
+
+
+def select_changed(
+    reader: UnitReader, checker: AnchorChecker, records: Iterable[AnchorRecord], paths: set[str] | None
+) -> list[CheckedAnchor]:
+    """Check the records whose code differs since before the latest change of `paths`; for None, of any file."""
+    tree = reader.tree
+    old_blobs = _find_old_blobs(reader, paths)
+    if not old_blobs:
+        return []
+    if paths is None:  # a fact that cites the present version was stored after the change
+        records = [one for one in records if one.path not in tree.files or tree.files[one.path].blob != one.blob]
+    nearby = (record for record in records if record.path in old_blobs or reader.has_left(record))
+    checked = map(checker.check, filter(checker.is_about_tree, nearby))
+    edit = _Edit(reader, checker.comparer, old_blobs)
+    changed = [one for one in checked if edit.has_changed(one.record, one.anchor)]
+    # Last, because the job runs again if a file changes under it.
+    _reported.setdefault(tree, {}).update({path: tree.files.get(path) for path in old_blobs})
+    return changed
+
+
+def _find_old_blobs(reader: UnitReader, paths: set[str] | None) -> dict[str, str | None]:
+    """The blob of each edited file before its latest change, or else in the last commit. None for a new file."""
+    tree, reported = reader.tree, _reported.get(reader.tree, {})
+    recent = list(tree.previous)[-RECENT_FILES_MAX:]
+    edited = (
+        {path for path in recent if (path, tree.files.get(path)) not in reported.items()} if paths is None else paths
+    )
+    blobs = {path: tree.previous[path] for path in edited if path in tree.previous}
+    if not edited or tree.kind == "folder" or (paths is not None and len(blobs) == len(edited)):
+        return blobs
+    # What a checkout or a pull brought is nobody's edit.
+    uncommitted = {change.path: change.old for change in reader.workspace.changes(tree) if change.path in edited}
+    committed = {path: old.blob if old else None for path, old in uncommitted.items()}
+    return committed | {path: blob for path, blob in blobs.items() if paths is not None or path in uncommitted}
+
+
+class _Edit:
+    """The edited files as they were before."""
+
+    def __init__(self, reader: UnitReader, comparer: CodeComparer, old_blobs: Mapping[str, str | None]) -> None:
+        self._reader, self._comparer, self._old_blobs = reader, comparer, old_blobs
+
+    def has_changed(self, record: AnchorRecord, anchor: Anchor) -> bool:
+        if anchor.line is not None and anchor.path in self._old_blobs:
+            namesakes = [one for one in self._list_before(anchor.path) if one.unit.qualified_name == anchor.name]
+            if not namesakes:  # it arrived here, unless the edit only fixed a syntax error that hid it
+                return anchor.state != "fresh"
+            units = self._reader.list_units(anchor.path)
+            unit = next(one for one in units if (one.qualified_name, one.line) == (anchor.name, anchor.line))
+            return not any(self._comparer.is_same(one, PlacedUnit(anchor.path, unit)) for one in namesakes)
+        # An earlier edit may have renamed or moved it, which keeps its hash.
+        return record.address in self._removed or (anchor.line is None and record.body_hash in self._removed.values())
+
+    def _list_before(self, path: str) -> list[UnitVersion]:
+        blob = self._old_blobs[path]
+        return [UnitVersion(path, blob, unit) for unit in self._reader.list_units_at(path, blob)] if blob else []
+
+    @cached_property
+    def _removed(self) -> dict[str, str]:
+        """The hash of each removed unit by its address. A syntax error can hide units that are still there."""
+        removed = {}
+        for path in self._old_blobs:
+            present = {unit.qualified_name for unit in self._reader.list_units(path)}
+            if path not in self._reader.view.syntax_errors:
+                units = (one.unit for one in self._list_before(path) if one.unit.qualified_name not in present)
+                removed |= {format_address(path, unit.qualified_name): unit.body_hash for unit in units}
+        return removed

@@ -1,0 +1,42 @@
+"""The lines of facts that are shown beside code. An older fact follows its later ones, which need not cite any code."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import datetime
+from typing import NamedTuple
+
+from msgspec import structs
+
+from cortex.ids import short
+from cortex.memory.model import Fact
+from cortex.memory.recall import fact_lines
+from cortex.quoting import abridge, quote
+
+
+class FactLine(NamedTuple):
+    """A fact with its text as it is shown, and its line."""
+
+    fact: Fact
+    text: str
+
+
+def group_lines(
+    facts: Sequence[Fact], later: Mapping[str, Sequence[Fact]], now: datetime, chars_max: int | None = None
+) -> Iterator[list[FactLine]]:
+    """For each fact, the lines of its later facts and then its own. Show a group completely or not at all.
+
+    A fact that is a later one of another appears only in that group.
+    """
+    by_id = {fact.id: fact for fact in facts}
+    brought = {one.id for fact in facts for one in later.get(fact.id, ())}
+    for fact in facts:
+        if fact.id not in brought:
+            remark = f"later, on the same subject as {short(fact.id)}"
+            lines = [_write_line(by_id.get(one.id, one), now, remark, chars_max) for one in later.get(fact.id, ())]
+            yield [*lines, _write_line(fact, now, "", chars_max)]
+
+
+def _write_line(fact: Fact, now: datetime, remark: str, chars_max: int | None) -> FactLine:
+    if chars_max is not None:
+        fact = structs.replace(fact, content=abridge(fact.content, chars_max))
+    bracket = fact_lines.format_bracket(fact, now, fact_lines.NO_DEFAULTS, remark)
+    return FactLine(fact, f"- {bracket} {quote(fact.content)}{fact_lines.format_objection(fact.objection)}")
