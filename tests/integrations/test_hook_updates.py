@@ -66,3 +66,10 @@ def test_a_later_fact_comes_first_even_if_the_session_has_it(home: Home) -> None
 
     assert f'later, on the same subject as {older.id[-8:]}] "{NEW}"' in first
     assert OLD in second
+
+
+def test_a_prompt_about_a_period_gets_its_facts_first(home: Home) -> None:
+    for month, choice in ((1, "Stripe"), (2, "Adyen"), (3, "Mollie")):
+        home.store(f"Checkout trial of {choice}", valid_from=f"2024-0{month}-10")
+
+    assert "Adyen" in ask(home, "which checkout trial did we run in February 2024?")[0]

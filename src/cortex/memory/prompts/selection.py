@@ -118,6 +118,18 @@ def select_for_prompt(
         episodes = matcher.match_outcomes(PROMPT_OUTCOMES_MAX)
         matches |= {match.fact.id: match for match in episodes}
         lasting += sorted((match.fact for match in episodes), key=lambda fact: fact.valid_from, reverse=True)
-    best = lasting[:PROMPT_CANDIDATES_MAX] or passing[:1]
+    best = _prefer_period(lasting, prompt, now)[:PROMPT_CANDIDATES_MAX] or passing[:1]
     passages = {fact.id: matches[fact.id].passage for fact in best if matches[fact.id].passage != fact.content}
     return add_later(sources, now, HookFacts(facts=best, passages=passages), prompt)
+
+
+def _prefer_period(facts: list[Fact], prompt: str, now: str) -> list[Fact]:
+    """First the facts that are dated in the period that a prompt asks about, such as "last week"."""
+    if len(facts) < 2:
+        return facts
+    from cortex.memory.search.time_phrases import find_time_phrase  # most prompts match one fact or none
+
+    phrase = find_time_phrase(terms.extract_request(prompt), now)
+    if phrase is None or not (phrase.is_past or phrase.tense == "past"):
+        return facts
+    return sorted(facts, key=lambda fact: not phrase.covers(fact.valid_from))
