@@ -74,7 +74,7 @@ def _read_whole_file(path: Path, properties: dict[str, front_matter.Value], body
     description = front_matter.value_text(properties.get("description", ""))
     words = list_words(description)
     # The description often names the subject that the body takes for granted.
-    text = f"{description}\n{body}" if 2 * len(words & list_words(body)) < len(words) else body
+    text = f"{description.rstrip('.')}.\n{body}" if 2 * len(words & list_words(body)) < len(words) else body
     is_preference = front_matter.value_text(kind) in _PREFERENCE_TYPES
     folders = (front_matter.value_text(properties["cwd"]),) if "cwd" in properties else None
     note = MemoryNote(name_whole_file(path), _tidy(text), "preference" if is_preference else "knowledge", folders)

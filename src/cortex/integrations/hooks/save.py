@@ -3,14 +3,14 @@
 import asyncio
 import os
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 from pathlib import Path
 from typing import TypeAlias
 
 from msgspec import structs, to_builtins
 
 from cortex import settings
-from cortex.app import App, open_app
+from cortex.app import App, open_app, open_private_app
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, TooLarge
 from cortex.integrations import clients
 from cortex.integrations.hooks import (
@@ -33,8 +33,11 @@ from cortex.ops.episodes.messages import DrawPatterns
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.facts.write import ReviseFact, StoreFact
 from cortex.ops.operation import Instant
+from cortex.ops.search.catch_up import catch_up
 from cortex.remote.client import Client
 from cortex.settings import Settings
+
+CATCH_UP_MS = 3_000
 
 _Memory: TypeAlias = App | Client
 
@@ -43,21 +46,43 @@ _SUBJECTS: Mapping[type, str] = {QueuedRule: "a rule from a prompt", QueuedFolde
 
 def save_waiting(home: Path) -> set[Path]:
     """Save all that waits. Returns the files of the entries that cannot be saved: they wait on, and why is noted."""
-    failed = set()
+    failed, memories = set(), {}
     for path in save_queue.next_to_save(home):
         entry = None
         try:
             with save_queue.claim_entry(path) as entry:
                 if entry is not None:
-                    asyncio.run(_save_entry(home, entry))
+                    chosen = asyncio.run(_save_entry(home, entry))
+                    memories[chosen.db, chosen.url] = chosen
         except Exception as error:  # noqa: BLE001 - `cortex doctor` tells of it; one entry must not hold up the others
             failed.add(path)
             told = error if isinstance(error, CortexError | OSError) else repr(error)
             error_log.write_line(
                 home, f"{_SUBJECTS.get(type(entry), 'what happened in a session')} is not saved yet: {told}"
             )
+    for chosen in memories.values():
+        try:
+            asyncio.run(_finish(chosen))
+        except CortexError as error:
+            error_log.write_line(home, f"new facts are not embedded and linked yet: {error.message}")
     sessions.forget_old(home)
     return failed
+
+
+async def _finish(chosen: Settings) -> None:
+    """Embed and link the new facts, so that the next session's hooks need no model.
+
+    Also creates the shared file next to a private one, since commands such as `retract` need it.
+    """
+    has_private = chosen.private_db.exists()
+    if chosen.url is None and (has_private or chosen.db.exists()):
+        app = open_app(chosen, face="cli", cwd=chosen.home)
+    elif has_private:
+        app = open_private_app(chosen, face="cli", cwd=chosen.home)
+    else:
+        return
+    with closing(app):
+        await catch_up(app.context, for_ms=CATCH_UP_MS)
 
 
 async def _save_entry(home: Path, entry: QueueEntry) -> Settings:
