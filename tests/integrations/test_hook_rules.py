@@ -26,6 +26,7 @@ def prompt(home: Home, text: str, *options: str, session: str = "1", **more: str
     [
         RULE,
         "Remember that staging listens on port 5544.",
+        "In the future, always squash before merging.",
         "remember: we don’t deploy on fridays",
         "Please keep in mind that this project targets Python 3.11.",
         "Going forward, put `--frozen` on every install.",
@@ -48,6 +49,8 @@ def test_explicit_rules_are_found_as_typed(rule: str) -> None:
         "I remember that we used pnpm once.",
         "Remember that for this task we skip the tests.",
         "From now on do it like that.",
+        "Store the token and remember the expiry time.",
+        "Change the text to: From now on, invoices are sent monthly.",
         "Remember to update the changelog.",
         "Always use pnpm for installs.",
         f"```\n{RULE}\n```",

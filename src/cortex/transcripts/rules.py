@@ -17,11 +17,14 @@ _ECHO_SHARE = 0.6
 _FILLER = r"(?:(?:ok|okay|also|please|pls|just|now|no|yes|oh|btw|always|and|but|so),? )*"
 _CLAUSE = rf"(?:^|[,;:] |[-–—] |\b(?:and|but|so) ){_FILLER}"
 _REMEMBER = (
-    r"(?:remember|keep in mind|bear in mind|(?:don't|dont|do not|never) forget)"
-    r"(?: that\b| this:|[:,]| (?=(?:we|i|you|our|my|the|to (?:always|never))\b))"
+    r"(?:(?:i (?:want|need) you to )?remember|keep in mind|bear in mind|(?:don't|dont|do not|never) forget)"
+    r"(?: that\b(?! (?:thing|time|one|bug)\b)| this:|[:,]| (?=(?:we|you|to (?:always|never))\b)"
+    # Without "that", only a whole statement counts: "remember the expiry time" is a task.
+    r"| (?=(?:i|our|my|the)\b.* (?:is|are|must|should|always|never|prefer|needs?|uses?|runs|requires)\b))"
 )
 _HENCEFORTH = (
     r"\b(?:from now on|from here on(?: out)?|from (?:this point|today) (?:on(?:wards?)?|forward)|for future reference"
+    r"|note for the future|in (?:the )?future(?=,? (?:please |always |never |don't |do not |use ))"
     r"|(?:in|for) (?:all )?future sessions|as a general rule|as a rule(?=[,:.]|$| (?:we|i|always|never)\b))\b"
     rf"|{_CLAUSE}going forward\b|\bgoing forward(?=[,:.!]|$)"
 )
@@ -34,27 +37,30 @@ _QUESTION = compile_lazily(
 )
 _ONE_OFF = compile_lazily(
     r"(?i)\b(?:yet|for now|right now|rn|at the moment|this time|(?<!from )today|tonight|tomorrow|temporarily|let'?s try"
-    r"|maybe|i think|i guess|(?<!from )here|(?:the|see|as) (?:above|below)|(?:above|below)\W*$|the plan|in this case"
+    r"|maybe|i think|i guess|(?<!from )here(?!\W*$)|(?:the|see|as) (?:above|below)|(?:above|below)\W*$|the plan(?=[,.]|$)|in this case"
     r"|for this(?! (?:repo|repository|project|codebase))|(?:this|the rest of the) (?:test|file|function|one|step|task"
-    r"|session|chat|conversation|pr|branch|change|ticket)|(?:you|we|i) (?:just|were|was))\b"
+    r"|session|chat|conversation|pr|branch|change|ticket)|(?:you|we|i) (?:just|were|was)|i (?:said|asked|showed|mentioned)"
+    r"|earlier|in a hurry|finish this)\b"
 )
 # Words that point at something outside the sentence.
 _DEPENDS_ON_CONTEXT = compile_lazily(
-    r"(?i)^(?:(?:and|but|so|also),? )*(?:it|they|that|these|those|this(?! (?:repo|repository|project|codebase|team)))\b"
+    r"(?i)^(?:(?:and|but|so|also),? )*(?:it(?! is (?:\w+ )?(?:\w+ to|our)\b)|they|that|these|those"
+    r"|this(?! (?:repo|repository|project|codebase|team)))\b"
     r"|^(?:\w+,? ){0,2}(?:do|use|run|add|change|touch|say|keep|want|like|prefer|edit|create|avoid)"
     r" (?:it|that|this|them|those|these)\b|\b(?:option|variant|approach) (?:\d|[a-d])\b|:$"
 )
 # Somebody else's words, or text that the model is to write.
 _REPORTED = compile_lazily(
     r"(?i)\b(?:says?|said|wrote|writes|reads|told (?:me|us)|saying|stating|translate|rephrase|proofread|summari[sz]e)\b"
+    r"|\b(?:text|label|message|banner|title|comment|line|sentence)(?: \w+)?: *$"
 )
 _INTRODUCES_PASTE = compile_lazily(
     r"(?i)\b(?:says?|said|wrote|reads|sent|pasted?|quote|e-?mail|message|comment|issue|ticket|log|output|text|readme"
-    r"|transcript|thread|review|translate|rephrase|proofread|summari[sz]e|here(?:'s| is| are))\b.*:\s*$"
+    r"|transcript|thread|review|translate|rephrase|proofread|summari[sz]e|here(?:'s| is| are))\b"
 )
-_PASTED_BLOCK = compile_lazily(r'(?s)(```|~~~|""").*?(?:\1|\Z)|<([a-zA-Z][\w-]{0,40}+)[^<>]{0,200}>.*?</\2>|<!--.*?-->')
+_BLOCK_START = compile_lazily(r'```|~~~|"""|<!--|<([a-zA-Z][\w-]{0,40})(?: [^<>]{0,200})?>')
 _PASTED_LINE = compile_lazily(
-    r"^(?: {4}|\t|\s*(?:[>$#|{\[]|//|/\*|at \S+[(:]|\d+:\d\d|\w*(?:Error|Warning):|(?i:user|assistant|human):))"
+    r"^(?: {4}|\t|\s*(?:[>$#|{\[]|//|/\*|at \S+[(:]|\d+:\d\d|\d{4}-\d\d-\d\d[ T]\d|\w*(?:Error|Warning):|(?i:user|assistant|human):))"
     r"|[{};]\s*$"
 )
 _QUOTED = compile_lazily(
@@ -62,7 +68,7 @@ _QUOTED = compile_lazily(
 )
 _SENTENCE_END = compile_lazily(r"(?<!\be\.g\.)(?<!\bi\.e\.)(?<!\bvs\.)(?<=[.!?])\s+|\n")
 _LIST_MARK = compile_lazily(r"\s*(?:(?:[-*•]|\d+[.)])\s+)?")
-# A line that was wrapped by hand, or that ends with the opener alone.
+# A line that was wrapped by hand.
 _WRAPPED = compile_lazily(r"(?<=[\w,:])\n(?= ?[a-z])")
 _SLASH_COMMAND = compile_lazily(r"\s*(?:[/$][\w:-]+(?:\s|$)|!)")
 _HINT = compile_lazily(
@@ -150,14 +156,13 @@ def _split_typed(prompt: str) -> Iterator[tuple[str, str]]:
     """Each sentence that the user typed, and the same with its quotations blanked."""
     if _SLASH_COMMAND().match(prompt):
         return
-    # A sentence with a block in it is incomplete without the block, so a mark remains.
-    typed = _PASTED_BLOCK().sub("\0", prompt.replace("\r\n", "\n")).replace("**", "")
+    typed = _remove_blocks(prompt.replace("\r\n", "\n")).replace("**", "")
     if len(typed) > TYPED_PROMPT_CHARS:
         return
     lines = []
     for line in typed.split("\n"):
         lines.append("" if _PASTED_LINE().search(line) else _LIST_MARK().sub("", line, count=1))
-        if _INTRODUCES_PASTE().search(line) and not _EXPLICIT().search(line):
+        if line.rstrip().endswith(":") and _INTRODUCES_PASTE().search(line) and not _EXPLICIT().search(line):
             break
     typed = _WRAPPED().sub(" ", "\n".join(lines))
     own = _QUOTED().sub(_blank_quotation, typed).replace("’", "'")
@@ -172,3 +177,20 @@ def _split_typed(prompt: str) -> Iterator[tuple[str, str]]:
 def _blank_quotation(found: re.Match[str]) -> str:
     """As long as the quotation, so that both texts split at the same places. One that ends a sentence still does."""
     return "x" * (len(found[0]) - 1) + ("." if found[0][-2] in ".!?" and found[0][0] != "`" else "x")
+
+
+def _remove_blocks(prompt: str) -> str:
+    """Replace fenced blocks and elements by a NUL, since a sentence that holds one is incomplete without it."""
+    parts, start = [], 0
+    unclosed: set[str] = set()  # each is searched for once
+    for found in _BLOCK_START().finditer(prompt):
+        closing = f"</{found[1]}>" if found[1] else found[0].replace("<!--", "-->")
+        if found.start() < start or closing in unclosed:
+            continue
+        end = prompt.find(closing, found.end())
+        if end < 0 and found[1]:
+            unclosed.add(closing)
+            continue
+        parts.append(prompt[start : found.start()])
+        start = len(prompt) if end < 0 else end + len(closing)
+    return "\0".join([*parts, prompt[start:]])

@@ -26,7 +26,7 @@ _RAW_NAMES = frozenset(
 )
 
 
-class FolderListing(Struct):
+class MemoryListing(Struct):
     """The Markdown files of a folder with their sizes and times. What is at or below an `unread` path is unknown."""
 
     files: dict[Path, tuple[int, int]] = {}
@@ -110,9 +110,9 @@ def _read_json(path: Path) -> dict[str, Any]:
     return {}
 
 
-def list_folder(folder: Path) -> FolderListing:
+def list_folder(folder: Path) -> MemoryListing:
     """List a memory folder without following the links in it."""
-    listing = FolderListing()
+    listing = MemoryListing()
     waiting = [(folder, 1)]
     for place, depth in waiting:  # grows by the subfolders
         try:

@@ -22,6 +22,7 @@ from cortex.ops.context import Context
 from cortex.ops.facts.write import NewFact, ReviseFact, revise
 from cortex.ops.operation import Instant
 from cortex.ops.private import capturing
+from cortex.request_base import Deadline
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
 
@@ -72,7 +73,7 @@ async def save_folders(chosen: Settings, queued: QueuedFolders) -> None:
 
 async def _apply_changes(ctx: Context, changes: FolderChanges) -> None:
     for fact, origin in changes.deleted:
-        until = Instant(max(ctx.now(), times.later(fact.valid_from, seconds=1e-6)))
+        until = Deadline(max(ctx.now(), times.later(fact.valid_from, seconds=1e-6)))
         meta = _add_origin(fact, structs.replace(origin, deleted=True))
         await _revise(ctx, ReviseFact(id=fact.id, valid_until=until, meta=meta, if_revision=fact.revision))
     for change in changes.changed:
