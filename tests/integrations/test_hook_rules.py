@@ -102,6 +102,13 @@ def test_refused_rules_are_neither_stored_nor_claimed(home: Home) -> None:
     assert [] == home.private_facts()
 
 
+def test_first_rule_creates_the_memory_that_commands_need(home: Home) -> None:
+    prompt(home, RULE)
+    home.save()
+
+    assert (home.own / "cortex.db").exists()
+
+
 def test_rule_is_not_claimed_if_it_cannot_be_queued(home: Home) -> None:
     (home.own / "hooks").mkdir(parents=True)
     (home.own / "hooks" / "waiting").touch()

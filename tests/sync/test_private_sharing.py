@@ -1,5 +1,9 @@
 """Captured facts stay on their machine until `private share`, and their file changes nothing else."""
 
+import asyncio
+from dataclasses import replace
+from typing import Any
+
 import pytest
 from sites import Site, Sites
 
@@ -69,3 +73,17 @@ def test_hook_reads_past_a_private_file_that_is_being_created(sites: Sites) -> N
     found = recall._select(laptop.settings, event, recall.HookQuery(project="work"))
 
     assert ["Lunch is at noon"] == [fact.content for fact in found.facts]
+
+
+def test_mcp_recall_leaves_out_the_clients_own_notes(sites: Sites) -> None:
+    laptop = sites("laptop", face="mcp")
+    laptop.store(NOTE, private=True, tags=["memory:codex"])
+
+    def recall_as(actor: str, **fields: Any) -> list[str]:
+        context = replace(laptop.app.context, caller=replace(laptop.app.context.caller, actor=actor))
+        return [fact.content for fact in asyncio.run(laptop.app.call(ask.Recall(**fields), context=context)).facts]
+
+    assert [NOTE] == recall_as("claude-code@laptop")
+    assert [] == recall_as("codex@laptop")
+    assert [] == recall_as("codex-mcp-client", query="quokka tests")
+    assert [NOTE] == recall_as("codex@laptop", tags=["memory:codex"])

@@ -98,6 +98,8 @@ class Context:
     private: PrivateHandle = field(default_factory=PrivateHandle)
     # Whether the `user` facts of this file are other people's, so that searches leave them out.
     hides_user: bool = False
+    # The tag of the facts that the caller's client loads by itself, so that a briefing leaves them out.
+    hides_tag: str | None = None
     code: CodeHandle = field(default_factory=CodeHandle)
     # None unless this process serves a member of a cluster.
     cluster: "RunningMember | None" = None

@@ -139,7 +139,16 @@ def filters(
     for name, wanted in (("a type", types), ("a tag", tags), ("key", [key]), ("thread", [thread])):
         for given in wanted:
             check_name(name, given)
-    return Filters(projects=names, reach=ctx.reach, types=tuple(types), tags=tuple(tags), key=key, thread=thread)
+    hidden = None if ctx.hides_tag in tags else ctx.hides_tag
+    return Filters(
+        projects=names,
+        reach=ctx.reach,
+        types=tuple(types),
+        tags=tuple(tags),
+        key=key,
+        thread=thread,
+        without_tag=hidden,
+    )
 
 
 def view(as_of: str | None, known_at: str | None, now: str) -> TimeView:

@@ -37,10 +37,11 @@ _QUESTION = compile_lazily(
 )
 _ONE_OFF = compile_lazily(
     r"(?i)\b(?:yet|for now|right now|rn|at the moment|this time|(?<!from )today|tonight|tomorrow|temporarily|let'?s try"
-    r"|maybe|i think|i guess|(?<!from )here(?!\W*$)|(?:the|see|as) (?:above|below)|(?:above|below)\W*$|the plan(?=[,.]|$)|in this case"
+    r"|maybe|i think|i guess|(?<!from )here(?!\W*$)|(?:the|see|as) (?:above|below)|(?:above|below)\W*$"
+    r"|the plan(?=[,.]|$)|in this case"
     r"|for this(?! (?:repo|repository|project|codebase))|(?:this|the rest of the) (?:test|file|function|one|step|task"
-    r"|session|chat|conversation|pr|branch|change|ticket)|(?:you|we|i) (?:just|were|was)|i (?:said|asked|showed|mentioned)"
-    r"|earlier|in a hurry|finish this)\b"
+    r"|session|chat|conversation|pr|branch|change|ticket)|(?:you|we|i) (?:just|were|was)"
+    r"|i (?:said|asked|showed|mentioned)|earlier|in a hurry|finish this)\b"
 )
 # Words that point at something outside the sentence.
 _DEPENDS_ON_CONTEXT = compile_lazily(
@@ -60,8 +61,8 @@ _INTRODUCES_PASTE = compile_lazily(
 )
 _BLOCK_START = compile_lazily(r'```|~~~|"""|<!--|<([a-zA-Z][\w-]{0,40})(?: [^<>]{0,200})?>')
 _PASTED_LINE = compile_lazily(
-    r"^(?: {4}|\t|\s*(?:[>$#|{\[]|//|/\*|at \S+[(:]|\d+:\d\d|\d{4}-\d\d-\d\d[ T]\d|\w*(?:Error|Warning):|(?i:user|assistant|human):))"
-    r"|[{};]\s*$"
+    r"^(?: {4}|\t|\s*(?:[>$#|{\[]|//|/\*|at \S+[(:]|\d+:\d\d|\d{4}-\d\d-\d\d[ T]\d|\w*(?:Error|Warning):"
+    r"|(?i:user|assistant|human):))|[{};]\s*$"
 )
 _QUOTED = compile_lazily(
     r"""(?s)"[^"]*"|“[^”]*”|«[^»]*»|`[^`\n]*`|(?<!\w)['‘](?:[^'’\n]|(?<=\w)['’](?=\w))*['’](?!\w)"""

@@ -9,7 +9,7 @@ from typing import Any
 from msgspec import structs
 
 from cortex.errors import CortexError, Invalid
-from cortex.memory import private_facts
+from cortex.memory import captured, private_facts
 from cortex.ops.catalog import BY_REQUEST
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation
@@ -36,6 +36,8 @@ async def route_request(private: Context, shared: Run, request: Any, *, is_remot
     route = ROUTES.get(BY_REQUEST[type(request)].name)
     if route is None:
         return await shared(request)
+    if route is reading.recall and private.caller.face == "mcp":
+        private = replace(private, hides_tag=captured.find_own_tag(private.caller.actor))
 
     async def run_privately(part: Any) -> Any:
         return await BY_REQUEST[type(part)].run(private, part)

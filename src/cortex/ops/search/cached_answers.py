@@ -30,7 +30,9 @@ def make_cache_key(
     """What the answer depends on besides the file and the time; requests with equal keys share a cached answer."""
     alike = structs.replace(request, project=None, consistency="local")
     by = (ctx.reach.patterns, ctx.semantic_index.embedder.name, lacking, ctx.settings.search_fusion, phrase)
-    return msgspec.msgpack.encode((type(request).__name__, alike, narrow.projects, by), enc_hook=encode_custom)
+    return msgspec.msgpack.encode(
+        (type(request).__name__, alike, narrow.projects, narrow.without_tag, by), enc_hook=encode_custom
+    )
 
 
 def find_calendar_expiry(phrase: TimePhrase | None, now: str, *given: str | None) -> str:
