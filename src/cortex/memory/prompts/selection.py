@@ -8,6 +8,7 @@ from cortex.db.connect import Tx
 from cortex.memory import projects
 from cortex.memory.anchors import stored
 from cortex.memory.lookup import Filters
+from cortex.memory.model import Fact
 from cortex.memory.prompts import outcomes, terms, word_match
 from cortex.memory.prompts.word_match import PromptMatch
 from cortex.memory.recall import arranging, essentials, fading, ranks
