@@ -220,6 +220,20 @@ def test_consent_for_one_project_holds_there(home: Path, client: str) -> None:
     assert ["Orders ship on Friday"] == [fact["content"] for fact in list_facts()]
 
 
+@needs_client("claude")
+def test_claude_code_loads_only_the_default_tools_of_the_set_all(home: Path) -> None:
+    (home / ".cortex").mkdir()
+    (home / ".cortex/config.toml").write_text('[mcp]\ntools = ["all"]\n')
+    install(home, "claude-code")
+
+    model = talk(home, "claude-code")
+
+    # It does not wait for such a server, so the mock may have searched, which loads ten more.
+    loaded = {tool["name"].removeprefix("mcp__cortex__") for tool in model.tools}
+    assert TOOL_TEXTS.keys() <= loaded
+    assert len(loaded - TOOL_TEXTS.keys()) in (0, 10)
+
+
 @needs_client("codex")
 def test_codex_stores_by_its_own_default_as_the_plan_says(home: Path) -> None:
     plan = run_cli(["install", "--client", "codex", "--json"]).body["plan"]

@@ -27,6 +27,8 @@ Visibility: TypeAlias = Literal["visible", "deferred", "declined", "too_many", "
 _STRICTNESS: tuple[Decision, ...] = ("allow", "ask", "deny")
 _POLICY_DECISIONS: dict[str, Decision] = {"allow": "allow", "ask_user": "ask", "deny": "deny"}
 _DEFAULT_MODE_KEY, _AUTOMATIC = "default_tools_approval_mode", "auto"
+# With the set `all`, the server itself marks its default tools for these clients.
+_READS_TOOL_MARKS = frozenset({"claude-code"})
 _NEVER_DEFERS = frozenset({"gemini"})
 
 
@@ -40,13 +42,15 @@ class ToolRule(NamedTuple):
 class ToolAccess(NamedTuple):
     """Whether the tools are visible, the rule (if any) for each tool that may be allowed, and Cortex's other names.
 
-    `asks_by_default` says whether the client asks before a tool that no rule covers.
+    `asks_by_default` says whether the client asks before a tool that no rule covers, and `offers_all` whether
+    the server has the set `all`.
     """
 
     visibility: Visibility
     rules: dict[str, ToolRule | None]
     other_names: list[str]
     asks_by_default: bool
+    offers_all: bool
 
     def list_tools(self, decision: Decision | None) -> tuple[str, ...]:
         """The tools with this decision; for None, those without a rule."""
@@ -80,7 +84,8 @@ def read_access(
     documents = dict(_read_documents(host, scope, ground, planned))
     rules = {tool: _find_rule(host, tool, documents) for tool in tools}
     visibility = _read_visibility(host, members_of(entry), sets)
-    return ToolAccess(visibility, rules, mcp_entry.list_other_names(host, text), _asks_by_default(host, documents))
+    other_names = mcp_entry.list_other_names(host, text)
+    return ToolAccess(visibility, rules, other_names, _asks_by_default(host, documents), "all" in sets)
 
 
 def _asks_by_default(host: ClientProgram, documents: Mapping[Path, Json]) -> bool:
@@ -102,7 +107,9 @@ def _read_visibility(host: ClientProgram, entry: dict[str, Json], sets: set[str]
     if not fields:
         return "visible" if host.name in _NEVER_DEFERS else "unknown"
     if not fields.keys() <= entry.keys():
-        return "too_many" if "all" in sets else "deferred"
+        if "all" not in sets:
+            return "deferred"
+        return "visible" if host.name in _READS_TOOL_MARKS else "too_many"
     for name, wanted in fields.items():
         is_in_list = isinstance(wanted, list) and all(each in elements_of(entry[name]) for each in wanted)
         if entry[name] != wanted and not is_in_list:

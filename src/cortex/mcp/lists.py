@@ -17,6 +17,9 @@ TOOLS = "tools/list"
 # Clients ask for all that the server says it has, and some for the tools last.
 METHODS = (TOOLS, "prompts/list", "resources/list", "resources/templates/list")
 
+# In a tool's `_meta`: Claude Code keeps that tool out of its deferred tool search.
+ALWAYS_LOAD = {"anthropic/alwaysLoad": True}
+
 _INCLUDED = {"trust": ("memory", "trust"), "all": TOOL_PRESETS}
 
 
@@ -57,6 +60,11 @@ def offered_presets(settings: Settings) -> tuple[str, ...]:
     return tuple(name for name in TOOL_PRESETS if name in chosen)
 
 
+def marks_default_tools(settings: Settings) -> bool:
+    """Whether the seven default tools get ALWAYS_LOAD. `cortex install` loads any smaller set than `all` as a whole."""
+    return "all" in settings.mcp_tools
+
+
 def listed_name(tool_name: str, settings: Settings) -> str:
     """The name in the list: with a dot after the server's name where `mcp.tool_names` says so."""
     return tool_name.replace("_", ".", 1) if settings.mcp_tool_names == "dotted" else tool_name
@@ -88,4 +96,6 @@ def _read_lines(*beginnings: str) -> list[Any]:
 
 
 def _listed(tool: dict[str, Any], settings: Settings) -> dict[str, Any]:
+    if not marks_default_tools(settings):
+        tool.pop("_meta", None)
     return tool | {"name": listed_name(tool["name"], settings)}

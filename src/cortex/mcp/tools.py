@@ -7,7 +7,7 @@ from mcp.types import ListToolsResult, Tool, ToolAnnotations
 
 from cortex.mcp.arguments import MCP_ASKED_TOKENS_MIN
 from cortex.mcp.initialize import NAME
-from cortex.mcp.lists import listed_name, offered_presets
+from cortex.mcp.lists import ALWAYS_LOAD, listed_name, marks_default_tools, offered_presets
 from cortex.mcp.output import json_schema
 from cortex.mcp.tool_texts import TOOL_TEXTS, ToolText
 from cortex.memory.project_access import EVERYWHERE
@@ -99,6 +99,7 @@ def described(operation: Operation, settings: Settings) -> Tool:
             idempotent_hint=reads or operation.mcp.idempotent,
             open_world_hint=False,
         ),
+        _meta=ALWAYS_LOAD if text and marks_default_tools(settings) else None,
     )
 
 

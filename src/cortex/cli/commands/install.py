@@ -17,6 +17,7 @@ from cortex.cli.commands.install_results import (
     GIT,
     ChangedFile,
     InstallResult,
+    PlanItem,
     UninstallResult,
     print_installed,
     print_uninstalled,
@@ -108,17 +109,21 @@ def install(
     ]
     if dry_run:
         return print_installed([*_install_driver(git_config, loaded, dry_run=True), *map(_preview, plans)], given)
+    shown: set[PlanItem] = set()
     if not (yes or given.json) and terminal.is_interactive():
-        if not (client or confirm_clients(plans)):
+        if not (client or confirm_clients(plans, shown)):
             terminal.note(["nothing was written"])
             return 0
-        plans = ask_for_consent(plans, lambda plan, answers: make_plan(plan.host, scope, home, named, answers))
+        plans = ask_for_consent(plans, lambda plan, answers: make_plan(plan.host, scope, home, named, answers), shown)
     elif not (yes or client):
         titles = ", ".join(host.title for host in hosts)
         hint = "add --yes to connect what was found, or choose with --client"
         raise Invalid(f"found {titles}, and cannot ask here", hint)
     _keep_program(home)
-    results = _apply(plans, scope, home)
+    results = [
+        structs.replace(result, plan=[item for item in result.plan if item not in shown])
+        for result in _apply(plans, scope, home)
+    ]
     return print_installed([*_install_driver(git_config, loaded, dry_run=False), *results], given)
 
 

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from cortex.cli import terminal
 from cortex.cli.commands.install_plan import Choices, Plan, describe_plan
-from cortex.cli.commands.install_results import format_plan
+from cortex.cli.commands.install_results import PlanItem, format_plan
 
 
 class _Offer(NamedTuple):
@@ -41,15 +41,15 @@ _OFFERS = (
 )
 
 
-def confirm_clients(plans: list[Plan]) -> bool:
+def confirm_clients(plans: list[Plan], shown: set[PlanItem]) -> bool:
     """Ask whether to connect the clients that were found. The answer grants nothing that the line does not."""
     explained = {plan.host.name: [item for item in describe_plan(plan) if item.enabled] for plan in plans}
-    terminal.note(format_plan(explained))
+    terminal.note(_explain(explained, shown))
     hooks = ", with hooks" if any(plan.hooks for plan in plans) else ""
     return terminal.confirm(f"Connect Cortex to {_list_titles(plans)}{hooks}?")
 
 
-def ask_for_consent(plans: list[Plan], replan: Callable[[Plan, Choices], Plan]) -> list[Plan]:
+def ask_for_consent(plans: list[Plan], replan: Callable[[Plan, Choices], Plan], shown: set[PlanItem]) -> list[Plan]:
     """Ask each open question once for all clients, and return the plans with the answers applied."""
     for offer in _OFFERS:
         accepted = {plan.host.name: replan(plan, offer.accept(plan.choices)) for plan in plans if offer.is_open(plan)}
@@ -59,10 +59,16 @@ def ask_for_consent(plans: list[Plan], replan: Callable[[Plan, Choices], Plan]) 
             name: [item for item in describe_plan(plan) if item.topic in offer.topics]
             for name, plan in accepted.items()
         }
-        terminal.note(["", "If you agree:", *format_plan(explained)])
+        terminal.note(["", "If you agree:", *_explain(explained, shown)])
         if terminal.confirm(offer.question.format(_list_titles([*accepted.values()]))):
             plans = [accepted.get(plan.host.name, plan) for plan in plans]
     return plans
+
+
+def _explain(items: dict[str, list[PlanItem]], shown: set[PlanItem]) -> list[str]:
+    """Format the items, and add them to `shown` so that the report need not repeat them."""
+    shown.update(*items.values())
+    return format_plan(items)
 
 
 def _list_titles(plans: list[Plan]) -> str:

@@ -128,7 +128,9 @@ def _describe_visibility(plan: Plan) -> PlanItem:
         "declined": f"You set {field} in the server's entry, so the model has to search for Cortex's tools.",
         "too_many": "The tool set `all` is too large for every request, so the model has to search for Cortex's tools.",
     }.get(visibility, "The client decides when its model sees Cortex's tools.")
-    if visibility == "visible" and field:
+    if visibility == "visible" and field and plan.access.offers_all:
+        text = "Once the server has started, the model gets the seven memory tools. It has to search for the others."
+    elif visibility == "visible" and field:
         off = "`[]`" if host.servers.form == "toml" else "`false`"
         text += f" To turn that off, set {field} to {off} in the server's entry."
     if key := host.servers.wait_key:

@@ -64,7 +64,7 @@ class UninstallResult(Struct, frozen=True, kw_only=True):
 def print_installed(results: list[InstallResult], given: Globals) -> int:
     if given.json:
         return print_result(InstallResults(**structs.asdict(results[-1]), installed=results), as_json=True)
-    if plan := format_plan({result.client: result.plan for result in results if result.plan}):
+    if plan := format_plan({result.client: result.plan for result in results if result.client != GIT}):
         terminal.say(["The plan:", *plan, ""])
     for result in results:
         if len(results) == 1:
