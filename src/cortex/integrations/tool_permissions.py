@@ -124,8 +124,13 @@ def _write_table(text: str, server: tuple[str, str], tool: str, table: dict[str,
             return after
     # The user wrote `tools` as an inline table or with dotted keys, which takes no table header.
     entry = members_of(json_edit.get_value(toml_edit.parse(text), server))
-    tools = {name: each for name, each in (members_of(entry.pop("tools", None)) | {tool: table}).items() if each}
-    return toml_edit.set_value(text, server, entry | {"tools": tools} if tools else entry)
+    tools = members_of(entry.pop("tools", None))
+    tools[tool] = table
+    if not table:
+        del tools[tool]
+    if tools:
+        entry["tools"] = tools
+    return toml_edit.set_value(text, server, entry)
 
 
 def _edit_policy(path: Path, grant: Grant) -> FileEdit:
