@@ -125,13 +125,15 @@ def test_nudges_are_limited(home: Home) -> None:
     assert [] == home.private_facts()
 
 
-def test_rule_does_not_reach_the_shared_file(home: Home) -> None:
+@pytest.mark.parametrize("pasted", ["", f"\n<log>\n{'word ' * 5_000}</log>"], ids=["alone", "with a long paste"])
+def test_rule_does_not_reach_the_shared_file(home: Home, pasted: str) -> None:
     answer = "Understood: I will use pnpm and not npm. The build passes."
 
-    home.end_session(*turn(f"Fix the build. {RULE}", answer, "Edit"))
+    home.end_session(*turn(f"Fix the build. {RULE}{pasted}", answer, "Edit"))
 
     (episode,) = home.episodes()
-    assert {"asked": ["Fix the build."]} == episode.meta
+    assert "Fix the build." in str(episode.meta)
+    assert "pnpm" not in str(episode.meta)
     assert episode.content.endswith("“The build passes.”")
 
 

@@ -110,7 +110,7 @@ class StatedRules:
     """The rules of a session. They are private, so its shared episode must not repeat them."""
 
     def __init__(self, prompts: Iterable[str]) -> None:
-        self._rules = [rule for prompt in prompts for rule in find_rules(prompt)]
+        self._rules = [rule for prompt in prompts for text in _list_readings(prompt) for rule in find_rules(text)]
         self._statements = [_flatten(strip_opener(rule)).rstrip(".!") for rule in self._rules]
         self._words = [words for one in self._statements if (words := list_words(_EXPLICIT().sub(" ", one)))]
 
@@ -135,6 +135,11 @@ class StatedRules:
     def _is_echo(self, sentence: str) -> bool:
         words = list_words(sentence)
         return self.are_quoted_in(sentence) or any(len(words & rule) >= _ECHO_SHARE * len(rule) for rule in self._words)
+
+
+def _list_readings(prompt: str) -> set[str]:
+    """A long prompt is cut in a transcript, perhaps inside a pasted element, so its beginning is also read alone."""
+    return {prompt, prompt[:TYPED_PROMPT_CHARS]}
 
 
 def _flatten(text: str) -> str:

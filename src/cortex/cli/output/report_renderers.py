@@ -16,6 +16,7 @@ from cortex.cli.output import (
     hub,
     imports,
     ledger,
+    private,
     reports,
     votes,
     votes_log,
@@ -40,6 +41,7 @@ from cortex.ops.node.api_keys import ApiKey, ApiKeys, NewApiKey
 from cortex.ops.node.database_file import Initialized, Status
 from cortex.ops.node.doctor import Diagnosis
 from cortex.ops.node.health import Health
+from cortex.ops.private.sharing import SharedFacts
 from cortex.ops.sync.hub import HubSynced
 from cortex.ops.sync.hub_status import HubStatus
 from cortex.ops.transfer.documents import ImportedDocuments
@@ -65,6 +67,7 @@ RENDERERS: dict[type[Struct], Callable[[Any, Screen], Iterable[str]]] = {
     Status: reports.status,
     Diagnosis: reports.diagnosis,
     Health: reports.health,
+    SharedFacts: private.format_shared,
     ImportReport: imports.imported,
     ImportedDocuments: reports.documents,
     AuditReport: audit.report,

@@ -1,6 +1,5 @@
 """Moving private facts to the shared file."""
 
-from collections.abc import Iterator
 from functools import partial
 from typing import Annotated, NoReturn
 
@@ -15,12 +14,10 @@ from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.write import ForgetFact, StoreFact
-from cortex.ops.operation import Cli, Output, Request, operation
+from cortex.ops.operation import Cli, Request, operation
 from cortex.ops.private.files import BothFiles
-from cortex.quoting import quote
 
 SHARE_FACTS_MAX = 100
-_SHOWN_CHARS = 70
 # A path on this machine, and links that mean something only in the private file.
 _PRIVATE_META = (captured.ORIGIN_KEY, replacements.REPLACED_BY, replacements.REPLACES_SHARED)
 
@@ -48,11 +45,6 @@ class SharePrivate(Request[SharedFacts], frozen=True, kw_only=True):
     ]
 
 
-def _format_shared(result: SharedFacts) -> Iterator[str]:
-    for fact in result.facts:
-        yield f"Shared {short(fact.private_id)} as {short(fact.id)}: {quote(fact.content, _SHOWN_CHARS)}"
-
-
 @operation(
     "private.share",
     effect="write",
@@ -63,7 +55,6 @@ def _format_shared(result: SharedFacts) -> Iterator[str]:
     cli=(Cli("private share IDS...", group="Memory"),),
     scope="admin",
     slow=True,
-    output=Output(text=_format_shared),
 )
 async def share_private(ctx: Context, request: SharePrivate) -> SharedFacts:
     """Move private facts, such as those that hooks captured, to the shared file.

@@ -1,0 +1,16 @@
+"""Results of the commands for private facts."""
+
+from collections.abc import Iterator
+
+from cortex.cli.terminal import Screen, one_line
+from cortex.ids import short
+from cortex.ops.private.sharing import SharedFacts
+from cortex.quoting import abridge
+
+_SHOWN_CHARS = 70
+
+
+def format_shared(result: SharedFacts, _screen: Screen) -> Iterator[str]:
+    """A line for each fact, with its old and its new id."""
+    for fact in result.facts:
+        yield f"shared  {short(fact.private_id)} as {short(fact.id)}  {one_line(abridge(fact.content, _SHOWN_CHARS))}"
