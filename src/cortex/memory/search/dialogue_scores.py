@@ -1,22 +1,26 @@
 """How turns of dialogues are scored: how much their neighbours count, and what makes a turn likely to be an answer.
 
-Halving or doubling any one of the constants moves recall@10 by about .01 on long conversations.
+Halving or doubling any one of the priors for people moves recall@10 by about .01 on long conversations.
 """
 
 import json
 import math
 import re
 from collections.abc import Collection, Mapping
+from functools import cache, partial
 from typing import Any, NamedTuple
 
 from cortex.db.connect import Tx
 from cortex.index.fuse import Fused
+from cortex.memory.search.dialogue_roles import Role, classify_speaker, read_role
 from cortex.memory.search.speakers import IS_TURN, SPEAKER, Speakers, name_pattern
 
 # The length at which a turn and its window count the same. The shorter a turn, the more its neighbours explain it.
 WINDOW_EVEN_CHARS = 150
 # Or an "ok" would be judged by its neighbours alone, and come before them.
 WINDOW_SHARE_MAX = 0.75
+# An assistant's long replies fill the windows of a transcript, so these count less.
+ROLE_WINDOW_FACTOR = 0.4
 
 NAMED_SPEAKER = 0.35
 ENDS_IN_QUESTION = -0.17
@@ -24,8 +28,22 @@ LENGTH = 0.10
 USUAL_CHARS = 150
 MENTIONS_SPEAKER = 0.17
 
+# What remains of a turn's score in a conversation with an assistant, by the side that the question asks for and the
+# turn's role. One side is lowered and none is raised, so that no turn gains on an ordinary fact.
+ROLE_FACTORS: Mapping[Role | None, Mapping[Role, float]] = {
+    "user": {"user": 1.0, "assistant": 0.5, "program": 0.5},
+    "assistant": {"user": 0.7, "assistant": 1.0, "program": 0.7},
+    None: {"user": 1.0, "assistant": 0.8, "program": 0.8},
+}
+
+# How many turns at the start of a thread are read to learn whether it has a user or an assistant.
+_OPENING_TURNS = 4
+_LABEL_CHARS = 48
 # How much of a fact is searched for the name of a speaker.
 _MENTION_CHARS = 4_000
+
+# What `read_role` takes.
+_LABEL = f"substr(content, 1, {_LABEL_CHARS}), coalesce(json_extract(meta, '$.role'), json_extract(meta, '$.speaker'))"
 
 
 class Turn(NamedTuple):
@@ -35,23 +53,40 @@ class Turn(NamedTuple):
     chars: int
     asks: bool
     has_window: bool
+    role: Role | None = None
 
 
 def read_turns(tx: Tx, row_ids: Collection[int]) -> dict[int, Turn]:
     """Those of these revisions that are turns."""
     rows: Any = tx.execute(
-        f"SELECT r.id, {SPEAKER}, length(content), substr(rtrim(content, char(10, 13, 32)), -1) IN ('?', '？'),"
+        f"SELECT r.id, project_id, thread, {_LABEL}, {SPEAKER}, length(content),"
+        " substr(rtrim(content, char(10, 13, 32)), -1) IN ('?', '？'),"
         " EXISTS (SELECT 1 FROM turn_window AS w WHERE w.id = r.id)"
         f" FROM json_each(?) AS j CROSS JOIN revision AS r ON r.id = j.value WHERE {IS_TURN}",
         (json.dumps(list(row_ids)),),
+    ).fetchall()
+    infer_role = cache(partial(_infer_role, tx))
+    return {
+        row_id: Turn(speaker, chars, asks, has_window, read_role(start, stated) or infer_role(project_id, thread))
+        for row_id, project_id, thread, start, stated, speaker, chars, asks, has_window in rows
+    }
+
+
+def _infer_role(tx: Tx, project_id: int, thread: str) -> Role | None:
+    """The role of a thread's other speakers: Ana is the user of `assistant`, and Jarvis is the assistant of `user`."""
+    rows: Any = tx.execute(
+        f"SELECT {_LABEL} FROM revision WHERE project_id = ? AND thread = ? AND {IS_TURN} ORDER BY seq LIMIT ?",
+        (project_id, thread, _OPENING_TURNS),
     )
-    return {row_id: Turn(*turn) for row_id, *turn in rows}
+    roles = {read_role(start, stated) for start, stated in rows}
+    return "user" if "assistant" in roles else "assistant" if "user" in roles else None
 
 
 def window_shares(turns: Mapping[int, Turn]) -> dict[int, float]:
     """For turns with a window: the part of their score that comes from it."""
     return {
         row_id: min(WINDOW_SHARE_MAX, WINDOW_EVEN_CHARS / (WINDOW_EVEN_CHARS + turn.chars))
+        * (ROLE_WINDOW_FACTOR if turn.role else 1.0)
         for row_id, turn in turns.items()
         if turn.has_window
     }
@@ -59,16 +94,24 @@ def window_shares(turns: Mapping[int, Turn]) -> dict[int, float]:
 
 def add_priors(tx: Tx, fused: list[Fused], turns: Mapping[int, Turn], speakers: Speakers) -> list[Fused]:
     """The results in the order that they have with their priors. No score falls below 0."""
-    priors = {row_id: _score_turn(turn, speakers) for row_id, turn in turns.items() if turn.speaker in speakers.known}
+    people = frozenset(name for name in speakers.named if classify_speaker(name) is None)
+    factors = {row_id: ROLE_FACTORS[speakers.asked_role][turn.role] for row_id, turn in turns.items() if turn.role}
+    priors = {
+        row_id: NAMED_SPEAKER * (turn.speaker in people) + (0.0 if turn.role else _score_form(turn))
+        for row_id, turn in turns.items()
+        if turn.role or turn.speaker in speakers.known
+    }
     others = [one.id for one in fused if one.id not in priors]
-    priors |= dict.fromkeys(_find_mentions(tx, others, speakers.named), MENTIONS_SPEAKER)
-    ordered = sorted((-round(one.score + priors.get(one.id, 0.0), 9), one.id) for one in fused)
+    priors |= dict.fromkeys(_find_mentions(tx, others, people), MENTIONS_SPEAKER)
+    scores = {one.id: one.score * factors.get(one.id, 1.0) + priors.get(one.id, 0.0) for one in fused}
+    ordered = sorted((-round(score, 9), row_id) for row_id, score in scores.items())
     return [Fused(row_id, max(0.0, -score)) for score, row_id in ordered]
 
 
-def _score_turn(turn: Turn, speakers: Speakers) -> float:
+def _score_form(turn: Turn) -> float:
+    """Between people, long statements hold the answers. With an assistant, the user's short questions often do."""
     length = max(-1.0, min(1.0, math.log(turn.chars / USUAL_CHARS)))
-    return NAMED_SPEAKER * (turn.speaker in speakers.named) + ENDS_IN_QUESTION * turn.asks + LENGTH * length
+    return ENDS_IN_QUESTION * turn.asks + LENGTH * length
 
 
 def _find_mentions(tx: Tx, row_ids: list[int], names: frozenset[str]) -> list[int]:

@@ -12,6 +12,7 @@ from typing import Any
 
 from cortex.db.connect import Tx
 from cortex.index import full_text, unspaced
+from cortex.memory.search.dialogue_roles import Role, classify_speaker, find_asked_role
 
 SPEAKER_WORDS_MAX = 3
 # How many different beginnings of turns a search looks at.
@@ -39,17 +40,23 @@ _SPEAKERS = f"""
 _SPACED_LETTER = r"(?=\w)[\x00-\u0dff\u10a0-\u10ff\u1200-\u137f\u1e00-\u1fff]"
 
 # The roles of a chat are ordinary words too: "the user table" names nobody, "what did the user say" does.
-_ROLES = frozenset({"agent", "ai", "assistant", "bot", "developer", "human", "model", "system", "tool", "user"})
+# The same holds for "Claude Code hooks". A developer may be on either side, so `classify_speaker` has no role for it.
 _SPEAKS = r"(?= (?:answer|ask|like|mention|prefer|recommend|repl|said|say|suggest|tell|think|told|want|write|wrote))"
+# Copied chats label the user's turns with these. In a question, "you" means the other side.
+_PRONOUNS = frozenset({"you", "me"})
 
 
 @dataclass(frozen=True)
 class Speakers:
-    """All speakers of the searched projects, those that the question names, and the question without these."""
+    """All speakers of the searched projects, those that the question names, and the question without these.
+
+    `asked_role` is the side of a conversation with an assistant whose words the question asks for.
+    """
 
     known: frozenset[str]
     named: frozenset[str]
     subject: str
+    asked_role: Role | None = None
 
 
 def file_has_turns(tx: Tx) -> bool:
@@ -66,7 +73,7 @@ def find_speakers(tx: Tx, numbers: tuple[int, ...] | None, question: str) -> Spe
         rows = tx.execute(_SPEAKERS.format(projects="SELECT value FROM json_each(?)"), (json.dumps(numbers),))
     known = frozenset(name for (name,) in rows if _is_name(name))
     named, subject = _take_names(question, known)
-    return Speakers(known, named, subject if named and _has_subject(subject) else question)
+    return Speakers(known, named, subject if named and _has_subject(subject) else question, find_asked_role(question))
 
 
 def name_pattern(name: str) -> str:
@@ -89,11 +96,12 @@ def _take_names(question: str, known: frozenset[str]) -> tuple[frozenset[str], s
     forms: dict[str, set[str]] = {}
     for name in sorted(known):
         for form in _list_forms(name):
-            if form.lower() in lower:
+            if form.lower() in lower and form.lower() not in _PRONOUNS:
                 forms.setdefault(form, set()).add(name)
     # The longest first: "Ana Lopez" does not name Ana Berg.
     for form in sorted(forms, key=len, reverse=True):
-        question, count = re.subn(name_pattern(form) + (_SPEAKS if form.lower() in _ROLES else ""), "", question)
+        is_role = form.lower() == "developer" or classify_speaker(form) is not None
+        question, count = re.subn(name_pattern(form) + (_SPEAKS if is_role else ""), "", question)
         if count:
             named.update(*(names for other, names in forms.items() if other.lower() == form.lower()))
     return frozenset(named), " ".join(question.split())

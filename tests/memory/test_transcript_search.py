@@ -1,0 +1,102 @@
+"""Searching conversations between a user and an assistant."""
+
+import json
+
+import pytest
+
+from cortex.embed.stub import WordEmbedder
+from cortex.memory.search.dialogue_roles import classify_speaker, find_asked_role
+from cortex.ops.facts.write import NewFact
+from cortex.requests import ImportFiles, SearchFacts, StoreFacts
+from embedders import Opening, contents, embed
+from opened import Memory
+
+ASKED = "Our staging database is on port 5544, can you fix the connection string?"
+ADVICE = "A staging database should have its own port. Check which port the staging database uses, then restart. " * 2
+
+
+@pytest.fixture
+def memory(opening: Opening) -> Memory:
+    return opening(embedder=WordEmbedder())
+
+
+def store_turns(memory, turns, thread="chat"):
+    """Store texts, or pairs of a text and its meta."""
+    pairs = [(turn, None) if isinstance(turn, str) else turn for turn in turns]
+    facts = [NewFact(content=text, meta=meta, thread=thread, seq=seq) for seq, (text, meta) in enumerate(pairs)]
+    memory.call(StoreFacts(facts=facts))
+    embed(memory)
+
+
+def search(memory, question):
+    return contents(memory.call(SearchFacts(query=question)))
+
+
+@pytest.mark.parametrize(
+    ("user", "assistant"),
+    [("user: ", "assistant: "), ("You: ", "ChatGPT: "), ("Human: ", "Jarvis: "), ("**User:** ", "[model] ")],
+)
+def test_the_users_question_comes_before_long_advice(memory, user, assistant):
+    store_turns(memory, [user + ASKED, assistant + ADVICE, user + "Thanks, what else?", assistant + ADVICE + "Done."])
+
+    assert user + ASKED == search(memory, "which port is our staging database on")[0]
+    assert search(memory, "what did you say about the staging database port")[0].startswith(assistant)
+
+
+def test_a_role_may_be_in_meta(memory):
+    store_turns(memory, [(ADVICE, {"role": "assistant"}), (ASKED, {"role": "user"}), ("Done.", {"role": "assistant"})])
+
+    assert ASKED == search(memory, "which port is our staging database on")[0]
+
+
+def test_imported_messages_have_roles(memory, tmp_path):
+    messages = [("human", ASKED), ("ai", ADVICE), ("human", "Thanks, what else?"), ("ai", ADVICE + "Done.")]
+    path = tmp_path / "chat.jsonl"
+    path.write_text("".join(json.dumps({"role": role, "content": text}) + "\n" for role, text in messages))
+    memory.call(ImportFiles(paths=[str(path)]))
+    embed(memory)
+
+    assert f"human: {ASKED}" == search(memory, "which port is our staging database on")[0]
+
+
+@pytest.mark.parametrize("question", ["my boat Heron", "boat Heron", "what did I say about the boat Heron"])
+def test_a_fact_stays_ahead_of_turns_that_match_less(memory, question):
+    memory.store("The boat Heron")
+    store_turns(memory, ["user: the boat Heron needs paint", "assistant: the boat Heron is nice"] * 2)
+    store_turns(memory, ["Ana: the boat Heron is in Oslo now", "Ben: good", "Ana: bye", "Ben: bye"], thread="people")
+
+    assert "The boat Heron" == search(memory, question)[0]
+
+
+def test_people_keep_their_priors_next_to_a_transcript(memory):
+    store_turns(memory, ["user: hello", "assistant: hello"] * 2)
+    store_turns(memory, ["Ana: the boat is blue?", "Ben: well"], thread="one")
+    store_turns(memory, ["Ana: the boat is blue.", "Ben: well"], thread="two")
+
+    assert "Ana: the boat is blue." == search(memory, "blue boat")[0]
+
+
+def test_usual_spellings_of_roles_are_known():
+    names = {
+        "user": ["user", "USER", "Human", "HumanMessage", "user_agent", "**User**", "User (voice)"],
+        "assistant": ["AI", "model", "ChatGPT", "gpt-4o", "Claude 3.5 Sonnet", "Claude Code", "AI Assistant", "bot"],
+        "program": ["system", "tool_result"],
+        None: ["Ana", "Claude Monet", "User 2", "Aiden", "Agent Smith"],
+    }
+
+    assert names == {role: [name for name in each if classify_speaker(name) == role] for role, each in names.items()}
+
+
+def test_the_wording_of_a_question_says_whose_words_it_asks_for():
+    questions = {
+        "assistant": [
+            "What did you tell me?",
+            "the wine you recommended",
+            "what Claude said",
+            "your advice on my knee",
+        ],
+        "user": ["Can you recommend a book for my trip?", "What did I ask you?", "what does the user prefer"],
+        None: ["cause of the flaky test", "Claude Code hooks", "index of the user table", "do you need a visa"],
+    }
+
+    assert questions == {role: [q for q in each if find_asked_role(q) == role] for role, each in questions.items()}
