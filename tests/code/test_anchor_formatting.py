@@ -31,6 +31,7 @@ FORMATTED = (
 CASES = [
     ("python", "def f(a):\n  if a:\n    g()\n  h()", "def f(a):\n\t'Doc'\n\tif (a): g()\n\th();", "def f(a):\n  if a:\n    g()\n    h()"),
     ("python", "x = 'it\\'s # a'", 'x = (\n  "it\'s "\n  u"# a"\n)', "x = 'it\\'s # b'", "x = 'it\\'s  # a'", "x = b'it\\'s # a'"),
+    ("python", "with f() as a: g()", "with (\n f() as a,\n):\n g()", "with f(): g()"),
     ("python", "x = a,", "x = (a,)", "x = (a)", "x = [a]"),
     ("python", "x = m[a]", "x = m[\n  a\n]", "x = m[a,]"),
     ("python", "x = (a+b)*c", "x = ((a + b) * \\\n c)", "x = a+b*c"),
@@ -46,6 +47,7 @@ CASES = [
     ("tsx", "x = <p a='b'>Hi you <b>c</b></p>", 'x = (\n<p a="b">\n Hi\n you{" "}\n {/* d */}\n <b>c</b>\n</p>\n);', "x = <p a='b'>Hi you<b>c</b></p>"),
     ("go", "package a\nfunc F() { x:=[]int{1,2}; g(x, `a b`) }", "package a\n// F.\nfunc F() {\n\tx := []int{\n1,\n2,\n}\n\tg(x, `a b`)\n}", "package a\nfunc F() { x:=[]int{1,2}; g(x, `a  b`) }"),
     ("go", 'package a\nimport ("b"; "a")', 'package a\nimport (\n"a"\n"b"\n)', '//go:build linux\npackage a\nimport ("b"; "a")'),
+    ("go", "package a\nfunc F()(int){ return (1) }", "package a\nfunc F() int {\n\treturn 1\n}", "package a\nfunc F()(n int){ return 1 }"),
     ("rust", "fn f() -> u8 { match a { A => b(), _ => 1 } }", "/// Doc\nfn f() -> u8 {\n match a {\n A => {\n b()\n }\n _ => 1,\n }\n}", "fn f() -> u8 { match a { A => b(), _ => 1 }; }"),
     ("rust", 'fn f(a: (u8,)) { g("a b") }', 'fn f(\n a: (u8,),\n) { g("a b",) }', 'fn f(a: (u8)) { g("a b") }', 'fn f(a: (u8,)) { g("a  b") }'),
     ("java", 'class A { String f() { return "a // b"; } }', 'class A {\n /** Doc */\n String f()\n {\n return "a // b"; // c\n }\n}', 'class A { String f() { return "a // c"; } }'),
@@ -69,9 +71,10 @@ CASES = [
 ]  # fmt: skip
 
 
-def hash_file(text: str, language: str) -> str | None:
+def hash_file(text: str, language: str) -> dict[str, str | None]:
     source = normalize_source(text.encode())
-    return CodeHasher(source, language).hash_unit(lower_file(source, language).units[0])
+    hasher = CodeHasher(source, language)
+    return {unit.qualified_name: hasher.hash_unit(unit) for unit in lower_file(source, language).units}
 
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case[0])
@@ -81,7 +84,7 @@ def test_only_a_change_of_meaning_changes_the_hash(case: tuple[str, ...]) -> Non
     original = hash_file(text, language)
 
     assert original == hash_file(formatted, language) == hash_file(formatted.replace("\n", "\r\n"), language)
-    assert original not in [hash_file(one, language) for one in changed]
+    assert original[""] not in [hash_file(one, language)[""] for one in changed]
 
 
 def test_every_language_has_a_case() -> None:

@@ -137,5 +137,6 @@ def test_faded_facts_stay_out_and_a_later_fact_comes_first(
     assert ["Levies", "Taxes"] == agent.edit("'standard'", "'reduced'")
     assert f"later, on the same subject as {older.id[-8:]}" in agent.reply
     assert [(later, []), (older.id, [later])] == [(one.id, one.later) for one in memory.code_show("add_tax").facts]
+    assert "Rewrite it" not in memory.recall().text
     listed = memory.code_facts("add_tax")
     assert (2, [later]) == (listed.total, [one.id for one in listed.later[older.id]])

@@ -78,7 +78,7 @@ class _Edit:
     @cached_property
     def _removed(self) -> dict[str, str]:
         """The hash of each removed unit by its address. A syntax error can hide units that are still there."""
-        removed = {}
+        removed: dict[str, str] = {}
         for path in self._old_blobs:
             present = {unit.qualified_name for unit in self._reader.list_units(path)}
             if path not in self._reader.view.syntax_errors:

@@ -59,7 +59,7 @@ class _ShapeReader:
     def read(self, node: Node, parent: str = "") -> "Shape | None":
         """None for a node that does not count."""
         kind = node.type
-        if node.is_named and kind.endswith("comment"):
+        if node.is_named and kind.endswith(("comment", "preproc_region", "preproc_endregion")):
             return text.rstrip() if _DIRECTIVE.match(text := self._read_text(node)) else None
         if node.is_named and _TEXT.search(kind) and (kind, self._language) != ("subshell", "shell"):
             return self._read_string(node, parent)
@@ -70,7 +70,7 @@ class _ShapeReader:
         parts = self._drop_separators(node, list(self._read_parts(node)))
         if self._language == "python" and kind in _PYTHON_TUPLES:
             elements = [part for part in parts if part not in ("(", ")", ",")]
-            has_comma = any(child.type == "," for child in node.children)
+            has_comma = parent != "with_item" and any(child.type == "," for child in node.children)
             return ["tuple", *elements] if has_comma or len(elements) != 1 else elements[0]
         parts = self._drop_brackets(node, parent, parts)
         if rearrange := _REARRANGERS.get(kind):
@@ -139,7 +139,11 @@ class _ShapeReader:
             return [part for part in parts if part not in ("(", ")")]
         if language == "rust" and kind == "block" and parent in ("match_arm", "closure_expression"):
             return parts[1:-1] if len(parts) == 3 else parts
-        if (kind, parent) in (("formal_parameters", "arrow_function"), ("parenthesized_list_splat", parent)):
+        is_result = language == "go" and kind == "parameter_list" and _is_result(node)
+        if is_result or (kind, parent) in (
+            ("formal_parameters", "arrow_function"),
+            ("parenthesized_list_splat", parent),
+        ):
             return parts[1:-1] if len(parts) == 3 else parts
         if parts == ["(", ")"] and parent in ("class_definition", "new_expression"):
             return []
@@ -233,6 +237,10 @@ class _ShapeReader:
                 yield ["literal", self._read_text(child)] if is_literal else self.read(child) or ""
                 start = child.end_byte
         yield normalize(self._cut(start, end))
+
+
+def _is_result(node: Node) -> bool:
+    return node.parent is not None and node.parent.child_by_field_name("result") == node
 
 
 def _normalize_escapes(text: str) -> str:

@@ -11,7 +11,9 @@ from cortex.anchors import ANCHORS_MAX, Anchor, AnchorRecord, leave_unchecked
 from cortex.db.connect import Tx
 from cortex.memory import lookup, projects
 from cortex.memory.model import Fact
+from cortex.memory.recall import fading
 from cortex.memory.time_view import TimeView
+from cortex.memory.updates.reading import Source
 
 F = TypeVar("F", bound=Fact)
 AnchorStates: TypeAlias = Mapping[AnchorRecord, Anchor]
@@ -93,8 +95,16 @@ def find_anchored(tx: Tx, filters: lookup.Filters, view: TimeView, limit: int | 
 
 
 def find_unasked(tx: Tx, filters: lookup.Filters, view: TimeView, limit: int | None = None) -> list[Fact]:
-    """The anchored facts that may be shown without being asked for: none that is false, or that nobody vouches for."""
-    return find_anchored(tx, structs.replace(filters.without_false(), vouched=True), view, limit)
+    """The anchored facts that may be shown without being asked for: none that is false, faded or not vouched for.
+
+    Faded facts do not count towards the `limit`.
+    """
+    narrow = structs.replace(filters.without_false(), vouched=True)
+    facts = find_anchored(tx, narrow, view, limit)
+    lasting, _ = fading.split_faded([Source(tx, narrow)], view, facts)
+    if len(facts) == limit and len(lasting) < len(facts):
+        return find_unasked(tx, filters, view)[:limit]
+    return lasting
 
 
 def _scan_rows(tx: Tx, filters: lookup.Filters) -> Iterable[int]:

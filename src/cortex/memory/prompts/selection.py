@@ -79,7 +79,7 @@ def select_anchored(tx: Tx, filters: Filters, now: str) -> HookFacts:
     view, sources = TimeView(as_of=now), [Source(tx, filters.without_false())]
     facts = stored.find_unasked(tx, filters, view, ANCHORED_FACTS_MAX + 1)
     note = f"Hooks show only the newest {ANCHORED_FACTS_MAX:,} facts about code; `cortex code show` has all."
-    lasting, _ = fading.split_faded(sources, view, facts[:ANCHORED_FACTS_MAX])
+    lasting = facts[:ANCHORED_FACTS_MAX]
     return link_anchored(
         sources, now, HookFacts(facts=lasting, notes=[note] if len(facts) > ANCHORED_FACTS_MAX else [])
     )

@@ -23,7 +23,7 @@ from cortex.memory.anchors.lines import format_anchors
 from cortex.memory.anchors.with_later import group_lines
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
-from cortex.memory.recall import arranging, fading
+from cortex.memory.recall import arranging
 from cortex.memory.recall.arranging import Arrangement
 from cortex.memory.time_view import TimeView, effective_now
 from cortex.memory.updates import reading
@@ -81,9 +81,7 @@ async def _read_anchored(ctx: Context) -> Arrangement:
 
     def read(tx: Tx) -> Arrangement:
         view, filters = TimeView(effective_now(tx, ctx.now())), Filters(projects=None, reach=ctx.reach).without_false()
-        sources = [reading.Source(tx, filters)]
-        lasting, _ = fading.split_faded(sources, view, stored.find_unasked(tx, filters, view))
-        return arranging.attach_later(sources, view, lasting)
+        return arranging.attach_later([reading.Source(tx, filters)], view, stored.find_unasked(tx, filters, view))
 
     def read_file() -> Arrangement:
         try:
