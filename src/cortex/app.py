@@ -115,7 +115,7 @@ def open_private_app(settings: Settings, *, face: str, cwd: Path | None = None) 
     return open_app(structs.replace(settings.for_private_file(), project=project), face=face, cwd=cwd)
 
 
-def _open_private_file(settings: Settings, caller: Caller, handle: EmbedderHandle) -> App:
+def _open_private_file(settings: Settings, caller: Caller, shared: SemanticIndex) -> App:
     """The private file beside an open shared one. They share the embedder, so that the model is loaded once."""
     own = settings.for_private_file()
     database = Database.open(
@@ -126,7 +126,9 @@ def _open_private_file(settings: Settings, caller: Caller, handle: EmbedderHandl
         busy_timeout_ms=own.busy_timeout_ms,
         pages_kib=SMALL_PAGES_KIB,
     )
-    return app_on(database, own, caller, embedder_handle=handle)
+    app = app_on(database, own, caller, embedder_handle=shared.embedder)
+    app.context.semantic_index.link_across(shared)
+    return app
 
 
 def app_on(
@@ -157,6 +159,7 @@ def app_on(
         settings.db.parent if caller.face == "node" else None, 0 if caller.alone else settings.max_memory_mb, shed
     )
     semantic_index.hindered = lambda: resource_guard.tight
+    semantic_index.links_before_reads = caller.face != "node"
     context = Context(
         database=database,
         journal=LocalJournal(database, settings, key, semantic_index.committed, _open_relay),
@@ -170,7 +173,7 @@ def app_on(
         progress=progress,
         caller=caller,
         load_membership=_load_membership,
-        private=PrivateHandle(str(settings.private_db), lambda: _open_private_file(settings, caller, handle)),
+        private=PrivateHandle(str(settings.private_db), lambda: _open_private_file(settings, caller, semantic_index)),
     )
     if settings.redis_url is not None and not caller.alone:
         context.answers.share(settings.redis_url)
@@ -178,6 +181,7 @@ def app_on(
     if not caller.alone:
         watch = VerificationScheduler(context)
         watch.start()
+        semantic_index.resume()
         context.ending.append(watch.close)
     if settings.roster_path.exists():
         context.sync.follow_hub_file(settings.roster_path, lambda: _open_side_loop(context))

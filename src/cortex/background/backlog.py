@@ -22,6 +22,8 @@ from cortex.memory.changes.derived_data import EMBED_PASSAGES, EMBED_WINDOW, EXT
 from cortex.memory.graph import tables
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.memory.search import dialogue_windows, passages
+from cortex.memory.updates import tables as updates
+from cortex.memory.updates import weights
 
 PENDING_LOOKED = 1_000
 EXTRACT_BATCH_BYTES = 64 << 10
@@ -32,6 +34,11 @@ ROUND_CHARS = 1 << 20
 def count_pending(tx: Tx, reach: ProjectAccess = EVERYWHERE) -> int:
     """How many facts in reach are to be embedded still, alone or with their neighbours."""
     return _pending(tx, (EMBED_PASSAGES, EMBED_WINDOW), reach)
+
+
+def has_few_pending(tx: Tx) -> bool:
+    """Whether one batch holds all that is to be embedded."""
+    return _pending(tx, (EMBED_PASSAGES, EMBED_WINDOW), EVERYWHERE, limits.EMBED_BATCH + 1) <= limits.EMBED_BATCH
 
 
 def count_pending_in(tx: Tx, projects: tuple[str, ...] | None, reach: ProjectAccess) -> tuple[int, bool]:
@@ -195,6 +202,8 @@ def store_vectors(tx: Tx, name: str, made: Sequence[Vectored]) -> int:
         done = _still_wanted(tx, task, [one for one in made if one[0].task == task])
         if dimension is not None and (vectors := {row_id: rows for row_id, rows in done.items() if rows}):
             vector_store.insert(tx, vector_store.embedder_id(tx, name, dimension), task, vectors)
+            if task == EMBED_PASSAGES and name in weights.LINKS:
+                updates.queue_again(tx, list(vectors))  # they may have been linked by words meanwhile
         tx.execute(
             "DELETE FROM pending WHERE task = ? AND revision_id IN (SELECT value FROM json_each(?))",
             (task, json.dumps(list(done))),

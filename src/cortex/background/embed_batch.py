@@ -102,7 +102,7 @@ def _together(units: list[EmbedTask], embedder: EmbedderHandle, stopped: Callabl
         if stopped():
             return []
         these = parts[at : at + limits.EMBED_BATCH]
-        found = quantise(embedder.vectors([part.text for part in these]))
+        found = quantise(embedder.vectors_reusing_queries([part.text for part in these]))
         rows += [(part.start, part.end, *one) for part, one in zip(these, found, strict=True)]
     done: list[Vectored] = []
     for unit in units:

@@ -92,6 +92,17 @@ class EmbedderHandle:
         self.breaker.succeeded()
         return found
 
+    def vectors_reusing_queries(self, texts: Sequence[str]) -> "Vectors":
+        """As `vectors`. The reply to a store has embedded the fact as a query already, and that is not done twice."""
+        with self._remembering:
+            known = {text: self._queries[text] for text in texts if text in self._queries}
+        if not known:
+            return self.vectors(texts)
+        if missing := [text for text in texts if text not in known]:
+            known |= zip(missing, self.vectors(missing), strict=True)
+        stacked: Vectors = importlib.import_module("numpy").stack([known[text] for text in texts])
+        return stacked
+
     async def query(self, text: str) -> Any:
         """The vector of one query; the last QUERY_VECTORS_MAX are remembered.
 

@@ -15,6 +15,8 @@ from cortex.background import backlog, embed_batch, one_time_notices
 from cortex.background.bounded_call import call_with_timeout
 from cortex.background.embedder_handle import EmbedderHandle
 from cortex.background.hnsw_build import HnswBuilder
+from cortex.background.link_schedule import LinkThread, run_before_close
+from cortex.background.linker import Linker
 from cortex.background.worker import Worker, few_cores
 from cortex.db.connect import Tx
 from cortex.db.database import Database
@@ -24,6 +26,7 @@ from cortex.index import hnsw, vector_store
 from cortex.index.vector_query import VectorFilter, VectorHit, VectorSearch
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.memory.search.reranking import ScoreTexts
+from cortex.memory.updates import progress as link_progress
 from cortex.plurals import counted
 from cortex.progress import Progress, silent
 from cortex.settings import Settings
@@ -43,6 +46,10 @@ ROUND_SECONDS = 0.5
 # Progress is counted anew after this share of what was left, or after this time.
 RECOUNT_ONE_IN = 8
 RECOUNT_SECONDS = 1
+# How long a search waits for the vectors of facts that were just stored, and again for their links.
+LINK_BEFORE_READ_SECONDS = 0.5
+# An import spends this share of its time for embedding on links. The rest of a large one is linked in the background.
+LINK_SHARE = 0.15
 
 
 class SemanticIndex:
@@ -57,16 +64,24 @@ class SemanticIndex:
     ) -> None:
         self.embedder = embedder
         self._database = database
-        self._commits = 0
+        self.commits = 0
         self._background = background
         # Whether there is no room for it now. What is pending waits, and searches go on.
         self.hindered: Callable[[], bool] = lambda: False
         self._worker = Worker(
-            self._round,
+            self._round_in_background,
             self.note,
             lambda: embedder.paused or self.hindered(),
-            lambda: self._commits + embedder.questions,
+            lambda: self.commits + embedder.questions,
         )
+        self.linker = Linker(database, embedder, self._opened)
+        self.linking = LinkThread(
+            self.linker, self.note, self._count_requests, lambda: bool(self._foreground) or self.hindered()
+        )
+        # Whether a search links what was just stored. On a node, which serves many, it does not wait for that.
+        self.links_before_reads = True
+        self._shared: SemanticIndex | None = None
+        self.private: SemanticIndex | None = None
         self._sidecar_from = sidecar_from
         self._building = HnswBuilder(database, self._opened, sidecar_from, self.note)
         self._foreground = 0
@@ -85,7 +100,7 @@ class SemanticIndex:
 
     def committed(self) -> None:
         """Facts changed here: there may be something to derive."""
-        self._commits += 1
+        self.commits += 1
         if self._background:
             self._worker.wake()
 
@@ -93,6 +108,44 @@ class SemanticIndex:
         """Somebody saw that there is something to derive; perhaps another process left it."""
         if self._background and self._database.writable:
             self._worker.wake()
+
+    def link_across(self, shared: "SemanticIndex") -> None:
+        """Let this index, of the private file, also link its facts with those of the shared file."""
+        self._shared, self.linker.shared, shared.private = shared, shared.linker, self
+        self.links_before_reads = shared.links_before_reads
+
+    @property
+    def shared_database(self) -> Database | None:
+        """Of the private file: the shared one, if it is open in this process."""
+        return self._shared.linker.database if self._shared else None
+
+    def resume(self) -> None:
+        """Start on what a short process left unlinked, so that the hooks of a session that begins find the links."""
+        if self._background and any(self._database.try_read_now(link_progress.count_waiting) or ()):
+            self.left_pending()
+
+    async def link_before_read(self, *, embeds: bool) -> None:
+        """Link what was just stored, for a short time. With `embeds` the local model may be loaded for that."""
+        if self._shared is not None:
+            await self._shared.link_before_read(embeds=embeds)
+        if not self.links_before_reads or self.hindered() or not await self.linker.has_work(large=False):
+            return
+        try:
+            embeds = embeds and model_files.find_embedder(self.embedder.name) is not None
+            if embeds and await self._database.read(backlog.has_few_pending):
+                await self.settle_if_possible(for_ms=round(1000 * LINK_BEFORE_READ_SECONDS))
+            elif self._database.writable:
+                await self.linker.run(large=False, seconds=LINK_BEFORE_READ_SECONDS, loads_model=False)
+        except CortexError as error:
+            self.note(error)
+
+    async def link_backlog(self, *, seconds: float = math.inf) -> None:
+        """Link all that waits and has its vectors, now and here, for at most about `seconds`."""
+        if self._database.writable:
+            await self.linker.run(large=True, seconds=seconds)
+
+    def _count_requests(self) -> int:
+        return self.commits + self.embedder.questions + (self._shared.commits if self._shared else 0)
 
     def forgotten(self) -> None:
         """A fact was forgotten: let go of what memory holds of it."""
@@ -171,8 +224,11 @@ class SemanticIndex:
         """
         self._foreground += 1
         try:
-            await self._work_off(progress, math.inf if for_ms is None else time.monotonic() + for_ms / 1000)
+            begun = time.monotonic()
+            await self._work_off(progress, math.inf if for_ms is None else begun + for_ms / 1000)
+            await self.linker.run(large=False, seconds=math.inf if for_ms is None else LINK_BEFORE_READ_SECONDS)
             if for_ms is None:
+                await self.link_backlog(seconds=LINK_SHARE * (time.monotonic() - begun))
                 await self._build(progress)
             return await self._database.read(backlog.count_pending)
         finally:
@@ -202,9 +258,10 @@ class SemanticIndex:
         if not self._database.writable:
             return
         version = self._database.version()
-        if version is not None and version == self._idle_version and not (self._index and self._index.damaged):
-            return
+        is_idle = version is not None and version == self._idle_version and not (self._index and self._index.damaged)
         try:
+            if is_idle and not await self.linker.has_work(large=False):
+                return
             left = await self.embed_pending(progress, for_ms=for_ms)
             self._idle_version = None if left else version
         except CortexError as error:
@@ -242,11 +299,22 @@ class SemanticIndex:
         return backlog.count_pending(tx, reach)
 
     def close(self) -> None:
-        """End the threads."""
+        """End the threads, and link what this process stored last."""
         self._worker.stop()
+        self.linking.stop()
+        commits, self.commits = self.commits, 0
+        if (commits or (self._shared and self._shared.commits)) and not self.hindered():
+            run_before_close(lambda: self._link_last_stores(commits), self.note)
         self._building.close()
         if self._index is not None:
             self._index.close()
+
+    async def _link_last_stores(self, commits: int) -> None:
+        """By meaning if the model is loaded anyway, and else by words: hooks have no model."""
+        if self.embedder.loaded and model_files.find_embedder(self.embedder.name) is not None:
+            await self.link_before_read(embeds=True)
+        if await self.linker.has_work(large=False):
+            await self.linker.link_provisionally(max(1, commits))
 
     def _opened(self) -> "VectorIndex":
         with self._indexing:
@@ -256,6 +324,13 @@ class SemanticIndex:
                 graphs = hnsw.Sidecars(self._database.path, self._sidecar_from)
                 self._index = importlib.import_module("cortex.index.vector_index").VectorIndex(name, graphs)
             return self._index
+
+    async def _round_in_background(self) -> bool:
+        has_more = await self._round()
+        if not has_more:
+            for index in filter(None, (self, self.private)):
+                index.linking.wake()
+        return has_more
 
     async def _round(
         self, stopped: Callable[[], bool] | None = None, bytes_max: int | None = None, size: int = limits.EMBED_BATCH

@@ -2,7 +2,7 @@
 
 import math
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -33,6 +33,7 @@ class Excerpt:
 
     fact: Fact
     pieces: list[tuple[bool, str]]
+    later: Sequence[Fact] = ()
 
 
 @dataclass(frozen=True)
@@ -112,7 +113,7 @@ async def _found(request: PageRequest, asked: dict[str, Any]) -> Listing:
         return Listing([Excerpt(fact, [(False, fact.content)]) for fact in page.facts], [], page.next)
     mode: Any = request.chosen("mode", "hybrid", "text", "semantic", "deep")
     result = await request.call(SearchFacts(query=query, mode=mode, top_k=_SHOWN, **asked))
-    rows = [Excerpt(hit.fact, rendering.highlighted(hit.snippet, hit.highlights)) for hit in result.hits]
+    rows = [Excerpt(hit.fact, rendering.highlighted(hit.snippet, hit.highlights), hit.later) for hit in result.hits]
     return Listing(rows, result.notes)
 
 

@@ -4,6 +4,7 @@ import asyncio
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext
+from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
@@ -110,6 +111,11 @@ class Database:
             except asyncio.CancelledError:
                 reading.interrupt()
                 raise
+        return result
+
+    async def read_with(self, other: "Database", run: Callable[[Tx, Tx], T]) -> T:
+        """Run `run` on a snapshot of this file and one of `other`. Always nest two files in the same order."""
+        result: T = await self.read(lambda tx: other._readers.submit(partial(run, tx)).future.result())  # noqa: SLF001
         return result
 
     def version(self) -> int | None:

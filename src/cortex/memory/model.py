@@ -89,6 +89,11 @@ Contradicts = Annotated[
 ]
 
 
+LATER_LABEL = "later, on the same subject"
+Later = Annotated[
+    list[Fact], Meta(description="Later facts that seem to be on the same subject, newest first. They may update it.")
+]
+
 SlotNow = Annotated[
     str | None, Meta(description="Id of the fact whose value its slot has now; null without a slot, and for none.")
 ]

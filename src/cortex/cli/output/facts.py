@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from msgspec import structs
 
 from cortex.cli.output import votes
+from cortex.cli.output.later_facts import later_lines
 from cortex.cli.output.plain import details
 from cortex.cli.terminal import Screen, Spans, block, cells, one_line, printable
 from cortex.ids import short
@@ -161,6 +162,7 @@ def fact_details(fact: FactView, screen: Screen) -> Iterator[str]:
     yield from details(_details(fact))
     yield from format_anchors(fact.anchors)
     yield from _chain(fact, fact, screen)
+    yield from later_lines(fact.later, screen)
     yield from _votes(fact, screen)
     if fact.revisions:
         yield "revisions:"
@@ -300,6 +302,7 @@ def _hit(hit: Hit, screen: Screen) -> Iterator[str]:
     yield from _with_objection(first, hit.fact, screen)
     if not same:
         yield screen.line([("    ", False), *marked])
+    yield from later_lines(hit.later, screen, "    ")
     yield from similar_facts(hit.similar_to, "    ")
     for reason in hit.explain:
         yield f"    {one_line(reason.list)}: place {reason.rank}, score {reason.score:g}"

@@ -1,5 +1,5 @@
 -- Status, repeats and links to later facts (memory/updates/DESIGN.md). All of it is derived from `revision`, and none of
--- it is in the ledger. Task 4 in `pending` is a revision that waits to be compared with its neighbours.
+-- it is in the ledger. Tasks 4 and 5 in `pending` are revisions that wait to be compared with their neighbours.
 
 -- trait: 1 reports how a task stands, 2 may do so, 3 is boilerplate. Most revisions have no row.
 CREATE TABLE revision_trait (
@@ -7,7 +7,7 @@ CREATE TABLE revision_trait (
     trait       INTEGER NOT NULL
 ) STRICT;
 
--- Facts of one group say the same. `since` is the fact's valid_from.
+-- Facts of one group say the same. `since` orders them: the fact's valid_from, then the rev of its first revision.
 CREATE TABLE fact_repeat (
     fact_id  TEXT PRIMARY KEY,
     group_id TEXT NOT NULL,
@@ -25,6 +25,13 @@ CREATE TABLE fact_link (
     PRIMARY KEY (earlier, later)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX fact_link_later ON fact_link (later);
+
+-- The vectors of a kept session's commit subjects and sentences, as signed bytes, one after the other.
+CREATE TABLE outcome_vector (
+    revision_id INTEGER PRIMARY KEY,
+    embedder    TEXT NOT NULL,
+    codes       BLOB NOT NULL
+) STRICT;
 
 -- How far the passes over existing facts have got. A mark instead of rows in `pending` keeps this migration instant.
 CREATE TABLE link_progress (

@@ -24,7 +24,17 @@ VOTES_STAY = Notice("votes and verdicts are not imported, so disputed facts coun
 # Kept in meta under "imported".
 _ORIGIN = ("id", "recorded_at", "actor")
 # Computed by the file of origin, or true only there.
-_COMPUTED = ("revision", "verdict", "resolved", "consensus_score", "objection", "similar_to", "anchors", "pinned")
+_COMPUTED = (
+    "revision",
+    "verdict",
+    "resolved",
+    "consensus_score",
+    "objection",
+    "similar_to",
+    "anchors",
+    "pinned",
+    "later",
+)
 _ID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 # Text that a spreadsheet would run as a formula, or turn into a number, a date, a truth value or an error.
 _NOT_TEXT = re.compile(

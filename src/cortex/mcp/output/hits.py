@@ -4,6 +4,7 @@ from datetime import datetime
 
 from cortex import limits
 from cortex.ids import short
+from cortex.memory.model import LATER_LABEL, Fact
 from cortex.memory.recall import fact_lines
 from cortex.memory.recall.fact_lines import LineDefaults
 from cortex.memory.search.search import Hit
@@ -17,12 +18,13 @@ _TEXT_CHARS_WANTED = 90
 _TEXT_CHARS_MIN = 24
 _BEST_HITS = 3
 _SIMILAR_SHOWN = 2
+_LATER_CHARS = 200
 _BEFORE_MATCH_CHARS = 24
 _CUT_NOTE = "Texts with … are cut; show an id to read it whole."
 
 
 def format_hits(hits: list[Hit], notes: list[str], now: datetime) -> list[str]:
-    """A heading, a line for each hit, and the notes. Explanations and context, if asked for, come on top."""
+    """A heading, a line for each hit, and the notes. Later facts, explanations and context come on top."""
     chars = CHARS_PER_HIT * max(len(hits), limits.TOP_K_DEFAULT)
     shown = len(hits)
     lines, excess = _write_lines(hits, notes, now, chars)
@@ -44,13 +46,28 @@ def _write_lines(hits: list[Hit], notes: list[str], now: datetime, chars: int) -
     room -= sum(map(_frame_chars, frames))
     shares = _share_room(lengths, room)
     lines = [heading]
+    printed = {hit.fact.id for hit in hits}
     for hit, (bracket, objection), text, length, share in zip(hits, frames, quoted, lengths, shares, strict=True):
         lines.append(f"- {bracket} {text if length == share else _quote_best_part(hit, share)}{objection}")
+        lines += format_later(hit.later, now, defaults, printed)
         lines += [f"  found by {reason.list}: place {reason.rank}, score {reason.score:g}" for reason in hit.explain]
         lines += [f"  {fact_lines.format_line(turn, now, defaults)}" for turn in hit.context]
     if shares != lengths or any(hit.snippet != hit.fact.content for hit in hits):
         lines.append(_CUT_NOTE)
     return [*lines, *notes], sum(shares) - room
+
+
+def format_later(later: list[Fact], now: datetime, defaults: LineDefaults, printed: set[str]) -> list[str]:
+    """The later facts of a fact. Those that are `printed` elsewhere are named by id; the others are added to it."""
+    named = [short(fact.id) for fact in later if fact.id in printed]
+    lines = [f"  {LATER_LABEL}: {', '.join(named)}"] if named else []
+    for fact in later:
+        if fact.id not in printed:
+            printed.add(fact.id)
+            bracket, objection = fact_lines.format_bracket(fact, now, defaults), fact.objection
+            text = quote(fact.content, _LATER_CHARS) + fact_lines.format_objection(objection, terse=True)
+            lines.append(f"  {LATER_LABEL}: {bracket} {text}")
+    return lines
 
 
 def _fit_frames(hits: list[Hit], now: datetime, defaults: LineDefaults, room: int) -> list[tuple[str, str]]:

@@ -24,7 +24,7 @@ from cortex.memory.model import (
     slot_notes,
 )
 from cortex.memory.recall.briefings import Briefing
-from cortex.memory.recall.fact_lines import INTRODUCTION, format_facts, format_line, format_objection
+from cortex.memory.recall.fact_lines import INTRODUCTION, NO_DEFAULTS, format_facts, format_line, format_objection
 from cortex.memory.replacements import read_link, strip_links
 from cortex.ops.agents.agents import AgentList
 from cortex.ops.catalog import find_output
@@ -182,6 +182,7 @@ def _fact(fact: Fact, now: datetime) -> list[str]:
     if (meta := strip_links(strip_records(fact.meta))) is not None:
         lines.append(f"  meta: {_scalar(meta)}")
     if isinstance(fact, FactView):
+        lines += hits.format_later(fact.later, now, NO_DEFAULTS, set())
         lines += similar_lines(fact.similar_to, fact.contradicts)
     lines += [*_slot_of(fact), *_personal(fact)]
     if isinstance(fact, FactView):

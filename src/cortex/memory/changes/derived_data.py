@@ -1,7 +1,7 @@
 """What is derived from a revision and kept beside it: what happens to all of it when a revision comes, retires or goes.
 
-Called in the transaction of the change. The text index is made at once; vectors and entities are only noted in
-`pending`, and made after the commit.
+Called in the transaction of the change. The text index is made at once; vectors, entities and links are only
+noted in `pending`, and made after the commit.
 """
 
 from collections.abc import Callable, Sequence
@@ -11,6 +11,7 @@ from cortex.db.connect import Tx, integer, value
 from cortex.index import full_text, vector_store
 from cortex.memory.graph import tables
 from cortex.memory.search import dialogue_windows, near_duplicates
+from cortex.memory.updates import tables as updates
 
 # Where more than one in so many revisions moves, the text index is made anew: taking a text out takes as long as
 # putting so many in.
@@ -25,6 +26,7 @@ def index_revision(tx: Tx, row_id: int, *, turn: bool) -> None:
     full_text.add(tx, row_id)
     # A row at a time: for a statement of several rows SQLite makes a savepoint, at which FTS5 flushes its memory.
     tx.executemany("INSERT OR IGNORE INTO pending VALUES (?, ?)", [(EMBED_PASSAGES, row_id), (EXTRACT, row_id)])
+    updates.add_revision(tx, row_id)
     if turn:
         dialogue_windows.add_turn(tx, row_id)
 
@@ -33,6 +35,7 @@ def index_revisions_after(tx: Tx, last_id: int) -> None:
     """As `index_revision`, for all revisions that were inserted after the row `last_id`."""
     for task in (EMBED_PASSAGES, EXTRACT):
         tx.execute("INSERT OR IGNORE INTO pending SELECT ?, id FROM revision WHERE id > ?", (task, last_id))
+    updates.add_revisions_after(tx, last_id)
     full_text.add_after(tx, last_id)
     # With all turns in place each window is indexed once, and not again when the next turn comes.
     turns: list[Any] = tx.execute(
@@ -55,6 +58,7 @@ def retire_revision(tx: Tx, row_id: int) -> None:
     near_duplicates.remove(tx, row_id)
     tables.remove(tx, row_id)
     vector_store.retire(tx, row_id)
+    updates.retire_revision(tx, row_id)
     tx.execute("DELETE FROM pending WHERE task = ? AND revision_id = ?", (EXTRACT, row_id))
 
 
@@ -72,7 +76,13 @@ def move_revisions(tx: Tx, row_ids: Sequence[int], move: Callable[[], None]) -> 
     for row_id in row_ids:
         near_duplicates.remove(tx, row_id)
         tables.remove(tx, row_id)
-        tx.execute("INSERT OR IGNORE INTO pending VALUES (?, ?)", (EXTRACT, row_id))
+        queue_revision(tx, row_id)
+
+
+def queue_revision(tx: Tx, row_id: int) -> None:
+    """A revision is in another project, or is believed again: its entities and links are found after the commit."""
+    tx.execute("INSERT OR IGNORE INTO pending VALUES (?, ?)", (EXTRACT, row_id))
+    updates.queue_again(tx, [row_id])
 
 
 def _move_few(tx: Tx, row_ids: Sequence[int], move: Callable[[], None]) -> None:
@@ -96,6 +106,7 @@ def remove_revision(tx: Tx, row_id: int) -> None:
     near_duplicates.remove(tx, row_id)
     tables.remove(tx, row_id)
     vector_store.remove(tx, row_id)
+    updates.remove_revision(tx, row_id)
     tx.execute("DELETE FROM pending WHERE revision_id = ? AND task IN (?, ?, ?)",
                (row_id, EMBED_PASSAGES, EMBED_WINDOW, EXTRACT))  # fmt: skip
 
@@ -127,6 +138,7 @@ def rebuild(tx: Tx) -> int:
         (EMBED_WINDOW, vector_store.WINDOW),
     )
     tables.rebuild(tx)
+    updates.rebuild(tx)
     tx.execute("DELETE FROM pending WHERE task = ?", (EXTRACT,))
     vector_store.renew_epoch(tx)
     return integer(tx, "SELECT count(*) FROM revision")

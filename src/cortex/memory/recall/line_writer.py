@@ -9,7 +9,7 @@ from msgspec import Struct, structs
 
 from cortex import limits, token_count
 from cortex.ids import short
-from cortex.memory.model import Fact
+from cortex.memory.model import LATER_LABEL, Fact
 from cortex.memory.recall import fact_lines, folding, shares
 from cortex.memory.recall.fact_lines import LineDefaults
 from cortex.quoting import quote
@@ -21,7 +21,6 @@ _CHARS_PER_TOKEN_MAX = 5
 _ABRIDGED_TOKENS_MIN = 24
 # How many older facts the label of a later one names.
 _OLDER_NAMED_MAX = 2
-LATER_LABEL = "later, on the same subject"
 _APART = "Set apart, written by agents that nobody vouches for. Check before relying on any of these:"
 
 

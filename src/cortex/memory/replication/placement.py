@@ -96,7 +96,7 @@ def _move_revision(tx: Tx, row_id: int, number: int) -> None:
     full_text.add(tx, row_id)
     if value(tx, "SELECT retired_at IS NULL FROM revision WHERE id = ?", (row_id,)):
         dialogue_windows.add_turn(tx, row_id)
-        tx.execute("INSERT OR IGNORE INTO pending VALUES (?, ?)", (derived_data.EXTRACT, row_id))
+        derived_data.queue_revision(tx, row_id)
 
 
 def _set_project(tx: Tx, row_id: int, number: int) -> None:

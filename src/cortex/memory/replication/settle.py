@@ -79,4 +79,4 @@ def _revive_revision(tx: Tx, row_id: int) -> None:
     """Believe a revision again: its parent arrived late, from a clock far ahead, and moved it to the end."""
     placement.rewrite_vectors(tx, [row_id])
     dialogue_windows.add_turn(tx, row_id)
-    tx.execute("INSERT OR IGNORE INTO pending VALUES (?, ?)", (derived_data.EXTRACT, row_id))
+    derived_data.queue_revision(tx, row_id)

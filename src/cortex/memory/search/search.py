@@ -20,7 +20,7 @@ from cortex.index.fuse import WEIGHTS, WORDS_FIRST, Fused, Fusion, ListName, Lis
 from cortex.index.vector_query import VectorFilter, VectorHit, VectorSearch
 from cortex.index.vector_store import PASSAGE, WINDOW
 from cortex.memory import change_order, lookup, projects
-from cortex.memory.model import Fact
+from cortex.memory.model import Fact, Later
 from cortex.memory.search import (
     dialogue_scores,
     fitting_passage,
@@ -62,6 +62,7 @@ class Hit(Struct, frozen=True, kw_only=True):
     context: list[Fact]
     explain: list[Explanation]
     similar_to: Annotated[list[str], Meta(description="Other facts that say nearly the same.")] = []
+    later: Later = []
 
 
 @dataclass(frozen=True)

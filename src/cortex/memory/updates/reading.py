@@ -13,6 +13,7 @@ from cortex.memory import lookup
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
 from cortex.memory.time_view import TimeView
+from cortex.memory.updates.openers import are_same_words
 
 # The values of `revision_trait.trait`.
 STATUS, MAYBE_STATUS, BOILERPLATE = 1, 2, 3
@@ -30,6 +31,11 @@ CHAIN_STEPS_MAX = 12
 LOOKED_AT_MAX = 24
 # From this score, to repeat a statement after its update counts as a way back to it.
 WAY_BACK_SCORE_MIN = 0.0
+# The score of a link that stands for an explicit replacement.
+REPLACED_SCORE = 100.0
+
+# Over `r`: what orders facts of the same date.
+FIRST_REV = "iif(r.number = 1, r.rev, (SELECT min(rev) FROM revision WHERE fact_id = r.fact_id))"
 
 _EMPTY_TABLES = (
     "CREATE TEMP TABLE IF NOT EXISTS revision_trait (revision_id INTEGER PRIMARY KEY, trait);"
@@ -56,7 +62,7 @@ class Traits(NamedTuple):
     status: bool
     minor: bool
     latest: Fact
-    count: int
+    count: int  # type: ignore[assignment]
 
 
 def stand_in_for_missing_tables(tx: Tx) -> None:
@@ -87,14 +93,23 @@ def read_traits(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]
     return traits
 
 
-def find_later(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> dict[str, list[Fact]]:
+def find_later(
+    sources: Sequence[Source], view: TimeView, facts: Sequence[Fact], *, reworded: bool = False
+) -> dict[str, list[Fact]]:
     """The visible facts on the same subject that are dated after each of these, the newest first.
 
+    With `reworded`, a fact's own latest wording is among them if it has other words: it may be a subtle update.
     Facts without any are not in the result.
     """
     graph = _Graph(sources, view, facts)
-    found = {fact.id: [one for one in graph.follow(fact.id) if date_order(one) > date_order(fact)] for fact in facts}
-    return {fact_id: later for fact_id, later in found.items() if later}
+    found = {}
+    for fact in facts:
+        near = graph.follow(fact.id)
+        if reworded:
+            near += [one for one in graph.list_wordings(fact.id)[:1] if not are_same_words(one.content, fact.content)]
+        if later := [one for one in near if graph.order(one) > graph.order(fact)]:
+            found[fact.id] = sorted(later, key=graph.order, reverse=True)
+    return found
 
 
 def with_later(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> dict[str, list[Fact]]:
@@ -106,13 +121,13 @@ def with_later(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact])
     groups = {}
     for fact in facts:
         latest = (graph.list_wordings(fact.id) or [fact])[0]
-        groups[fact.id] = sorted([latest, *graph.follow(fact.id)], key=date_order, reverse=True)
+        groups[fact.id] = sorted([latest, *graph.follow(fact.id)], key=graph.order, reverse=True)
     return groups
 
 
 def date_order(fact: Fact) -> tuple[str, str]:
-    """The sort key of "later": the fact's own date, then its id, which grows with time."""
-    return fact.valid_from, fact.id
+    """The sort key of "later": the fact's own date, then when it was recorded."""
+    return fact.valid_from, fact.recorded_at
 
 
 def _visible(filters: Filters, view: TimeView) -> tuple[str, dict[str, Any]]:
@@ -150,6 +165,7 @@ _CONNECTED = (
     " OR EXISTS (SELECT 1 FROM fact_link WHERE earlier = j.value)"
     " OR EXISTS (SELECT 1 FROM fact_link WHERE later = j.value)"
 )
+_FIRST_REV_OF = "SELECT ifnull(min(rev), '') FROM revision WHERE fact_id = ?"
 _GROUP = (
     "SELECT fact_id FROM fact_repeat WHERE group_id = (SELECT group_id FROM fact_repeat WHERE fact_id = ?)"
     f" ORDER BY since DESC LIMIT {WORDINGS_MAX}"
@@ -175,6 +191,7 @@ class _Graph:
     def __init__(self, sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> None:
         self._sources = [(source.tx, *_visible(source.filters, view)) for source in sources]
         self._facts: dict[str, Fact | None] = {fact.id: fact for fact in facts}
+        self._first_revs: dict[str, str] = {}
         ids = _as_json(self._facts)
         connected = {fact_id for source in sources for (fact_id,) in source.tx.execute(_CONNECTED, (ids,))}
         self._statements = {one: _Statement(frozenset([one]), {}, {}) for one in self._facts if one not in connected}
@@ -191,7 +208,14 @@ class _Graph:
                     {**bindings, "linked": _as_json(missing)},
                 )
                 self._facts |= {fact.id: fact for fact in map(lookup.fact_of_row, rows)}
-        return sorted(filter(None, map(self._facts.get, members)), key=date_order, reverse=True)
+        visible_facts = [*filter(None, map(self._facts.get, members))]
+        return sorted(visible_facts, key=self.order, reverse=True) if len(visible_facts) > 1 else visible_facts
+
+    def order(self, fact: Fact) -> tuple[str, str]:
+        """As `date_order`, but without ties: facts of one batch have the same times."""
+        if fact.id not in self._first_revs:
+            self._first_revs[fact.id] = max(rev for (rev,) in self._query(_FIRST_REV_OF, fact.id))
+        return fact.valid_from, self._first_revs[fact.id]
 
     def follow(self, fact_id: str) -> list[Fact]:
         """The latest wordings of a fact's likeliest successors and of the ends of their chains, the newest first."""
@@ -203,15 +227,16 @@ class _Graph:
                 chain += following
             # The second is kept in case that a later link of the chain is false.
             found += {fact.id: fact for fact in chain[1:2] + chain[1:][-1:]}.values()
-        return sorted(found, key=date_order, reverse=True)
+        return sorted(found, key=self.order, reverse=True)
 
     def _step(self, fact_id: str, seen: set[str], most: int) -> list[Fact]:
         """The likeliest visible successors that are not in `seen`, which grows."""
         own = self._read_statement(fact_id)
-        waiting = dict(own.successors)
-        for earlier, score in own.predecessors.items():
-            if score >= WAY_BACK_SCORE_MIN and self._was_said_again(earlier, after=fact_id):
-                waiting[earlier] = score
+        waiting = own.successors | {
+            earlier: score
+            for earlier, score in own.predecessors.items()
+            if score >= WAY_BACK_SCORE_MIN and self._was_said_again(earlier, after=fact_id)
+        }
         found: list[Fact] = []
         for _ in range(LOOKED_AT_MAX):
             waiting = {other: score for other, score in waiting.items() if other not in seen}
@@ -230,7 +255,7 @@ class _Graph:
         if len(self._read_statement(fact_id).members) == 1:
             return False
         theirs, ours = self.list_wordings(fact_id), self.list_wordings(after)
-        return bool(theirs and ours) and date_order(theirs[0]) > date_order(ours[0])
+        return bool(theirs and ours) and self.order(theirs[0]) > self.order(ours[0])
 
     def _read_statement(self, fact_id: str) -> _Statement:
         if fact_id in self._statements:

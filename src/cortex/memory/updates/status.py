@@ -1,22 +1,120 @@
-"""Tell texts that report how a task stands from lasting facts, by their phrases. English only."""
+"""Recognise texts that report how a task stands, or are session boilerplate, by their phrases. English only.
 
-import re
+A fact that is taken for sure status is lost to briefings, so a rule, a cause or a change always keeps a text out.
+"""
 
-_OPENER = re.compile(
-    r"^\W*(?:(?:note|important|reminder|remember|fyi|nb|confirmed|again|update|decision)\b\s*)+[:,-]\s*", re.IGNORECASE
+from cortex.memory.updates.openers import strip_opener
+from cortex.sensitive.lazy_pattern import compile_lazily
+
+STATUS_CHARS_MAX = 300
+
+# Facts of these types are never status: the author chose the type, or they record an event on purpose.
+_LASTING_TYPES = frozenset({"preference", "episode", "pattern"})
+_IMPERATIVES = frozenset(
+    """
+    todo to-do add ask check delete document drop enable finish fix follow implement investigate migrate move remember
+    remove rename renew replace rotate set upgrade update write
+    """.split()  # noqa: SIM905 - a list of quoted words is harder to read
 )
-_OPENING = re.compile(
-    r"\W*(?:(?:currently|still|i am|i'm) (?:working|investigating|looking|debugging|waiting|blocked)\b|wip\b"
-    r"|(?:in progress|next|next steps?|progress|status|this session)\s*:)",
-    re.IGNORECASE,
+_DOING = "(?:work|investigat|look|debugg|wait|try|fix|implement|refactor|writ|add|review|test|updat|explor|migrat)ing"
+_CHECK = r"(?:tests?|specs?|test suite|suite|checks?|ci|build|lint(?:er|ing)?|type ?check(?:s|ing)?|pipeline)"
+
+# Every store runs these, so each is compiled only when a text has one of its first words.
+_OPENINGS = {
+    "currently still now i i'm we we're": (
+        rf"(?:currently|still|now|i am|i'm|we are|we're)(?: currently| still| now)? (?:{_DOING}\b|blocked (?:on|by)"
+        r"|about to|need to|halfway)|i (?:will now|just|have just|(?:have )?(?:ran|run|finished|pushed|committed)) "
+    ),
+    "working waiting awaiting blocked halfway left done trying will wip about looking investigating debugging": (
+        r"(?:working on|waiting (?:for|on)|awaiting|blocked (?:on|by)|trying (?:to|an?)|looking into|investigating"
+        r"|debugging (?:the|an?|why))\b(?!.*\b(?:is|are|takes?|needs?|means|gives|causes|fails|works|returns|can)\b)"
+        r"|(?:halfway through|left off|done with|will continue|about to)\b|wip(?::| on\b)"
+    ),
+    "in next progress status this current checkpoint remaining today": (
+        r"(?:in progress|next(?: up| steps?)?|progress(?: update)?|status(?: update)?|current (?:task|status)"
+        r"|checkpoint|remaining(?: work)?) ?:(?!\S)|next steps? (?:is|are) to\b|(?:in )?this session\b[:, ]|today i\b"
+    ),
+    "session task work new end all test": (
+        r"(?:new )?session (?:summary|notes?|log|start(?:ed)?|ended|opened|finished|completed?|resumed|wrapped)\b"
+        r"(?! (?:is|are|events?|time|hooks?|files?)\b)|end of session\b[:,.]|test run:"
+        r"|(?:task|work|all) (?:is )?(?:completed?|done|finished)(?:[.,:;!]| successfully| as requested|$)"
+        r"|all (?:the )?requested changes\b"
+    ),
+    "started starting finished ran re pushed committed opened reviewed read looked explored": (
+        r"(?:started|finished) (?:work on|\w+ing (?:the|on|an?)\b)|start(?:ed|ing) (?:an? )?(?:new )?session\b"
+        r"|(?:(?:re-)?ran|pushed|committed|opened|reviewed|read through|looked (?:at|over|through)|explored)"
+        r" (?:the|an?|all|my|pr|#?\d+|lint|tests?|changes|to|\S+[./]\w+)\b"
+    ),
+    "the user": (
+        r"(?:the )?user (?:asked (?:me )?(?:about|how|what|why|for an? (?:explanation|summary))|said thanks|thanked)\b"
+    ),
+}
+_BY_FIRST_WORD = {word: compile_lazily(pattern) for words, pattern in _OPENINGS.items() for word in words.split()}
+_RESULT_WORDS = ("pass", "fail", "green", "clean", "succeeded", "running", "review", "status:", "were changed")
+_RESULT = compile_lazily(
+    rf"\b\d+ (?:\w+ )?(?:{_CHECK} )?(?:passed|passing)\b|\b\d+ (?:{_CHECK} )?failed(?:[,.]|$)"
+    rf"|^(?:all |the )?(?:\w+ )?{_CHECK} (?:(?:is|are) (?:still |now )?(?:green|passing|clean|running)"
+    r"|green|passed|passing|succeeded|pass(?:es)?(?=[.,;]|$| again| locally| now))\b"
+    r"(?! (?:on|in|with|against|by|only|under)\b)"
+    r"|\bstatus: (?:in progress|done)|\b(?:is|are|and|,) (?:ready|waiting|up) for review(?:[.,;]|$)"
+    r"|\bno files were changed"
+)
+# Of a fact of the type `task`. An open task, such as "Rotate the token", has none of these.
+_PROGRESS = compile_lazily(
+    r"\b(?:is|are|was|were|been) (?:now |still |\w+ly )?(?:done|finished|completed?|merged|implemented|written|drafted"
+    r"|built|ready|deployed|pushed|green|in (?:progress|review)|under ?way|half)\b(?! (?:in|with|on|by|during|via)\b)"
+    r"|\b(?:in progress|so far|halfway|not (?:yet )?started|still to do|works locally|(?:waiting|ready) for|awaiting)\b"
+    r"|\b(?:done|finished|completed?|merged|implemented|deployed)(?:[.,;]|$)"
+)
+# A rule, a cause, a habit or a changed value makes a text worth keeping, however it begins.
+_LASTING = compile_lazily(
+    r"\b(?:because|caused?|due to|never|always|must|should|requires?|fix:|instead|no longer|from now on|whenever|unless"
+    r"|only (?:if|when|after)|every|each|prefers?|decided|turns? out|found that|so that|means|when|if|until"
+    r"|now (?:uses?|runs?|lives?)|(?:migrat|mov|switch|upgrad|chang|renam)\w+ (?:\S+ ){0,5}to|from \S+ to)\b"
+)
+_QUOTED = compile_lazily(r"\"[^\"]*\"|(?<!\w)'[^']*'")
+_HINT = compile_lazily(
+    r"^(?:\w+(?:ing|ed)|need to|just|wrote|made|sent|read)\b|\b(?:next|pending|remaining|so far|yet|still|done"
+    r"|finished|complete|ready|waiting|merged|in progress|session|today|tomorrow|pass(?:es|ed|ing)?|i|the user \w+ed)\b"
 )
 
 
-def strip_opener(text: str) -> str:
-    """A text without an opener such as "Note:"."""
-    return _OPENER.sub("", text)
+def may_fade(text: str, kind: str, key: str | None, thread: str | None) -> bool:
+    """Whether a fact can be status at all. A key or a thread says that its author manages it."""
+    return key is None and thread is None and kind not in _LASTING_TYPES and len(text) <= STATUS_CHARS_MAX
 
 
 def is_status(text: str, kind: str, key: str | None, thread: str | None) -> bool:
     """Whether a fact surely reports how a task stands."""
-    return key is None and thread is None and kind != "episode" and bool(_OPENING.match(strip_opener(text)))
+    if not may_fade(text, kind, key, thread):
+        return False
+    plain = _normalize(text)
+    opening = _BY_FIRST_WORD.get(plain.partition(" ")[0].partition("-")[0].rstrip(":,."))
+    has_phrase = (
+        (opening is not None and opening().match(plain))
+        or (kind != "error" and any(word in plain for word in _RESULT_WORDS) and _RESULT().search(plain))
+        or (kind == "task" and not is_open_task(text) and _PROGRESS().search(plain))
+    )
+    return bool(has_phrase) and not sounds_lasting(text)
+
+
+def is_open_task(text: str) -> bool:
+    """Whether a text is worded as something to do: "Rotate the token", "TODO: tests for the parser"."""
+    first, _, rest = _normalize(text).partition(" ")
+    return first.rstrip(":") in _IMPERATIVES or (
+        rest.startswith(("the ", "a ", "an ")) and not first.endswith(("ed", "ing"))
+    )
+
+
+def sounds_lasting(text: str) -> bool:
+    """Whether a text states a rule, a cause or a change, outside of quotes."""
+    return bool(_LASTING().search(_QUOTED().sub("", _normalize(text))))
+
+
+def has_hint(text: str) -> bool:
+    """Whether a text has a word that is common in status, though lasting facts have it too."""
+    return bool(_HINT().search(_normalize(text)))
+
+
+def _normalize(text: str) -> str:
+    return " ".join(strip_opener(text).lower().replace("’", "'").split()).lstrip("-*•[( ")

@@ -15,16 +15,18 @@ from cortex.ledger import chain
 from cortex.memory import change_order, lookup, pages, replacements, slots
 from cortex.memory.anchors import stored
 from cortex.memory.checks import fact_texts
-from cortex.memory.model import Contradicts, Fact, Replaced, ReplacedBy, SimilarTo, SlotNow, SlotValue
+from cortex.memory.model import Contradicts, Fact, Later, Replaced, ReplacedBy, SimilarTo, SlotNow, SlotValue
 from cortex.memory.search import near_duplicates
 from cortex.memory.tally_sql import select_tally
 from cortex.memory.time_view import TimeView, effective_now
+from cortex.memory.updates.reading import Source
 from cortex.ops import fields
 from cortex.ops.anchors.reading import attach_anchors, attach_to_all
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.facts.authors import FactChange, list_changes
 from cortex.ops.operation import Cli, Request, Tool, operation
+from cortex.ops.search import later_facts
 from cortex.ops.votes.fact_votes import ShownVote, to_shown_vote
 from cortex.ops.votes.last_resolution import AdminResolution, last_resolution
 from cortex.trust import log as logs
@@ -61,6 +63,7 @@ class FactView(Fact, frozen=True, kw_only=True):
     changes: list[FactChange] = []
     replaced: Replaced = []
     replaced_by: ReplacedBy = []
+    later: Later = []
 
 
 class ShowFact(Request[FactView], frozen=True, kw_only=True):
@@ -107,8 +110,12 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
             slot=slot,
             changes=list_changes(tx, fact.id) if request.history else [],
             **_read_chain(tx, ctx, fact, request.known_at),
+            later=later_facts.find_for_fact(
+                [Source(tx, later_facts.scope_of_fact(ctx, fact, request.known_at))], seen, fact
+            ),
         )
 
+    await ctx.semantic_index.link_before_read(embeds=False)
     shown = await attach_anchors(ctx, await ctx.database.read(read))
     return structs.replace(shown, revisions=await attach_to_all(ctx, shown.revisions)) if request.history else shown
 

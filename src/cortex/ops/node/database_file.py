@@ -318,4 +318,5 @@ async def reindex(ctx: Context, request: Reindex) -> Reindexed:
     """
     revisions = await ctx.database.write(derived_data.rebuild)
     await asyncio.to_thread(ctx.semantic_index.drop_sidecars)
+    await ctx.semantic_index.link_backlog()
     return Reindexed(revisions=revisions, pending=await ctx.database.read(ctx.semantic_index.waiting))

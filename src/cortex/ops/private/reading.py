@@ -25,10 +25,13 @@ from cortex.memory.search.relevance import FAR_NOTE
 from cortex.memory.search.search import Hit
 from cortex.memory.search.time_phrases import EARLIEST, TimePhrase
 from cortex.memory.time_view import Period
+from cortex.memory.updates.reading import Source
+from cortex.ops import fields
 from cortex.ops.facts.projects import ListProjects, Projects, ProjectSummary
 from cortex.ops.facts.read import FactPage, ListFacts
 from cortex.ops.private import marks
 from cortex.ops.private.files import BothFiles
+from cortex.ops.search import later_facts
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts, SearchResult
 from cortex.ops.search.search_plan import read_phrase
@@ -50,7 +53,11 @@ async def search(both: BothFiles, request: SearchFacts) -> SearchResult:
     private: SearchResult = await both.private(asked)
     shared: SearchResult = await both.shared(asked)
     own = {hit.fact.id for hit in private.hits}
-    visible = [hit for hit in shared.hits if not both.is_hidden(hit.fact.project) and hit.fact.id not in own]
+    visible = [
+        structs.replace(hit, later=[one for one in hit.later if not both.is_hidden(one.project)])
+        for hit in shared.hits
+        if not both.is_hidden(hit.fact.project) and hit.fact.id not in own
+    ]
     lists = [(visible, shared.close and bool(visible)), (private.hits, private.close)]
     close = any(is_close for _, is_close in lists)
     period = _choose_period(
@@ -72,7 +79,21 @@ async def search(both: BothFiles, request: SearchFacts) -> SearchResult:
         hits.append(structs.replace(hit, score=score, explain=hit.explain if request.explain else []))
     notes = [note for note in dict.fromkeys([*shared.notes, *private.notes]) if note != FAR_NOTE or not close]
     pending = shared.pending + private.pending
-    return structs.replace(shared, hits=hits[: request.top_k], close=close, notes=notes, pending=pending, period=period)
+    hits = await _attach_later(both, request, hits[: request.top_k])
+    return structs.replace(shared, hits=hits, close=close, notes=notes, pending=pending, period=period)
+
+
+async def _attach_later(both: BothFiles, request: SearchFacts, hits: list[Hit]) -> list[Hit]:
+    """The hits with their later facts of both files. Each file's own search knew only its own."""
+    names = fields.search_projects(both.ctx, request.project, every=request.all_projects)
+
+    def read(sources: list[Source], now: str) -> dict[str, list[Fact]]:
+        view = fields.view(request.as_of, request.known_at, now)
+        return later_facts.find_later(sources, view, [hit.fact for hit in hits])
+
+    filters = fields.filters(both.ctx, names, [], []).without_false(request.known_at)
+    later = await later_facts.read_both_files(both.ctx, filters, read) if hits else None
+    return hits if later is None else [structs.replace(hit, later=later.get(hit.fact.id, [])) for hit in hits]
 
 
 def _choose_period(*results: tuple[Period | None, Sequence[Fact]]) -> Period | None:

@@ -19,6 +19,7 @@ from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import FactHistory, FactView, ReadHistory, ShowFact
 from cortex.ops.facts.write import ReviseFact
 from cortex.ops.private.files import BothFiles, Run
+from cortex.ops.search.later_facts import find_in_both_files
 from cortex.request_base import Deadline
 
 W = TypeVar("W", bound=WrittenFact)
@@ -104,7 +105,10 @@ async def show(both: BothFiles, request: ShowFact | ReadHistory) -> Any:
     """Show a fact or its history, with the parts of its chain that are in the other file."""
     found: FactView | FactHistory = await _choose(both, shared=not await both.resolve_private(request.id))(request)
     fact = found if isinstance(found, FactView) else found.revisions[-1]
-    if getattr(request, "known_at", None) is not None:
+    known_at = getattr(request, "known_at", None)
+    if isinstance(found, FactView) and (linked := await find_in_both_files(both.ctx, found, known_at)) is not None:
+        found = structs.replace(found, later=linked)
+    if known_at is not None:
         return found
     earlier, later = list(found.replaced), list(found.replaced_by)
     seen = {fact.id, *(one.id for one in (*earlier, *later))}

@@ -53,6 +53,7 @@ async def embed(ctx: Context, request: EmbedFacts) -> Embedded:
         raise Unavailable(why)
     await _run_with_pauses(ctx, lambda: ctx.semantic_index.adopt(anew=request.anew))
     await _run_with_pauses(ctx, lambda: ctx.semantic_index.embed_pending(ctx.progress))
+    await ctx.semantic_index.link_backlog()
 
     def read(tx: Tx) -> tuple[int, int]:
         return integer(tx, "SELECT count(*) FROM vector"), ctx.semantic_index.waiting(tx)

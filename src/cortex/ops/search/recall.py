@@ -88,6 +88,7 @@ async def brief(ctx: Context, request: Recall) -> briefings.Briefing:
     ).without_false(request.known_at)
     budget = request.max_tokens or ctx.settings.recall_tokens
     asked = bool(request.query and request.query.strip())
+    await ctx.semantic_index.link_before_read(embeds=asked and request.mode != "text")
     lacking = ctx.semantic_index.embedder.unavailable_reason() if asked else None
     phrase = read_phrase(request.query or "", request.as_of, request.known_at, ctx.now())
     question = make_cache_key(ctx, structs.replace(request, max_tokens=budget), narrow, lacking, phrase)

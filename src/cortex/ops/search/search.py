@@ -15,11 +15,13 @@ from cortex.memory.anchors import stored
 from cortex.memory.search import cache_rerank, cache_revalidate, near_duplicates, relevance, search, session_questions
 from cortex.memory.search.cache_revalidate import CachedAnswer
 from cortex.memory.time_view import Period, TimeView, effective_now
+from cortex.memory.updates.reading import Source
 from cortex.ops import fields
 from cortex.ops.anchors.reading import check_facts
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, Tool, operation
+from cortex.ops.search import later_facts
 from cortex.ops.search.cached_answers import find_cached, find_calendar_expiry, make_cache_key, make_warmup_request
 from cortex.ops.search.search_plan import (
     SearchPlan,
@@ -124,6 +126,7 @@ async def find(ctx: Context, request: SearchFacts) -> SearchResult:
     then. Search before deciding what may have been
     decided.
     """
+    await ctx.semantic_index.link_before_read(embeds=request.mode != "text")
     result = await _search_cached(ctx, request)
     if states := await check_facts(ctx, [hit.fact for hit in result.hits if hit.fact.meta]):
         hits = [structs.replace(hit, fact=stored.attach_states(hit.fact, states)) for hit in result.hits]
@@ -199,7 +202,8 @@ def _read_answer(
 
 def _shown(request: SearchFacts, answer: SearchResult) -> CachedAnswer:
     hits = frozenset(hit.fact.id for hit in answer.hits)
-    beside = {fact_id for hit in answer.hits for fact_id in (*hit.similar_to, *(fact.id for fact in hit.context))}
+    beside = {fact_id for hit in answer.hits for fact_id in hit.similar_to}
+    beside |= {fact.id for hit in answer.hits for fact in (*hit.context, *hit.later)}
     query = request.query if answer.mode != "semantic" else ""
     return CachedAnswer(
         query=query, facts=hits | beside, hits=hits, counted=answer.mode == "text" and bool(request.boost)
@@ -232,6 +236,8 @@ def _searched(
     sought, period = settle_period(tx, check_embedder(tx, ctx, embedded), narrow, seen)
     hits, parsed, ranking = session_questions.search_with_sessions(tx, _wanted(request, sought, now), narrow, seen)
     similar = near_duplicates.find_similar(tx, [hit.fact for hit in hits], seen)
+    later = later_facts.find_later([Source(tx, narrow)], seen, [hit.fact for hit in hits])
+    hits = [structs.replace(hit, later=later[hit.fact.id]) if hit.fact.id in later else hit for hit in hits]
     result = SearchResult(
         hits=[_finished(tx, hit, near, seen, request) for hit, near in zip(hits, similar, strict=True)],
         terms=list(parsed.terms) if parsed else [],

@@ -1,0 +1,178 @@
+"""Rounds that compare facts with their neighbours: status, repeats and links to later facts (memory/updates/).
+
+`cortex.memory.updates.linking` is imported only when a fact waits, so that other commands start as fast as before.
+"""
+
+import importlib
+import math
+import time
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from cortex.background import backlog
+from cortex.background.bounded_call import call_with_timeout
+from cortex.background.embedder_handle import EmbedderHandle
+from cortex.db.connect import Tx
+from cortex.db.database import Database
+from cortex.memory.updates import progress, tables
+from cortex.memory.updates.weights import LINKS, WORDS
+
+if TYPE_CHECKING:
+    from cortex.index.vector_index import VectorIndex
+
+# How many facts one round judges: by meaning, by words, and before they are embedded.
+ROUND_FACTS = 256
+ROUND_FACTS_BY_WORDS = 64
+PROVISIONAL_FACTS = 8
+# How many sessions are embedded sentence by sentence in one round.
+ROUND_SESSIONS = 4
+
+
+class LinkMethod(NamedTuple):
+    """What a round compares by. `embeds`: this process makes those vectors, so a fact waits until it has its own."""
+
+    model: str
+    embeds: bool
+
+    @property
+    def round_facts(self) -> int:
+        """How many facts one round judges."""
+        return ROUND_FACTS_BY_WORDS if self.model == WORDS else ROUND_FACTS
+
+
+class Linker:
+    """Links the facts of one file. That of the private file has the `shared` one's, and links across both too."""
+
+    def __init__(self, database: Database, embedder: EmbedderHandle, open_index: Callable[[], "VectorIndex"]) -> None:
+        self.database, self._embedder, self._open_index = database, embedder, open_index
+        self.shared: Linker | None = None
+
+    async def has_work(self, *, large: bool) -> bool:
+        """Whether a fact waits to be linked. Unless `large`, a large backlog does not count."""
+        waiting = self.database.try_read_now(progress.count_waiting)
+        if (waiting or await self.database.read(progress.count_waiting)).list_tasks(large=large):
+            return True
+        return self.shared is not None and await self.database.read_with(self.shared.database, progress.is_behind)
+
+    async def run(self, *, large: bool, seconds: float = math.inf, loads_model: bool = True) -> None:
+        """Run rounds until nothing is left or the time is over. The first one always runs."""
+        until = time.monotonic() + seconds
+        while await self.run_round(large=large, loads_model=loads_model) and time.monotonic() < until:
+            pass
+
+    async def run_round(self, *, large: bool, loads_model: bool = True) -> bool:
+        """Link some of what waits, the latest first. False if nothing is left that can be done now."""
+        step = await self.database.read(partial(self._plan, large=large, loads_model=loads_model))
+        if step is None and self.shared is not None:
+            step = await self.database.read_with(
+                self.shared.database, partial(self._plan_crossing, provisional=False, loads_model=loads_model)
+            )
+        if step is not None:
+            await step()
+        return step is not None
+
+    async def link_provisionally(self, count: int) -> None:
+        """Link the last `count` facts by words, for a process that ends before it embeds them. They keep waiting."""
+        if step := await self.database.read(partial(self._plan_provisional, count=count)):
+            await step()
+        if self.shared is not None:
+            plan = partial(self._plan_crossing, provisional=True, loads_model=False)
+            if step := await self.database.read_with(self.shared.database, plan):
+                await step()
+
+    def choose_method(self, tx: Tx) -> LinkMethod:
+        """By the vectors of a local model if the file has or will have them, and else by words."""
+        name, stored = self._embedder.name, backlog.embedder_of_vectors(tx)
+        if name in LINKS and name is not None and stored in {None, name} and not self._embedder.unavailable_reason():
+            return LinkMethod(name, embeds=True)
+        return LinkMethod(stored if stored is not None and stored in LINKS else WORDS, embeds=False)
+
+    def _plan(self, tx: Tx, *, large: bool, loads_model: bool) -> Callable[[], Any] | None:
+        """Do the reading of the next round. Returns the rest of it."""
+        waiting = progress.count_waiting(tx)
+        if waiting.fresh > progress.SMALL_BACKLOG:
+            return partial(self.database.write, progress.postpone_fresh)
+        for task in waiting.list_tasks(large=large):
+            if task == tables.BACKLOG and progress.needs_upgrade_step(tx):
+                return partial(self.database.write, progress.take_upgrade_step)
+            method = self.choose_method(tx)
+            rows = progress.choose_rows(tx, task, method.round_facts, embedded=method.embeds)
+            if method.embeds and (sessions := progress.list_unembedded_sessions(tx, method.model, rows)):
+                if loads_model:
+                    return partial(self._embed_sessions, method.model, sessions[:ROUND_SESSIONS])
+                rows = [row_id for row_id in rows if row_id not in {session[0] for session in sessions}]
+            if rows:
+                judged = _linking().judge_rows(self.open_reader(tx, 0, method.model), rows, method.model)
+                return partial(self.database.write, lambda tx: _linking().write_judgements(tx, judged, rows))  # noqa: B023
+            if progress.has_stray_rows(tx, task):
+                return partial(self.database.write, progress.delete_stray_rows)
+        return None
+
+    def _plan_provisional(self, tx: Tx, count: int) -> Callable[[], Any] | None:
+        rows = progress.choose_rows(tx, tables.FRESH, PROVISIONAL_FACTS, embedded=False)
+        if not rows:
+            return None
+        # Without a model to wait for, this is all that there will be.
+        is_final = self.choose_method(tx).model == WORDS
+        judged = _linking().judge_rows(self.open_reader(tx, 0, WORDS), rows if is_final else rows[:count], WORDS)
+        if is_final:
+            return partial(self.database.write, lambda tx: _linking().write_judgements(tx, judged, rows))
+        found = [one for one in judged if one.repeats or one.links or one.text.trait]
+        return partial(self.database.write, lambda tx: _linking().add_judgements(tx, found)) if found else None
+
+    def _plan_crossing(
+        self, private: Tx, shared: Tx, *, provisional: bool, loads_model: bool
+    ) -> Callable[[], Any] | None:
+        assert self.shared is not None
+        method = self.choose_method(private)
+        if provisional or method != self.shared.choose_method(shared):
+            method = LinkMethod(WORDS, embeds=False)
+        marks: dict[str, Any] = {}
+        if provisional:
+            rows = progress.list_latest_uncrossed(shared, private)
+        else:
+            rows, marks = progress.choose_crossing(
+                shared, private, method.model, method.round_facts, embedded=method.embeds
+            )
+        if not (marks or any(rows)):
+            return None
+        linking = _linking()
+        readers = [
+            self.shared.open_reader(shared, linking.SHARED, method.model),
+            self.open_reader(private, linking.PRIVATE, method.model),
+        ]
+        judged = linking.judge_across(readers, rows, method.model)
+
+        def write(tx: Tx) -> None:
+            linking.write_across(tx, judged, only_adds=provisional)
+            progress.store_marks(tx, marks)
+
+        return partial(self.database.write, write)
+
+    def open_reader(self, tx: Tx, file: int, model: str) -> Any:
+        """A `FileReader` on a snapshot of this file."""
+
+        def open_index() -> "VectorIndex":
+            if model == self._embedder.name:
+                return self._open_index()
+            # The vectors are those of a model that this process does not use.
+            return importlib.import_module("cortex.index.vector_index").VectorIndex(model)  # type: ignore[no-any-return]
+
+        return _linking().FileReader(tx, file, model, open_index)
+
+    async def _embed_sessions(self, model: str, sessions: list[tuple[int, str, str]]) -> None:
+        """A session's own vector is mostly of its boilerplate and file names, so its sentences get theirs."""
+        from cortex.index.vector_segments import quantise
+        from cortex.memory.updates.texts import list_sentences
+
+        def embed(content: str) -> bytes:
+            sentences = list_sentences(content)
+            return b"".join(codes for _, codes in quantise(self._embedder.vectors(sentences))) if sentences else b""
+
+        made = await call_with_timeout(lambda: [(row_id, rev, embed(content)) for row_id, rev, content in sessions])
+        await self.database.write(lambda tx: progress.store_outcome_vectors(tx, model, made))
+
+
+def _linking() -> Any:
+    return importlib.import_module("cortex.memory.updates.linking")

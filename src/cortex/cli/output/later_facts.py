@@ -1,0 +1,24 @@
+"""The lines below a fact that show later facts on its subject."""
+
+from collections.abc import Iterator
+
+from cortex.cli.terminal import Screen, one_line
+from cortex.ids import short
+from cortex.memory.model import LATER_LABEL, Fact
+from cortex.memory.recall.fact_lines import age
+from cortex.quoting import abridge
+
+_TEXT_CHARS_MAX = 400
+
+
+def later_lines(later: list[Fact], screen: Screen, indent: str = "") -> Iterator[str]:
+    """A line for each fact. In a narrow terminal the label has a line of its own, to leave room for the texts."""
+    label = f"{indent}{LATER_LABEL}:"
+    if later and screen.width is not None:
+        yield label
+        label = f"{indent} "
+    for fact in later:
+        text = one_line(abridge(fact.content, _TEXT_CHARS_MAX))
+        disputed = ", objected to" if fact.objection else ""
+        about = f"({one_line(fact.actor)}, {age(fact.valid_from, screen.now)}{disputed})"
+        yield screen.line([(f"{label} {short(fact.id)}  {text}  {about}", False)])

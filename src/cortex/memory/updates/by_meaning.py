@@ -1,0 +1,138 @@
+"""Find the neighbours of facts by their stored vectors. Imported only where there are some, since it loads NumPy."""
+
+import base64
+import json
+from collections.abc import Sequence
+from functools import cache
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from cortex.db.connect import Tx, integer
+from cortex.embed.model_files import DIMENSION
+from cortex.index.vector_index import VectorIndex
+from cortex.index.vector_query import VectorFilter
+from cortex.index.vector_store import PASSAGE
+from cortex.memory import captured, kept_sessions
+from cortex.memory.updates import signals, weights
+from cortex.memory.updates.reading import NOT_STATUS
+from cortex.memory.updates.tables import LINKABLE
+from cortex.memory.updates.texts import OUTCOME_VECTORS, Text
+
+NEIGHBOURS_MAX = 20
+OUTCOME_NEIGHBOURS_MAX = 12
+# Up to so many facts in scope for each text, all of them are compared. That is exact, and no slower than the index.
+EXACT_PER_TEXT = 250
+# So many texts at once are compared with the WINDOW facts stored round them, so that a rebuild takes linear time.
+BULK_TEXTS = 48
+WINDOW = 4_000
+# How many of the latest sessions and lessons are compared.
+OUTCOMES_MAX = 150
+
+Near = list[tuple[int, float]]
+
+_IN_SCOPE = "r.project_id IN (SELECT value FROM json_each(:projects))"
+_POOL = (
+    f"SELECT r.id, v.codes FROM revision AS r CROSS JOIN vector AS v ON v.revision_id = r.id AND v.kind = {PASSAGE}"
+    f" WHERE v.embedder_id = (SELECT id FROM embedder WHERE name = :model) AND length(v.codes) = {DIMENSION}"
+    f" AND {LINKABLE} AND NOT {kept_sessions.KEPT} AND {NOT_STATUS}"
+)
+_OF_PROJECT = f"{_POOL} AND r.project_id = :project AND r.id <= :last ORDER BY r.id DESC LIMIT {WINDOW}"
+_LESSONS = (
+    f"{_POOL} AND {_IN_SCOPE} AND r.id IN (SELECT rowid FROM revision_fts"
+    f" WHERE revision_fts MATCH 'labels : {captured.LESSON_TAG}' ORDER BY rowid DESC LIMIT {4 * OUTCOMES_MAX})"
+)
+_SESSIONS = (
+    f"SELECT r.id FROM revision AS r INDEXED BY revision_type WHERE r.project_id = ?"
+    f" AND r.type = '{kept_sessions.TYPE}' AND r.id <= ? ORDER BY r.id DESC LIMIT {4 * OUTCOMES_MAX}"
+)
+
+
+class VectorFinder:
+    """Finds neighbours in some projects of one file. `last` is the row after which a bulk load need not look."""
+
+    def __init__(self, tx: Tx, model: str, projects: Sequence[int], last: int, index: VectorIndex) -> None:
+        self._tx, self._projects, self._last, self._index = tx, projects, last, index
+        self._model = model
+        self._bindings = {"model": model, "projects": json.dumps(list(projects))}
+
+    def find(self, texts: Sequence[Text]) -> list[Near]:
+        """For each text the rows and cosines of the nearest sessions and facts. For a session, only lessons count."""
+        facts, outcomes = ([text for text in texts if text.is_outcome == wanted] for wanted in (False, True))
+        near = dict(zip(facts, self._find_facts(facts), strict=True)) if facts else {}
+        if outcomes:
+            lessons: list[Any] = self._tx.execute(_LESSONS, self._bindings).fetchall()
+            near |= zip(outcomes, _find_nearest(outcomes, lessons, OUTCOME_NEIGHBOURS_MAX), strict=True)
+        sessions = _find_nearest(texts, self._read_sessions(), OUTCOME_NEIGHBOURS_MAX)
+        return [near[text] + found for text, found in zip(texts, sessions, strict=True)]
+
+    def _find_facts(self, texts: list[Text]) -> list[Near]:
+        most = min(WINDOW, EXACT_PER_TEXT * len(texts))
+        counting = f"SELECT count(*) FROM (SELECT 1 FROM revision AS r WHERE {_IN_SCOPE} LIMIT {most + 1})"
+        if integer(self._tx, counting, self._bindings) <= most:
+            return _find_nearest(texts, self._read_pool(1 << 62), NEIGHBOURS_MAX)
+        if len(texts) < BULK_TEXTS:
+            return [self._ask_index(text) for text in texts]
+        near = _find_nearest(texts, self._read_pool(self._last), NEIGHBOURS_MAX)
+        # What says that something changed is worth a search of everything.
+        return [
+            self._ask_index(text) if text.wording.tells_of_change else found
+            for text, found in zip(texts, near, strict=True)
+        ]
+
+    def _read_pool(self, last: int) -> list[Any]:
+        given = {"model": self._model, "last": last}
+        return [row for one in self._projects for row in self._tx.execute(_OF_PROJECT, {**given, "project": one})]
+
+    def _read_sessions(self) -> list[Any]:
+        pool: list[Any] = []
+        for project in self._projects:
+            if rows := [row_id for (row_id,) in self._tx.execute(_SESSIONS, (project, self._last))]:
+                found = self._tx.execute(f"{OUTCOME_VECTORS} LIMIT {OUTCOMES_MAX}", (json.dumps(rows), self._model))
+                pool += found
+        return pool
+
+    def _ask_index(self, text: Text) -> Near:
+        # A filter that rejects most rows would make the index read all of them, so turns and status are dropped later.
+        narrow = VectorFilter("1", {}, tuple(self._projects), believed=True)
+        hits = self._index.nearest(self._tx, _decode(text.codes)[0], PASSAGE, NEIGHBOURS_MAX, narrow)
+        return [(hit.revision_id, hit.cosine) for hit in hits]
+
+
+def _find_nearest(texts: Sequence[Text], pool: list[tuple[int, bytes]], most: int) -> list[Near]:
+    """For each text the nearest rows of a pool, by the nearest pair of their vectors."""
+    pool = [one for one in pool if one[1] and len(one[1]) % DIMENSION == 0]
+    if not pool:
+        return [[] for _ in texts]
+    cosines = _decode(b"".join(text.codes for text in texts)) @ _decode(b"".join(codes for _, codes in pool)).T
+    for axis, parts in enumerate(([text.codes for text in texts], [codes for _, codes in pool])):
+        if cosines.shape[axis] > len(parts):
+            starts = np.cumsum([0, *(len(codes) // DIMENSION for codes in parts[:-1])])
+            cosines = np.maximum.reduceat(cosines, starts, axis=axis)
+    most = min(most, len(pool))
+    places = np.argpartition(cosines, -most, axis=1)[:, -most:]
+    best = np.take_along_axis(cosines, places, axis=1).tolist()
+    # The passages of a long fact are several rows of the pool: sorted, its best one is kept.
+    return [
+        list({pool[place][0]: cosine for cosine, place in sorted(zip(values, row, strict=True))}.items())
+        for values, row in zip(best, places.tolist(), strict=True)
+    ]
+
+
+def _decode(codes: bytes) -> NDArray[np.float32]:
+    vectors = np.frombuffer(codes, dtype=np.int8).reshape(-1, DIMENSION).astype(np.float32)
+    vectors /= np.maximum(np.sqrt(np.einsum("ij,ij->i", vectors, vectors)), 1)[:, None]
+    return vectors
+
+
+def score_status(text: Text) -> float:
+    """The log-odds that a text reports how a task stands, from its words and the English model's vector."""
+    by_words = zip(weights.STATUS, signals.read_status_signals(text.content), strict=True)
+    return sum(weight * signal for weight, signal in by_words) + float(_decode(text.codes)[0] @ _read_direction())
+
+
+@cache
+def _read_direction() -> NDArray[np.float32]:
+    codes = np.frombuffer(base64.b64decode(weights.STATUS_DIRECTION), dtype=np.int8)
+    return (codes * weights.STATUS_SCALE).astype(np.float32)

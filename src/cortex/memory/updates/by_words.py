@@ -1,0 +1,55 @@
+"""Find the neighbours of facts without a model. Each word is looked up in a bounded number of facts."""
+
+import heapq
+import math
+from collections import defaultdict
+from typing import Any
+
+import msgspec
+
+from cortex.db.connect import Tx
+from cortex.index import full_text
+from cortex.memory.nearest import subjects
+from cortex.memory.updates import wording
+from cortex.memory.updates.texts import Text
+
+CANDIDATES_MAX = 16
+
+_WORDS_MAX = 8
+_OUTCOME_WORDS_MAX = 40
+_FACTS_PER_WORD = 60
+# Rows so far beyond the text's own are looked at too: they may have an earlier date.
+_ROWS_AHEAD = 500
+
+_WITH_WORD = (
+    "SELECT json_group_array(rowid) FROM (SELECT rowid FROM revision_fts WHERE revision_fts MATCH ? AND rowid <= ?"
+    f" ORDER BY rowid DESC LIMIT {_FACTS_PER_WORD})"
+)
+
+
+def find_candidates(tx: Tx, text: Text, projects: tuple[int, ...] | None, *, is_own_file: bool) -> list[int]:
+    """The rows that share most of a text's words. Rare words count more."""
+    own = full_text.parse(text.wording.text, None)
+    if own is None:
+        return []
+    # Long words are the rarer ones, as a rule.
+    words = [*(word for word in own.terms if not word.isdigit() and word not in wording.FILLERS), *own.parts]
+    words.sort(key=lambda word: (word not in subjects.CHOICES, -len(word), word))
+    last = text.row_id + _ROWS_AHEAD if is_own_file else 1 << 62
+    weights: dict[int, float] = defaultdict(float)
+    for word in words[: _OUTCOME_WORDS_MAX if text.is_outcome or own.parts else _WORDS_MAX]:
+        if query := full_text.parse(" ".join(subjects.list_alternatives(word)), projects):
+            found: Any = tx.execute(_WITH_WORD, (query.expression(full_text.FACTS), last)).fetchone()
+            rows = msgspec.json.decode(found[0])
+            weight = math.log(1 + _FACTS_PER_WORD / (len(rows) or 1))
+            for row_id in rows:
+                weights[row_id] += weight
+    return heapq.nlargest(CANDIDATES_MAX, weights, key=weights.__getitem__)
+
+
+def compare(one: Text, other: Text) -> float:
+    """The likeness of two texts. With a session, it is that of the most alike sentences, which must share two terms."""
+    if not (one.is_outcome or other.is_outcome):
+        return wording.measure_likeness(one.wording, other.wording)
+    pairs = ((ours, theirs) for ours in one.sentences for theirs in other.sentences)
+    return max((wording.measure_overlap(a, b) for a, b in pairs if len(a.terms & b.terms) > 1), default=0.0)

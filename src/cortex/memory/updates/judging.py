@@ -1,0 +1,164 @@
+"""Decide which of its neighbours a fact repeats, and which it may update. Pure."""
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from cortex.embed import model_files
+from cortex.memory.updates import signals, status, weights, wording
+from cortex.memory.updates.neighbours import Neighbour
+from cortex.memory.updates.reading import STATUS
+from cortex.memory.updates.texts import Text
+from cortex.memory.updates.weights import WORDS
+from cortex.memory.updates.wording import Wording
+from cortex.settings.project_detection import USER
+
+LINKS_MAX = 3
+OUTCOME_LINKS_MAX = 3
+# So many facts that share a long run of words are boilerplate.
+FORMULA_FACTS = 5
+# How many later neighbours are judged again when a fact arrives after them.
+REJUDGED_MAX = 4
+
+# The least likeness of the most alike sentences of a session and another text.
+_OUTCOME_LIKENESS_MIN = {WORDS: 0.3, model_files.ENGLISH.version: 0.47, model_files.MULTILINGUAL.version: 0.58}
+# What is taken off the log-odds for each of the two that is minor, and for a later section of a document.
+_MINOR_PENALTY = 2.0
+_SECTION_PENALTY = 1.5
+# A text that is hardly nearer to one fact than to three others updates none of them, unless they are nearly the same.
+_MARGIN_MIN = 0.03
+# Two tools for one job are on one subject, even where the model does not know them.
+_RIVAL_TOOLS_ABOVE_MIN = 0.5
+_NEARLY_SAME = 0.85
+_FORMULA_LIKENESS_MIN = 0.4
+
+
+class Link(NamedTuple):
+    """An earlier text that a fact may update, with the log-odds."""
+
+    earlier: Text
+    score: float
+
+
+class Judgement(NamedTuple):
+    """What was decided for one fact. `boilerplate` has it and the others that share a form with it, or is empty."""
+
+    text: Text
+    repeats: list[Text]
+    links: list[Link]
+    boilerplate: list[Text]
+
+
+def judge(text: Text, neighbours: Sequence[Neighbour], model: str) -> Judgement:
+    """Compare a fact with its neighbours. Sets its `group`, so that the next facts of a round see it."""
+    method = model if text.codes else WORDS
+    near = _list_comparable(text, neighbours, method)
+    earlier = [one for one in near if one.text.order < text.order and one.text.until >= text.since]
+    observed = [one for one in earlier if text.is_outcome or one.text.is_outcome]
+    least = _OUTCOME_LIKENESS_MIN[method]
+    links = [Link(old, 10 * (likeness - 1)) for old, likeness in observed[:OUTCOME_LINKS_MAX] if likeness >= least]
+    if text.is_outcome:
+        return Judgement(text, [], links, [])
+    statements = _list_distinct(text.wording, [one for one in earlier if not one.text.is_outcome])
+    repeats = [one.text for one in statements if _is_repeat(text, one, method)]
+    if repeats:
+        text.group = repeats[0].group = repeats[0].group or repeats[0].id
+        return Judgement(text, repeats, links, [])
+    links += sorted(_score_links(text, statements, method), key=lambda link: -link.score)[:LINKS_MAX]
+    return Judgement(text, [], links, _find_boilerplate(text, near))
+
+
+def list_affected(text: Text, neighbours: Sequence[Neighbour], model: str) -> list[Text]:
+    """The nearest facts with a later date. If they were judged before this one arrived, that has to be done again."""
+    floor = weights.LINKS[model if text.codes else WORDS].floor
+    later = [one for one in neighbours if one.text.order > text.order and one.likeness >= floor]
+    return [one.text for one in sorted(later, key=lambda one: -one.likeness)[:REJUDGED_MAX]]
+
+
+def _list_comparable(text: Text, neighbours: Sequence[Neighbour], method: str) -> list[Neighbour]:
+    """The neighbours that `text` could follow, the nearest first."""
+    floor = weights.LINKS[method].floor
+    is_observation = text.is_outcome or text.is_lesson
+
+    def can_follow(old: Text) -> bool:
+        if old.id == text.id or old.trait == STATUS or not old.is_linked_at_all:
+            return False
+        # What a hook picked up from a session must not ride into briefings on a fact that somebody stored.
+        if is_observation and not (old.is_outcome or old.is_lesson):
+            return False
+        if text.document is not None and text.document == old.document:
+            return False
+        return text.key is None or (text.file, text.project, text.key) != (old.file, old.project, old.key)
+
+    kept = [one for one in neighbours if one.likeness >= floor and can_follow(one.text)]
+    return sorted(kept, key=lambda one: (round(one.likeness, 3), one.text.order), reverse=True)
+
+
+def _list_distinct(new: Wording, earlier: Sequence[Neighbour]) -> list[Neighbour]:
+    """The nearest few and those that name a rival tool. One wording stands for all, or repeats would fill the list."""
+    distinct: list[Neighbour] = []
+    seen: set[str] = set()
+    tools = new.tools
+    for one in earlier:
+        names = {one.text.group or one.text.id, one.text.wording.text.lower()}
+        is_candidate = len(distinct) < signals.CANDIDATES or (tools and wording.name_rival_tools(new, one.text.wording))
+        if is_candidate and seen.isdisjoint(names):
+            distinct.append(one)
+        seen |= names
+        if len(distinct) >= signals.CANDIDATES and not tools:
+            break
+    return distinct
+
+
+def _is_repeat(new: Text, neighbour: Neighbour, method: str) -> bool:
+    old = neighbour.text
+    # Values under two keys are values of two things.
+    if new.is_lesson != old.is_lesson or (new.key and old.key and not (new.document or old.document)):
+        return False
+    if new.project != old.project and USER not in {new.project, old.project}:
+        return False
+    if max(len(new.content), len(old.content)) > wording.COMPARED_CHARS:
+        return False
+    # Paraphrases are told by the cosines of the English model.
+    cosine = neighbour.likeness if method == model_files.ENGLISH.version else None
+    return wording.is_repeat(new.wording, old.wording, cosine, are_preferences=new.type == old.type == "preference")
+
+
+def _score_links(new: Text, statements: list[Neighbour], method: str) -> Iterator[Link]:
+    floor, score_min, fitted = weights.LINKS[method]
+    # Versions that differ in a number alone are one rival, and the latest of them is the one to follow.
+    versions = {one.text.wording.terms: one for one in sorted(statements, key=lambda one: one.text.order)}
+    statements = [one for one in statements if versions[one.text.wording.terms] is one]
+    for old, likeness in statements:
+        rivals = [(other.wording, each) for other, each in statements if other is not old and other.trait is None]
+        are_rivals = wording.name_rival_tools(new.wording, old.wording)
+        if len(rivals) >= 3 and likeness - rivals[2][1] < _MARGIN_MIN and likeness < _NEARLY_SAME and not are_rivals:
+            continue
+        if method == model_files.ENGLISH.version and old.wording.is_foreign:
+            continue
+        values = signals.read_link_signals(new.wording, old.wording, likeness, rivals, floor)
+        score = sum(weight * each for weight, each in zip(fitted, values, strict=True))
+        if are_rivals and not wording.has_other_subject(new.wording, old.wording):
+            score = max(score, score_min + _RIVAL_TOOLS_ABOVE_MIN)
+        score -= _MINOR_PENALTY * (bool(new.trait) + bool(old.trait)) + _SECTION_PENALTY * bool(new.document)
+        if score >= score_min:
+            yield Link(old, round(score, 2))
+
+
+def _find_boilerplate(text: Text, near: Sequence[Neighbour]) -> list[Text]:
+    """The text and its neighbours that share a long run of words, if they are enough and none states a rule."""
+
+    def may_be_form(one: Text) -> bool:
+        is_chosen_type = one.type in {"decision", "error"} or one.is_lesson
+        return not is_chosen_type and status.may_fade(one.content, one.type, one.key, None)
+
+    alike = [one for one, likeness in near if likeness >= _FORMULA_LIKENESS_MIN and may_be_form(one)]
+    if len(alike) < FORMULA_FACTS - 1 or not may_be_form(text) or not text.wording.phrases:
+        return []
+    # Only texts with most of the words in common can share ten in a row, and that is quicker to tell.
+    words = set(text.wording.words)
+    alike = [one for one in alike if len(words.intersection(one.wording.words)) >= wording.FORMULA_WORDS - 2]
+    sharing = [text, *(one for one in alike if not text.wording.phrases.isdisjoint(one.wording.phrases))]
+    # Repeats and versions that differ in a number are no form.
+    if len({one.wording.terms for one in sharing}) < FORMULA_FACTS:
+        return []
+    return [one for one in sharing if not status.sounds_lasting(one.content)]

@@ -1,0 +1,163 @@
+"""Judge some facts against their neighbours in a snapshot, and write what came of it."""
+
+from collections.abc import Collection, Sequence
+from functools import partial
+from typing import Any
+
+from cortex.db.connect import Tx, value
+from cortex.memory import change_versions
+from cortex.memory.updates import judging, tables
+from cortex.memory.updates.judging import Judgement
+from cortex.memory.updates.neighbours import FileReader, Neighbour
+from cortex.memory.updates.reading import BOILERPLATE, REPLACED_SCORE
+from cortex.memory.updates.tables import BACKLOG, FRESH
+from cortex.memory.updates.texts import Text
+
+# The numbers of the files in a round over both.
+SHARED, PRIVATE = 0, 1
+_BULK_ROWS = 48
+
+_IS_WAITING = f"SELECT 1 FROM pending WHERE task IN ({FRESH}, {BACKLOG}) AND revision_id = ?"
+_IS_CURRENT = "SELECT 1 FROM revision WHERE id = ? AND rev = ? AND retired_at IS NULL"
+_INCOMING = f"SELECT earlier, score, repeats FROM fact_link AS l WHERE later = ? AND score < {REPLACED_SCORE}"
+# A link from a retracted fact stays, since the chain runs through it.
+_FROM_OWN_FILE = f"{_INCOMING} AND EXISTS (SELECT 1 FROM revision WHERE fact_id = l.earlier AND retired_at IS NULL)"
+_FROM_SHARED_FILE = f"{_INCOMING} AND NOT EXISTS (SELECT 1 FROM fact WHERE id = l.earlier)"
+
+
+def judge_rows(reader: FileReader, row_ids: Sequence[int], model: str) -> list[Judgement]:
+    """Judge revisions against their own file, and again the later neighbours that were judged without them.
+
+    A bulk load is judged from its last row down, so later rows of it have seen these already.
+    """
+    subjects = reader.read_subjects(row_ids)
+    near = reader.find_neighbours(subjects)
+    in_bulk = len(row_ids) >= _BULK_ROWS
+    affected = {
+        other.row_id
+        for text, neighbours in near.items()
+        for other in judging.list_affected(text, neighbours, model)
+        if not (in_bulk and other.row_id > text.row_id)
+    }
+    again = [row_id for row_id in affected.difference(row_ids) if value(reader.tx, _IS_WAITING, (row_id,)) is None]
+    subjects += (later := reader.read_subjects(again))
+    near |= reader.find_neighbours(later)
+    return [judging.judge(text, near.get(text, []), model) for text in sorted(subjects, key=lambda text: text.order)]
+
+
+def judge_across(readers: Sequence[FileReader], row_ids: Sequence[Sequence[int]], model: str) -> list[Judgement]:
+    """Judge revisions of the shared and of the private file against both. Each of `row_ids` is for one file."""
+    near: dict[Text, list[Neighbour]] = {}
+    for _ in range(2):
+        subjects = [reader.read_subjects(rows) for reader, rows in zip(readers, row_ids, strict=True)]
+        affected: tuple[set[int], set[int]] = set(), set()
+        for file, texts in enumerate(subjects):
+            others = readers[1 - file].find_neighbours(texts)
+            # The own file only supplies rivals, so it is searched only for a text with earlier neighbours in the other.
+            rivalled = [text for text in others if any(one.text.order < text.order for one in others[text])]
+            own = readers[file].find_neighbours(rivalled)
+            for text in texts:
+                near[text] = others.get(text, []) + own.get(text, [])
+                affected[1 - file].update(
+                    one.row_id for one in judging.list_affected(text, others.get(text, []), model)
+                )
+        row_ids = [[*rows - {text.row_id for text in near if text.file == file}] for file, rows in enumerate(affected)]
+    return [judging.judge(text, near[text], model) for text in sorted(near, key=lambda text: text.order)]
+
+
+def write_judgements(tx: Tx, judgements: Sequence[Judgement], done: Collection[int]) -> None:
+    """Store what was decided within one file, for the revisions that are still current. `done` wait no longer."""
+    changed: set[str] = set()
+    finished = set(done)
+    for text, repeats, links, boilerplate in judgements:
+        if not _is_current(tx, text):
+            continue
+        if text.row_id in finished:
+            tx.execute(f"DELETE FROM pending WHERE task IN ({FRESH}, {BACKLOG}) AND revision_id = ?", (text.row_id,))
+        touched = [text] * (_write_trait(tx, text, text.trait) | _write_replacements(tx, text))
+        touched += [
+            one for one in boilerplate if _is_current(tx, one) and _write_trait(tx, one, one.trait or BOILERPLATE)
+        ]
+        for old in repeats:
+            if _is_current(tx, old) and tables.join_repeats(tx, (text.id, text.order), (old.id, old.order)):
+                touched += [text, old]
+        rows = [(old.id, score, 0) for old, score in links if _is_current(tx, old)]
+        if _replace_links(tx, text, rows, _FROM_OWN_FILE):
+            touched += [text, *(link.earlier for link in links)]
+        changed.update(one.project for one in touched)
+    change_versions.mark_changed(tx, changed)
+
+
+def add_judgements(tx: Tx, judgements: Sequence[Judgement]) -> None:
+    """Store what words alone have shown, and keep all that is there: it may have been decided by meaning."""
+    for text, repeats, links, _ in judgements:
+        if _is_current(tx, text):
+            for old in filter(partial(_is_current, tx), repeats):
+                tables.join_repeats(tx, (text.id, text.order), (old.id, old.order))
+            _add_links(tx, text, [(old.id, score, 0) for old, score in links if _is_current(tx, old)])
+            if text.trait is not None:
+                _write_trait(tx, text, text.trait)
+            _write_replacements(tx, text)
+    change_versions.mark_changed(tx, {one.text.project for one in judgements})
+
+
+def write_across(tx: Tx, judgements: Sequence[Judgement], *, only_adds: bool) -> None:
+    """Store in the private file the links and repeats that join it with the shared one."""
+    changed: set[str] = set()
+    # The shared file cannot tell the private one that a text changed. The later facts near it were judged again.
+    revised = [(one.text.id,) for one in judgements if one.text.file == SHARED and one.text.is_revised]
+    tx.executemany(
+        f"DELETE FROM fact_link WHERE earlier = ? AND score < {REPLACED_SCORE}", [] if only_adds else revised
+    )
+    for text, repeats, links, _ in judgements:
+        found = [*((old, 0.0, 1) for old in repeats), *((old, score, 0) for old, score in links)]
+        rows = [
+            (old.id, score, is_repeat)
+            for old, score, is_repeat in found
+            if old.file != text.file and _is_current(tx, old if old.file == PRIVATE else text)
+        ]
+        if only_adds:
+            _add_links(tx, text, rows)
+        elif _replace_links(tx, text, rows, _FROM_SHARED_FILE if text.file == PRIVATE else _INCOMING):
+            changed.add(text.project)
+    change_versions.mark_changed(tx, changed)
+
+
+def _is_current(tx: Tx, text: Text) -> bool:
+    return value(tx, _IS_CURRENT, (text.row_id, text.rev)) is not None
+
+
+def _write_trait(tx: Tx, text: Text, trait: int | None) -> bool:
+    stored = value(tx, "SELECT trait FROM revision_trait WHERE revision_id = ?", (text.row_id,))
+    # Boilerplate is found when the later facts of a form are judged.
+    if stored == trait or (trait is None and stored == BOILERPLATE):
+        return False
+    tx.execute("DELETE FROM revision_trait WHERE revision_id = ?", (text.row_id,))
+    if trait is not None:
+        tx.execute("INSERT INTO revision_trait VALUES (?, ?)", (text.row_id, trait))
+    return True
+
+
+def _write_replacements(tx: Tx, text: Text) -> bool:
+    """An explicit replacement is a link too, so that the other wordings of a replaced fact lead to its successor."""
+    before = tx.total_changes()
+    if text.is_revised:
+        tx.execute(f"DELETE FROM fact_link WHERE earlier = ? AND score >= {REPLACED_SCORE}", (text.id,))
+    for pair in text.list_replacements():
+        tx.execute(f"INSERT OR REPLACE INTO fact_link VALUES (?, ?, {REPLACED_SCORE}, 0)", pair)
+    return tx.total_changes() > before
+
+
+def _replace_links(tx: Tx, text: Text, rows: list[tuple[str, float, int]], query: str) -> bool:
+    """Let `rows` be the links to a text in place of those that `query` finds. False if that changes nothing."""
+    stored: list[Any] = tx.execute(query, (text.id,)).fetchall()
+    if set(stored) == set(rows):
+        return False
+    tx.executemany("DELETE FROM fact_link WHERE earlier = ? AND later = ?", [(row[0], text.id) for row in stored])
+    _add_links(tx, text, rows)
+    return True
+
+
+def _add_links(tx: Tx, text: Text, rows: list[tuple[str, float, int]]) -> None:
+    inserted = [(earlier, text.id, min(score, REPLACED_SCORE - 1), repeats) for earlier, score, repeats in rows]
+    tx.executemany("INSERT OR IGNORE INTO fact_link VALUES (?, ?, ?, ?)", inserted)

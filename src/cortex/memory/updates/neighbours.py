@@ -1,0 +1,105 @@
+"""The nearest facts of some texts in one file, by meaning where their vectors can be trusted and else by words."""
+
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
+from cortex.db.connect import Tx
+from cortex.embed import model_files
+from cortex.memory import projects
+from cortex.memory.project_access import EVERYWHERE
+from cortex.memory.updates import by_words, status, texts, weights
+from cortex.memory.updates.reading import MAYBE_STATUS, STATUS
+from cortex.memory.updates.texts import Text
+from cortex.memory.updates.weights import WORDS
+from cortex.settings.project_detection import USER
+
+if TYPE_CHECKING:
+    from cortex.index.vector_index import VectorIndex
+
+# From which log-odds a text may be status, by its type. An agent that calls something a task mostly reports on one.
+_STATUS_SCORES_MIN = {"task": -2.5, "decision": 2.5, "error": 3.0}
+_STATUS_SCORE_MIN = 1.7
+# In a bulk load, rows so far beyond the last text are compared too: they may have an earlier date.
+_ROWS_AHEAD = 500
+
+
+class Neighbour(NamedTuple):
+    """A text near another, and their cosine or their overlap in words."""
+
+    text: Text
+    likeness: float
+
+
+class FileReader:
+    """Reads the texts of one file for one round, each once. `model` is the embedder to compare by, or WORDS."""
+
+    def __init__(self, tx: Tx, file: int, model: str, open_index: Callable[[], "VectorIndex"]) -> None:
+        self.tx, self._file, self._model, self._open_index = tx, file, model, open_index
+        self._texts: dict[int, Text | None] = {}
+
+    def read_subjects(self, row_ids: Sequence[int]) -> list[Text]:
+        """The texts to be judged, with their vectors and with the trait that each has by itself."""
+        found = self._read(row_ids)
+        if self._model != WORDS:
+            is_english = self._model == model_files.ENGLISH.version
+            # To the English model any two texts of another language look alike.
+            judged = [text for text in found if not (text.codes or (is_english and text.wording.is_foreign))]
+            texts.attach_vectors(self.tx, judged, self._model)
+        for text in found:
+            text.trait = STATUS if status.is_status(text.content, text.type, text.key, None) else self._guess(text)
+        return found
+
+    def find_neighbours(self, subjects: Sequence[Text]) -> dict[Text, list[Neighbour]]:
+        """The neighbours of texts of any file among the facts that are recalled together with them."""
+        by_project: dict[str, list[Text]] = defaultdict(list)
+        for text in subjects:
+            if text.trait != STATUS and text.is_linked_at_all:
+                by_project[text.project].append(text)
+        found: dict[Text, list[Neighbour]] = {}
+        for name, group in by_project.items():
+            # A fact about the user is recalled in every project.
+            scope = projects.find_numbers(self.tx, None if name == USER else (name, USER), EVERYWHERE)
+            if scope != ():
+                found |= self._find_by_meaning([text for text in group if text.codes], scope)
+                found |= {text: self._find_by_words(text, scope) for text in group if not text.codes}
+        return found
+
+    def _find_by_meaning(self, group: list[Text], scope: tuple[int, ...] | None) -> dict[Text, list[Neighbour]]:
+        if not group:
+            return {}
+        from cortex.memory.updates import by_meaning  # NumPy
+
+        numbers = scope or [int(str(number)) for (number,) in self.tx.execute("SELECT id FROM project")]
+        last = max(text.row_id + _ROWS_AHEAD if text.file == self._file else 1 << 62 for text in group)
+        near = by_meaning.VectorFinder(self.tx, self._model, numbers, last, self._open_index()).find(group)
+        floor = weights.LINKS[self._model].floor
+        self._read([row_id for rows in near for row_id, cosine in rows if cosine >= floor])
+        return {
+            text: [
+                Neighbour(other, cosine) for row_id, cosine in dict(rows).items() if (other := self._texts.get(row_id))
+            ]
+            for text, rows in zip(group, near, strict=True)
+        }
+
+    def _find_by_words(self, text: Text, scope: tuple[int, ...] | None) -> list[Neighbour]:
+        rows = by_words.find_candidates(self.tx, text, scope, is_own_file=text.file == self._file)
+        return [Neighbour(other, by_words.compare(text, other)) for other in self._read(rows)]
+
+    def _read(self, row_ids: Sequence[int]) -> list[Text]:
+        if missing := {row_id for row_id in row_ids if row_id not in self._texts}:
+            self._texts |= dict.fromkeys(missing) | texts.read_texts(self.tx, self._file, missing)
+        return [text for row_id in dict.fromkeys(row_ids) if (text := self._texts[row_id])]
+
+    def _guess(self, text: Text) -> int | None:
+        """MAYBE_STATUS for a text without a sure phrase that looks like status all the same."""
+        if text.is_lesson or not status.may_fade(text.content, text.type, text.key, None):
+            return None
+        if text.codes and self._model == model_files.ENGLISH.version:
+            from cortex.memory.updates import by_meaning  # NumPy
+
+            is_likely = by_meaning.score_status(text) >= _STATUS_SCORES_MIN.get(text.type, _STATUS_SCORE_MIN)
+        else:
+            is_likely = text.type == "task" and status.has_hint(text.content)
+        is_kept = is_likely and (status.sounds_lasting(text.content) or status.is_open_task(text.content))
+        return MAYBE_STATUS if is_likely and not is_kept else None

@@ -1,0 +1,127 @@
+"""Keep traits, repeats and links right when a revision comes, retires or goes. Runs in the change's transaction."""
+
+from typing import Any
+
+from cortex.db.connect import Tx, integer, value
+from cortex.memory import kept_sessions
+from cortex.memory.updates import status
+from cortex.memory.updates.reading import STATUS
+
+# The tasks in `pending`. A search waits for FRESH ones. BACKLOG comes from bulk loads and upgrades, and can wait.
+FRESH, BACKLOG = 4, 5
+# From so many facts in one transaction, they are a bulk load.
+BULK_FACTS = 200
+# How many links on each side of a forgotten fact are joined.
+_BRIDGED_MAX = 4
+
+# Over `r`: turns of a dialogue are not linked. Sections of a document have a key as well as a thread.
+LINKABLE = "r.retired_at IS NULL AND (r.thread IS NULL OR instr(r.key, '#'))"
+
+_SAID = f"substr(r.content, 1, {status.STATUS_CHARS_MAX + 1}), r.type, r.key, r.thread"
+_ADDED = (
+    f"SELECT r.fact_id, {LINKABLE}, o.id, (o.content, o.valid_from) IS NOT (r.content, r.valid_from), {_SAID}"
+    " FROM revision AS r LEFT JOIN revision AS o ON o.id ="
+    " (SELECT max(id) FROM revision WHERE fact_id = r.fact_id AND id <> r.id) WHERE r.id = ?"
+)
+_QUEUE = f"INSERT OR IGNORE INTO pending SELECT ?, r.id FROM revision AS r WHERE {LINKABLE} AND "
+
+
+def add_revision(tx: Tx, row_id: int) -> None:
+    """Mark a new revision if it is sure status, and queue it. A changed text or date loses its links at once."""
+    row: Any = tx.execute(_ADDED, (row_id,)).fetchone()
+    fact_id, is_linkable, previous, has_changed, *said = row
+    if status.is_status(*said):
+        tx.execute("INSERT OR REPLACE INTO revision_trait VALUES (?, ?)", (row_id, STATUS))
+    if previous is not None and has_changed:
+        tx.execute(f"{_QUEUE} r.fact_id IN (SELECT later FROM fact_link WHERE earlier = ?)", (FRESH, fact_id))
+        # By sync an older revision can arrive late. It retires at once, and the current one needs its links back.
+        tx.execute(f"{_QUEUE} r.fact_id = ?", (FRESH, fact_id))
+        _detach(tx, fact_id)
+    if is_linkable:
+        tx.execute("INSERT OR IGNORE INTO pending VALUES (?, ?)", (FRESH, row_id))
+
+
+def add_revisions_after(tx: Tx, last_id: int) -> None:
+    """As `add_revision`, for the first revisions of new facts after the row `last_id`."""
+    count = mark_status(tx, last_id, integer(tx, "SELECT max(id) FROM revision"))
+    tx.execute(f"{_QUEUE} r.id > ?", (BACKLOG if count >= BULK_FACTS else FRESH, last_id))
+
+
+def mark_status(tx: Tx, after: int, last: int) -> int:
+    """Mark the sure status among a range of rows. Returns how many rows there are."""
+    rows: list[Any] = tx.execute(
+        f"SELECT r.id, {_SAID} FROM revision AS r WHERE id > ? AND id <= ?", (after, last)
+    ).fetchall()
+    marked = [(row_id, STATUS) for row_id, *said in rows if status.is_status(*said)]
+    tx.executemany("INSERT OR REPLACE INTO revision_trait VALUES (?, ?)", marked)
+    return len(rows)
+
+
+def queue_again(tx: Tx, row_ids: list[int]) -> None:
+    """Compare these revisions with their neighbours once more, unless they are waiting for that already."""
+    waiting = f"SELECT 1 FROM pending WHERE task = {FRESH} AND revision_id = r.id"
+    tx.executemany(f"{_QUEUE} r.id = ? AND NOT EXISTS ({waiting})", [(BACKLOG, row_id) for row_id in row_ids])
+
+
+def retire_revision(tx: Tx, row_id: int) -> None:
+    """Links stay: readers pass through a retracted fact, and those who ask what was believed still see it."""
+    tx.execute(f"DELETE FROM pending WHERE task IN ({FRESH}, {BACKLOG}) AND revision_id = ?", (row_id,))
+    tx.execute("DELETE FROM outcome_vector WHERE revision_id = ?", (row_id,))
+
+
+def remove_revision(tx: Tx, row_id: int) -> None:
+    """Delete all rows of a fact that is forgotten. What was linked through it is linked directly."""
+    retire_revision(tx, row_id)
+    tx.execute("DELETE FROM revision_trait WHERE revision_id = ?", (row_id,))
+    fact_id = str(value(tx, "SELECT fact_id FROM revision WHERE id = ?", (row_id,)))
+    tx.execute(
+        "INSERT OR IGNORE INTO fact_link SELECT a.earlier, b.later, iif(a.repeats, b.score, iif(b.repeats, a.score,"
+        " min(a.score, b.score))), a.repeats AND b.repeats"
+        f" FROM (SELECT * FROM fact_link WHERE later = ?1 ORDER BY score DESC LIMIT {_BRIDGED_MAX}) AS a,"
+        f" (SELECT * FROM fact_link WHERE earlier = ?1 ORDER BY score DESC LIMIT {_BRIDGED_MAX}) AS b"
+        " WHERE a.earlier <> b.later",
+        (fact_id,),
+    )
+    _detach(tx, fact_id)
+
+
+def _detach(tx: Tx, fact_id: str) -> None:
+    """Take a fact out of its group and its links. Another wording of its statement inherits the links."""
+    group = value(tx, "SELECT group_id FROM fact_repeat WHERE fact_id = ?", (fact_id,))
+    if group is not None:
+        tx.execute("DELETE FROM fact_repeat WHERE fact_id = ?", (fact_id,))
+        heir = value(tx, "SELECT fact_id FROM fact_repeat WHERE group_id = ? ORDER BY since LIMIT 1", (group,))
+        if heir is not None:
+            tx.execute(
+                "UPDATE OR IGNORE fact_link SET earlier = ?1 WHERE earlier = ?2 AND later <> ?1", (heir, fact_id)
+            )
+            tx.execute("UPDATE OR IGNORE fact_link SET later = ?1 WHERE later = ?2 AND earlier <> ?1", (heir, fact_id))
+            tx.execute("UPDATE fact_repeat SET group_id = ? WHERE group_id = ?", (heir, fact_id))
+    tx.execute("DELETE FROM fact_link WHERE earlier = ?1 OR later = ?1", (fact_id,))
+
+
+def join_repeats(tx: Tx, one: tuple[str, str], other: tuple[str, str]) -> bool:
+    """Put two facts, each an id and a date, and their groups into one group. False if they were in one already."""
+    read = "SELECT group_id FROM fact_repeat WHERE fact_id = ?"
+    ours, theirs = (value(tx, read, (fact_id,)) for fact_id, _ in (one, other))
+    if ours is not None and ours == theirs:
+        return False
+    # A group is named after one of its members.
+    group = theirs or ours or other[0]
+    if ours is not None and theirs is not None:
+        tx.execute("UPDATE fact_repeat SET group_id = ? WHERE group_id = ?", (group, ours))
+    rows = [(fact_id, group, since) for fact_id, since in (one, other)]
+    tx.executemany("INSERT OR IGNORE INTO fact_repeat VALUES (?, ?, ?)", rows)
+    return True
+
+
+def rebuild(tx: Tx) -> None:
+    """Delete everything, mark the sure status again, and queue all facts."""
+    for table in ("revision_trait", "fact_repeat", "fact_link", "link_progress"):
+        tx.execute(f"DELETE FROM {table}")
+    kept = f"SELECT r.id FROM revision AS r WHERE {kept_sessions.KEPT} AND r.retired_at IS NULL"
+    tx.execute(f"DELETE FROM outcome_vector WHERE revision_id NOT IN ({kept})")
+    tx.execute(f"DELETE FROM pending WHERE task IN ({FRESH}, {BACKLOG})")
+    for after in range(0, integer(tx, "SELECT ifnull(max(id), 0) FROM revision"), 10_000):
+        mark_status(tx, after, after + 10_000)
+    tx.execute(f"{_QUEUE} 1", (BACKLOG,))

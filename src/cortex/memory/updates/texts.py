@@ -1,0 +1,136 @@
+"""Facts as they are compared: their text, dates, role and vectors."""
+
+import json
+import re
+from collections.abc import Iterable
+from functools import cached_property
+from typing import Any
+
+from cortex.db.connect import Tx
+from cortex.index import vector_store
+from cortex.memory import captured, kept_sessions, replacements
+from cortex.memory.updates.reading import FIRST_REV
+from cortex.memory.updates.tables import LINKABLE
+from cortex.memory.updates.wording import Wording
+
+# How many sentences of a session and passages of a long fact are compared, and how much of a text is read.
+SENTENCES_MAX = 16
+PASSAGES_MAX = 4
+_READ_CHARS = 3_000
+_SENTENCE_WORDS_MIN = 3
+
+_SENTENCE_END = re.compile(r"(?<=[.!?。])\s+")
+_COMMIT_START = re.compile(r"(?:^|, )[0-9a-f]{7,40} |, (?=[A-Z])")
+# Most sessions end with such a sentence, whatever they were about.
+_ROUTINE = re.compile(
+    r"\b(?:tests?|specs?|suite|checks?|lint|typecheck|ci|build)\b.{0,40}\b(?:pass\w*|green|clean|succeed\w*)\b"
+    r"|^(?:let me know|i (?:also )?(?:added|wrote|updated) (?:\w+ ){0,2}(?:tests?|docs|readme)\b)"
+    r"|\b(?:no files|nothing) (?:were |was )?changed|\bchange anything\b",
+    re.IGNORECASE,
+)
+
+_NEXT_IN_SLOT = (
+    "SELECT min(n.valid_from) FROM revision AS n WHERE n.project_id = r.project_id AND n.key = r.key"
+    " AND n.valid_from >= r.valid_from AND (n.valid_from, n.rev) > (r.valid_from, r.rev) AND n.retired_at IS NULL"
+)
+_READ = (
+    f"SELECT r.id, r.rev, r.fact_id, p.name, r.valid_from, min(ifnull(r.valid_until, '~'), iif(r.key IS NULL, '~',"
+    f" ifnull(({_NEXT_IN_SLOT}), '~'))), substr(r.content, 1, {_READ_CHARS}), r.type, r.key, r.source,"
+    f" instr(r.tags, '\"{captured.LESSON_TAG}\"'), iif(instr(r.meta, '\"cortex.replace'), r.meta, NULL), r.number,"
+    " (SELECT trait FROM revision_trait WHERE revision_id = r.id),"
+    " (SELECT group_id FROM fact_repeat WHERE fact_id = r.fact_id),"
+    f" r.valid_from || {FIRST_REV}"
+    " FROM json_each(?) AS j CROSS JOIN revision AS r ON r.id = j.value CROSS JOIN project AS p ON p.id = r.project_id"
+    f" WHERE {LINKABLE}"
+)
+_VECTORS = (
+    "SELECT v.revision_id, v.codes FROM json_each(?1) AS j CROSS JOIN vector AS v ON v.revision_id = j.value"
+    f" AND v.kind = {vector_store.PASSAGE} CROSS JOIN embedder AS e ON e.id = v.embedder_id"
+    " WHERE e.name = ?2 AND length(v.codes) = e.dimension"
+)
+OUTCOME_VECTORS = (
+    "SELECT o.revision_id, o.codes FROM json_each(?1) AS j CROSS JOIN outcome_vector AS o ON o.revision_id = j.value"
+    " WHERE o.embedder = ?2"
+)
+
+
+class Text:
+    """One current revision in one of the files. It holds from `since` to `until`, which is "~" for no end.
+
+    `codes` are its vectors as signed bytes, one after the other, if it is to be compared by meaning.
+    """
+
+    def __init__(self, file: int, row: Any) -> None:
+        self.file = file
+        self.row_id: int = row[0]
+        self.rev: str = row[1]
+        self.id: str = row[2]
+        self.project: str = row[3]
+        self.since: str = row[4]
+        self.until: str = row[5]
+        self.content: str = row[6]
+        self.type: str = row[7]
+        self.key: str | None = row[8]
+        name = (row[9] or "").rpartition("#")[0]
+        self.document: str | None = name if name and (self.key or "").startswith(f"{name}#") else None
+        self.is_lesson = bool(row[10])
+        self.is_outcome = self.type == kept_sessions.TYPE and (self.key or "").startswith(kept_sessions.KEY_PREFIX)
+        self._meta: str | None = row[11]
+        self.is_revised: bool = row[12] > 1
+        self.trait: int | None = row[13]
+        self.group: str | None = row[14]
+        # By the fact's own date. Facts of one date are in the order in which they were first stored.
+        self.order: str = row[15]
+        self.codes = b""
+
+    @property
+    def is_linked_at_all(self) -> bool:
+        """False for episodes that no hook wrote and for patterns: they record events, which nothing updates."""
+        return self.is_outcome or self.type not in {"episode", "pattern"}
+
+    @cached_property
+    def wording(self) -> Wording:
+        """The whole text; of a session only its sentences."""
+        return Wording(" ".join(list_sentences(self.content)) if self.is_outcome else self.content)
+
+    @cached_property
+    def sentences(self) -> list[Wording]:
+        """The sentences of a session, or else the whole text."""
+        return [*map(Wording, list_sentences(self.content))] if self.is_outcome else [self.wording]
+
+    def list_replacements(self) -> list[tuple[str, str]]:
+        """The ids, earlier and later, of the explicit replacements that its `meta` records."""
+        meta = json.loads(self._meta or "{}")
+        successor, shared = meta.get(replacements.REPLACED_BY), meta.get(replacements.REPLACES_SHARED)
+        pairs = [(one, self.id) for one in shared[: replacements.CHAIN_MAX]] if isinstance(shared, list) else []
+        if self.until != "~" and successor != replacements.PRIVATE:
+            pairs.append((self.id, successor))
+        return [pair for pair in pairs if all(isinstance(one, str) for one in pair)]
+
+
+def read_texts(tx: Tx, file: int, row_ids: Iterable[int]) -> dict[int, Text]:
+    """Those of these revisions that can be linked, by their rows."""
+    return {row[0]: Text(file, row) for row in tx.execute(_READ, (json.dumps(list(row_ids)),))}
+
+
+def attach_vectors(tx: Tx, texts: Iterable[Text], model: str) -> None:
+    """Set the `codes` of texts of this file."""
+    by_row = {text.row_id: text for text in texts}
+    for sql, are_outcomes in ((_VECTORS, False), (OUTCOME_VECTORS, True)):
+        if wanted := [row_id for row_id, text in by_row.items() if text.is_outcome == are_outcomes]:
+            rows: Any = tx.execute(sql, (json.dumps(wanted), model))
+            for row_id, codes in rows:
+                if len(by_row[row_id].codes) < PASSAGES_MAX * len(codes):
+                    by_row[row_id].codes += codes
+
+
+def list_sentences(session: str) -> list[str]:
+    """The commit subjects of a kept session and the sentences of its outcomes, without the routine ones."""
+    found: list[str] = []
+    for name, _, text in (line.partition(": ") for line in session.split("\n")):
+        if name == kept_sessions.COMMITS:
+            found += _COMMIT_START.split(text)
+        elif name in {kept_sessions.OUTCOME, kept_sessions.FOUND}:
+            found += [one for one in _SENTENCE_END.split(text.strip("“”")) if not _ROUTINE.search(one)]
+    telling = (one for one in found if one.count(" ") >= _SENTENCE_WORDS_MIN - 1 or not one.isascii())
+    return list(dict.fromkeys(telling))[:SENTENCES_MAX]

@@ -1,0 +1,184 @@
+"""What the words of two texts say about how they relate. Pure, and for any language where no list is needed."""
+
+import math
+import re
+from difflib import SequenceMatcher
+from functools import cached_property
+
+from cortex.index import full_text, languages, unspaced
+from cortex.memory.language_share import is_foreign
+from cortex.memory.nearest import subjects
+from cortex.memory.statements import statement_words
+from cortex.memory.statements.comparison import RELATED_COSINE, ParsedStatement, compare_statements, parse_statement
+from cortex.memory.updates.openers import are_same_words, strip_opener
+
+# How much of a text is compared.
+COMPARED_CHARS = 1_000
+# A run of so many words that several facts share is a form that an agent fills in.
+FORMULA_WORDS = 10
+
+_STEM_CHARS = 5
+# Preferences are said again in ever new words, so they need fewer words in common than other statements.
+_PREFERENCE_COSINE = 0.72
+_REPEAT_OVERLAP_MIN = 0.4
+
+_WORD = re.compile(r"[^\W\d_]+|\d+")
+_CAMEL_CASE = re.compile(r"(?<=[a-z]{2})(?=[A-Z][a-z])")
+_ENDING = re.compile(r"(?<=...)(?:ing|ed|es|s|e|y)$")
+_NAME = re.compile(r"(?<=[a-z,] )(?!\w+days?\b)[A-Z][a-z]\w+")
+_VERBS = frozenset({"is", "was", "needs", "runs", "starts"})
+_NUMBER = re.compile(r"\d+(?:[.:,]\d+)*")
+_CHANGE = re.compile(
+    r"\b(?:now|no longer|any ?more|instead|as of|going forward|from now on|these days|again|t(?:ook|akes|aken) over"
+    r"|(?:roll|switch|swapp|mov|migrat|replac|revert|renam|chang|lower|rais|increas|decreas|reduc|bump|shorten|extend"
+    r"|shift|upgrad|downgrad|dropp|remov|retir|deprecat|stopp|abandon|supersed|relocat|port|scal|doubl|halv)ed"
+    r"|gone|rewrote|rewritten|cut (?:\S+ ){0,4}to|back (?:to|at|on)|in place of|previously|used to"
+    r"|теперь|больше не|вместо|jetzt|nun|nicht mehr|statt|ahora|ya no|maintenant|désormais|agora|adesso|voortaan)\b"
+    r"|现在|改为|改成|不再|変更"
+)
+_AMOUNT = r"(?:\d|\b(?:an?|one|two|three|four|five|six|seven|eight|nine|ten|twelve|fifteen|twenty|thirty|every)\b)"
+_VALUES = re.compile(
+    rf"(?P<short>{_AMOUNT}[ -]?(?:ms|s|sec(?:ond)?s?|min(?:ute)?s?|h|hours?)\b|\bhourly\b)"
+    rf"|(?P<long>{_AMOUNT}[ -]?(?:days?|nights?|weeks?|months?|years?)\b|\b(?:daily|nightly|weekly|monthly)\b)"
+    r"|(?P<clock>\d:\d\d\b|\d ?[ap]m\b|\b(?:noon|midnight)\b)|(?P<weekday>\b(?:mon|tues|wednes|thurs|fri|satur|sun)day)"
+    r"|(?P<size>\d ?[kmgt]i?b\b)|(?P<share>\d ?(?:%|percent))|(?P<money>[$€£]\d|\d (?:euros?|dollars?|pounds?))"
+    r"|(?P<host>\w\.(?:com|org|net|io|dev|test|internal|example|local)\b|://|\blocalhost|\bport \d)"
+    r"|(?P<owner>\b(?:own(?:s|er of|ed)|responsib\w+|maintain(?:s|er|ed)|in charge|contact|on[- ]call|t\w+ over"
+    r"|approv\w+|sign-off|handles|looks after|ask)\b)"
+    r"|(?P<command>\b(?:make|just|npm|pnpm|yarn|uv|cargo|command|run)\b)"
+)
+FILLERS = frozenset(
+    """
+    use uses used using now always all any each every only also because since after before until than instead must may
+    need needs get gets go goes out up over per via through user prefer prefers like likes want wants never again
+    """.split()  # noqa: SIM905 - a list of quoted words is harder to read
+)
+_SKIPPED = full_text.STOP_WORDS | languages.RUSSIAN.stop_words | FILLERS
+
+
+class Wording:
+    """One text. Each property is worked out when it is first needed."""
+
+    def __init__(self, text: str) -> None:
+        self.text = strip_opener(text[:COMPARED_CHARS])
+
+    @cached_property
+    def words(self) -> list[str]:
+        """All words and numbers in their order, in lower case."""
+        return _WORD.findall(_CAMEL_CASE.sub(" ", self.text).lower())
+
+    @cached_property
+    def is_foreign(self) -> bool:
+        """Whether it is in another language than English."""
+        return is_foreign(self.text)
+
+    @cached_property
+    def terms(self) -> frozenset[str]:
+        """The stems of the words that say what it is about. Numbers are left out: an update changes them."""
+        words, pairs = self.words, []
+        if unspaced.holds_any(self.text):
+            words, pairs = unspaced.others(words), unspaced.telling_pairs(unspaced.find_runs(self.text))
+        latin = languages.detect_latin(words, full_text.STOP_WORDS)
+        skipped = _SKIPPED if latin is None else _SKIPPED | latin.stop_words
+        kept = (word for word in words if len(word) > 1 and word not in skipped and not word.isdigit())
+        return frozenset([*(_stem(word) for word in kept if word not in statement_words.NUMBERS), *pairs])
+
+    @cached_property
+    def tools(self) -> frozenset[str]:
+        """The tools that it names, of those that have well-known rivals."""
+        return frozenset(word for word in self.words if word in subjects.CHOICES)
+
+    @cached_property
+    def names(self) -> frozenset[str]:
+        """The words that look like names of products or people. So does the first in "Jonas handles it"."""
+        found = {name.lower() for name in _NAME.findall(self.text)}
+        first, second, *_ = *self.words, "", ""
+        is_subject = first not in _SKIPPED and second.endswith("s") and second not in _VERBS
+        return frozenset(found | {first} if is_subject else found)
+
+    @cached_property
+    def numbers(self) -> frozenset[str]:
+        """Its numbers, also those in words."""
+        spelled = (statement_words.NUMBERS[word] for word in self.words if word in statement_words.NUMBERS)
+        return frozenset([*_NUMBER.findall(self.text), *spelled])
+
+    @cached_property
+    def value_kinds(self) -> frozenset[str | None]:
+        """The kinds of values that it gives, such as a time of day or a size."""
+        return frozenset(found.lastgroup for found in _VALUES.finditer(self.text.lower()))
+
+    @cached_property
+    def tells_of_change(self) -> bool:
+        """Whether it has a word such as "now" or "moved"."""
+        return bool(_CHANGE.search(self.text.lower()))
+
+    @cached_property
+    def phrases(self) -> frozenset[tuple[str, ...]]:
+        """Its runs of FORMULA_WORDS words."""
+        return frozenset(zip(*(self.words[start:] for start in range(FORMULA_WORDS)), strict=False))
+
+    @cached_property
+    def parsed(self) -> ParsedStatement | None:
+        """The text as the audit compares it."""
+        return parse_statement(self.text)
+
+
+def _stem(word: str) -> str:
+    word = statement_words.SPELLINGS.get(word) or subjects.usual_name(word)
+    return _ENDING.sub("", word)[:_STEM_CHARS]
+
+
+def measure_overlap(one: Wording, other: Wording) -> float:
+    """The share of their terms that two texts have in common, from 0 to 1."""
+    return len(one.terms & other.terms) / math.sqrt(len(one.terms) * len(other.terms) or 1)
+
+
+def measure_likeness(one: Wording, other: Wording) -> float:
+    """How alike two texts are without a model: their overlap, where rival tools count as a shared term."""
+    shared = len(one.terms & other.terms) + name_rival_tools(one, other)
+    return min(1.0, shared / math.sqrt(len(one.terms) * len(other.terms) or 1))
+
+
+def name_rival_tools(one: Wording, other: Wording) -> bool:
+    """Whether they name different tools for one job."""
+    return bool(one.tools and other.tools) and subjects.name_rivals(one.tools, other.tools)
+
+
+def is_repeat(new: Wording, old: Wording, cosine: float | None, *, are_preferences: bool) -> bool:
+    """Whether `new` says what `old` says. `cosine` is that of their vectors, where the model can judge them."""
+    if new.terms == old.terms and are_same_words(new.text, old.text):
+        return True
+    if cosine is not None and cosine < RELATED_COSINE:
+        return False
+    if measure_overlap(new, old) < _REPEAT_OVERLAP_MIN or new.numbers != old.numbers:
+        return False
+    # The word lists that tell a paraphrase from another value are English.
+    if new.tells_of_change != old.tells_of_change or new.is_foreign or not (new.parsed and old.parsed):
+        return False
+    relation = compare_statements(new.parsed, old.parsed, cosine)
+    if relation is None and are_preferences and (cosine or 0) >= _PREFERENCE_COSINE:
+        return _only_adds_or_drops(new.parsed, old.parsed)
+    return relation == "paraphrase"
+
+
+def _only_adds_or_drops(one: ParsedStatement, other: ParsedStatement) -> bool:
+    """Whether the terms that both have stand in the same order, and neither names a value of its own."""
+    own = [term for term in (*one.terms, *other.terms) if term.stem not in one.stems & other.stems]
+    orders = [list(dict.fromkeys(term.stem for term in each.terms if term not in own)) for each in (one, other)]
+    is_swap = len(one.terms) == len(other.terms) or bool(own and one.frame == other.frame)
+    return one.negated == other.negated and orders[0] == orders[1] and not is_swap and not any(t.kind for t in own)
+
+
+def has_other_subject(new: Wording, old: Wording) -> bool:
+    """Whether the two begin with different words and then go on alike: one statement about two things."""
+    if len(new.terms & old.terms) == 0:
+        return False
+    ours, theirs = ([_stem(word) for word in each.words[:12]] for each in (new, old))
+    blocks = SequenceMatcher(None, ours, theirs, autojunk=False).get_opcodes()
+    for place, (kind, start, end, other_start, other_end) in enumerate(blocks[:-1]):
+        if kind == "replace" and start <= 3 and end - start <= 2 and other_end - other_start <= 2:
+            own, others = new.terms.intersection(ours[start:end]), old.terms.intersection(theirs[other_start:other_end])
+            alike_after = sum(to - since for kind, since, to, _, _ in blocks[place + 1 :] if kind == "equal")
+            if own and others and alike_after >= 2:
+                return others.isdisjoint(new.terms)
+    return False

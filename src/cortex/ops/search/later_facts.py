@@ -1,0 +1,71 @@
+"""The later facts on the subject of search hits and of a shown fact, from one file or from both."""
+
+from collections.abc import Callable, Sequence
+from typing import TypeVar
+
+from msgspec import structs
+
+from cortex.db.connect import Tx
+from cortex.memory import private_facts, replacements
+from cortex.memory.lookup import Filters
+from cortex.memory.model import Fact
+from cortex.memory.time_view import TimeView, effective_now
+from cortex.memory.updates import reading
+from cortex.memory.updates.reading import Source
+from cortex.ops import fields
+from cortex.ops.context import Context
+from cortex.settings.project_detection import USER
+
+T = TypeVar("T")
+
+
+def widen(filters: Filters) -> Filters:
+    """The filters for later facts: of any type, tag and date, but never against reach, trust or a verdict."""
+    return Filters(projects=filters.projects, reach=filters.reach, vouched=True, hide_false=filters.hide_false)
+
+
+def find_later(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> dict[str, list[Fact]]:
+    """The later facts that are shown with each of these facts, by its id."""
+    return reading.find_later([Source(tx, widen(filters)) for tx, filters in sources], view, facts, reworded=True)
+
+
+def find_for_fact(sources: Sequence[Source], view: TimeView, fact: Fact) -> list[Fact]:
+    """The later facts of a shown fact, without the one that replaced it: that is no guess, and has its own place."""
+    successor = replacements.read_link(fact)
+    return [one for one in find_later(sources, view, [fact]).get(fact.id, []) if one.id != successor]
+
+
+async def find_in_both_files(private: Context, fact: Fact, known_at: str | None) -> list[Fact] | None:
+    """As `find_for_fact`. None if the shared facts are on a node."""
+    return await read_both_files(
+        private,
+        scope_of_fact(private, fact, known_at),
+        lambda sources, now: find_for_fact(sources, fields.view(None, known_at, now), fact),
+    )
+
+
+def scope_of_fact(ctx: Context, fact: Fact, known_at: str | None) -> Filters:
+    """Where the later facts of one shown fact may be: in the projects that are recalled together with it."""
+    names = (ctx.caller.project if fact.project == USER else fact.project, *(() if ctx.hides_user else (USER,)))
+    return Filters(projects=names, reach=ctx.reach).without_false(known_at)
+
+
+async def read_both_files(private: Context, filters: Filters, read: Callable[[list[Source], str], T]) -> T | None:
+    """Call `read` with the shared and the private file, and the time that counts as now.
+
+    None if the shared facts are on a node: no links lead there.
+    """
+    shared = private.semantic_index.shared_database
+    if shared is None:
+        return None
+    await private.semantic_index.link_before_read(embeds=False)
+
+    def run(own: Tx, other: Tx) -> T:
+        theirs = filters
+        if private_facts.keeps_user(own):
+            names = filters.projects or [str(name) for (name,) in other.execute("SELECT name FROM project")]
+            theirs = structs.replace(filters, projects=tuple(name for name in names if name != USER))
+        now = max(effective_now(tx, private.now()) for tx in (own, other))
+        return read([Source(other, theirs), Source(own, filters)], now)
+
+    return await private.database.read_with(shared, run)
