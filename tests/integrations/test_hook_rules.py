@@ -1,6 +1,7 @@
 """Rules in prompts: which are stored, what the hook says, and where they never go."""
 
 import json
+import os
 import re
 import socket
 
@@ -8,7 +9,7 @@ import pytest
 from homes import Home
 from tests.integrations.test_hook_lessons import turn
 
-from cortex.integrations.hooks import prompt_rules
+from cortex.integrations.hooks import prompt_rules, save_queue
 from cortex.transcripts import cues, rules
 
 RULE = "From now on, use pnpm instead of npm."
@@ -145,3 +146,13 @@ def test_rule_stays_on_the_client_of_a_node(home: Home) -> None:
         assert RULE in prompt(home, RULE)["user"]
         assert [RULE] == [fact.content for fact in home.private_facts()]
     assert not (home.own / "cortex.db").exists()
+
+
+def test_rule_outlasts_the_queues_expiry_and_counts_as_stuck(home: Home) -> None:
+    prompt(home, RULE)
+    assert 0 == save_queue.count_stuck_rules(home.own)
+    for path in save_queue.queued_paths(home.own):
+        os.utime(path, (0, 0))
+
+    assert 1 == save_queue.count_stuck_rules(home.own)
+    assert [RULE] == [fact.content for fact in home.private_facts()]
