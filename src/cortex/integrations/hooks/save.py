@@ -33,6 +33,7 @@ from cortex.ops.episodes.messages import DrawPatterns
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.facts.write import ReviseFact, StoreFact
 from cortex.ops.operation import Instant
+from cortex.ops.search.catch_up import catch_up
 from cortex.remote.client import Client
 from cortex.settings import Settings
 
@@ -81,9 +82,7 @@ async def _finish(chosen: Settings) -> None:
     else:
         return
     with closing(app):
-        await app.context.semantic_index.settle_if_possible(for_ms=CATCH_UP_MS)
-        if chosen.url is None and has_private:
-            await (await app.context.private.open()).semantic_index.settle_if_possible(for_ms=CATCH_UP_MS)
+        await catch_up(app.context, for_ms=CATCH_UP_MS)
 
 
 async def _save_entry(home: Path, entry: QueueEntry) -> Settings:
