@@ -11,7 +11,7 @@ from msgspec import structs, to_builtins
 
 from cortex import settings
 from cortex.app import App, open_app, open_private_app
-from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, TooLarge
+from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, TooLarge, Unavailable
 from cortex.integrations import clients
 from cortex.integrations.hooks import (
     error_log,
@@ -83,6 +83,13 @@ async def _finish(chosen: Settings) -> None:
         return
     with closing(app):
         await catch_up(app.context, for_ms=CATCH_UP_MS)
+        indexes = [app.context.semantic_index]
+        if chosen.url is None and has_private:
+            indexes.append((await app.context.private.open()).semantic_index)
+    # An index remembers its failure only for as long as this process lives. Having no model is no failure.
+    for index in indexes:
+        if index.trouble and not (index.embedder.unwanted or index.embedder.absent):
+            raise Unavailable(index.trouble, "run `cortex embed`")
 
 
 async def _save_entry(home: Path, entry: QueueEntry) -> Settings:
