@@ -32,6 +32,14 @@ STORES = {
 }
 
 
+@pytest.fixture(autouse=True)
+def _share_bytecode(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> None:
+    """If writing bytecode is turned off, each run would compile everything again."""
+    if sys.dont_write_bytecode:
+        monkeypatch.delenv("PYTHONDONTWRITEBYTECODE", raising=False)
+        monkeypatch.setenv("PYTHONPYCACHEPREFIX", str(tmp_path_factory.getbasetemp() / "month-bytecode"))
+
+
 def build_story() -> dict[str, Any]:
     stores = [dict(store) for store in STORES.values()]
     first = {"prompt": "Schedule the billing deploy", "answer": OLD, "files": ["ci/deploy.yml"], "stores": stores[:3]}
@@ -222,3 +230,13 @@ def test_days_pass_for_every_process(tmp_path: Path, monkeypatch: pytest.MonkeyP
     assert {(kind, day) for kind in ("decision", "episode") for day in ("2025-09-01", "2025-09-21")} <= days
     assert " 29d" in question.at_start or " 30d" in question.at_start
     assert score == suite.ask_questions(tmp_path / "month")[0]
+
+
+def test_failed_hook_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("CORTEX_EMBEDDER_KIND", "none")
+    suite.play_story(PlayOrder(story=msgspec.convert(build_story(), Story), agent="silent"), tmp_path / "month")
+    (tmp_path / "month" / "home" / ".cortex" / "cortex.db").write_text("not a database")
+
+    score, _ = suite.ask_questions(tmp_path / "month")
+
+    assert {"a hook failed"} == {problem.partition(":")[0] for problem in score.problems}

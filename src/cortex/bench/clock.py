@@ -41,7 +41,7 @@ def cpu_ms(pid: int) -> float | None:
 
 
 def read_children_cpu_ms() -> float | None:
-    """The processor time of all child processes that have been waited for; None on Windows, which does not report it."""
+    """The processor time of all child processes that were waited for. None on Windows, which does not report it."""
     if sys.platform == "win32":
         return None
     import resource  # Windows has no such module

@@ -48,7 +48,7 @@ def _spool_background_commands(spool: Path) -> None:
             with spool.open("a", encoding="utf-8") as file:
                 file.write(json.dumps(command) + "\n")
 
-    subprocess.Popen = SpoolingPopen  # type: ignore[misc, assignment]
+    subprocess.Popen = SpoolingPopen  # type: ignore[misc]
 
 
 if __name__ == "__main__":

@@ -126,8 +126,7 @@ class _Player:
         return line
 
     def _store(self, client: SimulatedClient, store: StoryStore) -> None:
-        arguments = {"content": store.text, "type": store.type}
-        reply = self._call_tool(client, "cortex_store", arguments)
+        reply = self._call_tool(client, "cortex_store", {"content": store.text, "type": store.type})
         if reply is None:
             return
         own_id, *named = _FACT_ID.findall(reply)
@@ -135,11 +134,9 @@ class _Player:
         corrected = [fact_id for fact_id in dict.fromkeys(named) if self._is_corrected(fact_id, store)]
         if self._agent != "tidy" or not corrected:
             return
-        if client.has_argument("cortex_store", "replaces"):
-            replies = [self._call_tool(client, "cortex_store", {**arguments, "replaces": corrected})]
-            for fact_id in _FACT_ID.findall(replies[0] or "")[:1]:
-                self._labels.setdefault(fact_id, store)
-        else:
+        if client.has_argument("cortex_revise", "replaces"):
+            replies = [self._call_tool(client, "cortex_revise", {"id": own_id, "replaces": corrected})]
+        else:  # an older version, measured for comparison
             replies = [self._call_tool(client, "cortex_retract", {"id": fact_id}) for fact_id in corrected]
         self._replaced += all(replies)
 
@@ -153,7 +150,7 @@ class _Player:
         if not succeeded:
             self._problems.append(f"{tool} failed on {self._user.read_clock():%Y-%m-%d}: {reply}")
             return None
-        if self._has_embedder and not reply.startswith("Known already"):
+        if self._has_embedder and "nothing changed." not in reply.partition("[")[0]:
             self._wait_for_embedding()
         return reply
 
