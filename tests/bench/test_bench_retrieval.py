@@ -177,6 +177,15 @@ def test_hybrid_search_is_better_than_either_of_its_halves(
 
 
 @needs_model
+@pytest.mark.soak
+@pytest.mark.xdist_group("retrieval")
+def test_hybrid_search_beats_full_text_on_transcripts(whole: RetrievalSets) -> None:
+    (gain,) = [one.hybrid_minus_text for one in whole.sets if one.data == suite.TRANSCRIPTS]
+
+    assert min(gain.recall_5.mean, gain.recall_10.mean, gain.mrr.mean) >= 0.03
+
+
+@needs_model
 @pytest.mark.xdist_group("retrieval")
 def test_people_see_the_scores_of_every_set(some: RetrievalSets) -> None:
     another = structs.replace(some.sets[0], data="another set")
