@@ -27,6 +27,8 @@ ROUND_FACTS_BY_WORDS = 64
 PROVISIONAL_FACTS = 8
 # How many sessions are embedded sentence by sentence in one round.
 ROUND_SESSIONS = 4
+# The sentences of a session, its own file, the other file.
+ROUNDS_OF_A_STORE = 3
 
 
 class LinkMethod(NamedTuple):
@@ -56,10 +58,12 @@ class Linker:
         return self.shared is not None and await self.database.read_with(self.shared.database, progress.is_behind)
 
     async def run(self, *, large: bool, seconds: float = math.inf, loads_model: bool = True) -> None:
-        """Run rounds until nothing is left or the time is over. The first one always runs."""
-        until = time.monotonic() + seconds
-        while await self.run_round(large=large, loads_model=loads_model) and time.monotonic() < until:
-            pass
+        """Run rounds until nothing is left or the time is over. Those that one store needs always run."""
+        until, rounds = time.monotonic() + seconds, 1
+        while await self.run_round(large=large, loads_model=loads_model):
+            if time.monotonic() >= until and (large or rounds >= ROUNDS_OF_A_STORE):
+                break
+            rounds += 1
 
     async def run_round(self, *, large: bool, loads_model: bool = True) -> bool:
         """Link some of what waits, the latest first. False if nothing is left that can be done now."""

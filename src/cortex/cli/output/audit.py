@@ -20,6 +20,7 @@ def report(found: AuditReport, screen: Screen) -> Iterator[str]:
         for each in told:
             yield from _finding(each, screen)
         all_told = project.secrets + project.contradictions + project.duplicates + project.junk + project.stale
+        all_told += project.updates
         if len(told) < all_told:
             yield f"  and {all_told - len(told):,} more: --limit tells more of each kind"
     part = "" if found.looked_at == found.facts else f"{found.looked_at:,} of "
@@ -35,6 +36,7 @@ def _sums(project: AuditedProject) -> str:
         "duplicate": project.duplicates,
         "piece of junk": project.junk,
         "stale fact": project.stale,
+        "possible update": project.updates,
     }
     said = [counted(number, name, "pieces of junk" if "junk" in name else None) for name, number in sums.items()]
     wrong = [each for each, number in zip(said, sums.values(), strict=True) if number]

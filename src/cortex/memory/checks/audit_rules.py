@@ -21,8 +21,8 @@ from cortex.sensitive import credentials, match
 FLAW_SHOWN_CHARS = 100
 FLAW_OLD_DAYS = 180
 
-Kind = Literal["secret", "contradiction", "duplicate", "junk", "stale"]
-KINDS: tuple[Kind, ...] = ("secret", "contradiction", "duplicate", "junk", "stale")
+Kind = Literal["secret", "contradiction", "duplicate", "junk", "stale", "update"]
+KINDS: tuple[Kind, ...] = ("secret", "contradiction", "duplicate", "junk", "stale", "update")
 
 _WHY_CONTRADICTION: dict[Relation, str] = {
     "denial": "they say the opposite in the same words",
@@ -155,6 +155,18 @@ def audit(statements: Sequence[AuditedText], now: str) -> Iterator[AuditFinding]
     yield from _repeated([each for each in true_now if each.words and not each.junk])
     yield from _disputed([each for each in statements if each.believed], now)
     yield from _old(true_now, times.parse(now))
+
+
+def report_links(
+    statements: Sequence[AuditedText], links: Sequence[tuple[str, str]], found: Sequence[AuditFinding]
+) -> Iterator[AuditFinding]:
+    """A finding for each inferred link, given as the earlier and the later id, between two facts that hold."""
+    holding = {each.id: each for each in statements if each.holds and each.words and not each.junk}
+    duplicates = {each.id: place for place, one in enumerate(found) if one.kind == "duplicate" for each in one.about}
+    for earlier, later in links:
+        if earlier in holding and later in holding and duplicates.get(earlier, -1) != duplicates.get(later, -2):
+            why = "the first is later, on the same subject: if it updates the second, let it replace that"
+            yield AuditFinding(kind="update", why=why, about=(holding[later], holding[earlier]), may_go=())
 
 
 def _leaks(statements: Sequence[AuditedText]) -> Iterator[AuditFinding]:

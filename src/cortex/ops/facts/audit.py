@@ -1,6 +1,7 @@
 """What could be tidied in a memory, or in an export of another one, each with the command that settles it."""
 
 import asyncio
+import json
 import re
 import shlex
 from collections import Counter
@@ -15,6 +16,7 @@ from msgspec.structs import replace
 
 from cortex import importers, limits
 from cortex.db.connect import Tx
+from cortex.embed import model_files
 from cortex.errors import Invalid
 from cortex.ids import short
 from cortex.importers import Item, document_names
@@ -22,6 +24,7 @@ from cortex.index import vector_store
 from cortex.memory import lookup
 from cortex.memory.checks import audit_rules
 from cortex.memory.checks.audit_rules import AuditedText, AuditFinding, Kind
+from cortex.memory.language_share import is_foreign
 from cortex.memory.model import is_resolved_false
 from cortex.memory.project_access import ProjectAccess
 from cortex.memory.statements.related_pairs import StoredVector
@@ -38,8 +41,12 @@ AUDIT_STEP_FACTS = 1_000
 FLAWS_SHOWN = 10
 
 _VECTORS = (
-    "SELECT v.embedder_id, v.codes FROM vector AS v JOIN embedder AS e ON e.id = v.embedder_id"
+    "SELECT v.embedder_id, v.codes, e.name FROM vector AS v JOIN embedder AS e ON e.id = v.embedder_id"
     f" WHERE v.revision_id = ? AND v.kind = {vector_store.PASSAGE} AND length(v.codes) = e.dimension LIMIT 2"
+)
+_LINKS = (
+    "SELECT l.earlier, l.later FROM json_each(?) AS j CROSS JOIN fact_link AS l ON l.later = j.value"
+    " WHERE NOT l.repeats ORDER BY l.score DESC"
 )
 
 
@@ -74,6 +81,7 @@ class AuditedProject(Struct, frozen=True, kw_only=True):
     duplicates: int
     junk: int
     stale: int
+    updates: int = 0
 
 
 class AuditReport(Struct, frozen=True, kw_only=True):
@@ -143,7 +151,7 @@ class AuditFacts(Request[AuditReport], frozen=True, kw_only=True):
     heavy=True,
 )
 async def audit(ctx: Context, request: AuditFacts) -> AuditReport:
-    """Find secrets, contradictions, duplicates, junk and what is stale, each with the command that settles it.
+    """Find secrets, contradictions, duplicates, junk, stale facts and updates, each with the command that settles it.
 
     Nothing is changed. The newest facts are compared with each other; the answer says how many, and how to go on.
     """
@@ -154,6 +162,11 @@ async def audit(ctx: Context, request: AuditFacts) -> AuditReport:
     found = await asyncio.to_thread(lambda: list(audit_rules.audit(looked.statements, looked.now)))
     if not request.paths and (not request.kinds or "stale" in request.kinds):
         found = await add_outdated(ctx, found, looked.statements, looked.now)
+    if not request.paths and (not request.kinds or "update" in request.kinds):
+        await ctx.semantic_index.link_before_read(embeds=False)
+        ids = json.dumps([each.id for each in looked.statements if each.holds])
+        links: list[Any] = await ctx.database.read(lambda tx: tx.execute(_LINKS, (ids,)).fetchall())
+        found += list(audit_rules.report_links(looked.statements, links, found))
     return _report(request, looked, found)
 
 
@@ -200,16 +213,19 @@ def _step(tx: Tx, narrow: lookup.Filters, now: str, before: int) -> tuple[list[A
     rows, statements = [], []
     for each in read:
         rows.append(each.row_id)
-        statement = _of_fact(each, _telling(tx, each.fact.id), _read_vector(tx, each.row_id) if each.holds else None)
+        statement = _of_fact(each, _telling(tx, each.fact.id), _read_vector(tx, each) if each.holds else None)
         if statement.believed or statement.secret:
             statements.append(statement)
     return statements, rows[-1] if len(rows) == AUDIT_STEP_FACTS else None
 
 
-def _read_vector(tx: Tx, row_id: int) -> StoredVector | None:
-    """The vector of a revision that was embedded as one passage."""
-    rows: list[Any] = tx.execute(_VECTORS, (row_id,)).fetchall()
-    return StoredVector(*rows[0]) if len(rows) == 1 else None
+def _read_vector(tx: Tx, revision: lookup.Revision) -> StoredVector | None:
+    """The vector of a revision that was embedded as one passage, by a model that knows its language."""
+    rows: list[Any] = tx.execute(_VECTORS, (revision.row_id,)).fetchall()
+    # To the English model any two texts of another language look alike.
+    if len(rows) != 1 or (rows[0][2] == model_files.ENGLISH.version and is_foreign(revision.fact.content)):
+        return None
+    return StoredVector(*rows[0][:2])
 
 
 def _telling(tx: Tx, fact: str) -> str:
@@ -304,6 +320,7 @@ def _report(request: AuditFacts, looked: _Looked, found: list[AuditFinding]) -> 
                 duplicates=counts[name, "duplicate"],
                 junk=counts[name, "junk"],
                 stale=counts[name, "stale"],
+                updates=counts[name, "update"],
             )
             for name in sorted(looked_at)
         ],
@@ -344,6 +361,10 @@ def _to_settle(flaw: AuditFinding, *, commands: bool) -> AuditSuggestion:
     going = [command for each in flaw.may_go for command in _commands(each, flaw)]
     if flaw.by_code:
         going = [f"cortex revise {short(flaw.about[0].id)} --confirm", *going]
+    elif flaw.kind == "update":
+        later, earlier = flaw.about
+        replace_it = f"cortex revise {short(later.id)} --replaces {short(earlier.id)}"
+        going = _commands(earlier, flaw) if earlier.document else [replace_it]
     elif flaw.kind == "stale":
         # A vote says that it still holds.
         going = [f"cortex vote {short(flaw.about[0].id)} +1", *going]

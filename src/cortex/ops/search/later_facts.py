@@ -21,7 +21,7 @@ T = TypeVar("T")
 
 def widen(filters: Filters) -> Filters:
     """The filters for later facts: of any type, tag and date, but never against reach, trust or a verdict."""
-    return Filters(projects=filters.projects, reach=filters.reach, vouched=True, hide_false=filters.hide_false)
+    return structs.replace(filters.dated(None, None), types=(), tags=(), sessions="with", vouched=True)
 
 
 def find_later(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> dict[str, list[Fact]]:

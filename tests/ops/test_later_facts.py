@@ -1,0 +1,143 @@
+"""Inferred links, repeats and status: what search, show and audit make of them."""
+
+from collections.abc import Callable
+from contextlib import closing
+
+import pytest
+
+from cortex import times
+from cortex.mcp.output.hits import format_hits
+from cortex.memory import lookup
+from cortex.memory.time_view import TimeView
+from cortex.memory.updates import reading
+from cortex.requests import AuditFacts, EmbedFacts, ForgetFact, Reindex, RetractFact, ReviseFact, SearchFacts, ShowFact
+from local_model import MODELS, needs_model
+from opened import Memory
+
+OLD = "The nightly backup runs on Tuesday from the Frankfurt host"
+MIDDLE = "The nightly backup moved to Thursday"
+NEW = "The nightly backup moved to Saturday evening"
+
+
+def store_all(memory: Memory, *texts: str) -> list[str]:
+    stored = []
+    for text in texts:
+        memory.clock.advance(days=1)
+        stored.append(memory.store(text).id)
+    return stored
+
+
+def later_of(memory: Memory, word: str, **options: object) -> list[str]:
+    hits = memory.call(SearchFacts(query=word, mode="text", **options)).hits  # type: ignore[arg-type]
+    return [fact.content for fact in hits[0].later]
+
+
+def read_traits(memory: Memory) -> dict[str, reading.Traits]:
+    memory.call(Reindex())
+    with closing(memory.sql()) as tx:
+        filters, view = lookup.Filters(projects=None), TimeView(memory.clock.at)
+        facts = list(lookup.all_facts(tx, filters, view))
+        traits = reading.read_traits([reading.Source(tx, filters)], view, facts)
+    return {fact.content: traits[fact.id] for fact in facts}
+
+
+def test_search_attaches_the_update_also_to_a_cached_answer(memory: Memory) -> None:
+    old, _ = store_all(memory, OLD, "Invoices are numbered per customer")
+    assert later_of(memory, "Frankfurt") == []
+    before = memory.clock.at
+    [new] = store_all(memory, MIDDLE)
+    assert later_of(memory, "Frankfurt") == [MIDDLE]
+    assert later_of(memory, "Frankfurt", as_of=before) == later_of(memory, "Frankfurt", known_at=before) == []
+    assert [fact.id for fact in memory.call(ShowFact(id=old)).later] == [new]
+    lines = format_hits(memory.call(SearchFacts(query="Frankfurt")).hits, [], times.parse(memory.clock.at))
+    assert lines[2].startswith("  later, on the same subject: [")
+    assert MIDDLE in lines[2]
+    [finding] = memory.call(AuditFacts(kinds=["update"])).findings
+    assert finding.settle == [f"cortex revise {new[-8:]} --replaces {old[-8:]}"]
+
+
+def test_later_goes_by_the_facts_own_dates(memory: Memory) -> None:
+    store_all(memory, MIDDLE)
+    assert later_of(memory, "moved") == []
+    memory.store(OLD, valid_from="2025-01-01T00:00:00Z")
+    assert later_of(memory, "Frankfurt") == [MIDDLE]
+    assert later_of(memory, "moved") == []
+
+
+@pytest.mark.parametrize("remove", [RetractFact, ForgetFact])
+def test_chain_holds_without_its_middle(memory: Memory, remove: type[RetractFact]) -> None:
+    _, middle, _ = store_all(memory, OLD, MIDDLE, NEW)
+    assert later_of(memory, "Frankfurt") == [NEW, MIDDLE]
+    memory.call(remove(id=middle))
+    assert later_of(memory, "Frankfurt") == [NEW]
+
+
+def test_revised_text_loses_its_link(memory: Memory) -> None:
+    _, middle = store_all(memory, OLD, MIDDLE)
+    assert later_of(memory, "Frankfurt") == [MIDDLE]
+    memory.call(ReviseFact(id=middle, content="Invoices are numbered per customer"))
+    assert later_of(memory, "Frankfurt") == []
+
+
+@pytest.mark.parametrize("old_is_private", [False, True])
+def test_links_cross_the_files_and_stay_in_the_private_one(memory: Memory, old_is_private: bool) -> None:
+    old = memory.store(OLD, private=old_is_private, valid_from="2025-01-01T00:00:00Z")
+    memory.clock.advance(days=1)
+    memory.store(MIDDLE, private=not old_is_private)
+    assert later_of(memory, "Frankfurt") == [MIDDLE]
+    assert [fact.content for fact in memory.call(ShowFact(id=old.id)).later] == [MIDDLE]
+    with closing(memory.sql()) as shared:
+        assert shared.execute("SELECT count(*) FROM fact_link").fetchall() == [(0,)]
+
+
+def test_process_links_its_last_store_before_it_ends(memory: Memory) -> None:
+    old, middle = store_all(memory, OLD, MIDDLE)
+    memory.close()
+    with closing(memory.sql()) as tx:
+        assert tx.execute("SELECT earlier, later FROM fact_link").fetchall() == [(old, middle)]
+
+
+def test_facts_from_before_an_upgrade_are_linked(memory: Memory) -> None:
+    memory.hold_background()
+    store_all(memory, OLD, MIDDLE)
+    memory.close()
+    with closing(memory.sql()) as tx:
+        tx.execute("DELETE FROM pending; INSERT INTO link_progress VALUES ('unread_up_to', 2), ('unlinked_up_to', 2)")
+    with memory.reopen() as upgraded:
+        assert later_of(upgraded, "Frankfurt") == [MIDDLE]
+
+
+def test_status_and_repeats_are_recognised(memory: Memory) -> None:
+    passing = ["Currently working on the label printer", "Next step: wire the router", "Ran the suite, 212 passed"]
+    lasting = [
+        "All tests must pass before a merge",
+        "Working on the sorter requires the VPN",
+        "Next.js serves the site",
+    ]
+    store_all(memory, *passing, *lasting, OLD, f"Note: {OLD}")
+    traits = read_traits(memory)
+    assert {text for text, one in traits.items() if one.status or one.minor} == set(passing)
+    assert (traits[OLD].latest.content, traits[OLD].count) == (f"Note: {OLD}", 2)
+
+
+def test_session_follows_a_session_but_no_fact(memory: Memory) -> None:
+    store_all(memory, OLD)
+    sessions = []
+    for number, text in enumerate(("The nightly backup runs on Tuesday.", "The nightly backup runs on Sunday.")):
+        memory.clock.advance(days=1)
+        content = f"Session in Codex\nFiles written: backup.sh\nOutcome: “{text}”"
+        sessions.append(memory.store(content, type="episode", key=f"session {number}").id)
+    assert later_of(memory, "Frankfurt") == []
+    assert [fact.id for fact in memory.call(ShowFact(id=sessions[0])).later] == sessions[1:]
+
+
+@needs_model
+def test_model_links_other_words_and_is_not_trusted_with_russian(opening: Callable[..., Memory]) -> None:
+    memory = opening(embedder_folder=MODELS)
+    russian = ["Сборка запускается по средам", "Сборка теперь запускается в субботу"]
+    update = "The application authenticates people with passkeys"
+    store_all(memory, "Users log in with a password", *russian, update)
+    memory.call(EmbedFacts())
+    assert later_of(memory, "password") == [update]
+    assert later_of(memory, "средам") == russian[1:]
+    assert memory.call(AuditFacts(kinds=["duplicate"])).findings == []
