@@ -349,11 +349,11 @@ class Methods:
         format: str | None = None,
         project: str | None = None,
         all_projects: bool | None = None,
-        kinds: list[Literal["secret", "contradiction", "duplicate", "junk", "stale"]] | None = None,
+        kinds: list[Literal["secret", "contradiction", "duplicate", "junk", "stale", "update"]] | None = None,
         limit: int | None = None,
         before: str | None = None,
     ) -> AuditReport:
-        """Find secrets, contradictions, duplicates, junk and what is stale, each with the command that settles it.
+        """Find secrets, contradictions, duplicates, junk, stale facts and updates, each with the command that settles it.
 
         Nothing is changed. The newest facts are compared with each other; the answer says how many, and how to go on.
         """
