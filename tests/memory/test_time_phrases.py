@@ -13,17 +13,24 @@ from embedders import contents, embed
 from zones import NEW_YORK, TOKYO, local_zone
 
 THURSDAY = "2026-12-17T10:00:00.000000Z"
+# On one subject, but no updates of each other: recall would put a later one first.
+VAT = "Invoices from billing show the VAT number of each company"
+CARDS = "Failed card charges are retried by billing after three hours"
+MAILS = "Reminder mails for billing leave through a separate queue"
 
 PERIODS = {
     "today | this morning | earlier today | heute": "2026-12-17",
     "yesterday | yesterday evening | a day ago | вчера | 昨天": "2026-12-16",
     "the day before yesterday | 2 days ago | two days back | on Tuesday | last Tuesday | on the 15th": "2026-12-15",
     "last Thursday | Thursday of last week": "2026-12-10",
-    "on November 12th | 12 Nov | the 12th of November | Nov. 12, 2026 | 2026-11-12 | 12.11.2026": "2026-11-12",
+    "on November 12th | 12 Nov | the 12th of November | Nov. 12, 2026 | 2026-11-12 | 12.11.2026 | on 11/12": "2026-11-12",
     "12 Nov 2025 | 11/12/2025 | 2025年11月12日 | on November 12 last year": "2025-11-12",
     "on December 24": "2025-12-24",
     "May 3 | 3 May | on 3 may": "2026-05-03",
     "in May | last May | May 2026 | 2026-05 | im Mai | 5月": "2026-05-01 to 2026-05-31",
+    "twenty-one days ago | on 2026-11-26T10:00:00Z": "2026-11-26",
+    "half a year ago | in the month of June": "2026-06-01 to 2026-06-30",
+    "the other day": "2026-12-10 to 2026-12-16",
     "this week": "2026-12-14 to 2026-12-20",
     "last week | in the previous week": "2026-12-07 to 2026-12-13",
     "two weeks ago | the week before last | a fortnight ago": "2026-11-30 to 2026-12-06",
@@ -153,26 +160,26 @@ def test_a_month_without_a_year_is_the_latest_that_has_the_subject(memory):
 
 
 def test_phrases_count_from_as_of(memory):
-    store(memory, {"Billing one": "2026-03-01", "Billing two": "2026-03-09", "Billing three": "2026-03-04"})
+    store(memory, {VAT: "2026-03-01", CARDS: "2026-03-09", MAILS: "2026-03-04"})
 
-    assert "Billing two" == search(memory, "billing yesterday", as_of="2026-03-10")[0]
-    assert "Billing three" == recall(memory, "billing last week", as_of="2026-03-10")[0]
+    assert CARDS == search(memory, "billing yesterday", as_of="2026-03-10")[0]
+    assert MAILS == recall(memory, "billing last week", as_of="2026-03-10")[0]
 
 
 def test_a_cached_result_ends_at_midnight_and_with_the_zone(memory):
-    store(memory, {"Billing one": "2026-12-15", "Billing two": "2026-12-16"})
+    store(memory, {VAT: "2026-12-15", CARDS: "2026-12-16"})
     memory.clock.set("2026-12-17T23:59:30Z")
 
     def first():
         return {search(memory, "billing 2 days ago")[0], recall(memory, "billing 2 days ago")[0]}
 
-    assert {"Billing one"} == first() == first()
+    assert {VAT} == first() == first()
     with local_zone(TOKYO):
-        assert {"Billing two"} == first()
+        assert {CARDS} == first()
     memory.clock.advance(seconds=40)
-    assert {"Billing two"} == first()
+    assert {CARDS} == first()
     with local_zone(NEW_YORK):
-        assert {"Billing one"} == first()
+        assert {VAT} == first()
 
 
 def test_a_new_fact_of_the_period_renews_a_cached_result(memory):

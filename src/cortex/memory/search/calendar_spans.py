@@ -23,6 +23,7 @@ _LENGTHS = {
 }
 _MONTHS_IN = {"month": 1, "quarter": 3, "year": 12}
 _LAST = frozenset({"last", "previous", "past", "prior"})
+_YEAR_FIRST = r"([12]\d{3})[-/](\d\d)(?:[-/](\d\d)(?:t\d\d:.*)?)?|(?:(\d{4})[年년] ?)?(\d+)[月월] ?(\d+)?\D?"
 
 # A start, and an end that is not included.
 Span = tuple[datetime, datetime]
@@ -119,9 +120,11 @@ def _read_numeric_date(words: Words, at: int) -> Reading | None:
     word = words[at]
     if not word[:1].isdigit():
         return None
-    if found := re.fullmatch(r"([12]\d{3})[-/](\d\d)(?:[-/](\d\d))?|(?:(\d{4})[年년] ?)?(\d+)[月월] ?(\d+)?\D?", word):
+    if found := re.fullmatch(_YEAR_FIRST, word):
         year, month, day = found.group(1, 2, 3) if found[1] else found.group(4, 5, 6)
-    elif found := re.fullmatch(r"(\d\d?)([./])(\d\d?)\2([12]\d{3})", word):
+    elif found := re.fullmatch(r"(\d\d?)([./])(\d\d?)\2([12]\d{3})", word) or (
+        re.fullmatch(r"(\d\d?)(/)(\d\d?)()", word) if words[at - 1] in {"on", "since"} else None
+    ):
         day, month, year = found.group(1, 3, 4) if found[2] == "." or int(found[1]) > 12 else found.group(3, 1, 4)
     else:
         return None
@@ -211,6 +214,8 @@ def _read_named_day(words: Words, at: int) -> Reading | None:
     if words[at] in known.DAYS_AGO:
         start = words.today - DAY * known.DAYS_AGO[words[at]]
         return Reading(at + 1 + (words[at + 1] in known.PARTS_OF_DAY), [(start, start + DAY)])
+    if (words[at - 1], words[at], words[at + 1]) == ("the", "other", "day"):
+        return Reading(at + 2, [(words.today - 7 * DAY, words.today)])
     if words[at] == "this" and words[at + 1] in known.PARTS_OF_DAY:
         return Reading(at + 2, [(words.today, words.today + DAY)])
     if words[at] == "last" and words[at + 1] in {"night", "evening"}:
@@ -245,9 +250,13 @@ def _read_amount(words: Words, at: int) -> tuple[int, int, int, str] | None:
     """Read "3 days", "a week" or "a couple of months". Return the end, the least and the most count, and the unit."""
     if (joined := re.fullmatch("([0-9]{1,3})([hdw])", words[at])) is not None:
         return at + 1, int(joined[1]), int(joined[1]), known.UNITS[joined[2]]
+    if (words[at], words[at + 1], words[at + 2]) == ("half", "a", "year"):
+        return at + 3, 6, 6, "month"
     at += words[at] == "a" and words[at + 1] in known.VAGUE_COUNTS
     word = words[at]
     count = int(word) if re.fullmatch("[0-9]{1,3}", word) else 1 if word in {"a", "an"} else known.NUMBERS.get(word)
+    if count and word in {"twenty", "thirty"} and words[at + 1] in known.NUMBERS:
+        at, count = at + 1, count + known.NUMBERS[words[at + 1]]
     bounds = known.VAGUE_COUNTS.get(word) or (count and (count, count))
     at = words.skip(at + 1, "of")
     return (at + 1, *bounds, known.UNITS[words[at]]) if bounds and words[at] in known.UNITS else None

@@ -175,6 +175,8 @@ def _read_period(words: Words, at: int, *, is_expected: bool) -> Reading | None:
         number = known.ORDINALS.get(word)
         starts = [start + 7 * DAY * (number - 1) if number else end - 7 * DAY for start, end in inner.spans]
         return inner._replace(spans=[(start, start + 7 * DAY) for start in starts])
+    if (word, following) == ("month", "of") and (inner := _read_inner(words, at + 2)):
+        return inner
     if (word, following) == ("week", "of") and (inner := _read_inner(words, at + 2)):
         return inner._replace(spans=[(find_unit(start, "week")[0], start + 7 * DAY) for start, _ in inner.spans])
     named = words.skip(at, "last")
