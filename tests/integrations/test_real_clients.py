@@ -109,7 +109,8 @@ def test_codex_reads_its_server(home: Path) -> None:
 def start_claude(home: Path, url: str, *options: str, **variables: str) -> None:
     # Claude Code defers tools by default, but not for an API at another address.
     api = {"ANTHROPIC_BASE_URL": url, "ANTHROPIC_API_KEY": "mock", "ENABLE_TOOL_SEARCH": "true"}
-    ask(home, "claude", "-p", "Go on", *options, **api, **variables)
+    # A busy machine must not reach its limit for the server's start.
+    ask(home, "claude", "-p", "Go on", *options, **api, MCP_CONNECT_TIMEOUT_MS="60000", **variables)
 
 
 def start_codex(home: Path, url: str, *options: str, **variables: str) -> None:
