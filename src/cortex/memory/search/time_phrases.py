@@ -75,6 +75,8 @@ def find_time_phrase(query: str, now: str) -> TimePhrase | None:
         words = Words([word[0] for word in found], local)
         if not any(words[at] in _TRIGGERS or not words[at].isalpha() for at in range(len(found))):
             return None
+        if len(found) == 1 and (words[0] in known.WEEKDAYS or words[0] in known.MONTH_NUMBERS):
+            return None  # a search for the word itself
         at = 0
         while at < len(found):
             reading = _read_phrase(words, at)
