@@ -80,12 +80,20 @@ def find_time_phrase(query: str, now: str) -> TimePhrase | None:
         at = 0
         while at < len(found):
             reading = _read_phrase(words, at)
-            if reading and words[at - 1 - (words[at - 1] == "the")] not in _NOT_PAST:
+            if reading and not _is_schedule(words, at, reading):
                 return _make_phrase(query, found, words, at, reading)
             at = reading.end if reading else at + 1
     except (ValueError, OverflowError, Invalid):
         return None  # a period outside the years 1 to 9999
     return None
+
+
+def _is_schedule(words: Words, at: int, reading: Reading) -> bool:
+    """Whether a phrase is a deadline or recurs: "by Friday", "every Monday", "invoices go out on the 3rd"."""
+    if words[at - 1 - (words[at - 1] == "the")] in _NOT_PAST:
+        return True
+    is_lone_day = reading.end == at + 1 and words[at - 1] == "the" and words[at][:1].isdigit()
+    return is_lone_day and _find_tense(words) != "past"
 
 
 def find_expiry(phrase: TimePhrase, now: str) -> str:
