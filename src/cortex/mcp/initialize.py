@@ -47,6 +47,13 @@ reading the file.
 VERSIONS = ("2024-11-05", "2025-03-26", "2025-06-18", "2025-11-25")
 STATELESS_VERSION = "2026-07-28"
 
+# The lists never change. A client that is told otherwise subscribes before it lists, and so waits for the SDK.
+CAPABILITIES = {
+    "prompts": {"listChanged": False},
+    "resources": {"subscribe": True, "listChanged": False},
+    "tools": {"listChanged": False},
+}
+
 _META = "io.modelcontextprotocol/"
 _SERVER = {"name": NAME, "title": TITLE, "version": __version__}
 # In every result of the stateless protocol.
@@ -79,11 +86,7 @@ def initialize_reply(line: bytes, tool_sets: tuple[str, ...] = ("memory",)) -> b
     asked = request["params"]["protocolVersion"]
     result = {
         "protocolVersion": asked if asked in VERSIONS else VERSIONS[-1],
-        "capabilities": {
-            "prompts": {"listChanged": False},
-            "resources": {"subscribe": True, "listChanged": False},
-            "tools": {"listChanged": False},
-        },
+        "capabilities": CAPABILITIES,
         "serverInfo": _SERVER,
         "instructions": compose_instructions(tool_sets),
     }
@@ -99,10 +102,9 @@ def discover_reply(line: bytes, tool_sets: tuple[str, ...] = ("memory",)) -> byt
                 return None
         case _:
             return None
-    changing = {"listChanged": True}
     result = {
         "supportedVersions": [STATELESS_VERSION],
-        "capabilities": {"prompts": changing, "resources": changing | {"subscribe": True}, "tools": changing},
+        "capabilities": CAPABILITIES,
         "instructions": compose_instructions(tool_sets),
     }
     return reply(request["id"], result=result | STATELESS_FIELDS)

@@ -65,8 +65,16 @@ def build(at: Callable[[Calling], ClientSession]) -> Server[Any]:
     server.add_request_handler("tools/call", CallToolRequestParams, _asking_for_roots(call))
     server.add_notification_handler("notifications/roots/list_changed", NotificationParams, roots_changed)
     # The SDK's own only makes spans, and ours begin where operations run.
-    server.middleware[:] = [partial(_add_instructions, at)]
+    server.middleware[:] = [partial(_add_instructions, at), _declare_fixed_lists]
     return server
+
+
+async def _declare_fixed_lists(ctx: Calling, call_next: CallNext) -> HandlerResult:
+    """The SDK announces changing lists for every server that takes subscriptions."""
+    result = await call_next(ctx)
+    if ctx.method == "server/discover" and isinstance(result, dict):
+        result["capabilities"] |= initialize.CAPABILITIES
+    return result
 
 
 async def _add_instructions(at: Callable[[Calling], ClientSession], ctx: Calling, call_next: CallNext) -> HandlerResult:
