@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
 QUERY_VECTORS_MAX = 512
 QUERY_REMEMBERED_CHARS_MAX = 2_000
+_REUSE_WAIT_SECONDS = 0.5
 
 
 class EmbedderHandle:
@@ -35,6 +36,7 @@ class EmbedderHandle:
         self.breaker = Breaker(failures=1, pause_seconds=1, pause_seconds_max=limits.EMBEDDER_PAUSE_SECONDS_MAX)
         self._dimension: int | None = None
         self._queries: OrderedDict[str, Any] = OrderedDict()
+        self._under_way: dict[str, threading.Event] = {}
         # How many queries had to be embedded.
         self.questions = 0
         self._remembering = threading.Lock()
@@ -94,6 +96,8 @@ class EmbedderHandle:
 
     def vectors_reusing_queries(self, texts: Sequence[str]) -> "Vectors":
         """As `vectors`. The reply to a store has embedded the fact as a query already, and that is not done twice."""
+        for under_way in filter(None, map(self._under_way.get, texts)):
+            under_way.wait(_REUSE_WAIT_SECONDS)
         with self._remembering:
             known = {text: self._queries[text] for text in texts if text in self._queries}
         if not known:
@@ -114,14 +118,18 @@ class EmbedderHandle:
                 self._queries.move_to_end(text)
                 return known
             self.questions += 1
-        found = (await self.embed_in_thread([text]))[0]
-        if len(text) > QUERY_REMEMBERED_CHARS_MAX:
+        self._under_way[text] = done = threading.Event()
+        try:
+            found = (await self.embed_in_thread([text]))[0]
+            if len(text) <= QUERY_REMEMBERED_CHARS_MAX:
+                with self._remembering:
+                    self._queries[text] = found
+                    while len(self._queries) > QUERY_VECTORS_MAX:
+                        self._queries.popitem(last=False)
             return found
-        with self._remembering:
-            self._queries[text] = found
-            while len(self._queries) > QUERY_VECTORS_MAX:
-                self._queries.popitem(last=False)
-        return found
+        finally:
+            self._under_way.pop(text, None)
+            done.set()
 
     async def embed_in_thread(self, texts: Sequence[str]) -> "Vectors":
         """As `vectors`, off the event loop and within the time that the settings give."""

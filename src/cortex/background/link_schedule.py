@@ -52,7 +52,7 @@ class LinkThread:
         if self._stopping.is_set() or self._hindered():
             return False
         if await self._linker.has_work(large=False) and await self._linker.run_round(large=False):
-            return True
+            return await self._linker.has_work(large=True)
         if not await self._linker.has_work(large=True):
             return False
         self._wait_for_quiet(BACKLOG_QUIET_SECONDS, BACKLOG_WAIT_SECONDS_MAX, lambda: self._woken)
