@@ -20,7 +20,7 @@ FORMULA_FACTS = 5
 REJUDGED_MAX = 4
 
 # The least likeness of the most alike sentences of a session and another text.
-_OUTCOME_LIKENESS_MIN = {WORDS: 0.3, model_files.ENGLISH.version: 0.47, model_files.MULTILINGUAL.version: 0.58}
+_OUTCOME_LIKENESS_MIN = {WORDS: 0.3, model_files.ENGLISH.version: 0.44, model_files.MULTILINGUAL.version: 0.58}
 # What is taken off the log-odds for each of the two that is minor, and for a later section of a document.
 _MINOR_PENALTY = 2.0
 _SECTION_PENALTY = 1.5
@@ -50,6 +50,18 @@ class Judgement(NamedTuple):
 
 def judge(text: Text, neighbours: Sequence[Neighbour], model: str) -> Judgement:
     """Compare a fact with its neighbours. Sets its `group`, so that the next facts of a round see it."""
+    if text.project != USER:
+        return _judge_among(text, neighbours, model)
+    # One project at a time, so that a project that a reader may not see changes none of the links of another.
+    whole = _judge_among(text, [one for one in neighbours if one.text.project == USER], model)
+    for name in sorted({one.text.project for one in neighbours} - {USER}):
+        part = _judge_among(text, [one for one in neighbours if one.text.project in {USER, name}], model)
+        whole.repeats.extend(old for old in part.repeats if old.project == name)
+        whole.links.extend(link for link in part.links if link.earlier.project == name)
+    return whole
+
+
+def _judge_among(text: Text, neighbours: Sequence[Neighbour], model: str) -> Judgement:
     method = model if text.codes else WORDS
     near = _list_comparable(text, neighbours, method)
     earlier = [one for one in near if one.text.order < text.order and one.text.until >= text.since]
@@ -85,9 +97,12 @@ def _list_comparable(text: Text, neighbours: Sequence[Neighbour], method: str) -
         # What a hook picked up from a session must not ride into briefings on a fact that somebody stored.
         if is_observation and not (old.is_outcome or old.is_lesson):
             return False
-        if text.document is not None and text.document == old.document:
+        if (text.document is not None and text.document == old.document) or wording.are_numbered_apart(
+            text.wording, old.wording
+        ):
             return False
-        return text.key is None or (text.file, text.project, text.key) != (old.file, old.project, old.key)
+        # Within a file, the key says which value holds, and a briefing says where `user` has another.
+        return text.key is None or (text.file, text.key) != (old.file, old.key)
 
     kept = [one for one in neighbours if one.likeness >= floor and can_follow(one.text)]
     return sorted(kept, key=lambda one: (round(one.likeness, 3), one.text.order), reverse=True)

@@ -10,6 +10,7 @@ from cortex.memory.language_share import is_foreign
 from cortex.memory.nearest import subjects
 from cortex.memory.statements import statement_words
 from cortex.memory.statements.comparison import RELATED_COSINE, ParsedStatement, compare_statements, parse_statement
+from cortex.memory.statements.normal_form import normalize_statement
 from cortex.memory.updates.openers import are_same_words, strip_opener
 
 # How much of a text is compared.
@@ -27,6 +28,8 @@ _CAMEL_CASE = re.compile(r"(?<=[a-z]{2})(?=[A-Z][a-z])")
 _ENDING = re.compile(r"(?<=...)(?:ing|ed|es|s|e|y)$")
 _NAME = re.compile(r"(?<=[a-z,] )(?!\w+days?\b)[A-Z][a-z]\w+")
 _VERBS = frozenset({"is", "was", "needs", "runs", "starts"})
+_QUALIFIERS = frozenset({"sometimes", "usually", "often", "rarely", "mostly", "maybe", "except", "unless", "if"})
+_NUMBERED = re.compile(r"\w+ #?(\d+):")
 _NUMBER = re.compile(r"\d+(?:[.:,]\d+)*")
 _CHANGE = re.compile(
     r"\b(?:now|no longer|any ?more|instead|as of|going forward|from now on|these days|again|t(?:ook|akes|aken) over"
@@ -148,15 +151,20 @@ def is_repeat(new: Wording, old: Wording, cosine: float | None, *, are_preferenc
     """Whether `new` says what `old` says. `cosine` is that of their vectors, where the model can judge them."""
     if new.terms == old.terms and are_same_words(new.text, old.text):
         return True
-    if cosine is not None and cosine < RELATED_COSINE:
+    if cosine is None:
+        return measure_overlap(new, old) > 0 and normalize_statement(new.text) == normalize_statement(old.text)
+    if cosine < RELATED_COSINE or not _QUALIFIERS.isdisjoint({*new.words} ^ {*old.words}):
         return False
     if measure_overlap(new, old) < _REPEAT_OVERLAP_MIN or new.numbers != old.numbers:
         return False
     # The word lists that tell a paraphrase from another value are English.
     if new.tells_of_change != old.tells_of_change or new.is_foreign or not (new.parsed and old.parsed):
         return False
+    # The same terms in another order can say something else: "A goes to B" and "B goes to A".
+    if new.parsed.stems == old.parsed.stems and new.parsed.terms != old.parsed.terms:
+        return normalize_statement(new.text) == normalize_statement(old.text)
     relation = compare_statements(new.parsed, old.parsed, cosine)
-    if relation is None and are_preferences and (cosine or 0) >= _PREFERENCE_COSINE:
+    if relation is None and are_preferences and cosine >= _PREFERENCE_COSINE:
         return _only_adds_or_drops(new.parsed, old.parsed)
     return relation == "paraphrase"
 
@@ -167,6 +175,12 @@ def _only_adds_or_drops(one: ParsedStatement, other: ParsedStatement) -> bool:
     orders = [list(dict.fromkeys(term.stem for term in each.terms if term not in own)) for each in (one, other)]
     is_swap = len(one.terms) == len(other.terms) or bool(own and one.frame == other.frame)
     return one.negated == other.negated and orders[0] == orders[1] and not is_swap and not any(t.kind for t in own)
+
+
+def are_numbered_apart(one: Wording, other: Wording) -> bool:
+    """Whether they are two items of a list: "Rule 1: …" and "Rule 2: …"."""
+    first, second = _NUMBERED.match(one.text), _NUMBERED.match(other.text)
+    return first is not None and second is not None and first[1] != second[1]
 
 
 def has_other_subject(new: Wording, old: Wording) -> bool:
