@@ -17,6 +17,10 @@ QUIET_WAIT_SECONDS_MAX = 5
 BACKLOG_QUIET_SECONDS = 2
 BACKLOG_WAIT_SECONDS_MAX = 60
 CLOSE_SECONDS_MAX = 2
+# How long a search waits for the vectors of facts that were just stored, and again for their links.
+LINK_BEFORE_READ_SECONDS = 0.5
+# An import spends this share of its time for embedding on links. The rest of a large one is linked in the background.
+LINK_SHARE = 0.15
 
 
 class LinkThread:

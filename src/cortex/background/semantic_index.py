@@ -15,7 +15,7 @@ from cortex.background import backlog, embed_batch, one_time_notices
 from cortex.background.bounded_call import call_with_timeout
 from cortex.background.embedder_handle import EmbedderHandle
 from cortex.background.hnsw_build import HnswBuilder
-from cortex.background.link_schedule import LinkThread, run_before_close
+from cortex.background.link_schedule import LINK_BEFORE_READ_SECONDS, LINK_SHARE, LinkThread, run_before_close
 from cortex.background.linker import Linker
 from cortex.background.worker import Worker, few_cores
 from cortex.db.connect import Tx
@@ -46,10 +46,6 @@ ROUND_SECONDS = 0.5
 # Progress is counted anew after this share of what was left, or after this time.
 RECOUNT_ONE_IN = 8
 RECOUNT_SECONDS = 1
-# How long a search waits for the vectors of facts that were just stored, and again for their links.
-LINK_BEFORE_READ_SECONDS = 0.5
-# An import spends this share of its time for embedding on links. The rest of a large one is linked in the background.
-LINK_SHARE = 0.15
 
 
 class SemanticIndex:

@@ -18,7 +18,7 @@ from cortex.memory import captured, kept_sessions
 from cortex.memory.updates import signals, weights
 from cortex.memory.updates.reading import NOT_STATUS
 from cortex.memory.updates.tables import LINKABLE
-from cortex.memory.updates.texts import OUTCOME_VECTORS, Text
+from cortex.memory.updates.texts import OUTCOME_VECTORS, ComparedText
 
 NEIGHBOURS_MAX = 20
 OUTCOME_NEIGHBOURS_MAX = 12
@@ -57,7 +57,7 @@ class VectorFinder:
         self._model = model
         self._bindings = {"model": model, "projects": json.dumps(list(projects))}
 
-    def find(self, texts: Sequence[Text]) -> list[Near]:
+    def find(self, texts: Sequence[ComparedText]) -> list[Near]:
         """For each text the rows and cosines of the nearest sessions and facts. For a session, only lessons count."""
         facts, outcomes = ([text for text in texts if text.is_outcome == wanted] for wanted in (False, True))
         near = dict(zip(facts, self._find_facts(facts), strict=True)) if facts else {}
@@ -67,7 +67,7 @@ class VectorFinder:
         sessions = _find_nearest(texts, self._read_sessions(), OUTCOME_NEIGHBOURS_MAX)
         return [near[text] + found for text, found in zip(texts, sessions, strict=True)]
 
-    def _find_facts(self, texts: list[Text]) -> list[Near]:
+    def _find_facts(self, texts: list[ComparedText]) -> list[Near]:
         most = min(WINDOW, EXACT_PER_TEXT * len(texts))
         counting = f"SELECT count(*) FROM (SELECT 1 FROM revision AS r WHERE {_IN_SCOPE} LIMIT {most + 1})"
         if integer(self._tx, counting, self._bindings) <= most:
@@ -93,14 +93,14 @@ class VectorFinder:
                 pool += found
         return pool
 
-    def _ask_index(self, text: Text) -> Near:
+    def _ask_index(self, text: ComparedText) -> Near:
         # A filter that rejects most rows would make the index read all of them, so turns and status are dropped later.
         narrow = VectorFilter("1", {}, tuple(self._projects), believed=True)
         hits = self._index.nearest(self._tx, _decode(text.codes)[0], PASSAGE, NEIGHBOURS_MAX, narrow)
         return [(hit.revision_id, hit.cosine) for hit in hits]
 
 
-def _find_nearest(texts: Sequence[Text], pool: list[tuple[int, bytes]], most: int) -> list[Near]:
+def _find_nearest(texts: Sequence[ComparedText], pool: list[tuple[int, bytes]], most: int) -> list[Near]:
     """For each text the nearest rows of a pool, by the nearest pair of their vectors."""
     pool = [one for one in pool if one[1] and len(one[1]) % DIMENSION == 0]
     if not pool:
@@ -126,7 +126,7 @@ def _decode(codes: bytes) -> NDArray[np.float32]:
     return vectors
 
 
-def score_status(text: Text) -> float:
+def score_status(text: ComparedText) -> float:
     """The log-odds that a text reports how a task stands, from its words and the English model's vector."""
     by_words = zip(weights.STATUS, signals.read_status_signals(text.content), strict=True)
     return sum(weight * signal for weight, signal in by_words) + float(_decode(text.codes)[0] @ _read_direction())

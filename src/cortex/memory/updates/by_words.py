@@ -11,7 +11,7 @@ from cortex.db.connect import Tx
 from cortex.index import full_text
 from cortex.memory.nearest import subjects
 from cortex.memory.updates import wording
-from cortex.memory.updates.texts import Text
+from cortex.memory.updates.texts import ComparedText
 
 CANDIDATES_MAX = 16
 
@@ -27,7 +27,7 @@ _WITH_WORD = (
 )
 
 
-def find_candidates(tx: Tx, text: Text, projects: tuple[int, ...] | None, *, is_own_file: bool) -> list[int]:
+def find_candidates(tx: Tx, text: ComparedText, projects: tuple[int, ...] | None, *, is_own_file: bool) -> list[int]:
     """The rows that share most of a text's words. Rare words count more."""
     own = full_text.parse(text.wording.text, None)
     if own is None:
@@ -47,7 +47,7 @@ def find_candidates(tx: Tx, text: Text, projects: tuple[int, ...] | None, *, is_
     return heapq.nlargest(CANDIDATES_MAX, weights, key=weights.__getitem__)
 
 
-def compare(one: Text, other: Text) -> float:
+def compare(one: ComparedText, other: ComparedText) -> float:
     """The likeness of two texts. With a session, it is that of the most alike sentences, which must share two terms."""
     if not (one.is_outcome or other.is_outcome):
         return wording.measure_likeness(one.wording, other.wording)

@@ -7,7 +7,7 @@ from cortex.embed import model_files
 from cortex.memory.updates import signals, status, weights, wording
 from cortex.memory.updates.neighbours import Neighbour
 from cortex.memory.updates.reading import STATUS
-from cortex.memory.updates.texts import Text
+from cortex.memory.updates.texts import ComparedText
 from cortex.memory.updates.weights import WORDS
 from cortex.memory.updates.wording import Wording
 from cortex.settings.project_detection import USER
@@ -21,13 +21,17 @@ REJUDGED_MAX = 4
 
 # The least likeness of the most alike sentences of a session and another text.
 _OUTCOME_LIKENESS_MIN = {WORDS: 0.3, model_files.ENGLISH.version: 0.44, model_files.MULTILINGUAL.version: 0.58}
+# Puts those likenesses on the scale of the other scores.
+_OUTCOME_SCORE_SLOPE = 14
+# A minor text needs this score to be a later fact.
+_MINOR_SCORE_MIN = 0.5
 # What is taken off the log-odds for each of the two that is minor, and for a later section of a document.
 _MINOR_PENALTY = 2.0
 _SECTION_PENALTY = 1.5
 # A text that is hardly nearer to one fact than to three others updates none of them, unless they are nearly the same.
 _MARGIN_MIN = 0.03
 # Two tools for one job are on one subject, even where the model does not know them.
-_RIVAL_TOOLS_ABOVE_MIN = 0.5
+_RIVAL_TOOLS_ABOVE_MIN = 1.0
 _NEARLY_SAME = 0.85
 _FORMULA_LIKENESS_MIN = 0.4
 
@@ -35,20 +39,20 @@ _FORMULA_LIKENESS_MIN = 0.4
 class Link(NamedTuple):
     """An earlier text that a fact may update, with the log-odds."""
 
-    earlier: Text
+    earlier: ComparedText
     score: float
 
 
 class Judgement(NamedTuple):
     """What was decided for one fact. `boilerplate` has it and the others that share a form with it, or is empty."""
 
-    text: Text
-    repeats: list[Text]
+    text: ComparedText
+    repeats: list[ComparedText]
     links: list[Link]
-    boilerplate: list[Text]
+    boilerplate: list[ComparedText]
 
 
-def judge(text: Text, neighbours: Sequence[Neighbour], model: str) -> Judgement:
+def judge(text: ComparedText, neighbours: Sequence[Neighbour], model: str) -> Judgement:
     """Compare a fact with its neighbours. Sets its `group`, so that the next facts of a round see it."""
     if text.project != USER:
         return _judge_among(text, neighbours, model)
@@ -61,13 +65,17 @@ def judge(text: Text, neighbours: Sequence[Neighbour], model: str) -> Judgement:
     return whole
 
 
-def _judge_among(text: Text, neighbours: Sequence[Neighbour], model: str) -> Judgement:
+def _judge_among(text: ComparedText, neighbours: Sequence[Neighbour], model: str) -> Judgement:
     method = model if text.codes else WORDS
     near = _list_comparable(text, neighbours, method)
     earlier = [one for one in near if one.text.order < text.order and one.text.until >= text.since]
     observed = [one for one in earlier if text.is_outcome or one.text.is_outcome]
     least = _OUTCOME_LIKENESS_MIN[method]
-    links = [Link(old, 10 * (likeness - 1)) for old, likeness in observed[:OUTCOME_LINKS_MAX] if likeness >= least]
+    links = [
+        Link(old, round(weights.LINKS[method].score_min + _OUTCOME_SCORE_SLOPE * (likeness - least), 2))
+        for old, likeness in observed[:OUTCOME_LINKS_MAX]
+        if likeness >= least
+    ]
     if text.is_outcome:
         return Judgement(text, [], links, [])
     statements = _list_distinct(text.wording, [one for one in earlier if not one.text.is_outcome])
@@ -79,19 +87,19 @@ def _judge_among(text: Text, neighbours: Sequence[Neighbour], model: str) -> Jud
     return Judgement(text, [], links, _find_boilerplate(text, near))
 
 
-def list_affected(text: Text, neighbours: Sequence[Neighbour], model: str) -> list[Text]:
+def list_affected(text: ComparedText, neighbours: Sequence[Neighbour], model: str) -> list[ComparedText]:
     """The nearest facts with a later date. If they were judged before this one arrived, that has to be done again."""
     floor = weights.LINKS[model if text.codes else WORDS].floor
     later = [one for one in neighbours if one.text.order > text.order and one.likeness >= floor]
     return [one.text for one in sorted(later, key=lambda one: -one.likeness)[:REJUDGED_MAX]]
 
 
-def _list_comparable(text: Text, neighbours: Sequence[Neighbour], method: str) -> list[Neighbour]:
+def _list_comparable(text: ComparedText, neighbours: Sequence[Neighbour], method: str) -> list[Neighbour]:
     """The neighbours that `text` could follow, the nearest first."""
     floor = weights.LINKS[method].floor
     is_observation = text.is_outcome or text.is_lesson
 
-    def can_follow(old: Text) -> bool:
+    def can_follow(old: ComparedText) -> bool:
         if old.id == text.id or old.trait == STATUS or not old.is_linked_at_all:
             return False
         # What a hook picked up from a session must not ride into briefings on a fact that somebody stored.
@@ -124,7 +132,7 @@ def _list_distinct(new: Wording, earlier: Sequence[Neighbour]) -> list[Neighbour
     return distinct
 
 
-def _is_repeat(new: Text, neighbour: Neighbour, method: str) -> bool:
+def _is_repeat(new: ComparedText, neighbour: Neighbour, method: str) -> bool:
     old = neighbour.text
     # Values under two keys are values of two things.
     if new.is_lesson != old.is_lesson or (new.key and old.key and not (new.document or old.document)):
@@ -138,7 +146,7 @@ def _is_repeat(new: Text, neighbour: Neighbour, method: str) -> bool:
     return wording.is_repeat(new.wording, old.wording, cosine, are_preferences=new.type == old.type == "preference")
 
 
-def _score_links(new: Text, statements: list[Neighbour], method: str) -> Iterator[Link]:
+def _score_links(new: ComparedText, statements: list[Neighbour], method: str) -> Iterator[Link]:
     floor, score_min, fitted = weights.LINKS[method]
     # Versions that differ in a number alone are one rival, and the latest of them is the one to follow.
     versions = {one.text.wording.terms: one for one in sorted(statements, key=lambda one: one.text.order)}
@@ -155,14 +163,14 @@ def _score_links(new: Text, statements: list[Neighbour], method: str) -> Iterato
         if are_rivals and not wording.has_other_subject(new.wording, old.wording):
             score = max(score, score_min + _RIVAL_TOOLS_ABOVE_MIN)
         score -= _MINOR_PENALTY * (bool(new.trait) + bool(old.trait)) + _SECTION_PENALTY * bool(new.document)
-        if score >= score_min:
+        if score >= (_MINOR_SCORE_MIN if new.trait else score_min):
             yield Link(old, round(score, 2))
 
 
-def _find_boilerplate(text: Text, near: Sequence[Neighbour]) -> list[Text]:
+def _find_boilerplate(text: ComparedText, near: Sequence[Neighbour]) -> list[ComparedText]:
     """The text and its neighbours that share a long run of words, if they are enough and none states a rule."""
 
-    def may_be_form(one: Text) -> bool:
+    def may_be_form(one: ComparedText) -> bool:
         is_chosen_type = one.type in {"decision", "error"} or one.is_lesson
         return not is_chosen_type and status.may_fade(one.content, one.type, one.key, None)
 

@@ -11,7 +11,7 @@ from cortex.memory.updates.judging import Judgement
 from cortex.memory.updates.neighbours import FileReader, Neighbour
 from cortex.memory.updates.reading import BOILERPLATE, REPLACED_SCORE
 from cortex.memory.updates.tables import BACKLOG, FRESH
-from cortex.memory.updates.texts import Text
+from cortex.memory.updates.texts import ComparedText
 
 # The numbers of the files in a round over both.
 SHARED, PRIVATE = 0, 1
@@ -47,7 +47,7 @@ def judge_rows(reader: FileReader, row_ids: Sequence[int], model: str) -> list[J
 
 def judge_across(readers: Sequence[FileReader], row_ids: Sequence[Sequence[int]], model: str) -> list[Judgement]:
     """Judge revisions of the shared and of the private file against both. Each of `row_ids` is for one file."""
-    near: dict[Text, list[Neighbour]] = {}
+    near: dict[ComparedText, list[Neighbour]] = {}
     for _ in range(2):
         subjects = [reader.read_subjects(rows) for reader, rows in zip(readers, row_ids, strict=True)]
         affected: tuple[set[int], set[int]] = set(), set()
@@ -123,11 +123,11 @@ def write_across(tx: Tx, judgements: Sequence[Judgement], *, only_adds: bool) ->
     change_versions.mark_changed(tx, changed)
 
 
-def _is_current(tx: Tx, text: Text) -> bool:
+def _is_current(tx: Tx, text: ComparedText) -> bool:
     return value(tx, _IS_CURRENT, (text.row_id, text.rev)) is not None
 
 
-def _write_trait(tx: Tx, text: Text, trait: int | None) -> bool:
+def _write_trait(tx: Tx, text: ComparedText, trait: int | None) -> bool:
     stored = value(tx, "SELECT trait FROM revision_trait WHERE revision_id = ?", (text.row_id,))
     # Boilerplate is found when the later facts of a form are judged.
     if stored == trait or (trait is None and stored == BOILERPLATE):
@@ -138,7 +138,7 @@ def _write_trait(tx: Tx, text: Text, trait: int | None) -> bool:
     return True
 
 
-def _write_replacements(tx: Tx, text: Text) -> bool:
+def _write_replacements(tx: Tx, text: ComparedText) -> bool:
     """An explicit replacement is a link too, so that the other wordings of a replaced fact lead to its successor."""
     before = tx.total_changes()
     if text.is_revised:
@@ -148,7 +148,7 @@ def _write_replacements(tx: Tx, text: Text) -> bool:
     return tx.total_changes() > before
 
 
-def _replace_links(tx: Tx, text: Text, rows: list[tuple[str, float, int]], query: str) -> bool:
+def _replace_links(tx: Tx, text: ComparedText, rows: list[tuple[str, float, int]], query: str) -> bool:
     """Let `rows` be the links to a text in place of those that `query` finds. False if that changes nothing."""
     stored: list[Any] = tx.execute(query, (text.id,)).fetchall()
     if set(stored) == set(rows):
@@ -158,6 +158,6 @@ def _replace_links(tx: Tx, text: Text, rows: list[tuple[str, float, int]], query
     return True
 
 
-def _add_links(tx: Tx, text: Text, rows: list[tuple[str, float, int]]) -> None:
+def _add_links(tx: Tx, text: ComparedText, rows: list[tuple[str, float, int]]) -> None:
     inserted = [(earlier, text.id, min(score, REPLACED_SCORE - 1), repeats) for earlier, score, repeats in rows]
     tx.executemany("INSERT OR IGNORE INTO fact_link VALUES (?, ?, ?, ?)", inserted)

@@ -10,7 +10,7 @@ from cortex.memory import projects
 from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.updates import by_words, status, texts, weights
 from cortex.memory.updates.reading import MAYBE_STATUS, STATUS
-from cortex.memory.updates.texts import Text
+from cortex.memory.updates.texts import ComparedText
 from cortex.memory.updates.weights import WORDS
 from cortex.settings.project_detection import USER
 
@@ -27,7 +27,7 @@ _ROWS_AHEAD = 500
 class Neighbour(NamedTuple):
     """A text near another, and their cosine or their overlap in words."""
 
-    text: Text
+    text: ComparedText
     likeness: float
 
 
@@ -36,9 +36,9 @@ class FileReader:
 
     def __init__(self, tx: Tx, file: int, model: str, open_index: Callable[[], "VectorIndex"]) -> None:
         self.tx, self._file, self._model, self._open_index = tx, file, model, open_index
-        self._texts: dict[int, Text | None] = {}
+        self._texts: dict[int, ComparedText | None] = {}
 
-    def read_subjects(self, row_ids: Sequence[int]) -> list[Text]:
+    def read_subjects(self, row_ids: Sequence[int]) -> list[ComparedText]:
         """The texts to be judged, with their vectors and with the trait that each has by itself."""
         found = self._read(row_ids)
         if self._model != WORDS:
@@ -50,13 +50,13 @@ class FileReader:
             text.trait = STATUS if status.is_status(text.content, text.type, text.key, None) else self._guess(text)
         return found
 
-    def find_neighbours(self, subjects: Sequence[Text]) -> dict[Text, list[Neighbour]]:
+    def find_neighbours(self, subjects: Sequence[ComparedText]) -> dict[ComparedText, list[Neighbour]]:
         """The neighbours of texts of any file among the facts that are recalled together with them."""
-        by_project: dict[str, list[Text]] = defaultdict(list)
+        by_project: dict[str, list[ComparedText]] = defaultdict(list)
         for text in subjects:
             if text.trait != STATUS and text.is_linked_at_all:
                 by_project[text.project].append(text)
-        found: dict[Text, list[Neighbour]] = {}
+        found: dict[ComparedText, list[Neighbour]] = {}
         for name, group in by_project.items():
             # A fact about the user is recalled in every project.
             scope = projects.find_numbers(self.tx, None if name == USER else (name, USER), EVERYWHERE)
@@ -65,7 +65,9 @@ class FileReader:
                 found |= {text: self._find_by_words(text, scope) for text in group if not text.codes}
         return found
 
-    def _find_by_meaning(self, group: list[Text], scope: tuple[int, ...] | None) -> dict[Text, list[Neighbour]]:
+    def _find_by_meaning(
+        self, group: list[ComparedText], scope: tuple[int, ...] | None
+    ) -> dict[ComparedText, list[Neighbour]]:
         if not group:
             return {}
         from cortex.memory.updates import by_meaning  # NumPy
@@ -82,16 +84,16 @@ class FileReader:
             for text, rows in zip(group, near, strict=True)
         }
 
-    def _find_by_words(self, text: Text, scope: tuple[int, ...] | None) -> list[Neighbour]:
+    def _find_by_words(self, text: ComparedText, scope: tuple[int, ...] | None) -> list[Neighbour]:
         rows = by_words.find_candidates(self.tx, text, scope, is_own_file=text.file == self._file)
         return [Neighbour(other, by_words.compare(text, other)) for other in self._read(rows)]
 
-    def _read(self, row_ids: Sequence[int]) -> list[Text]:
+    def _read(self, row_ids: Sequence[int]) -> list[ComparedText]:
         if missing := {row_id for row_id in row_ids if row_id not in self._texts}:
             self._texts |= dict.fromkeys(missing) | texts.read_texts(self.tx, self._file, missing)
         return [text for row_id in dict.fromkeys(row_ids) if (text := self._texts[row_id])]
 
-    def _guess(self, text: Text) -> int | None:
+    def _guess(self, text: ComparedText) -> int | None:
         """MAYBE_STATUS for a text without a sure phrase that looks like status all the same."""
         if text.is_lesson or not status.may_fade(text.content, text.type, text.key, None):
             return None

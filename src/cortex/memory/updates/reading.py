@@ -31,6 +31,8 @@ CHAIN_STEPS_MAX = 12
 LOOKED_AT_MAX = 24
 # From this score, to repeat a statement after its update counts as a way back to it.
 WAY_BACK_SCORE_MIN = 0.0
+# A briefing has little room, so it follows only the likelier links. Search and show follow all.
+BRIEFING_SCORE_MIN = -1.8
 # The score of a link that stands for an explicit replacement.
 REPLACED_SCORE = 100.0
 
@@ -45,11 +47,14 @@ _EMPTY_TABLES = (
 )
 
 
-class Source(NamedTuple):
+class FactSource(NamedTuple):
     """One file, and which of its facts the reader may be shown."""
 
     tx: Tx
     filters: Filters
+
+
+Source = FactSource
 
 
 class Traits(NamedTuple):
@@ -98,10 +103,10 @@ def find_later(
 ) -> dict[str, list[Fact]]:
     """The visible facts on the same subject that are dated after each of these, the newest first.
 
-    With `reworded`, a fact's own latest wording is among them if it has other words: it may be a subtle update.
+    `reworded` is for search. It adds the less likely links, and a fact's own latest wording if that has other words.
     Facts without any are not in the result.
     """
-    graph = _Graph(sources, view, facts)
+    graph = _Graph(sources, view, facts, float("-inf") if reworded else BRIEFING_SCORE_MIN)
     found = {}
     for fact in facts:
         near = graph.follow(fact.id)
@@ -188,7 +193,10 @@ class _Statement(NamedTuple):
 class _Graph:
     """The links of all files, read as they are needed. A walk passes through facts that the reader may not see."""
 
-    def __init__(self, sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> None:
+    def __init__(
+        self, sources: Sequence[Source], view: TimeView, facts: Sequence[Fact], score_min: float = BRIEFING_SCORE_MIN
+    ) -> None:
+        self._score_min = score_min
         self._sources = [(source.tx, *_visible(source.filters, view)) for source in sources]
         self._facts: dict[str, Fact | None] = {fact.id: fact for fact in facts}
         self._first_revs: dict[str, str] = {}
@@ -271,7 +279,7 @@ class _Graph:
             for other, score, repeats, is_later in self._query(_LINKS, _as_json(group)):
                 if repeats:
                     waiting.append(other)
-                else:
+                elif score >= self._score_min:
                     linked[is_later][other] = max(score, linked[is_later].get(other, score))
         statement = _Statement(frozenset(members), linked[True], linked[False])
         self._statements |= dict.fromkeys(members, statement)

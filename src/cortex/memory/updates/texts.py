@@ -7,6 +7,7 @@ from functools import cached_property
 from typing import Any
 
 from cortex.db.connect import Tx
+from cortex.embed.model_files import DIMENSION
 from cortex.index import vector_store
 from cortex.memory import captured, kept_sessions, replacements
 from cortex.memory.updates.reading import FIRST_REV
@@ -46,15 +47,15 @@ _READ = (
 _VECTORS = (
     "SELECT v.revision_id, v.codes FROM json_each(?1) AS j CROSS JOIN vector AS v ON v.revision_id = j.value"
     f" AND v.kind = {vector_store.PASSAGE} CROSS JOIN embedder AS e ON e.id = v.embedder_id"
-    " WHERE e.name = ?2 AND length(v.codes) = e.dimension"
+    f" WHERE e.name = ?2 AND length(v.codes) = {DIMENSION}"
 )
 OUTCOME_VECTORS = (
     "SELECT o.revision_id, o.codes FROM json_each(?1) AS j CROSS JOIN outcome_vector AS o ON o.revision_id = j.value"
-    " WHERE o.embedder = ?2"
+    f" WHERE o.embedder = ?2 AND length(o.codes) % {DIMENSION} = 0"
 )
 
 
-class Text:
+class ComparedText:
     """One current revision in one of the files. It holds from `since` to `until`, which is "~" for no end.
 
     `codes` are its vectors as signed bytes, one after the other, if it is to be compared by meaning.
@@ -108,12 +109,12 @@ class Text:
         return [pair for pair in pairs if all(isinstance(one, str) for one in pair)]
 
 
-def read_texts(tx: Tx, file: int, row_ids: Iterable[int]) -> dict[int, Text]:
+def read_texts(tx: Tx, file: int, row_ids: Iterable[int]) -> dict[int, ComparedText]:
     """Those of these revisions that can be linked, by their rows."""
-    return {row[0]: Text(file, row) for row in tx.execute(_READ, (json.dumps(list(row_ids)),))}
+    return {row[0]: ComparedText(file, row) for row in tx.execute(_READ, (json.dumps(list(row_ids)),))}
 
 
-def attach_vectors(tx: Tx, texts: Iterable[Text], model: str) -> None:
+def attach_vectors(tx: Tx, texts: Iterable[ComparedText], model: str) -> None:
     """Set the `codes` of texts of this file."""
     by_row = {text.row_id: text for text in texts}
     for sql, are_outcomes in ((_VECTORS, False), (OUTCOME_VECTORS, True)):
