@@ -131,8 +131,9 @@ def test_faded_facts_stay_out_and_a_later_fact_comes_first(
 ) -> None:
     [older] = memory.code_facts("add_tax").facts
     later = memory.store("Levies were dropped").id
-    link(repository.home.settings.db, older.id, later)
     memory.store("Rewrite it", type="task", at=["cart.py:add_tax"], valid_from="2001-01-01T00:00:00Z")
+    memory.search("levies")  # waits for the inferred links, which would replace this one
+    link(repository.home.settings.db, older.id, later)
 
     assert ["Levies", "Taxes"] == agent.edit("'standard'", "'reduced'")
     assert f"later, on the same subject as {older.id[-8:]}" in agent.reply
