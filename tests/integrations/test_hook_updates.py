@@ -69,7 +69,30 @@ def test_a_later_fact_comes_first_even_if_the_session_has_it(home: Home) -> None
 
 
 def test_a_prompt_about_a_period_gets_its_facts_first(home: Home) -> None:
-    for month, choice in ((1, "Stripe"), (2, "Adyen"), (3, "Mollie")):
-        home.store(f"Checkout trial of {choice}", valid_from=f"2024-0{month}-10")
+    for month, text in ((1, "Stripe took a week"), (2, "Adyen declined small cards"), (3, "Mollie was cheapest")):
+        home.store(f"Checkout trial: {text}", valid_from=f"2024-0{month}-10", thread=f"notes {month}", seq=1)
 
     assert "Adyen" in ask(home, "which checkout trial did we run in February 2024?")[0]
+
+
+def test_the_first_prompt_after_a_full_briefing_needs_only_one_rare_word(home: Home) -> None:
+    prompt = "draft the paragraph about refunds for our public handbook"
+    with home.open() as memory:
+        memory.store("Refunds need 36 hours of notice")
+        memory.store_batch([{"content": " ".join(f"w{n}{letter}" for letter in "abcdefgh")} for n in range(60)])
+    assert [] == ask(home, prompt)
+
+    assert "Refunds" not in "".join(ask(home, "", "SessionStart"))
+
+    assert "Refunds need" in ask(home, prompt)[0]
+
+
+def test_a_private_fact_and_a_shared_one_are_shown_together(home: Home) -> None:
+    with home.open() as memory:
+        memory.store(OLD)
+        memory.store(NEW, private=True)
+        briefing = memory.recall(query="8443")
+        assert [NEW, OLD] == [fact.content for fact in briefing.facts]
+        assert [NEW, OLD] == [fact.content for fact in memory.hook_facts("what listens on 8443?").facts]
+
+    assert [NEW, OLD] == [line.split('"')[1] for line in ask(home, "what listens on 8443?")]

@@ -36,3 +36,8 @@ def is_idle(key: str | None, content: str) -> bool:
     if not (key or "").startswith(KEY_PREFIX) or not _OLDER.match(content):
         return False
     return not any(f"\n{told}: " in content for told in (FILES, COMMITS))
+
+
+def drop_files(content: str) -> str:
+    """A session's text without its list of files, for where there is little room."""
+    return "\n".join(line for line in content.split("\n") if not line.startswith(f"{FILES}: "))

@@ -66,7 +66,7 @@ def _check_private(settings: Settings) -> list[Check]:
     if settings.url is None and not settings.hub_file.exists():
         return []
     try:
-        with closing(recall_from_file.LocalFiles(settings)) as files:
+        with closing(recall_from_file.HookFiles(settings)) as files:
             is_private = files.keeps_user()
     except CortexError as error:
         return [Check(name="personal facts", ok=False, found=error.message, hint=error.hint)]

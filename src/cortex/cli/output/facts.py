@@ -53,7 +53,7 @@ def line(fact: Fact, screen: Screen, before: str = "", content: Spans | None = N
         retracted += f", {fact.verdict}{' (resolved)' if fact.resolved else ''}"
     if fact.anchors:
         retracted += f", {summarize_anchors(fact.anchors, terse=screen.width is not None)}"
-    tail = f"  ({one_line(fact.actor)}, {age(fact.recorded_at, screen.now)}{retracted})"
+    tail = f"  ({one_line(fact.actor)}, {age(fact.valid_from, screen.now)}{retracted})"
     spans = content or [(one_line(fact.content), False)]
     room = None if screen.width is None else screen.width - cells(head) - cells(tail)
     if room is not None and room >= _CONTENT_CELLS_MIN:

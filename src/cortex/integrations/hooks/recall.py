@@ -13,7 +13,7 @@ from cortex.errors import CortexError, Forbidden
 from cortex.integrations.hooks import error_log, save_queue, sessions
 from cortex.integrations.hooks.events import Event
 from cortex.integrations.hooks.instruction_files import InstructionFiles
-from cortex.integrations.hooks.recall_from_file import HookQuery, LocalFiles
+from cortex.integrations.hooks.recall_from_file import HookFiles, HookQuery
 from cortex.integrations.hooks.save_queue import QueuedFolders
 from cortex.memory import captured
 from cortex.memory.anchors import stored
@@ -83,6 +83,7 @@ def answer_start(event: Event, flags: dict[str, str], unsaved: QueuedFolders | N
     shown = [_checksum(by_id[fact.id], "…" if fact.abridged else None) for fact in briefing.facts]
     with sessions.session_state(home, event.session) as remembered:
         has_news = sessions.add_told(remembered, [*shown, *(zlib.crc32(note.encode()) for note in found.notes)])
+        remembered.lacks_facts = briefing.omitted > 0
     return [briefing.text] if has_news else []
 
 
@@ -92,7 +93,11 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> list[str]:
     prompt = terms.shorten_prompt(_strip_markup(event.prompt))
     if not (chosen.recall_prompt_tokens and _has_memory(chosen) and terms.extract_request(prompt)):
         return []
-    found = _select(chosen, event, HookQuery(project=locate_project(chosen, event.folder).name, prompt=prompt))
+    with sessions.session_state(settings.home(), event.session) as remembered:
+        # The first prompt names the task, which decides which of the omitted facts the session needs.
+        loosely, remembered.lacks_facts = remembered.lacks_facts, False
+    project = locate_project(chosen, event.folder).name
+    found = _select(chosen, event, HookQuery(project=project, prompt=prompt, loosely=loosely))
     if not found.facts:
         return []
     found = _attach_anchors(chosen, event, found, [])
@@ -119,6 +124,9 @@ def _brief_on_prompt(found: HookFacts, news: list[Fact], max_tokens: int) -> bri
     quoted = " ".join(found.passages.get(fact.id, "") for fact in news if ranks.is_episode(fact))
     # A lesson is a sentence of its session's outcome.
     first = [f for f in news if f.id not in brought and (ranks.is_episode(f) or f.content not in quoted)]
+    # If the session has a fact's later ones, it knows the subject.
+    unknown = {fact.id for fact in news}
+    first.sort(key=lambda fact: fact.id in found.later and unknown.isdisjoint(found.later[fact.id]))
     parts = {fact.id: _cut_to_passage(fact, found.passages.get(fact.id, fact.content)) for fact in found.facts}
     links = Arrangement(facts=list(parts.values()), later=found.later)
     facts = arranging.put_later_first([parts[fact.id] for fact in first[:PROMPT_FACTS_MAX]], links)
@@ -186,7 +194,7 @@ def _select(chosen: Settings, event: Event, query: HookQuery) -> HookFacts:
 
 def _ask_memory(chosen: Settings, query: HookQuery, without_tag: str | None = None) -> HookFacts:
     """The shared facts, and those of the private file if there is one."""
-    with closing(LocalFiles(chosen, without_tag)) as files:
+    with closing(HookFiles(chosen, without_tag)) as files:
         if not files.has_private():
             if chosen.url is None and stat_or_none(chosen.db) is None:
                 return HookFacts(facts=[])
@@ -204,7 +212,7 @@ def _ask_memory(chosen: Settings, query: HookQuery, without_tag: str | None = No
         return merged if chosen.url is not None else files.link_files(merged, query, hides_user=hides_user)
 
 
-def _ask_shared(chosen: Settings, files: LocalFiles, query: HookQuery, *, hides_user: bool) -> HookFacts:
+def _ask_shared(chosen: Settings, files: HookFiles, query: HookQuery, *, hides_user: bool) -> HookFacts:
     """Ask the node that the settings name; for a prompt also one that serves the file, since it has the model."""
     local = node_file.find_node(chosen.db) if chosen.url is None and query.prompt else None
     if chosen.url is None and local is None:

@@ -30,7 +30,7 @@ _TABLES_OF_SYNC = (
 )
 
 
-class HookQuery(Struct, frozen=True, kw_only=True):
+class HookQuery(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The request of the operation `memory.hook_facts`, which a hook has no time to import."""
 
     project: str
@@ -39,9 +39,10 @@ class HookQuery(Struct, frozen=True, kw_only=True):
     former_projects: tuple[str, ...] = ()
     max_tokens: int = limits.HOOK_RECALL_TOKENS
     anchored: bool = False
+    loosely: bool = False
 
 
-class LocalFiles:
+class HookFiles:
     """The shared and the private file of a memory. Each is opened at its first use, and read in one snapshot."""
 
     def __init__(self, settings: Settings, without_tag: str | None = None) -> None:
@@ -88,7 +89,7 @@ class LocalFiles:
                 return selection.select_anchored(tx, filters, now)
             if query.prompt is None:
                 return selection.select_for_start(tx, filters, now, query.max_tokens, query.former_projects)
-            return selection.select_for_prompt(tx, filters, now, query.prompt)
+            return selection.select_for_prompt(tx, filters, now, query.prompt, loosely=query.loosely)
 
     def link_files(self, found: HookFacts, query: HookQuery, *, hides_user: bool) -> HookFacts:
         """The merged facts of both files, with the repeats and later facts that one file has for the other."""

@@ -7,7 +7,7 @@ import msgspec
 from msgspec import structs
 
 from cortex import limits
-from cortex.errors import NotFound, Unavailable
+from cortex.errors import Invalid, NotFound, Unavailable
 from cortex.integrations.hooks.recall_from_file import HookQuery
 from cortex.memory.prompts.selection import HookFacts
 from cortex.memory.recall.briefings import Briefing, restore_fact
@@ -27,6 +27,10 @@ def select_facts(settings: Settings, query: HookQuery, local: NodeAddress | None
     """Ask the `local` node, or else the one that the settings name. Raises a CortexError where it gives no answer."""
     try:
         return msgspec.json.decode(_post(settings, local, query.project, "hook-facts", query), type=HookFacts)
+    except Invalid:
+        if not query.loosely:
+            raise
+        return select_facts(settings, structs.replace(query, loosely=False), local)  # an earlier version
     except NotFound:
         if query.prompt is not None:
             raise
@@ -64,6 +68,8 @@ def _post(settings: Settings, local: NodeAddress | None, project: str, route: st
         raise Unavailable(f"{host} is {answer.kind} {answer.why}".rstrip(), "see `url`")
     if answer.status == 404:
         raise NotFound(f"{host} has no /v1/{route}: it may run an earlier version", "upgrade and restart the node")
+    if answer.status in {400, 422}:
+        raise Invalid(f"{host} refused the hook's request: {answer.said()}", "upgrade and restart the node")
     if answer.status != 200:
         raise Unavailable(f"{host} answers {answer.status}: {answer.said()}", "see `url`")
     return answer.body

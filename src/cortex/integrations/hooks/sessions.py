@@ -37,6 +37,8 @@ class Session(Struct):
     episode: str | None = None
     # Whether the map of the code is still to be told, because the index was not ready.
     lacks_map: bool = False
+    # Whether the briefing left facts out, and no prompt has been matched since.
+    lacks_facts: bool = False
     # How many lessons and rules were stored, and how often the model was nudged to store.
     lessons: int = 0
     rules: int = 0

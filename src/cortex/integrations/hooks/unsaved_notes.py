@@ -8,7 +8,7 @@ from msgspec import structs
 
 from cortex.integrations import clients
 from cortex.integrations.hooks.memory_changes import FolderChanges, NoteChange, compare_folders
-from cortex.integrations.hooks.recall_from_file import LocalFiles
+from cortex.integrations.hooks.recall_from_file import HookFiles
 from cortex.integrations.hooks.save_queue import QueuedFolders
 from cortex.memory import captured
 from cortex.memory.model import Fact
@@ -25,7 +25,7 @@ UNSAVED_NOTES_MAX = 30
 def read_changes(chosen: Settings, queued: QueuedFolders, client: str) -> FolderChanges:
     """What differs between the other clients' folders and the private file."""
     others = [folder for folder in queued.folders if folder.client != client]
-    with closing(LocalFiles(chosen)) as files, files.read_private() as tx:
+    with closing(HookFiles(chosen)) as files, files.read_private() as tx:
         return compare_folders(tx, others, Path(queued.root), deadline=time.monotonic() + UNSAVED_SECONDS)
 
 

@@ -98,20 +98,22 @@ def narrow_for_prompt(filters: Filters) -> Filters:
 
 
 def select_for_prompt(
-    tx: Tx, filters: Filters, now: str, prompt: str, by_meaning: Sequence[PromptMatch] = ()
+    tx: Tx, filters: Filters, now: str, prompt: str, by_meaning: Sequence[PromptMatch] = (), *, loosely: bool = False
 ) -> HookFacts:
     """The facts that are relevant by their words or by meaning; first those that are both.
 
-    If no confirmed fact is, the outcome of a session may be. Recent status comes last of all.
+    With `loosely`, facts that share about one rare word follow them. If no confirmed fact is relevant, the outcome of
+    a session may be. Recent status comes last of all.
     """
     view, narrow = TimeView(as_of=now), structs.replace(narrow_for_prompt(filters), sessions="with")
     matcher = word_match.WordMatcher(tx, prompt, narrow, view)
-    by_words = matcher.match_facts()
+    candidates = matcher.match_facts(word_match.LOOSE_SCORE_MIN if loosely else word_match.SCORE_MIN)
+    by_words = [match for match in candidates if match.score >= word_match.SCORE_MIN]
     by_meaning = [match for match in by_meaning if not ranks.is_episode(match.fact)]
     worded = {match.fact.id: match for match in by_words}
     ordered = [*(worded[match.fact.id] for match in by_meaning if match.fact.id in worded), *by_meaning[:1]]
     matches: dict[str, PromptMatch] = {}
-    for match in (*ordered, *by_words, *by_meaning):
+    for match in (*ordered, *by_words, *by_meaning, *candidates):
         matches.setdefault(match.fact.id, match)
     sources = [Source(tx, narrow)]
     lasting, passing = fading.split_faded(sources, view, [match.fact for match in matches.values()])

@@ -41,6 +41,8 @@ PASSAGE_CHARS = 400
 
 # Tuned on half of tests/memory/labelled_prompts.json.
 SCORE_MIN = -0.8
+# About one word that few facts have.
+LOOSE_SCORE_MIN = -3.0
 # Tuned on two stories of the month suite. The lower one holds if a memory has more sessions than facts.
 OUTCOME_SCORE_MIN = -1.5
 SOLE_OUTCOME_SCORE_MIN = -3.25
@@ -91,15 +93,15 @@ class WordMatcher:
         self._rows = _read_index(tx, self._sentences, self._numbers) if self._numbers else {}
         self._fact_count = 0
 
-    def match_facts(self) -> list[PromptMatch]:
-        """The facts that reach the threshold, the best first."""
+    def match_facts(self, score_min: float) -> list[PromptMatch]:
+        """The facts that reach `score_min`, the best first."""
         candidates = self._find_candidates(f"NOT {_EPISODE}")
         matches = []
         for fact in candidates.facts:
             score, passage = max((self._score(text, candidates), text) for text in split_passages(fact.content))
             matches.append(PromptMatch(fact, passage, score))
         self._fact_count = candidates.size
-        return sorted((match for match in matches if match.score >= SCORE_MIN), key=lambda match: -match.score)
+        return sorted((match for match in matches if match.score >= score_min), key=lambda match: -match.score)
 
     def match_outcomes(self, most: int) -> list[PromptMatch]:
         """The best episodes that reach the threshold, each with the turn that matches. Call `match_facts` first."""

@@ -6,8 +6,10 @@ from msgspec import Struct, structs
 
 from cortex.memory.anchors import stored
 from cortex.memory.model import Fact
+from cortex.memory.recall import fading
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates import reading
+from cortex.memory.updates.openers import are_same_words
 from cortex.memory.updates.reading import Source
 
 # If a fact has more later ones than this, only the ends of their chains are shown.
@@ -36,11 +38,13 @@ def arrange_facts(
     repeats: dict[str, tuple[str, int]] = {}
     for fact in facts:
         trait = traits[fact.id]
-        shown = fact if _must_stay(fact) or fact.id in apart or trait.latest.id in apart else trait.latest
+        must_stay = _must_stay(fact) or fact.id in apart or trait.latest.id in apart
+        is_retyped = fact.type != trait.latest.type and are_same_words(fact.content, trait.latest.content)
+        shown = fact if must_stay or is_retyped else trait.latest
         if trait.latest.id not in repeats:
             distinct.setdefault(shown.id, shown)
             repeats[trait.latest.id] = shown.id, trait.count - 1
-        elif shown is fact:
+        elif must_stay:
             distinct.setdefault(fact.id, fact)
     arranged = attach_later(sources, view, list(distinct.values()), apart)
     return structs.replace(arranged, repeats={each: count for each, count in repeats.values() if count})
@@ -61,7 +65,7 @@ def resolve_later(facts: Sequence[Fact], later: Mapping[str, Sequence[str]]) -> 
 def _must_stay(fact: Fact) -> bool:
     """Whether another wording would lose something that people or agents attached to this one."""
     has_anchors = stored.META_KEY in (fact.meta or ())
-    return fact.pinned or fact.objection is not None or fact.verdict != "none" or has_anchors
+    return fact.pinned or bool(fact.anchors) or fact.objection is not None or fact.verdict != "none" or has_anchors
 
 
 def _only_vouched(source: Source) -> Source:
@@ -79,14 +83,16 @@ def _widen(sources: Sequence[Source]) -> list[Source]:
 def attach_later(
     sources: Sequence[Source], view: TimeView, facts: list[Fact], apart: Collection[str] = ()
 ) -> Arrangement:
-    """Put each fact's later facts before it, without folding anything."""
+    """Put each fact's later facts before it, without folding anything. A link brings in no fact that has faded."""
     sources = _widen(sources)
     direct: dict[str, list[Fact]] = {}
     waiting = facts
     for _ in range(_ROUNDS_MAX):
         found = reading.find_later(sources, view, waiting) if waiting else {}
-        direct |= {fact.id: found.get(fact.id, []) for fact in waiting}
-        waiting = list({one.id: one for group in found.values() for one in group if one.id not in direct}.values())
+        brought = list({one.id: one for group in found.values() for one in group}.values())
+        lasting = {one.id: one for one in fading.split_faded(sources, view, brought)[0]} if brought else {}
+        direct |= {fact.id: [one for one in found.get(fact.id, ()) if one.id in lasting] for fact in waiting}
+        waiting = [one for one in lasting.values() if one.id not in direct]
     ordered: dict[str, Fact] = {}
     later: dict[str, list[str]] = {}
     for fact in facts:

@@ -23,7 +23,7 @@ from cortex.memory.updates.reading import Source
 # Among how many episodes the last session is looked for.
 RECALL_EPISODES_LOOKED = 10
 # More is read than can be shown, because folding and a hook's filters leave some out.
-_SURPLUS = 1.25
+_SURPLUS = 1.5
 _DOCUMENTS_MAX = 8
 # Each repetition makes a fact rank as if it were so many days newer.
 _REPEAT_DAYS = 10
@@ -32,6 +32,7 @@ _REPEATS = (
     "(SELECT count(*) FROM (SELECT 1 FROM fact_repeat AS own CROSS JOIN fact_repeat AS other ON other.group_id ="
     f" own.group_id AND other.fact_id <> own.fact_id WHERE own.fact_id = r.fact_id LIMIT {_REPEATS_COUNTED_MAX}))"
 )
+_HAS_LATER = "EXISTS (SELECT 1 FROM fact_link WHERE earlier = r.fact_id AND NOT repeats)"
 
 
 class Essentials(Struct, frozen=True):
@@ -143,7 +144,7 @@ class _Reader:
         self._filters = filters
         self._budget = max_tokens
         self._most = briefings.capacity(max_tokens)
-        self._condition, self._bindings = _describe_lasting(filters, view)
+        self._view = view
         self._tie = "r.rev" if change_order.is_merged(tx) else "r.id"
 
     def read_all_types(self) -> list[Fact]:
@@ -176,17 +177,24 @@ class _Reader:
         yield from beyond_share
 
     def _query(self, kind: str, projects: list[int], *, is_section: bool, but: list[str | None]) -> list[_Row]:
+        # Each type has its own latest wording, so that a preference keeps its rank if it is repeated as knowledge.
+        condition, bindings = _describe_lasting(structs.replace(self._filters, types=(kind,)), self._view)
         document = "substr(r.key, 1, instr(r.key, '#') - 1)" if is_section else "NULL"
         others = "".join(f" AND {document} <> :but_{number}" for number in range(len(but)))
         sql = (
-            f"SELECT r.valid_from, {self._tie}, {_REPEATS}, r.id, octet_length(r.content), {document} {lookup.FROM}"
+            f"SELECT r.valid_from, {self._tie}, {_REPEATS}, r.id, octet_length(r.content), {document},"
+            f" {_HAS_LATER} {lookup.FROM}"
             f" WHERE r.project_id = :place AND r.type = :kind AND {ranks.IS_SECTION} = {is_section:d}{others}"
-            f" AND {self._condition} ORDER BY r.valid_from DESC, {self._tie} DESC LIMIT {self._most}"
+            f" AND {condition} ORDER BY r.valid_from DESC, {self._tie} DESC LIMIT {self._most}"
         )
-        named = self._bindings | {"kind": kind} | {f"but_{number}": name for number, name in enumerate(but)}
+        named = bindings | {"kind": kind} | {f"but_{number}": name for number, name in enumerate(but)}
         rows: list[Any] = [row for place in projects for row in self._tx.execute(sql, named | {"place": place})]
         rows.sort(
-            key=lambda row: (datetime.fromisoformat(row[0]).timestamp() + row[2] * _REPEAT_DAYS * 86_400, row[1]),
+            key=lambda row: (
+                not row[6],
+                datetime.fromisoformat(row[0]).timestamp() + row[2] * _REPEAT_DAYS * 86_400,
+                row[1],
+            ),
             reverse=True,
         )
         line_max = max(shares.LINE_TOKENS_MIN, int(shares.DOCUMENT_SHARE * self._budget))

@@ -9,8 +9,9 @@ from msgspec import Struct, structs
 
 from cortex import limits, token_count
 from cortex.ids import short
+from cortex.memory import kept_sessions
 from cortex.memory.model import LATER_LABEL, Fact
-from cortex.memory.recall import fact_lines, folding, shares
+from cortex.memory.recall import fact_lines, folding, ranks, shares
 from cortex.memory.recall.fact_lines import LineDefaults
 from cortex.quoting import quote
 
@@ -85,12 +86,16 @@ class LineWriter:
         room -= token_count.count(fact_lines.format_heading(defaults))
         if self._apart:
             room -= 1 + token_count.count(_APART)
+        # Followed facts are seldom shown, so no room is set aside for the labels that name them.
+        self._older = self._list_older([fact for fact in facts if not shares.is_followed(fact, self._later)])
         costs = {fact.id: measure(fact) for fact in facts}
         allowed = shares.divide_budget(
             facts, lambda fact: costs[fact.id], budget=budget, room=room, later=self._later, apart=self._apart
         )
         self._allowed = {fact_id: size for fact_id, size in allowed.items() if size < costs[fact_id]}
-        return [fact for fact in facts if fact.id in allowed]
+        chosen = [fact for fact in facts if fact.id in allowed]
+        self._older = self._list_older(chosen)
+        return chosen
 
     def _fill(self, facts: list[Fact], room: int, defaults: LineDefaults) -> tuple[str, list[BriefingLine]]:
         heading = fact_lines.format_heading(defaults)
@@ -161,7 +166,7 @@ class LineWriter:
 
     def _choose_part(self, fact: Fact) -> str:
         if self._passage is None:
-            return f"{fact.content}…"
+            return f"{kept_sessions.drop_files(fact.content) if ranks.is_episode(fact) else fact.content}…"
         if fact.id not in self._passages:
             self._passages[fact.id] = self._passage(fact)
         return self._passages[fact.id]

@@ -11,7 +11,7 @@ from cortex.memory.recall import ranks
 FIRST_TYPE_SHARE = 0.12
 TYPE_SHARE = 0.4
 DOCUMENT_SHARE = 0.2
-LAST_SESSION_SHARE = 0.12
+LAST_SESSION_SHARE = 0.08
 # A line is not abridged to less than this.
 LINE_TOKENS_MIN = 56
 
@@ -37,10 +37,16 @@ def divide_budget(
     if last := next(filter(ranks.is_episode, trusted), None):
         plan.take([last], line_share=LAST_SESSION_SHARE)
     lasting = [fact for fact in trusted if fact.type != kept_sessions.TYPE]
-    for group in ([f for f in lasting if not ranks.is_unconfirmed(f)], lasting, trusted, facts):
+    confirmed = [fact for fact in lasting if not ranks.is_unconfirmed(fact)]
+    for group in ([fact for fact in confirmed if not is_followed(fact, later)], confirmed, lasting, trusted, facts):
         if not _share_out(plan, group):
             break
     return plan.allowed
+
+
+def is_followed(fact: Fact, later: Mapping[str, Sequence[Fact]]) -> bool:
+    """Whether a later fact may update this one or say it again. A full briefing takes such facts last."""
+    return any(each.type != "task" or fact.type == "task" for each in later.get(fact.id, ()))
 
 
 def _share_out(plan: "_Plan", facts: Sequence[Fact]) -> bool:

@@ -275,7 +275,7 @@ def _take_best(wanted: SearchQuery, fused: list[Fused]) -> list[Fused]:
 
 def _boosted(tx: Tx, wanted: SearchQuery, fused: list[Fused]) -> list[Fused]:
     rows: list[Any] = tx.execute(
-        f"SELECT r.id, {FIRST_RECORDED}, {lookup.STANDING} FROM revision AS r"
+        f"SELECT r.id, min(r.valid_from, {FIRST_RECORDED}), {lookup.STANDING} FROM revision AS r"
         " WHERE r.id IN (SELECT value FROM json_each(?))",
         (_ids(fused),),
     ).fetchall()

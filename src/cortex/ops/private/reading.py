@@ -16,8 +16,9 @@ from cortex import times
 from cortex.errors import Invalid
 from cortex.memory import private_facts
 from cortex.memory.model import Fact
+from cortex.memory.prompts import selection
 from cortex.memory.prompts.selection import HookFacts
-from cortex.memory.recall import briefings
+from cortex.memory.recall import arranging, briefings
 from cortex.memory.recall.arranging import Arrangement
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.search import period_ranking
@@ -132,8 +133,6 @@ async def recall(both: BothFiles, request: Recall) -> Briefing:
     """One briefing within the budget."""
     private: Briefing = await both.private(request)
     shared: Briefing = await both.shared(request)
-    if not private.facts and not any(both.is_hidden(fact.project) for fact in shared.facts):
-        return structs.replace(shared)  # a copy: a node repeats the replies to cached answers
     is_close = any(_FAR_NOTES.isdisjoint(one.notes) for one in (shared, private))
 
     def list_facts(briefing: Briefing) -> list[Fact]:
@@ -155,6 +154,9 @@ async def recall(both: BothFiles, request: Recall) -> Briefing:
         later={fact.id: fact.later for fact in recalled if fact.later},
         repeats={fact.id: fact.repeats for fact in recalled},
     )
+    links = await _link_across(both, request, links, apart)
+    if [fact.id for fact in links.facts] == [fact.id for fact in shared.facts]:
+        return structs.replace(shared)  # a copy: a node repeats the replies to cached answers
     omitted = shared.omitted + private.omitted
     merged = briefings.build_briefing(
         links.facts,
@@ -168,10 +170,29 @@ async def recall(both: BothFiles, request: Recall) -> Briefing:
     return structs.replace(merged, omitted=merged.omitted + omitted, period=period) if request.query else merged
 
 
+async def _link_across(both: BothFiles, request: Recall, links: Arrangement, apart: set[str]) -> Arrangement:
+    """The merged facts with the repeats and later facts that one file has for the other."""
+
+    def read(sources: list[Source], now: str) -> Arrangement:
+        return arranging.arrange_facts(sources, fields.view(request.as_of, request.known_at, now), links.facts, apart)
+
+    names = fields.search_projects(both.ctx, request.project, every=request.all_projects)
+    filters = fields.filters(both.ctx, names, request.types, request.tags).without_false(request.known_at)
+    return (await later_facts.read_both_files(both.ctx, filters, read) if links.facts else None) or links
+
+
 async def select_hook_facts(both: BothFiles, request: Any) -> HookFacts:
     """The facts of both files for a hook."""
     shared, private = await both.shared(request), await both.private(request)
-    return private_facts.merge_hook_facts(shared, private, hides_user=both.keeps_user, by_type=request.prompt is None)
+    merged = private_facts.merge_hook_facts(shared, private, hides_user=both.keeps_user, by_type=request.prompt is None)
+
+    def read(sources: list[Source], now: str) -> HookFacts:
+        if request.anchored:
+            return selection.link_anchored(sources, now, merged)
+        return selection.add_later(sources, now, merged, request.prompt)
+
+    filters = fields.filters(both.ctx, fields.search_projects(both.ctx, request.project, every=False), [], [])
+    return (await later_facts.read_both_files(both.ctx, filters, read) if merged.facts else None) or merged
 
 
 async def list_facts(both: BothFiles, request: ListFacts) -> FactPage:

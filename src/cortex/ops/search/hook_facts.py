@@ -41,6 +41,7 @@ class SelectHookFacts(Request[HookFacts], frozen=True, kw_only=True):
         ),
     ] = limits.HOOK_RECALL_TOKENS
     anchored: Annotated[bool, Meta(description="The facts that cite code instead, as they are stored.")] = False
+    loosely: Annotated[bool, Meta(description="Also the facts that share only one rare word with the prompt.")] = False
 
     def check(self) -> None:
         """Raise TooLarge for texts beyond QUERY_BYTES_MAX."""
@@ -85,7 +86,9 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
             least = meaning_match.ENGLISH_SCORE_MIN if _has_english_model(ctx) else meaning_match.SCORE_MIN
             narrow = selection.narrow_for_prompt(filters)
             near = meaning_match.match_meaning(tx, *searches, narrow, TimeView(as_of=now), least)
-        return structs.replace(selection.select_for_prompt(tx, filters, now, prompt, near), notes=notes)
+        return structs.replace(
+            selection.select_for_prompt(tx, filters, now, prompt, near, loosely=request.loosely), notes=notes
+        )
 
     return await ctx.database.read(read)
 
