@@ -293,9 +293,8 @@ class Methods:
     ) -> list[Hit]:
         """Search the facts of the current project and of the user.
 
-        Plain words, best hits first; nothing in the query is an operator. A time such as "last week" prefers facts dated
-        then. Search before deciding what may have been
-        decided.
+        Plain words, best hits first; nothing in the query is an operator. A time such as "last week" prefers facts
+        dated then. Search before deciding what may have been decided.
         """
         return (await self.call(SearchFacts(**_given(locals())))).hits
 

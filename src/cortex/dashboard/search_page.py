@@ -114,7 +114,7 @@ async def _found(request: PageRequest, asked: dict[str, Any]) -> Listing:
     mode: Any = request.chosen("mode", "hybrid", "text", "semantic", "deep")
     result = await request.call(SearchFacts(query=query, mode=mode, top_k=_SHOWN, **asked))
     rows = [Excerpt(hit.fact, rendering.highlighted(hit.snippet, hit.highlights), hit.later) for hit in result.hits]
-    return Listing(rows, result.notes)
+    return Listing(rows, [result.period.describe(), *result.notes] if result.period else result.notes)
 
 
 def _slider(days: Iterable[DayCount], now: str) -> Slider | None:

@@ -122,9 +122,8 @@ class SearchFacts(Request[SearchResult], frozen=True, kw_only=True):
 async def find(ctx: Context, request: SearchFacts) -> SearchResult:
     """Search the facts of the current project and of the user.
 
-    Plain words, best hits first; nothing in the query is an operator. A time such as "last week" prefers facts dated
-    then. Search before deciding what may have been
-    decided.
+    Plain words, best hits first; nothing in the query is an operator. A time such as "last week" prefers facts
+    dated then. Search before deciding what may have been decided.
     """
     await ctx.semantic_index.link_before_read(embeds=request.mode != "text")
     result = await _search_cached(ctx, request)
