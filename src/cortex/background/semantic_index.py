@@ -127,7 +127,7 @@ class SemanticIndex:
         if not self.links_before_reads or self.hindered() or not await self.linker.has_work(large=False):
             return
         try:
-            embeds = embeds and model_files.find_embedder(self.embedder.name) is not None
+            embeds = embeds and not self.embedder.absent and model_files.find_embedder(self.embedder.name) is not None
             if embeds and await self._database.read(backlog.has_few_pending):
                 await self.settle_if_possible(for_ms=round(1000 * LINK_BEFORE_READ_SECONDS))
             elif self._database.writable:
