@@ -328,6 +328,7 @@ class Methods:
         former_projects: list[str] | None = None,
         max_tokens: int | None = None,
         anchored: bool | None = None,
+        loosely: bool | None = None,
     ) -> HookFacts:
         """Show the facts that a hook may add to a prompt.
 
@@ -352,7 +353,7 @@ class Methods:
         limit: int | None = None,
         before: str | None = None,
     ) -> AuditReport:
-        """Find secrets, contradictions, duplicates, junk, stale facts and updates, each with the command that settles it.
+        """Find secrets, contradictions, duplicates, junk, stale facts and updates, each with a command to settle it.
 
         Nothing is changed. The newest facts are compared with each other; the answer says how many, and how to go on.
         """

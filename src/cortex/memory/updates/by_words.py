@@ -21,6 +21,9 @@ _FACTS_PER_WORD = 60
 # Rows so far beyond the text's own are looked at too: they may have an earlier date.
 _ROWS_AHEAD = 500
 
+# A unit in common says nothing of the subject.
+_UNITS = wording.Wording("ms second minute hour day week month year kb mb gb percent").terms
+
 _WITH_WORD = (
     "SELECT json_group_array(rowid) FROM (SELECT rowid FROM revision_fts WHERE revision_fts MATCH ? AND rowid <= ?"
     f" ORDER BY rowid DESC LIMIT {_FACTS_PER_WORD})"
@@ -50,6 +53,7 @@ def find_candidates(tx: Tx, text: ComparedText, projects: tuple[int, ...] | None
 def compare(one: ComparedText, other: ComparedText) -> float:
     """The likeness of two texts. With a session, it is that of the most alike sentences, which must share two terms."""
     if not (one.is_outcome or other.is_outcome):
-        return wording.measure_likeness(one.wording, other.wording)
+        shared = one.wording.terms & other.wording.terms
+        return 0.0 if shared and shared <= _UNITS else wording.measure_likeness(one.wording, other.wording)
     pairs = ((ours, theirs) for ours in one.sentences for theirs in other.sentences)
     return max((wording.measure_overlap(a, b) for a, b in pairs if len(a.terms & b.terms) > 1), default=0.0)

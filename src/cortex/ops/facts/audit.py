@@ -151,7 +151,7 @@ class AuditFacts(Request[AuditReport], frozen=True, kw_only=True):
     heavy=True,
 )
 async def audit(ctx: Context, request: AuditFacts) -> AuditReport:
-    """Find secrets, contradictions, duplicates, junk, stale facts and updates, each with the command that settles it.
+    """Find secrets, contradictions, duplicates, junk, stale facts and updates, each with a command to settle it.
 
     Nothing is changed. The newest facts are compared with each other; the answer says how many, and how to go on.
     """
