@@ -101,3 +101,16 @@ def test_turns_share_the_outcome(home: Home) -> None:
     assert starts == [line[:30] for line in content.split("\n")[2:]]
     assert 800 < len(content)
     assert token_count.count(content) <= session_summary.EPISODE_TOKENS
+
+
+def test_copies_of_api_requests_are_not_answers(home: Home) -> None:
+    copies = [
+        {"type": "api-request-blob", "message": {"role": role, "content": [{"type": "text", "text": text}]}}
+        for role, text in [("user", f"Fix the build. {CAUSE}"), ("system", f"Recalled facts: {GOTCHA}")]
+    ]
+    prompt, answer = turn("Fix the build.", "The build passes.", "Edit")
+
+    home.end_session(prompt, *copies, answer, *copies)
+
+    assert [] == home.private_facts()
+    assert ["Outcome: “The build passes.”"] == [one.content.split("\n")[-1] for one in home.episodes()]

@@ -6,6 +6,9 @@ from typing import Any, NamedTuple
 # How Claude Code's stand-in for a prompt begins when the user stops it.
 INTERRUPTED = "[Request interrupted"
 
+# Claude Code also has a `message` in other lines, such as its copies of API requests, which repeat prompts and context.
+_SPEAKER_KINDS = frozenset({"user", "assistant", "gemini", "model"})
+
 _CODEX_ROLES = {
     "UserMessage": "user",
     "user_message": "user",
@@ -33,9 +36,11 @@ def find_message(line: Mapping[str, Any]) -> TranscriptMessage | None:
     if isinstance(payload, Mapping):
         return _find_codex_message(payload)
     if isinstance(message, Mapping):
+        if kind not in _SPEAKER_KINDS:
+            return None
         aside = any(map(line.get, ("isSidechain", "isMeta", "isCompactSummary", "isApiErrorMessage")))
         return TranscriptMessage("user" if kind == "user" else "assistant", message.get("content"), aside=aside)
-    if kind in {"user", "gemini", "assistant", "model"}:
+    if kind in _SPEAKER_KINDS:
         # Gemini CLI has `displayContent` where it put the text of files into a prompt.
         content = next(filter(None, map(line.get, ("displayContent", "content", "text", "message"))), None)
         return TranscriptMessage("user" if kind == "user" else "assistant", content)
