@@ -34,8 +34,8 @@ def strip_client_text(prompt: str) -> str:
     return (inner[1] if inner else _ADDED().sub("", prompt)).strip()
 
 
-def split_private(text: str) -> tuple[str, str]:
-    """A prompt without its private parts, and these.
+def split_private(text: str, gap: str = " ") -> tuple[str, str]:
+    """A prompt with `gap` in place of its private parts, and these.
 
     A part that nothing closes goes on to the end. One that nothing opened may have begun anywhere: so what is before it
     is private.
@@ -54,7 +54,7 @@ def split_private(text: str) -> tuple[str, str]:
             parts[1].extend(parts[0])
             parts[0].clear()
     parts[depth > 0].append(text[start:])
-    return " ".join(parts[0]), " ".join(parts[1])
+    return gap.join(parts[0]), " ".join(parts[1])
 
 
 class PrivateWords:

@@ -10,6 +10,8 @@ from cortex.transcripts.private_text import list_words
 # A longer prompt is mostly pasted text or a template.
 TYPED_PROMPT_CHARS = 2_500
 RULE_WORDS = range(4, 61)
+# Stands for text that was taken out of a prompt. A sentence that holds it is incomplete, and gives no rule.
+GAP = "\0"
 # A sentence of an answer repeats a rule if it has this share of the rule's words.
 _ECHO_SHARE = 0.6
 
@@ -18,7 +20,8 @@ _FILLER = r"(?:(?:ok|okay|also|please|pls|just|now|no|yes|oh|btw|always|and|but|
 _CLAUSE = rf"(?:^|[,;:] |[-–—] |\b(?:and|but|so) ){_FILLER}"
 _REMEMBER = (
     r"(?:(?:i (?:want|need) you to )?remember|keep in mind|bear in mind|(?:don't|dont|do not|never) forget)"
-    r"(?: that\b(?! (?:thing|time|one|bug)\b)| this:|[:,]| (?=(?:we|you|to (?:always|never))\b)"
+    r"(?: that\b(?! (?:thing|time|one|bug)\b)|[:,]| (?=(?:we|you|to (?:always|never))\b)"
+    r"| (?:this|(?:these|the following)(?: \w+)?|for (?:next time|later|the future)):"
     # Without "that", only a whole statement counts: "remember the expiry time" is a task.
     r"| (?=(?:i|our|my|the)\b.* (?:is|are|must|should|always|never|prefer|needs?|uses?|runs|requires)\b))"
 )
@@ -41,7 +44,24 @@ _ONE_OFF = compile_lazily(
     r"|the plan(?=[,.]|$)|in this case"
     r"|for this(?! (?:repo|repository|project|codebase))|(?:this|the rest of the) (?:test|file|function|one|step|task"
     r"|session|chat|conversation|pr|branch|change|ticket)|(?:you|we|i) (?:just|were|was)"
-    r"|i (?:said|asked|showed|mentioned)|earlier|in a hurry|finish this)\b"
+    r"|i (?:said|asked|showed|mentioned)|earlier|in a hurry|finish this|(?:you|we|i) haven't"
+    r"|(?:still|currently) (?:needs?|ha(?:ve|s) to|fail(?:s|ing)|broken|missing|down|open|running|working))\b"
+)
+# How a piece of the program is to behave "from now on". That is the task, and no rule for later ones.
+_PROGRAM_PART = (
+    r"the (?:function|method|class|constructor|endpoint|route|handler|callback|loop|variable|parameter|argument|query"
+    r"|component|button|checkbox|field|form|page|screen|modal|dialog|popup|menu|list|link|counter|timer)"
+)
+_CHANGE_REQUEST = compile_lazily(
+    rf"(?i)^{_PROGRAM_PART} (?:should|must|shall|will|can|only|always|never|no longer|\w+s)\b"
+    rf"|^{_FILLER}(?:make|let|have) (?:{_PROGRAM_PART}|it)\b"
+    r"|\bso that,? (?:from now on|going forward)\b"
+    r"|^(?!(?:every|each|any|no|if|when|whenever)\b)(?:\S+ ){1,3}(?:returns|raises|throws)\b"
+)
+_FROM_NOW_ON = compile_lazily(rf"(?i){_HENCEFORTH}")
+# An item below "Remember:" without one of these words is a to-do.
+_STATEMENT = compile_lazily(
+    r"(?i)\b(?:is|are|has|must|should|always|never|only|no|not|don't|we|i|our|prefers?|uses?|needs|runs|requires)\b"
 )
 # Words that point at something outside the sentence.
 _DEPENDS_ON_CONTEXT = compile_lazily(
@@ -52,7 +72,11 @@ _DEPENDS_ON_CONTEXT = compile_lazily(
 )
 # Somebody else's words, or text that the model is to write.
 _REPORTED = compile_lazily(
-    r"(?i)\b(?:says?|said|wrote|writes|reads|told (?:me|us)|saying|stating|translate|rephrase|proofread|summari[sz]e)\b"
+    r"(?i)\b(?:says?|said|wrote|writes|reads|told (?:me|us)|saying|stating|telling|announcing"
+    r"|translate|rephrase|proofread|summari[sz]e)\b"
+    # The name of a speaker in a pasted chat.
+    r"|^(?!(?:note|important|rule|reminder|also|btw|fyi|ps|nb|tip|feedback|preference|convention|policy|ok|okay)\b)"
+    r"@?[\w.-]+(?-i: [A-Z]\w+)?(?: [\[(]?\d+:\d\d(?: ?[ap]m)?[\])]?)?: *$"
     r"|\b(?:text|label|message|banner|title|comment|line|sentence)(?: \w+)?: *$"
 )
 _INTRODUCES_PASTE = compile_lazily(
@@ -68,9 +92,14 @@ _QUOTED = compile_lazily(
     r"""(?s)"[^"]*"|“[^”]*”|«[^»]*»|`[^`\n]*`|(?<!\w)['‘](?:[^'’\n]|(?<=\w)['’](?=\w))*['’](?!\w)"""
 )
 _SENTENCE_END = compile_lazily(r"(?<!\be\.g\.)(?<!\bi\.e\.)(?<!\bvs\.)(?<=[.!?])\s+|\n")
-_LIST_MARK = compile_lazily(r"\s*(?:(?:[-*•]|\d+[.)])\s+)?")
+_LIST_MARK = compile_lazily(r"^\s*(?:[-*•]|\d+[.)])\s+")
+_ITEM = "•"
 # A line that was wrapped by hand.
 _WRAPPED = compile_lazily(r"(?<=[\w,:])\n(?= ?[a-z])")
+_ACKNOWLEDGES = compile_lazily(
+    r"(?i)\b(?:noted|saved|stored|remember(?:ed)?|understood|got it|in mind|from now on|going forward|future|rule"
+    r"|preference|i(?:['’]ll| will| won['’]t))\b"
+)
 _SLASH_COMMAND = compile_lazily(r"\s*(?:[/$][\w:-]+(?:\s|$)|!)")
 _HINT = compile_lazily(
     r"(?i)\b(?:always|never(?! ?mind)|remember|keep in mind|from now on|going forward|next time|prefer"
@@ -85,7 +114,10 @@ _HINT = compile_lazily(
 
 
 def find_rules(prompt: str) -> list[str]:
-    """The sentences in which the user says explicitly that something holds beyond this task, as they were typed."""
+    """The sentences in which the user says explicitly that something holds beyond this task, as they were typed.
+
+    Each item of a list below a line such as "From now on:" is a rule, which begins with that line.
+    """
     if not may_state_rule(prompt):
         return []
     return list(dict.fromkeys(sentence for sentence, own in _split_typed(prompt) if _is_rule(own)))
@@ -119,7 +151,7 @@ class StatedRules:
         if self._rules:
             prompt = " ".join(prompt.replace("**", "").split())
         for rule in self._rules:
-            prompt = prompt.replace(rule, "")
+            prompt = prompt.replace(rule if rule in prompt else rule.partition(": ")[2] or rule, "")
         return prompt.strip()
 
     def are_quoted_in(self, text: str) -> bool:
@@ -134,6 +166,9 @@ class StatedRules:
 
     def _is_echo(self, sentence: str) -> bool:
         words = list_words(sentence)
+        # The hook has the model confirm a rule, and "Noted: pnpm it is" gives it away in one word.
+        if _ACKNOWLEDGES().search(sentence) and any(words & rule for rule in self._words):
+            return True
         return self.are_quoted_in(sentence) or any(len(words & rule) >= _ECHO_SHARE * len(rule) for rule in self._words)
 
 
@@ -155,11 +190,29 @@ def _is_rule(sentence: str) -> bool:
         return False
     if _QUESTION().search(sentence) or _ONE_OFF().search(sentence):
         return False
-    return not (_DEPENDS_ON_CONTEXT().search(sentence) or _DEPENDS_ON_CONTEXT().search(statement))
+    if _FROM_NOW_ON().search(sentence) and _CHANGE_REQUEST().search(statement):
+        return False
+    return not any(map(_DEPENDS_ON_CONTEXT().search, (sentence, statement, statement.partition(": ")[2])))
 
 
 def _split_typed(prompt: str) -> Iterator[tuple[str, str]]:
-    """Each sentence that the user typed, and the same with its quotations blanked."""
+    """Each sentence that the user typed, and the same with its quotations blanked. List items get their heading."""
+    heading = ("", "")
+    for sentence, own, begins_line in _split_sentences(prompt):
+        if sentence.startswith(_ITEM):
+            is_lasting = _FROM_NOW_ON().search(heading[1]) or _STATEMENT().search(own)
+            above = heading if is_lasting and not _EXPLICIT().search(own[1:]) else ("", "")
+            yield f"{above[0]} {sentence[1:]}".strip(), f"{above[1]} {own[1:]}".strip()
+            continue
+        if own.endswith(":") and _EXPLICIT().search(own) and ": " not in sentence:
+            heading = sentence, own
+        elif begins_line:
+            heading = ("", "")
+        yield sentence, own
+
+
+def _split_sentences(prompt: str) -> Iterator[tuple[str, str, bool]]:
+    """Each typed sentence, its blanked copy, and whether it begins a line. That of a list item begins with _ITEM."""
     if _SLASH_COMMAND().match(prompt):
         return
     typed = _remove_blocks(prompt.replace("\r\n", "\n")).replace("**", "")
@@ -167,16 +220,17 @@ def _split_typed(prompt: str) -> Iterator[tuple[str, str]]:
         return
     lines = []
     for line in typed.split("\n"):
-        lines.append("" if _PASTED_LINE().search(line) else _LIST_MARK().sub("", line, count=1))
+        lines.append("" if _PASTED_LINE().search(line) else _LIST_MARK().sub(_ITEM, line).strip())
         if line.rstrip().endswith(":") and _INTRODUCES_PASTE().search(line) and not _EXPLICIT().search(line):
             break
     typed = _WRAPPED().sub(" ", "\n".join(lines))
     own = _QUOTED().sub(_blank_quotation, typed).replace("’", "'")
     start = 0
     for end in [*(found.end() for found in _SENTENCE_END().finditer(own)), len(own)]:
-        sentence = " ".join(typed[start:end].split())
-        if sentence and "\0" not in sentence:
-            yield sentence, " ".join(own[start:end].split())
+        # A gap before a sentence takes nothing from it.
+        sentence, blanked = (" ".join(text[start:end].split()).lstrip(f"{GAP} ") for text in (typed, own))
+        if sentence and GAP not in sentence:
+            yield sentence, blanked, own.endswith("\n", 0, start)
         start = end
 
 
@@ -186,7 +240,7 @@ def _blank_quotation(found: re.Match[str]) -> str:
 
 
 def _remove_blocks(prompt: str) -> str:
-    """Replace fenced blocks and elements by a NUL, since a sentence that holds one is incomplete without it."""
+    """Replace each fenced block and element by a GAP."""
     parts, start = [], 0
     unclosed: set[str] = set()  # each is searched for once
     for found in _BLOCK_START().finditer(prompt):
@@ -199,4 +253,4 @@ def _remove_blocks(prompt: str) -> str:
             continue
         parts.append(prompt[start : found.start()])
         start = len(prompt) if end < 0 else end + len(closing)
-    return "\0".join([*parts, prompt[start:]])
+    return GAP.join([*parts, prompt[start:]])

@@ -15,7 +15,7 @@ from cortex.settings.project_detection import USER
 from cortex.transcripts import rules
 from cortex.transcripts.private_text import PrivateWords, split_private, strip_client_text
 
-PROMPT_RULES_MAX = 3
+PROMPT_RULES_MAX = 10
 SESSION_RULES_MAX = 20
 SESSION_NUDGES_MAX = 5
 PROMPT_CHARS_MAX = 100_000
@@ -37,7 +37,7 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> RuleReply:
     """Queue the explicit rules of a prompt, and say which. Raises if they cannot be queued."""
     if event.subagent or len(event.prompt) > PROMPT_CHARS_MAX:
         return RuleReply()
-    public, private = split_private(event.prompt)
+    public, private = split_private(event.prompt, rules.GAP)
     typed = strip_client_text(public)
     if not rules.hints_at_rule(typed):
         return RuleReply()
@@ -67,7 +67,7 @@ def _may_store(chosen: Settings, rule: str, prompt: str, private: PrivateWords) 
     """Whether the memory will accept a rule, and no part of it was private."""
     from cortex.sensitive import credentials, personal  # few prompts state a rule
 
-    if not rule.isprintable() or rule not in " ".join(prompt.replace("**", "").split()) or private.are_in(rule):
+    if not rule.isprintable() or private.are_in(rule):
         return False
     secrets = (prompt[found.start : found.end] for found in credentials.find(prompt))
     if credentials.find(rule) or any(secret in rule and not secret.isalpha() for secret in secrets):
