@@ -92,6 +92,23 @@ def test_a_named_node_is_passed_on_to_and_found_again_when_it_starts_anew(tmp_pa
             assert not (tmp_path / "client" / "memory.db").exists()
 
 
+def test_private_facts_are_found_if_their_file_appears_later(tmp_path: Path) -> None:
+    home = tmp_path / "client"
+    home.mkdir()
+    store = [sys.executable, "-m", "cortex", "store", "--private", "My tea is sencha"]
+
+    with running(tmp_path) as node:
+        named = {"CORTEX_URL": node.url, "CORTEX_KEY": node.key, "CORTEX_PROJECT": "from-afar"}
+        with connected(home, **named) as client:
+            client.call("cortex_store", {"content": "The office has tea"})
+            subprocess.run(store, env=environment(home, **named), cwd=home, check=True)
+
+            found = client.text("cortex_search", {"query": "tea"})
+
+    assert "sencha" in found
+    assert "office" in found
+
+
 @contextmanager
 def again(node: Node, port: str) -> Iterator[None]:
     """Another process for a node that was killed."""

@@ -64,19 +64,22 @@ def _serve(settings: Settings, lines: Lines, outgoing: int, first: bytes, *, ans
     Raises Unavailable where the node of the settings does not answer.
     """
     source: LineSource = lines
-    # A client of a node that has a private file routes each call itself, so that personal facts never reach the node.
-    routes_here = settings.url is not None and settings.private_db.exists()
-    while not routes_here and (there := _node(settings)) is not None:
+
+    def routes_here() -> bool:
+        """A client of a node routes each call itself once it has a private file, which a hook may create any time."""
+        return settings.url is not None and settings.private_db.exists()
+
+    while not routes_here() and (there := _node(settings)) is not None:
         proxy = importlib.import_module("cortex.mcp.transports.stdio_proxy")
         connection = proxy.connection_to(there, settings, os.environ, source)
         if connection is None:
             break
-        left = proxy.StdioProxy(source, outgoing, connection).serve(first, answered=answered)
+        left = proxy.StdioProxy(source, outgoing, connection, routes_here).serve(first, answered=answered)
         if left is None or (again := left.next()) is None:
             return
-        # It went away. Another one may be there already.
+        # The node went away, and another one may be there already; or a private file has appeared.
         source, first, answered = left, again, left.answered
-    if settings.url is not None and not routes_here:
+    if settings.url is not None and not routes_here():
         if source is not lines and source.left(0):
             return  # the client went after the node: there is nobody to be told
         raise Unavailable(f"the node at {settings.url} does not let this client in", "see that it runs, and its key")

@@ -8,7 +8,7 @@ import queue
 import socket
 import threading
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from urllib.parse import quote, urlencode
@@ -38,6 +38,7 @@ MCP_ATTACH_PAUSE_SECONDS = 0.2
 
 # Requests that may be made again where nobody knows whether they were answered: they change nothing.
 _REPEATABLE = ("tools/list", "resources/", "prompts/", "ping", "completion/", "logging/", "server/", "subscriptions/")
+_USES_FACTS = ("tools/call", "resources/read", "prompts/get")
 
 _TOO_LONG = b'{"jsonrpc":"2.0","id":null,"error":{"code":-32600,"message":"the line is too long"}}\n'
 
@@ -85,9 +86,12 @@ class HandedOverLines:
 
 
 class StdioProxy:
-    """One client on two descriptors, and a connection to the node."""
+    """One client on two descriptors, and a connection to the node. Once `must_leave`, the next call ends that."""
 
-    def __init__(self, lines: LineSource, outgoing: int, connection: ClientConnection) -> None:
+    def __init__(
+        self, lines: LineSource, outgoing: int, connection: ClientConnection, must_leave: Callable[[], bool]
+    ) -> None:
+        self._must_leave = must_leave
         self._lines = lines
         self._outgoing = outgoing
         self._connection = connection
@@ -156,6 +160,9 @@ class StdioProxy:
     def _pass_on(self, line: bytes) -> None:
         messages = [(_head(message), message) for message in _messages(line)]
         with self._lock:
+            if self._connected and any(head.method in _USES_FACTS for head, _ in messages) and self._may_leave():
+                self._connected = False
+                self._hang_up()
             if not self._connected:
                 self._later.put(line)
                 return
@@ -167,6 +174,10 @@ class StdioProxy:
         # What cannot be sent stays among what waits, and is seen to when the other thread finds the node gone.
         with suppress(WebSocketException, OSError):
             self._connection.send(line, text=True)
+
+    def _may_leave(self) -> bool:
+        """Not while a call is under way whose result would be lost."""
+        return self._must_leave() and all(_is_repeatable(*request) for request in self._waiting.values())
 
     def _settle(self, answer: bytes) -> str | int | None:
         """Note which requests a line answers, and return the id of the first."""
@@ -184,7 +195,7 @@ class StdioProxy:
             for number, (method, line) in self._waiting.items():
                 if method == "initialize":
                     continue
-                if method.startswith(_REPEATABLE) or _tool(line) in READING_TOOLS:
+                if _is_repeatable(method, line):
                     again.append(line)
                 else:
                     write_all(self._outgoing, _unknown(number) + b"\n")
@@ -256,6 +267,10 @@ def _head(message: bytes) -> _Head:
         return _decode(message)
     except (msgspec.DecodeError, RecursionError):
         return _Head()  # whoever gets it says what it makes of it
+
+
+def _is_repeatable(method: str, line: bytes) -> bool:
+    return method.startswith(_REPEATABLE) or _tool(line) in READING_TOOLS
 
 
 def _tool(line: bytes) -> str | None:
