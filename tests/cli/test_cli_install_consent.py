@@ -1,6 +1,7 @@
 """Visible tools, and the two things that need consent: allowing tools and following memory folders."""
 
 import json
+import shutil
 import tomllib
 from pathlib import Path
 from typing import Any
@@ -291,3 +292,13 @@ def test_doctor_names_the_command_that_makes_the_tools_visible_and_allowed(home:
     assert not check_access(home).ok
     install("claude-code", "--no-allow-tools")
     assert check_access(home).ok
+
+
+def test_uninstall_removes_permissions_whose_record_was_deleted(home: Path) -> None:
+    write(home / SETTINGS, {"permissions": {"allow": ["mcp__cortex__cortex_retract"]}})
+    for client in ("claude-code", "gemini"):
+        install(client, "--allow-tools")
+    shutil.rmtree(home / ".cortex/hosts")
+
+    assert 0 == run(["uninstall", "--json"]).exit_code
+    assert (["cortex_retract"], False) == (allowed_in_claude(home), (home / POLICY).exists())

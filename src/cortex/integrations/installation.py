@@ -14,6 +14,7 @@ from cortex.integrations import (
     mcp_entry,
     reversible_edit,
     rules_text,
+    tool_access,
     tool_permissions,
     worktree_setup,
 )
@@ -152,13 +153,24 @@ def uninstall_edits(
     is_shared = any(
         installed_state(clients.BY_NAME[name], scope, ground, home).code for name in sharing if name in staying
     )
-    grant = Grant(tool_permissions.list_granted(host, scope, ground, home))
+    granted = tool_permissions.list_granted(host, scope, ground, home)
+    grant = Grant(granted or (tool_access.ALLOWABLE_TOOLS if _has_lost_records(host, scope, ground, home) else ()))
     all_parts = _parts(host, all_files, scope, ground, launch, grant)
     parts = [edit for part, edit in all_parts if part != "worktrees" or not is_shared]
     if scope == "project":
         parts = [edit for edit in parts if _is_inside(edit.path, ground.project)]
     paths = dict.fromkeys(edit.path for edit in reversed(parts))
     return [_joined([(edit, "keep") for edit in parts if edit.path == path]) for path in paths]
+
+
+def _has_lost_records(host: ClientProgram, scope: Scope, ground: MachinePaths, home: Path) -> bool:
+    """Whether `install` wrote the server's entry but its backup is gone, and with it the record of what it allowed."""
+    for path in all_files(host.servers.files, scope, ground):
+        with suppress(CortexError):  # a damaged file is reported once it is to be written
+            entry = mcp_entry.read_entry(host, reversible_edit.text_of(path, marked=host.marked) or "")
+            if mcp_entry.is_written_by_install(entry):
+                return file_backup.load(home, project_detection.resolve_path(path)) is None
+    return False
 
 
 def _parts(

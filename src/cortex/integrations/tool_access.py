@@ -19,6 +19,7 @@ from cortex.settings import Settings
 # The tools that a user can agree to. They read, or add to a fact's history. None runs a command or writes a file.
 _MEMORY_TOOLS = ("recall", "search", "show", "store", "revise", "vote")
 _CODE_TOOLS = ("code_search", "code_show", "code_callers")
+ALLOWABLE_TOOLS = tuple(f"cortex_{name}" for name in (*_MEMORY_TOOLS, *_CODE_TOOLS))
 
 Decision: TypeAlias = Literal["allow", "ask", "deny"]
 # `deferred`: the entry lacks the field. `declined`: the user gave it another value. `too_many`: the set `all`.
