@@ -3,10 +3,12 @@
 from pathlib import Path
 from typing import Any
 
+import pytest
 from homes import Home
 
 from cortex import token_count
 from cortex.integrations.hooks import session_summary, transcripts
+from cortex.memory.kept_sessions import remove_sentences
 from cortex.transcripts.outcomes import extract_prose, find_lessons
 
 CAUSE = "The root cause was a stale lock file in the cache folder."
@@ -55,6 +57,34 @@ def test_removed_lessons_do_not_come_back(home: Home) -> None:
     home.end_session(*lines)
 
     assert [] == home.private_facts()
+
+
+@pytest.mark.parametrize("by_tag", [False, True])
+def test_forgotten_lesson_leaves_the_episode_and_its_history(home: Home, *, by_tag: bool) -> None:
+    more = "Many more details follow. " * 20
+    lines = turn("Why does the build hang?", f"I looked. {more}{CAUSE}", "Edit")
+    home.end_session(*lines)
+    lines += [line for n in range(3) for line in turn(f"Fix case {n}", f"Case {n} is fixed. {more}", "Edit")]
+    home.end_session(*lines)  # now only the first revision quotes it
+    (lesson,) = home.private_facts()
+
+    with home.open() as memory:
+        result = memory.forget_many(tags=["unconfirmed"], yes=True) if by_tag else memory.forget(lesson.id)
+    home.end_session(*lines[:2], *turn("Rename the flag", "The flag is renamed.", "Edit"))
+
+    (episode,) = home.episodes()
+    assert episode.id[-8:] in result.note
+    assert episode.content.endswith("[forgotten]”\nOutcome: “The flag is renamed.”")
+    assert [] == [path for path in home.own.rglob("*") if path.is_file() and b"stale lock" in path.read_bytes()]
+
+
+def test_sentence_is_removed_also_where_one_side_was_cut() -> None:
+    texts = [f"“Done. {CAUSE} Next.”", "“Done. The root cause was a stale…”"]
+
+    for lesson in (CAUSE, "The root cause was a stale lock…"):
+        assert ["“Done. [forgotten] Next.”", "“Done. [forgotten]”"] == [
+            remove_sentences(one, [lesson]) for one in texts
+        ]
 
 
 def test_lessons_are_limited_and_hold_no_secret_or_private_text(home: Home) -> None:

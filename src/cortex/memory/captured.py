@@ -4,6 +4,7 @@ An id is derived from what was captured. Forgetting keeps a fact's id, so no oth
 """
 
 import itertools
+from typing import Any, NamedTuple
 
 from cortex import ids, times
 from cortex.db.connect import Tx, value
@@ -14,11 +15,39 @@ RULE_TAG = "from-prompt"
 FOLLOWED_CLIENTS = ("claude-code", "codex")
 # The key in `meta` under which the fact of a client's note names its file.
 ORIGIN_KEY = "memory_note"
+# The key in `meta` under which a lesson has the fact key of its session's episode.
+SESSION_KEY = "lesson_of"
 
 _PROJECT = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?"
 _CURRENT_TEXT = (
     "SELECT content FROM revision WHERE fact_id = ? AND retired_at IS NULL AND (valid_until IS NULL OR valid_until > ?)"
 )
+_LESSONS = (
+    f"SELECT r.fact_id, p.name, r.meta ->> '$.{SESSION_KEY}' AS session, r.content FROM revision AS r"
+    " JOIN project AS p ON p.id = r.project_id WHERE r.number = 1 AND typeof(session) = 'text'"
+)
+
+
+class CapturedLesson(NamedTuple):
+    """A lesson as it was captured, and the fact key of the episode that may quote it."""
+
+    id: str
+    project: str
+    session_key: str
+    text: str
+
+
+def list_lessons(tx: Tx) -> list[CapturedLesson]:
+    """The lessons that are not forgotten, including retracted ones."""
+    rows: Any = tx.execute(_LESSONS)
+    return [CapturedLesson(*row) for row in rows]
+
+
+def is_forgotten_lesson(tx: Tx, project: str, text: str) -> bool:
+    """Whether the project had this lesson, and it was erased."""
+    fact_id = choose_lesson_id(tx, project, text)
+    has_text = value(tx, "SELECT 1 FROM revision WHERE fact_id = ? AND content IS NOT NULL", (fact_id,))
+    return is_used(tx, fact_id) and not has_text
 
 
 def memory_tag(client: str) -> str:

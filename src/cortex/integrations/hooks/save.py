@@ -3,7 +3,7 @@
 import asyncio
 import os
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager, closing
+from contextlib import asynccontextmanager, closing, suppress
 from pathlib import Path
 from typing import TypeAlias
 
@@ -31,6 +31,7 @@ from cortex.memory.episodes.evidence import is_rollback
 from cortex.memory.episodes.model import EPISODE, EpisodeData
 from cortex.ops.episodes.messages import DrawPatterns
 from cortex.ops.facts.projects import ListProjects
+from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ReviseFact, StoreFact
 from cortex.ops.operation import Instant
 from cortex.ops.search.catch_up import catch_up
@@ -107,13 +108,14 @@ async def _save_entry(home: Path, entry: QueueEntry) -> Settings:
 
 async def _save_session(home: Path, chosen: Settings, session: QueuedSession) -> None:
     log = _happened(session)
-    summary = session_summary.summarize(clients.BY_NAME[session.host].title, log, Path(session.folder))
+    forgotten: list[str] = []
     try:
         if lessons := session_summary.collect_lessons(log):
-            await save_private.save_lessons(chosen, session, lessons)
+            forgotten = await save_private.save_lessons(chosen, session, lessons)
     except (Invalid, TooLarge) as error:  # it would be refused again
         error_log.write_line(home, f"a lesson was not stored: {error.message}")
     finally:  # a damaged private file must not cost the episode
+        summary = session_summary.summarize(clients.BY_NAME[session.host].title, log, Path(session.folder), forgotten)
         if summary is not None:
             await _save_episode(home, chosen, session, log, summary)
 
@@ -173,22 +175,27 @@ async def _keep(
 ) -> str:
     """Store the fact of a session, or say in it what happened since. Returns its id."""
     beside = {"asked": summary.asked} | ({EPISODE: to_builtins(episode)} if episode else {})
+    key = kept_sessions.session_key(session.session)
     if known_id is None:
         new = StoreFact(
             content=summary.content,
             type=kept_sessions.TYPE,
-            key=kept_sessions.session_key(session.session),
+            key=key,
             meta=beside,
             source=session.host,
             confidence="inferred",
             valid_from=_as_instant(summary.at or session.at),
         )
         return (await memory.call(new)).id
-    since = _as_instant(summary.at)
-    try:
-        await memory.call(ReviseFact(id=known_id, content=summary.content, meta=beside, valid_from=since))
-    except (NotFound, Conflict):
-        pass  # somebody retracted or forgot it: then it does not come back
+    revision = ReviseFact(id=known_id, content=summary.content, meta=beside, valid_from=_as_instant(summary.at))
+    # A retracted or forgotten episode does not come back.
+    with suppress(NotFound, Conflict):
+        try:
+            await memory.call(revision)
+        except NotFound:
+            # Forgetting a lesson stores its episode again, with a new id.
+            for copy in (await memory.call(ListFacts(types=[kept_sessions.TYPE], key=key))).facts:
+                return (await memory.call(structs.replace(revision, id=copy.id))).id
     return known_id
 
 

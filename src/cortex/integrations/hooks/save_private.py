@@ -16,7 +16,7 @@ from cortex.integrations.hooks import error_log, memory_folders, session_summary
 from cortex.integrations.hooks.memory_changes import FolderChanges, NoteChange, NoteOrigin, compare_folders
 from cortex.integrations.hooks.save_queue import QueuedFolders, QueuedRule, QueuedSession
 from cortex.integrations.hooks.session_summary import Lesson
-from cortex.memory import captured
+from cortex.memory import captured, kept_sessions
 from cortex.memory.model import Fact
 from cortex.ops.context import Context
 from cortex.ops.facts.write import NewFact, ReviseFact, revise
@@ -27,8 +27,8 @@ from cortex.settings import Settings
 from cortex.settings.project_detection import USER
 
 
-async def save_lessons(chosen: Settings, session: QueuedSession, lessons: list[Lesson]) -> None:
-    """Store the lessons that are new, up to the session's limit."""
+async def save_lessons(chosen: Settings, session: QueuedSession, lessons: list[Lesson]) -> list[str]:
+    """Store the lessons that are new, up to the session's limit. Returns those that the user has forgotten."""
     with sessions.session_state(chosen.home, session.session) as remembered:
         limit = session_summary.SESSION_LESSONS_MAX - remembered.lessons
     facts = [
@@ -36,6 +36,7 @@ async def save_lessons(chosen: Settings, session: QueuedSession, lessons: list[L
             content=lesson.text,
             tags=[captured.LESSON_TAG],
             source=session.host,
+            meta={captured.SESSION_KEY: kept_sessions.session_key(session.session)},
             confidence="inferred",
             valid_from=Instant(lesson.at or session.at or times.now()),
         )
@@ -43,8 +44,12 @@ async def save_lessons(chosen: Settings, session: QueuedSession, lessons: list[L
     ]
     async with _open(chosen) as ctx:
         stored = await capturing.store_lessons(ctx, facts, limit)
+        forgotten = await ctx.database.read(
+            lambda tx: [one.text for one in lessons if captured.is_forgotten_lesson(tx, ctx.caller.project, one.text)]
+        )
     with sessions.session_state(chosen.home, session.session) as remembered:
         remembered.lessons += stored
+    return forgotten
 
 
 async def save_rule(chosen: Settings, rule: QueuedRule) -> None:

@@ -4,14 +4,14 @@ No model makes it, so it says what was said, shortened. What was asked stands be
 session is found by what was done.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from msgspec import Struct
 
 from cortex import token_count
 from cortex.integrations.hooks.transcripts import SessionLog, SessionTurn
-from cortex.memory.kept_sessions import COMMITS, FILES, FOUND, OUTCOME
+from cortex.memory.kept_sessions import COMMITS, FILES, FOUND, OUTCOME, remove_sentences
 from cortex.sensitive import credentials, personal
 from cortex.sensitive.match import redact
 from cortex.transcripts.outcomes import extract_prose, find_lessons
@@ -71,7 +71,8 @@ class _Outcome(Struct, frozen=True):
 class _Screen:
     """Removes from a session's texts what must not be stored: secrets, private text, and the user's rules."""
 
-    def __init__(self, log: SessionLog) -> None:
+    def __init__(self, log: SessionLog, forgotten: Sequence[str] = ()) -> None:
+        self._forgotten = forgotten
         self.private = PrivateWords(log.private, log.prompts)
         # Plain words are exempt, since the password of a local database is often "postgres".
         self._kinds = {text[one.start : one.end]: one.kind for text in log.prompts for one in credentials.find(text)}
@@ -93,7 +94,7 @@ class _Screen:
     def read_answer(self, answer: str) -> str:
         """The prose of an answer that may be stored."""
         prose = extract_prose(remove_sensitive(self.remove_secrets(answer)))
-        return self.rules.remove_echoes(self.private.leave_out(prose))
+        return remove_sentences(self.rules.remove_echoes(self.private.leave_out(prose)), self._forgotten)
 
     def list_commits(self, log: SessionLog) -> list[str]:
         """The commits that may be stored, each with its digest if that is known."""
@@ -105,12 +106,12 @@ class _Screen:
         ]
 
 
-def summarize(title: str, happened: SessionLog, folder: Path) -> SessionSummary | None:
+def summarize(title: str, happened: SessionLog, folder: Path, forgotten: Sequence[str] = ()) -> SessionSummary | None:
     """What is kept of a session of the host `title` in `folder`; None where nothing was written, committed or found.
 
-    What is private stays out, with every file, commit and sentence that may quote it.
+    What is private stays out, with every file, commit and sentence that may quote it. So do `forgotten` lessons.
     """
-    screen = _Screen(happened)
+    screen = _Screen(happened, forgotten)
     files = [path for path in (_near(path, folder) for path in happened.files) if not screen.private.are_in(path)]
     commits = screen.list_commits(happened)
     has_changes = bool(files or commits)

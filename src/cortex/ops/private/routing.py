@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +16,7 @@ from cortex.ops.context import Context
 from cortex.ops.operation import Operation
 from cortex.ops.private import backups, reading, replacing, sharing, writing
 from cortex.ops.private.files import BothFiles, Run
+from cortex.ops.private.lesson_quotes import forget_with_quotes
 
 Route = Callable[[BothFiles, Any], Awaitable[Any]]
 
@@ -125,7 +127,7 @@ ROUTES: dict[str, Route] = {
     "fact.store": writing.store,
     "fact.store_batch": writing.store_batch,
     "fact.revise": replacing.revise,
-    "fact.forget": writing.forget,
+    "fact.forget": partial(forget_with_quotes, writing.forget),
     "private.share": sharing.share_facts,
     "project.rename": writing.rename_project,
     "memory.search": reading.search,
@@ -140,9 +142,8 @@ ROUTES: dict[str, Route] = {
     "node.doctor": _diagnose,
     "ledger.verify": _verify,
     **dict.fromkeys(("node.reindex", "memory.embed"), _maintain),
-    **dict.fromkeys(
-        ("fact.retract_many", "fact.forget_many", "fact.forget_tagged", "project.delete"), writing.remove_many
-    ),
+    **dict.fromkeys(("fact.retract_many", "project.delete"), writing.remove_many),
+    **dict.fromkeys(("fact.forget_many", "fact.forget_tagged"), partial(forget_with_quotes, writing.remove_many)),
     **dict.fromkeys(("fact.show", "fact.history"), replacing.show),
     **dict.fromkeys(("fact.retract", "fact.pin", "fact.unpin", "ledger.history", "ledger.prove"), _by_id),
     **dict.fromkeys(

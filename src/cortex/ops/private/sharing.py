@@ -19,7 +19,7 @@ from cortex.ops.private.files import BothFiles
 
 SHARE_FACTS_MAX = 100
 # A path on this machine, and links that mean something only in the private file.
-_PRIVATE_META = (captured.ORIGIN_KEY, replacements.REPLACED_BY, replacements.REPLACES_SHARED)
+_PRIVATE_META = (captured.ORIGIN_KEY, captured.SESSION_KEY, replacements.REPLACED_BY, replacements.REPLACES_SHARED)
 
 
 class SharedFact(Struct, frozen=True, kw_only=True):
