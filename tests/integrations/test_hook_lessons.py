@@ -87,6 +87,22 @@ def test_sentence_is_removed_also_where_one_side_was_cut() -> None:
         ]
 
 
+def test_a_lesson_is_briefed_without_the_episode_that_only_repeats_it(home: Home) -> None:
+    home.end_session(*turn("Why does the build hang?", CAUSE, at="2024-03-01T09:00:00Z"))
+
+    assert "later, on the same subject" not in home.answer("codex", "SessionStart", session_id="2")
+
+
+def test_writing_to_the_clients_memory_stays_out_of_the_episode(home: Home) -> None:
+    note = {"file_path": "/home/ana/.claude/projects/-home-ana-shop/memory/no_mocks.md", "content": "Never use mocks."}
+    saving = {"type": "assistant", "message": {"content": [{"type": "tool_use", "name": "Write", "input": note}]}}
+    prompt, answer = turn("Fix the test", "The test passes. I saved that you want no mocks.", "Edit")
+
+    content = summarize(home, prompt, saving, answer).content
+
+    assert ["Files written: a.py", "Outcome: “The test passes.”"] == content.split("\n")[1:]
+
+
 def test_lessons_are_limited_and_hold_no_secret_or_private_text(home: Home) -> None:
     token = "ghp_" + "aB3dE5gH7jK9" * 3
     lines = turn("Fix it <private>Zanzibar</private>", f"The cause was Zanzibar. The cause was the token {token}.")

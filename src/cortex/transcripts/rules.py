@@ -139,12 +139,16 @@ def strip_opener(rule: str) -> str:
 
 
 class StatedRules:
-    """The rules of a session. They are private, so its shared episode must not repeat them."""
+    """The rules of a session. They are private, so its shared episode must not repeat them.
 
-    def __init__(self, prompts: Iterable[str]) -> None:
+    `notes` are what the model saved in its client's memory. Only the sentences that confirm those are removed.
+    """
+
+    def __init__(self, prompts: Iterable[str], notes: Iterable[str] = ()) -> None:
         self._rules = [rule for prompt in prompts for text in _list_readings(prompt) for rule in find_rules(text)]
         self._statements = [_flatten(strip_opener(rule)).rstrip(".!") for rule in self._rules]
         self._words = [words for one in self._statements if (words := list_words(_EXPLICIT().sub(" ", one)))]
+        self._saved_words = list_words(" ".join(notes)).union(*self._words)
 
     def remove_from(self, prompt: str) -> str:
         """A prompt without the rules."""
@@ -160,14 +164,14 @@ class StatedRules:
 
     def remove_echoes(self, answer: str) -> str:
         """An answer without the sentences that repeat a rule, also in other words."""
-        if not self._rules:
+        if not (self._rules or self._saved_words):
             return answer
         return "\n".join(one for one in _SENTENCE_END().split(answer) if one and not self._is_echo(one))
 
     def _is_echo(self, sentence: str) -> bool:
         words = list_words(sentence)
         # The hook has the model confirm a rule, and "Noted: pnpm it is" gives it away in one word.
-        if _ACKNOWLEDGES().search(sentence) and any(words & rule for rule in self._words):
+        if _ACKNOWLEDGES().search(sentence) and words & self._saved_words:
             return True
         return self.are_quoted_in(sentence) or any(len(words & rule) >= _ECHO_SHARE * len(rule) for rule in self._words)
 

@@ -80,7 +80,7 @@ class _Screen:
             secret for secret in self._kinds if len(secret) >= REPEATED_SECRET_CHARS_MIN and not secret.isalpha()
         ]
         self._secrets = sorted(secrets[-REPEATED_SECRETS_MAX:], key=len, reverse=True)
-        self.rules = StatedRules(map(self.remove_secrets, log.prompts))
+        self.rules = StatedRules(map(self.remove_secrets, log.prompts), log.notes)
 
     def remove_secrets(self, text: str) -> str:
         """Remove the prompts' secrets: repeated without the word "password", one is no longer recognised."""

@@ -43,6 +43,8 @@ _QUIET_COMMIT = re.compile(
 _MARKED = re.compile(rb"(?:<|\\u003c)[\s/]*private", re.IGNORECASE)
 # Which tools tell nothing of what a session did: ours, but for those that store, and the search for tools.
 _OUR_READING = re.compile(r"cortex(?!.*(?:store|revise))|tool_?search", re.IGNORECASE)
+# A note in the default memory folder of Claude Code or Codex.
+_MEMORY_FILE = re.compile(r"/projects/(?:[A-Za-z]-)?-[^/]*/memory/|/\.codex/memories(?:_v2)?/")
 
 _Line: TypeAlias = Mapping[str, Any]
 
@@ -68,11 +70,12 @@ class SessionLog:
     """What was asked, which files were written, what was committed (digest and message), what was answered.
 
     `private` are the parts of prompts that are not to be kept. `known` says whether a transcript told of
-    them, `looked` whether tools were used in it.
+    them, `looked` whether tools were used in it. `notes` are what the model wrote to its client's own memory.
     """
 
     prompts: list[str] = field(default_factory=list)
     private: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
     files: dict[str, None] = field(default_factory=dict)
     commits: dict[str, str] = field(default_factory=dict)
     quiet_commits: dict[str, None] = field(default_factory=dict)
@@ -126,10 +129,13 @@ class SessionLog:
 
     def called(self, call: str, tool: str, given: Any) -> None:
         """Take in a call of a tool: some write files, some commit."""
-        if not _OUR_READING.search(tool):
-            self.looked = self.turns[-1].looked = True
         if not isinstance(given, Mapping):
             given = {"": given}
+        if _MEMORY_FILE.search(text_of(given, *PATH_ARGUMENTS).replace("\\", "/")):
+            self.notes.append(text_of(given, "content", "new_string")[:HOOK_TEXT_CHARS])
+            return  # private, and no work on the project
+        if not _OUR_READING.search(tool):
+            self.looked = self.turns[-1].looked = True
         if WRITING_TOOL.search(tool) and (path := text_of(given, *PATH_ARGUMENTS)):
             if path not in self.files:
                 self._writing[call] = path

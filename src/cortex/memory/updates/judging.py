@@ -105,6 +105,9 @@ def _list_comparable(text: ComparedText, neighbours: Sequence[Neighbour], method
         # What a hook picked up from a session must not ride into briefings on a fact that somebody stored.
         if is_observation and not (old.is_outcome or old.is_lesson):
             return False
+        # A session that ended with a lesson only repeats it. After more turns it may correct it.
+        if text.is_outcome and old.is_lesson and old.since == text.since and old.content in text.content:
+            return False
         if (text.document is not None and text.document == old.document) or wording.are_numbered_apart(
             text.wording, old.wording
         ):
