@@ -113,6 +113,11 @@ def test_status_and_repeats_are_recognised(memory: Memory) -> None:
         "All tests must pass before a merge",
         "Working on the sorter requires the VPN",
         "Next.js serves the site",
+        "Waiting for the lock times out after 30 s",
+        "We're testing with vitest, not jest",
+        "I'm working from Berlin",
+        "Bumped Django to 5.1, 212 tests passed",
+        "Finished replacing the mailer with Postmark",
     ]
     store_all(memory, *passing, *lasting, OLD, f"Note: {OLD}")
     traits = read_traits(memory)

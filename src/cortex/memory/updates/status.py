@@ -22,12 +22,14 @@ _CHECK = r"(?:tests?|specs?|test suite|suite|checks?|ci|build|lint(?:er|ing)?|ty
 # Every store runs these, so each is compiled only when a text has one of its first words.
 _OPENINGS = {
     "currently still now i i'm we we're": (
+        r"(?!we(?:'re| are) \w+ing (?:with|against|from)\b|i(?:'m| am) working (?:from|remotely)\b)"
         rf"(?:currently|still|now|i am|i'm|we are|we're)(?: currently| still| now)? (?:{_DOING}\b|blocked (?:on|by)"
         r"|about to|need to|halfway)|i (?:will now|just|have just|(?:have )?(?:ran|run|finished|pushed|committed)) "
     ),
     "working waiting awaiting blocked halfway left done trying will wip about looking investigating debugging": (
         r"(?:working on|waiting (?:for|on)|awaiting|blocked (?:on|by)|trying (?:to|an?)|looking into|investigating"
-        r"|debugging (?:the|an?|why))\b(?!.*\b(?:is|are|takes?|needs?|means|gives|causes|fails|works|returns|can)\b)"
+        r"|debugging (?:the|an?|why))\b(?!.*\b(?:is|are|takes?|needs?|means|gives|causes|fails|works|returns|can"
+        r"|times out|shows|blocks|costs|lasts)\b)"
         r"|(?:halfway through|left off|done with|will continue|about to)\b|wip(?::| on\b)"
     ),
     "in next progress status this current checkpoint remaining today": (
@@ -70,7 +72,8 @@ _PROGRESS = compile_lazily(
 _LASTING = compile_lazily(
     r"\b(?:because|caused?|due to|never|always|must|should|requires?|fix:|instead|no longer|from now on|whenever|unless"
     r"|only (?:if|when|after)|every|each|prefers?|decided|turns? out|found that|so that|means|when|if|until"
-    r"|now (?:uses?|runs?|lives?)|(?:migrat|mov|switch|upgrad|chang|renam)\w+ (?:\S+ ){0,5}to|from \S+ to)\b"
+    r"|now (?:uses?|runs?|lives?)|(?:migrat|mov|switch|upgrad|chang|renam)\w+ (?:\S+ ){0,5}to|from \S+ to"
+    r"|(?:bumped|raised|lowered|downgraded) (?:\S+ ){0,5}to|(?:replaced|finished replacing) (?:\S+ ){1,5}(?:with|by))\b"
 )
 _QUOTED = compile_lazily(r"\"[^\"]*\"|(?<!\w)'[^']*'")
 _HINT = compile_lazily(
