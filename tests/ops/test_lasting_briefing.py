@@ -140,3 +140,49 @@ def test_no_budget_shows_an_older_fact_without_its_later_ones(sizes, pairs, budg
         assert set(later.get(fact_id, ())) <= set(shown[:place])
         is_later = any(fact_id in later.get(other, ()) for other in shown)
         assert is_later == ("later, on the same subject" in briefing.text.splitlines()[place + 1])
+
+
+def test_the_count_is_exact_with_pins_and_later_facts_that_rank_low(memory: Memory) -> None:
+    memory.call(PinFact(id=memory.store("The office has two floors").id))
+    memory.call(PinFact(id=memory.store("The staging server listens on port 8443").id))
+    memory.clock.advance(days=1)
+    memory.store("The staging server now listens on port 9443")
+    memory.clock.advance(days=1)
+    store_many(memory, 150, "knowledge")
+
+    briefing = recall(memory, max_tokens=400)
+
+    assert "The staging server now listens on port 9443" in contents(briefing)
+    assert 153 == len(briefing.facts) + briefing.omitted
+
+
+def test_a_large_budget_counts_the_facts_that_it_did_not_read(memory: Memory) -> None:
+    for kind in ("error", "decision", "preference", "knowledge"):
+        store_many(memory, 205, kind)
+
+    briefing = recall(memory, max_tokens=50_000)
+
+    assert (800, 20) == (len(briefing.facts), briefing.omitted)
+
+
+@pytest.mark.parametrize(
+    ("task", "is_shown"),
+    [("The nightly backup moved to Thursday", True), ("Move the nightly backup to Thursday", False)],
+)
+def test_an_old_task_that_reports_a_change_still_precedes_the_older_fact(memory: Memory, task, is_shown) -> None:
+    older = "The nightly backup runs on Tuesday"
+    memory.store(older)
+    memory.clock.advance(days=1)
+    memory.store(task, type="task")
+    memory.clock.advance(days=20)
+
+    assert [*[task] * is_shown, older] == contents(recall(memory))
+
+
+def test_a_full_briefing_skips_the_date_and_status_of_decision_records(memory: Memory) -> None:
+    store_many(memory, 100, "knowledge", "guide.md")
+    for part, text in (("title", "7. Queues: Date: 2019-10-17"), ("status", "7. Queues > Status: Accepted")):
+        memory.store(text, key=f"0007.md#{part}", source=f"0007.md#{part}")
+
+    assert "Queues" not in recall(memory).text
+    assert 2 == recall(memory, max_tokens=10_000).text.count("Queues")

@@ -71,7 +71,8 @@ def add_later(sources: Sequence[Source], now: str, found: HookFacts, prompt: str
                         reader, fact, terms.extract_request(prompt), about
                     )
     repeats = found.repeats | arranged.repeats
-    return structs.replace(found, facts=arranged.facts, later=later, repeats=repeats, passages=passages)
+    unread = arranging.count_unread(found.unread, found.facts, arranged)
+    return structs.replace(found, facts=arranged.facts, later=later, repeats=repeats, passages=passages, unread=unread)
 
 
 def select_anchored(tx: Tx, filters: Filters, now: str) -> HookFacts:

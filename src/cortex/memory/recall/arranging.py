@@ -56,6 +56,12 @@ def put_later_first(facts: Sequence[Fact], links: Arrangement) -> list[Fact]:
     return list({each.id: each for fact in facts for each in (*later.get(fact.id, ()), fact)}.values())
 
 
+def count_unread(unread: int, before: Sequence[Fact], after: Arrangement) -> int:
+    """How many facts are still unread, now that links have added some of them to the facts `before`."""
+    brought = {each for ids in after.later.values() for each in ids}.difference(fact.id for fact in before)
+    return max(0, unread - len(brought))
+
+
 def resolve_later(facts: Sequence[Fact], later: Mapping[str, Sequence[str]]) -> dict[str, list[Fact]]:
     """The later facts by the id of the older one, as far as they are among `facts`."""
     by_id = {fact.id: fact for fact in facts}
@@ -83,14 +89,14 @@ def _widen(sources: Sequence[Source]) -> list[Source]:
 def attach_later(
     sources: Sequence[Source], view: TimeView, facts: list[Fact], apart: Collection[str] = ()
 ) -> Arrangement:
-    """Put each fact's later facts before it, without folding anything. A link brings in no fact that has faded."""
+    """Put each fact's later facts before it, without folding anything."""
     sources = _widen(sources)
     direct: dict[str, list[Fact]] = {}
     waiting = facts
     for _ in range(_ROUNDS_MAX):
         found = reading.find_later(sources, view, waiting) if waiting else {}
         brought = list({one.id: one for group in found.values() for one in group}.values())
-        lasting = {one.id: one for one in fading.split_faded(sources, view, brought)[0]} if brought else {}
+        lasting = {one.id: one for one in fading.keep_as_later(sources, view, brought)} if brought else {}
         direct |= {fact.id: [one for one in found.get(fact.id, ()) if one.id in lasting] for fact in waiting}
         waiting = [one for one in lasting.values() if one.id not in direct]
     ordered: dict[str, Fact] = {}

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from datetime import datetime
 from typing import Any
 
+import msgspec
 from msgspec import Struct, structs
 
 from cortex import limits
@@ -65,7 +66,7 @@ def brief_essentials(
         apart=found.apart,
         notes=notes,
         links=arranged,
-        unread=found.unread,
+        unread=arranging.count_unread(found.unread, found.facts, arranged),
     )
 
 
@@ -78,10 +79,11 @@ def select_essentials(tx: Tx, filters: Filters, view: TimeView, *, max_tokens: i
     if apart:  # otherwise the agent that writes most would leave no room for the others
         vouched = _Reader(tx, structs.replace(narrow, vouched=True), view, max_tokens).read_all_types()
         facts = [*vouched, *(fact for fact in facts if fact.id in apart)]
-    unread = max(0, _count_lasting(tx, narrow, view) - len(facts))
     if not filters.types and (last := _find_last_session(tx, filters, view)):
         facts = [last, *facts]
-    facts = [*find_pinned(tx, filters, view), *fading.split_faded([Source(tx, filters)], view, facts)[0]]
+    pinned = find_pinned(tx, filters, view)
+    unread = _count_others(tx, narrow, view, [*pinned, *facts])
+    facts = [*pinned, *fading.split_faded([Source(tx, filters)], view, facts)[0]]
     facts = list({fact.id: fact for fact in facts}.values())
     apart |= unvouched.unvouched_ids(tx, (fact for fact in facts if fact.pinned))
     return Essentials(sorted(facts, key=lambda fact: (fact.id in apart, ranks.rank_fact(fact))), apart, unread)
@@ -112,10 +114,15 @@ def _describe_lasting(filters: Filters, view: TimeView) -> tuple[str, dict[str, 
     return " AND ".join(sql for sql, _ in parts), {name: each for _, named in parts for name, each in named.items()}
 
 
-def _count_lasting(tx: Tx, filters: Filters, view: TimeView) -> int:
+def _count_others(tx: Tx, filters: Filters, view: TimeView, read: Sequence[Fact]) -> int:
+    """How many lasting facts there are besides those that were read, up to somewhat more than COUNTED_MAX."""
     condition, bindings = _describe_lasting(filters, view)
-    rows = f"SELECT 1 {lookup.FROM} WHERE {condition} LIMIT {briefings.COUNTED_MAX + limits.RECALL_FACTS_MAX}"
-    return integer(tx, f"SELECT count(*) FROM ({rows})", bindings)
+    rows = (
+        f"SELECT 1 {lookup.FROM} WHERE {condition} AND r.fact_id NOT IN (SELECT value FROM json_each(:read))"
+        f" LIMIT {briefings.COUNTED_MAX + limits.RECALL_FACTS_MAX}"
+    )
+    ids = msgspec.json.encode([fact.id for fact in read]).decode()
+    return integer(tx, f"SELECT count(*) FROM ({rows})", bindings | {"read": ids})
 
 
 def _find_last_session(tx: Tx, filters: Filters, view: TimeView) -> Fact | None:

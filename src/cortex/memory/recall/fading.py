@@ -39,6 +39,20 @@ def split_faded(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]
     return lasting, passing
 
 
+def keep_as_later(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> list[Fact]:
+    """The facts that a link may bring in. Probable status and old tasks may be the only record of a change."""
+    lasting = split_faded(sources, view, facts)[0]
+    known = {fact.id for fact in lasting}
+    others = [fact for fact in facts if fact.id not in known and fact.type != "pattern"]
+    if not others:
+        return lasting
+    from cortex.memory.updates import status  # few links lead to such facts
+
+    traits = reading.read_traits(sources, view, others)
+    reports = (fact for fact in others if not (fact.type == "task" and status.is_open_task(fact.content)))
+    return [*lasting, *(fact for fact in reports if not traits[fact.id].status)]
+
+
 def _is_unsupported(sources: Sequence[Source], view: TimeView, pattern: Fact) -> bool:
     from cortex.memory.episodes import queries  # few memories have patterns
 

@@ -38,7 +38,8 @@ def divide_budget(
         plan.take([last], line_share=LAST_SESSION_SHARE)
     lasting = [fact for fact in trusted if fact.type != kept_sessions.TYPE]
     confirmed = [fact for fact in lasting if not ranks.is_unconfirmed(fact)]
-    for group in ([fact for fact in confirmed if not is_followed(fact, later)], confirmed, lasting, trusted, facts):
+    first = [fact for fact in confirmed if not (is_followed(fact, later) or ranks.is_bare_field(fact))]
+    for group in (first, confirmed, lasting, trusted, facts):
         if not _share_out(plan, group):
             break
     return plan.allowed

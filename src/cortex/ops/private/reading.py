@@ -157,7 +157,7 @@ async def recall(both: BothFiles, request: Recall) -> Briefing:
     links = await _link_across(both, request, links, apart)
     if [fact.id for fact in links.facts] == [fact.id for fact in shared.facts]:
         return structs.replace(shared)  # a copy: a node repeats the replies to cached answers
-    omitted = shared.omitted + private.omitted
+    omitted = arranging.count_unread(shared.omitted + private.omitted, facts, links)
     merged = briefings.build_briefing(
         links.facts,
         max_tokens=shared.max_tokens,
