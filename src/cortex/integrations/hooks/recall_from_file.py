@@ -1,7 +1,7 @@
 """Facts for a hook, read from the files on one connection each, since the client waits."""
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import apsw
@@ -117,6 +117,18 @@ class HookFiles:
             yield self._opened[path]
         except apsw.Error as error:
             raise translate(error, str(path)) from error
+
+
+def keeps_user(settings: Settings) -> bool:
+    """As `HookFiles.keeps_user`, on a connection of its own."""
+    with closing(HookFiles(settings)) as files:
+        return files.keeps_user()
+
+
+def select_facts(settings: Settings, query: HookQuery, *, hides_user: bool = False) -> HookFacts:
+    """As `HookFiles.select_facts` for the shared file, on a connection of its own."""
+    with closing(HookFiles(settings)) as files:
+        return files.select_facts(query, hides_user=hides_user)
 
 
 def _make_filters(query: HookQuery, without_tag: str | None, *, hides_user: bool) -> Filters:

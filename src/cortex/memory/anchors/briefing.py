@@ -18,6 +18,10 @@ class BriefingAnchors(Struct):
     nearby: Sequence[Fact] = ()
     anchored: list[Fact] = []
 
+    def arrange(self, facts: list[Fact], apart: frozenset[str]) -> list[Fact]:
+        """The facts and those `nearby`, with their anchors' states."""
+        return self.attach_states(self.add_nearby(facts, apart))
+
     def add_nearby(self, facts: list[Fact], apart: frozenset[str]) -> list[Fact]:
         """The facts, with those `nearby` after the leading pinned facts and preferences."""
         if not self.nearby:

@@ -154,6 +154,11 @@ class WordMatcher:
         return dict(rows)
 
 
+def match_words(tx: Tx, prompt: str, filters: Filters, view: TimeView) -> list[PromptMatch]:
+    """The facts of the named projects that reach the threshold, the best first."""
+    return WordMatcher(tx, prompt, filters, view).match_facts(SCORE_MIN)
+
+
 def split_passages(text: str, start: int = 0) -> Iterator[str]:
     """A short text whole; a long one in parts that end with a line or a sentence, with an ellipsis at each cut."""
     while len(text) - start > PASSAGE_CHARS:
@@ -236,8 +241,10 @@ def _choose_rows(tx: Tx, rows: list[int], filters: Filters, view: TimeView, kind
     return [*lasting.values(), *heapq.nlargest(PASSING_CANDIDATES_MAX, passing)]
 
 
-def read_facts(tx: Tx, rows: list[int]) -> list[Fact]:
-    """The facts of these rows, long texts cut."""
+def read_facts(tx: Tx, rows: list[int], filters: Filters | None = None, view: TimeView | None = None) -> list[Fact]:
+    """The facts of these rows, long texts cut. With `filters` and `view`, the first CANDIDATES_MAX that pass them."""
+    if filters is not None and view is not None:
+        rows = _choose_rows(tx, rows, filters, view, "1")[:CANDIDATES_MAX]
     found: Any = tx.execute(
         f"SELECT {lookup.columns(limits.RECALL_FACT_CHARS)} FROM json_each(?) AS ranked"
         " CROSS JOIN revision AS r ON r.id = ranked.value CROSS JOIN project AS p ON p.id = r.project_id",

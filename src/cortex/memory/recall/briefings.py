@@ -11,7 +11,7 @@ from cortex.db.connect import Tx
 from cortex.memory import unvouched
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Contradicts, Fact, Objection
-from cortex.memory.recall import arranging, fact_lines, folding
+from cortex.memory.recall import arranging, fact_lines, folding, ranks
 from cortex.memory.recall.arranging import Arrangement
 from cortex.memory.recall.line_writer import CHARS_PER_TOKEN, RECALL_LINE_TOKENS, BriefingLine, LineWriter
 from cortex.memory.time_view import Period
@@ -24,6 +24,9 @@ LASTING_PART = 4
 # The facts that are not shown are counted up to this number, if the budget has room for the line.
 COUNTED_MAX = 500
 _COUNT_BUDGET_MIN = 150
+
+# Programs import these from here.
+RANKS, RANK_OTHER = ranks.RANKS, ranks.RANK_OTHER
 
 # The note for a question that no fact fits.
 NOTHING_CLOSE = "Found nothing close to the question."

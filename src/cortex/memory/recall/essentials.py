@@ -89,6 +89,14 @@ def select_essentials(tx: Tx, filters: Filters, view: TimeView, *, max_tokens: i
     return Essentials(sorted(facts, key=lambda fact: (fact.id in apart, ranks.rank_fact(fact))), apart, unread)
 
 
+def essential_facts(
+    tx: Tx, filters: Filters, view: TimeView, *, max_tokens: int, now: str
+) -> tuple[list[Fact], frozenset[str]]:
+    """The facts of `select_essentials`, and the ids of those to set apart. `view` says what has faded, not `now`."""
+    found = select_essentials(tx, filters, view, max_tokens=max_tokens)
+    return found.facts, found.apart
+
+
 def find_pinned(tx: Tx, filters: Filters, view: TimeView) -> list[Fact]:
     """The pinned facts, the newest first."""
     if not (pinned := pins.list_pinned_rows(tx)):

@@ -23,6 +23,10 @@ from cortex.settings.project_detection import USER
 STORED_NOTE = "Private: it stays on this machine."
 
 
+# Programs import it from here.
+resolve_private = BothFiles.resolve_private
+
+
 async def store(both: BothFiles, request: StoreFact) -> Any:
     """Store privately what is marked so, belongs to `user`, is a personal preference, or replaces a private fact."""
     ctx, project = both.ctx, request.project or both.ctx.caller.project

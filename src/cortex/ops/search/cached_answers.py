@@ -25,7 +25,7 @@ async def find_cached(
 
 
 def make_cache_key(
-    ctx: Context, request: Struct, narrow: lookup.Filters, lacking: str | None, phrase: TimePhrase | None
+    ctx: Context, request: Struct, narrow: lookup.Filters, lacking: str | None, phrase: TimePhrase | None = None
 ) -> bytes:
     """What the answer depends on besides the file and the time; requests with equal keys share a cached answer."""
     alike = structs.replace(request, project=None, consistency="local")
