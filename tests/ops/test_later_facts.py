@@ -10,7 +10,19 @@ from cortex.mcp.output.hits import format_hits
 from cortex.memory import lookup
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates import reading
-from cortex.requests import AuditFacts, EmbedFacts, ForgetFact, Reindex, RetractFact, ReviseFact, SearchFacts, ShowFact
+from cortex.requests import (
+    AddAgent,
+    AuditFacts,
+    EmbedFacts,
+    ForgetFact,
+    Recall,
+    Reindex,
+    RetractFact,
+    ReviseFact,
+    SearchFacts,
+    ShowFact,
+    StoreFact,
+)
 from local_model import MODELS, needs_model
 from opened import Memory
 
@@ -105,6 +117,18 @@ def test_facts_from_before_an_upgrade_are_linked(memory: Memory) -> None:
         tx.execute("DELETE FROM pending; INSERT INTO link_progress VALUES ('unread_up_to', 2), ('unlinked_up_to', 2)")
     with memory.reopen() as upgraded:
         assert later_of(upgraded, "Frankfurt") == [MIDDLE]
+
+
+def test_a_fact_that_is_set_apart_is_never_a_later_one(memory: Memory) -> None:
+    memory.call(AddAgent(name="stranger", trust="untrusted"))
+    store_all(memory, OLD)
+    memory.clock.advance(days=1)
+    memory.call(StoreFact(content=MIDDLE), actor="stranger")
+
+    for query in (None, "nightly backup"):
+        facts = memory.call(Recall(query=query)).facts
+        assert [(fact.content, fact.vouched, fact.later) for fact in facts] == [(OLD, True, []), (MIDDLE, False, [])]
+    assert [hit.later for hit in memory.call(SearchFacts(query="nightly backup")).hits] == [[], []]
 
 
 def test_status_and_repeats_are_recognised(memory: Memory) -> None:

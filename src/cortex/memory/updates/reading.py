@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from cortex.db.connect import Tx, value
-from cortex.memory import lookup
+from cortex.memory import lookup, unvouched
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
 from cortex.memory.time_view import TimeView
@@ -203,6 +203,10 @@ class _Graph:
         ids = _as_json(self._facts)
         connected = {fact_id for source in sources for (fact_id,) in source.tx.execute(_CONNECTED, (ids,))}
         self._statements = {one: _Statement(frozenset([one]), {}, {}) for one in self._facts if one not in connected}
+        # The reader may have been given facts that are set apart. They are never the later fact or wording of another.
+        if linked := [fact for fact in facts if fact.id in connected]:
+            for tx, filters in sources:
+                self._facts |= dict.fromkeys(unvouched.unvouched_ids(tx, linked) if filters.vouched else ())
 
     def list_wordings(self, fact_id: str) -> list[Fact]:
         """The visible facts that say what this one says, the latest first."""
