@@ -121,6 +121,17 @@ def test_episodes_follow_facts(memory: Memory, query: str | None) -> None:
     assert ["knowledge", "episode"] == [one.type for one in recall(memory, query=query).facts]
 
 
+def test_a_private_file_does_not_change_where_episodes_rank(memory: Memory) -> None:
+    memory.store("The session cookie lasts twelve hours")
+    memory.store("Session in Codex\nCommits: 1a2b3c4 Quote semicolons", type="episode", key="session 1")
+    memory.store("Refactored the parser", type="episode")
+    for text in ("Parser errors go to Sentry", "Big files slow the parser down"):
+        memory.store(text, private=True)
+
+    assert "episode" == recall(memory, query="what did we do in the last session?").facts[0].type
+    assert ["knowledge", "knowledge", "episode"] == [one.type for one in recall(memory, query="parser").facts]
+
+
 @settings(max_examples=examples(60, 3_000))
 @given(
     st.lists(st.integers(1, 120), min_size=2, max_size=8),

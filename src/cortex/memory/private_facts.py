@@ -23,13 +23,19 @@ def set_keeps_user(tx: Tx, *, keeps: bool) -> None:
         tx.execute("INSERT INTO hub_state VALUES ('keeps_user', '1')")
 
 
-def merge_facts(shared: list[Fact], private: list[Fact], *, apart: Collection[str], by_type: bool) -> list[Fact]:
-    """Both lists in turns, each fact once. Pinned facts and preferences come first, those set `apart` last."""
+def merge_facts(
+    shared: list[Fact], private: list[Fact], *, apart: Collection[str], by_type: bool, wants_sessions: bool = False
+) -> list[Fact]:
+    """Both lists in turns, each fact once. Pinned facts and preferences come first, those set `apart` last.
+
+    Lessons and episodes follow the facts, unless the query `wants_sessions`: then each list keeps its order.
+    """
     own = {fact.id for fact in private}
     pairs = zip_longest(private, (fact for fact in shared if fact.id not in own))
 
-    def rank(fact: Fact) -> tuple[bool, tuple[bool, int, bool]]:
-        for_query = not fact.pinned, int(fact.type != "preference"), ranks.is_unconfirmed(fact)
+    def rank(fact: Fact) -> tuple[bool, tuple[bool, int, int]]:
+        observed = 0 if wants_sessions else 2 if ranks.is_episode(fact) else int(ranks.is_unconfirmed(fact))
+        for_query = not fact.pinned, int(fact.type != "preference"), observed
         return fact.id in apart, ranks.rank_fact(fact) if by_type else for_query
 
     return sorted((fact for pair in pairs for fact in pair if fact is not None), key=rank)

@@ -21,7 +21,7 @@ from cortex.memory.prompts.selection import HookFacts
 from cortex.memory.recall import arranging, briefings
 from cortex.memory.recall.arranging import Arrangement
 from cortex.memory.recall.briefings import Briefing
-from cortex.memory.search import period_ranking
+from cortex.memory.search import period_ranking, session_questions
 from cortex.memory.search.relevance import FAR_NOTE
 from cortex.memory.search.search import Hit
 from cortex.memory.search.time_phrases import EARLIEST, TimePhrase
@@ -144,7 +144,9 @@ async def recall(both: BothFiles, request: Recall) -> Briefing:
     apart = {fact.id for fact in recalled if not fact.vouched}
     visible = [fact for fact in list_facts(shared) if not both.is_hidden(fact.project)]
     own = list_facts(private)
-    facts = private_facts.merge_facts(visible, own, apart=apart, by_type=not request.query)
+    query = (request.query or "").strip()
+    wants_sessions = session_questions.asks_for_sessions(query)
+    facts = private_facts.merge_facts(visible, own, apart=apart, by_type=not query, wants_sessions=wants_sessions)
     period = _choose_period((shared.period, visible), (private.period, own))
     if (phrase := _read_phrase(both, request, period)) is not None:
         facts = _put_dated_first(facts, (visible, own), phrase, apart)
@@ -165,9 +167,9 @@ async def recall(both: BothFiles, request: Recall) -> Briefing:
         apart=apart,
         notes=[note for note in notes if not (is_close and note in _FAR_NOTES)],
         links=links,
-        unread=None if request.query else omitted,
+        unread=None if query else omitted,
     )
-    return structs.replace(merged, omitted=merged.omitted + omitted, period=period) if request.query else merged
+    return structs.replace(merged, omitted=merged.omitted + omitted, period=period) if query else merged
 
 
 async def _link_across(both: BothFiles, request: Recall, links: Arrangement, apart: set[str]) -> Arrangement:
