@@ -9,10 +9,13 @@ from cortex.memory.search.dialogue_roles import classify_speaker, find_asked_rol
 from cortex.ops.facts.write import NewFact
 from cortex.requests import ImportFiles, SearchFacts, StoreFacts
 from embedders import Opening, contents, embed
+from importers.format_samples import chatgpt_node
 from opened import Memory
 
 ASKED = "Our staging database is on port 5544, can you fix the connection string?"
 ADVICE = "A staging database should have its own port. Check which port the staging database uses, then restart. " * 2
+RYOKAN = "The ryokan in Kyoto has a garden and takes bookings by phone."
+MESSAGE = "I am back. Which ryokan in Kyoto takes bookings?"
 
 
 @pytest.fixture
@@ -57,6 +60,51 @@ def test_imported_messages_have_roles(memory, tmp_path):
     embed(memory)
 
     assert f"human: {ASKED}" == search(memory, "which port is our staging database on")[0]
+
+
+def test_a_chatgpt_export_is_searched_by_role_and_by_conversation(memory, tmp_path):
+    conversations = {
+        "database": [ASKED, ADVICE, "Thanks, what else?", ADVICE + "Done."],
+        "trip": ["Find somewhere quiet.", RYOKAN],
+        "work": ["I am back, and I am so tired.", "Get some rest."],
+    }
+    export = [
+        {
+            "id": name,
+            "title": name,
+            "mapping": {
+                str(n): chatgpt_node(str(n - 1) if n else None, ("user", "assistant")[n % 2], text)
+                for n, text in enumerate(texts)
+            },
+        }
+        for name, texts in conversations.items()
+    ]
+    path = tmp_path / "conversations.json"
+    path.write_text(json.dumps(export))
+    memory.call(ImportFiles(paths=[str(path)]))
+    embed(memory)
+
+    assert f"user: {ASKED}" == search(memory, "which port is our staging database on")[0]
+    assert search(memory, "what did ChatGPT say about the staging database port")[0].startswith("assistant: A staging")
+    assert f"assistant: {RYOKAN}" == search(memory, MESSAGE)[0]
+
+
+def test_a_matching_thread_comes_before_a_user_turn_that_only_sounds_alike(memory):
+    store_turns(memory, ["user: I am back, and I am so tired.", "assistant: Get some rest."], thread="work")
+    store_turns(memory, ["user: Find somewhere quiet.", f"assistant: {RYOKAN}"], thread="trip")
+    store_turns(memory, [f"user: {ASKED}", f"assistant: {ADVICE}"] * 3)
+
+    assert f"assistant: {RYOKAN}" == search(memory, MESSAGE)[0]
+
+
+def test_of_two_equal_turns_the_one_in_the_matching_thread_is_first(memory):
+    for thread, subject in [("car", "The van needs new tyres."), ("boat", "The boat Heron needs paint.")]:
+        between = ["assistant: Noted.", "user: Good.", "assistant: Anything else?"]
+        store_turns(memory, [f"user: {subject}", *between, "user: My budget is 900."], thread=thread)
+
+    hits = memory.call(SearchFacts(query="my budget for the boat")).hits
+
+    assert ["boat", "car"] == [hit.fact.thread for hit in hits if "budget" in hit.fact.content]
 
 
 @pytest.mark.parametrize("question", ["my boat Heron", "boat Heron", "what did I say about the boat Heron"])

@@ -70,12 +70,7 @@ def fuse(
     if len(lists) == 1:
         (ranked,) = lists.values()
         return [Fused(id_, score) for id_, score in ranked]
-    worth = {
-        name: _stretched(name, ranked) if how == "scores" else _reciprocal(ranked) for name, ranked in lists.items()
-    }
-    if how == "scores" and _top(lists, "text-window") < BM25_MIN <= _top(lists, "text"):
-        # A few windows in which the words stand everywhere tell nothing apart, while the facts do.
-        del worth["text-window"]
+    worth = normalize_lists(lists, how)
     usual = weights if how == "scores" else dict.fromkeys(lists, 1.0)
     whole = sum(usual[name] for name in worth)
     sums = {id_: 0.0 for ranked in lists.values() for id_, _ in ranked}
@@ -86,7 +81,7 @@ def fuse(
     shares = window_shares if how == "scores" else {}
     for id_ in sums.keys() & (unjudged.keys() | shares.keys()):
         judged = [name for name in worth if name not in unjudged.get(id_, ())]
-        own = _turn_weights(shares[id_], judged, max(TURN_WORDS, weights["text"])) if id_ in shares else usual
+        own = weigh_turn_lists(shares[id_], judged, max(TURN_WORDS, weights["text"])) if id_ in shares else usual
         most = sum(own[name] for name in judged)
         sums[id_] = sum(own[name] * worth[name].get(id_, 0.0) for name in judged) / most if most else 0.0
     # Rounded, so that the order in which numbers were added makes no difference.
@@ -94,7 +89,18 @@ def fuse(
     return [Fused(id_, -score) for score, id_ in ordered]
 
 
-def _turn_weights(share: float, judged: list[ListName], by_words: float) -> dict[ListName, float]:
+def normalize_lists(lists: Mapping[ListName, Ranked], how: Fusion) -> dict[ListName, dict[int, float]]:
+    """For each list that counts, the scores of its results on a scale from 0 to 1."""
+    worth = {
+        name: _stretched(name, ranked) if how == "scores" else _reciprocal(ranked) for name, ranked in lists.items()
+    }
+    if how == "scores" and _top(lists, "text-window") < BM25_MIN <= _top(lists, "text"):
+        # A few windows in which the words stand everywhere tell nothing apart, while the facts do.
+        del worth["text-window"]
+    return worth
+
+
+def weigh_turn_lists(share: float, judged: list[ListName], by_words: float) -> dict[ListName, float]:
     """The weights of the lists for a turn. Where its window is not judged, the turn counts for both."""
     words, meaning = share * ("text-window" in judged), share * ("vector-window" in judged)
     return {

@@ -53,6 +53,8 @@ class Turn(NamedTuple):
     chars: int
     asks: bool
     has_window: bool
+    # The project's number and the thread's name.
+    thread: tuple[int, str]
     role: Role | None = None
 
 
@@ -67,8 +69,10 @@ def read_turns(tx: Tx, row_ids: Collection[int]) -> dict[int, Turn]:
     ).fetchall()
     infer_role = cache(partial(_infer_role, tx))
     return {
-        row_id: Turn(speaker, chars, asks, has_window, read_role(start, stated) or infer_role(project_id, thread))
-        for row_id, project_id, thread, start, stated, speaker, chars, asks, has_window in rows
+        row_id: Turn(
+            speaker, chars, asks, has_window, (project, thread), read_role(start, stated) or infer_role(project, thread)
+        )
+        for row_id, project, thread, start, stated, speaker, chars, asks, has_window in rows
     }
 
 
@@ -94,7 +98,7 @@ def window_shares(turns: Mapping[int, Turn]) -> dict[int, float]:
 
 def add_priors(tx: Tx, fused: list[Fused], turns: Mapping[int, Turn], speakers: Speakers) -> list[Fused]:
     """The results in the order that they have with their priors. No score falls below 0."""
-    people = frozenset(name for name in speakers.named if classify_speaker(name) is None)
+    people = find_named_people(speakers)
     factors = {row_id: ROLE_FACTORS[speakers.asked_role][turn.role] for row_id, turn in turns.items() if turn.role}
     priors = {
         row_id: NAMED_SPEAKER * (turn.speaker in people) + (0.0 if turn.role else _score_form(turn))
@@ -106,6 +110,11 @@ def add_priors(tx: Tx, fused: list[Fused], turns: Mapping[int, Turn], speakers: 
     scores = {one.id: one.score * factors.get(one.id, 1.0) + priors.get(one.id, 0.0) for one in fused}
     ordered = sorted((-round(score, 9), row_id) for row_id, score in scores.items())
     return [Fused(row_id, max(0.0, -score)) for score, row_id in ordered]
+
+
+def find_named_people(speakers: Speakers) -> frozenset[str]:
+    """The speakers that the question names, without roles such as `user`."""
+    return frozenset(name for name in speakers.named if classify_speaker(name) is None)
 
 
 def _score_form(turn: Turn) -> float:

@@ -16,13 +16,25 @@ from msgspec import Meta, Struct
 from cortex import limits, times
 from cortex.db.connect import Tx, integer
 from cortex.index import boost, full_text, spellings
-from cortex.index.fuse import WEIGHTS, WORDS_FIRST, Fused, Fusion, ListName, ListPosition, Ranked, fuse, positions_in
+from cortex.index.fuse import (
+    WEIGHTS,
+    WORDS_FIRST,
+    Fused,
+    Fusion,
+    ListName,
+    ListPosition,
+    Ranked,
+    fuse,
+    normalize_lists,
+    positions_in,
+)
 from cortex.index.vector_query import VectorFilter, VectorHit, VectorSearch
 from cortex.index.vector_store import PASSAGE, WINDOW
 from cortex.memory import change_order, lookup, projects
 from cortex.memory.model import Fact, Later
 from cortex.memory.search import (
     dialogue_scores,
+    dialogue_threads,
     fitting_passage,
     period_ranking,
     relevance,
@@ -226,7 +238,11 @@ def _fuse_dialogues(tx: Tx, wanted: SearchQuery, lists: dict[ListName, Ranked], 
         # By words alone or by meaning alone, a turn is found best when its window counts as much as it does.
         return fuse(lists, wanted.fusion, unjudged)
     fused = fuse(lists, wanted.fusion, unjudged, shares, wanted.weights)
-    return dialogue_scores.add_priors(tx, fused, turns, wanted.speakers)
+    fused = dialogue_scores.add_priors(tx, fused, turns, wanted.speakers)
+    if wanted.fusion != "scores" or not any(turn.role for turn in turns.values()):
+        return fused
+    evidence = dialogue_threads.Evidence(normalize_lists(lists, "scores"), unjudged, shares, wanted.weights["text"])
+    return dialogue_threads.reorder_turns(fused, turns, evidence, wanted.speakers)
 
 
 def not_embedded(tx: Tx, lists: dict[ListName, Ranked]) -> dict[int, frozenset[ListName]]:
