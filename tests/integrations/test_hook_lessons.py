@@ -160,3 +160,12 @@ def test_copies_of_api_requests_are_not_answers(home: Home) -> None:
 
     assert [] == home.private_facts()
     assert ["Outcome: “The build passes.”"] == [one.content.split("\n")[-1] for one in home.episodes()]
+
+
+def test_private_text_typed_during_a_turn_is_not_saved(home: Home) -> None:
+    typed = {"type": "queued_command", "prompt": "It is for <private>Zanzibar</private>", "commandMode": "prompt"}
+    prompt, answer = turn("Fix the build.", "The build passes. The cause was Zanzibar.", "Edit")
+
+    content = summarize(home, prompt, {"type": "attachment", "attachment": typed}, answer).content
+
+    assert content.endswith("“The build passes.”")

@@ -35,6 +35,8 @@ def find_message(line: Mapping[str, Any]) -> TranscriptMessage | None:
     message, payload, kind = line.get("message"), line.get("payload"), str(line.get("type", line.get("role")))
     if isinstance(payload, Mapping):
         return _find_codex_message(payload)
+    if isinstance(attachment := line.get("attachment"), Mapping) and attachment.get("type") == "queued_command":
+        return _read_queued_prompt(attachment, is_sidechain=bool(line.get("isSidechain")))
     if isinstance(message, Mapping):
         if kind not in _SPEAKER_KINDS:
             return None
@@ -45,6 +47,15 @@ def find_message(line: Mapping[str, Any]) -> TranscriptMessage | None:
         content = next(filter(None, map(line.get, ("displayContent", "content", "text", "message"))), None)
         return TranscriptMessage("user" if kind == "user" else "assistant", content)
     return _find_codex_message(line)  # its first versions wrote no envelope
+
+
+def _read_queued_prompt(queued: Mapping[str, Any], *, is_sidechain: bool) -> TranscriptMessage:
+    """Claude Code writes what the user types while it is working as an attachment, as it does with notifications."""
+    origin = queued.get("origin")
+    sender = origin.get("kind", "human") if isinstance(origin, Mapping) else "human"
+    is_typed = sender == "human" and queued.get("commandMode", "prompt") == "prompt"
+    aside = not is_typed or is_sidechain or bool(queued.get("isMeta"))
+    return TranscriptMessage("user", queued.get("prompt"), aside=aside)
 
 
 def _find_codex_message(payload: Mapping[str, Any]) -> TranscriptMessage | None:

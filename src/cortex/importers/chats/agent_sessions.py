@@ -38,17 +38,6 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
     yield from dates.notices()
 
 
-def _find_queued_prompt(line: Mapping[str, Any]) -> TranscriptMessage | None:
-    """Claude Code writes what the user types while it is working as an attachment, as it does with notifications."""
-    queued = get_object(line, "attachment")
-    if queued.get("type") != "queued_command":
-        return None
-    sender = get_object(queued, "origin").get("kind", "human")
-    is_typed = sender == "human" and queued.get("commandMode", "prompt") == "prompt"
-    aside = not is_typed or bool(queued.get("isMeta") or line.get("isSidechain"))
-    return TranscriptMessage("user", queued.get("prompt"), aside=aside)
-
-
 class _Session:
     """An entry for each line so far. All other attributes refer to entries by their position."""
 
@@ -69,7 +58,7 @@ class _Session:
         if isinstance(title := get_first(line, "customTitle", "aiTitle", "summary"), str):
             self._title = title
         self._apply_changes(where, line)
-        message = messages.find_message(line) or _find_queued_prompt(line)
+        message = messages.find_message(line)
         if message is None:
             kind = str(get_object(line, "payload").get("type", line.get("type")))
             self._place(line, Skip(where, turns.TOOL_USE, loss=False) if "call" in kind else Passage(where))
