@@ -3,9 +3,11 @@
 import json
 import re
 import socket
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
+import apsw
 import pytest
 from homes import Home
 
@@ -133,6 +135,17 @@ def test_a_session_leaves_one_fact_of_what_happened(home: Home, host: str, event
     assert {"asked": ["Count blank lines too"]} == episode.meta
     assert ("inferred", "here", host) == (episode.confidence, episode.project, episode.source)
     assert episode.actor.startswith(host)
+
+
+def test_a_session_in_a_shared_memory_has_no_prompts(home: Home) -> None:
+    home.hook("claude-code", "SessionEnd", session_id="1", transcript_path=wrote(home, "Count"))
+    assert {"asked": ["Count"]} == home.episodes()[0].meta
+    with closing(apsw.Connection(str(home.own / "cortex.db"))) as hub:
+        hub.execute("INSERT INTO sync_origin (origin, key_name) VALUES ('a log', 'laptop')")
+
+    home.hook("claude-code", "SessionEnd", session_id="1", transcript_path=wrote(home, "Count", "And tabs"))
+
+    assert [(2, False)] == [(one.revision, "asked" in (one.meta or {})) for one in home.episodes()]
 
 
 def test_what_an_agent_reads_is_not_told_as_a_commit(home: Home) -> None:

@@ -205,6 +205,7 @@ def _describe_hooks(plan: Plan) -> Iterator[PlanItem]:
 
 _CAPTURE = {
     "sessions": "Each session's outcome is kept with its files, its commits and the beginnings of your prompts."
+    " A memory that is shared through a node, a hub or a cluster gets no prompts."
     " Causes that the model names are kept as unconfirmed lessons.",
     "rules": 'An explicit rule in your prompt ("from now on ...", "remember that ...") is stored at once.',
     "nudge": "If a prompt seems to state something lasting, one added sentence asks the model to store it.",

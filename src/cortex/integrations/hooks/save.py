@@ -5,7 +5,7 @@ import os
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, closing, suppress
 from pathlib import Path
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
 from msgspec import structs, to_builtins
 
@@ -35,6 +35,7 @@ from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ReviseFact, StoreFact
 from cortex.ops.operation import Instant
 from cortex.ops.search.catch_up import catch_up
+from cortex.ops.sync import hub_state
 from cortex.remote.client import Client
 from cortex.settings import Settings
 
@@ -133,6 +134,8 @@ async def _save_episode(
         known_id = remembered.episode if remembered.place == place else None
     episode = describe_episode(chosen, session.host, folder, log, summary)
     async with _memory(chosen, folder) as memory:
+        if await _is_shared(chosen, memory):
+            summary = structs.replace(summary, asked=[])
         try:
             fact_id = await _keep(memory, session, summary, episode, known_id)
         except (Invalid, TooLarge, Forbidden) as error:
@@ -144,6 +147,15 @@ async def _save_episode(
     with sessions.session_state(home, session.session) as remembered:
         remembered.place, remembered.episode = place, fact_id
     hub_sync.start_sync(chosen, always=True)
+
+
+async def _is_shared(chosen: Settings, memory: _Memory) -> bool:
+    """Whether the memory's facts leave this machine: it is on a node, is a hub or a device, or is in a cluster."""
+    if isinstance(memory, Client) or chosen.hub_url or chosen.cluster_peers:
+        return True
+    if chosen.hub_file.exists() or chosen.roster_path.exists():
+        return True
+    return bool(await memory.context.database.read(hub_state.list_devices))
 
 
 async def _draw_patterns(memory: _Memory, home: Path) -> None:
@@ -174,7 +186,8 @@ async def _keep(
     memory: _Memory, session: QueuedSession, summary: SessionSummary, episode: EpisodeData | None, known_id: str | None
 ) -> str:
     """Store the fact of a session, or say in it what happened since. Returns its id."""
-    beside = {"asked": summary.asked} | ({EPISODE: to_builtins(episode)} if episode else {})
+    beside: dict[str, Any] = {"asked": summary.asked} if summary.asked else {}
+    beside |= {EPISODE: to_builtins(episode)} if episode else {}
     key = kept_sessions.session_key(session.session)
     if known_id is None:
         new = StoreFact(

@@ -1,0 +1,67 @@
+"""The months that a question names: "in June", "8 May, 2023", "2023-05", "im März", "5月". Pure."""
+
+import re
+from collections.abc import Collection
+from itertools import islice
+from typing import NamedTuple
+
+# People tell of an event a few days after it.
+DAYS_AFTER = 10
+MONTHS_MAX = 12
+
+# English, German, Spanish, French, Russian.
+_NAMES = (
+    "january januar enero janvier январе января",  # codespell:ignore
+    "february februar febrero février феврале февраля",  # codespell:ignore
+    "march märz marzo mars марте марта",
+    "april abril avril апреле апреля",
+    "may mai mayo мае мая",
+    "june juni junio juin июне июня",  # codespell:ignore
+    "july juli julio juillet июле июля",  # codespell:ignore
+    "august agosto août августе августа",
+    "september septiembre septembre сентябре сентября",
+    "october oktober octubre octobre октябре октября",  # codespell:ignore
+    "november noviembre novembre ноябре ноября",
+    "december dezember diciembre décembre декабре декабря",  # codespell:ignore
+)
+MONTH_NUMBERS = {name: number for number, names in enumerate(_NAMES, 1) for name in names.split()}
+_SHORT = {names[:3]: number for number, names in enumerate(_NAMES, 1)} | {"sept": 9}
+MONTH_NUMBERS |= _SHORT
+# These are months only beside a number or after a word of time.
+_AMBIGUOUS = frozenset({"march", "mars", "may", "mayo", "julio", "марта"})
+_BEFORE_MONTH = frozenset(
+    {"in", "of", "last", "since", "during", "between", "early", "mid", "late", "until", "en", "de"}
+)
+_DAY_OR_YEAR = re.compile("[0-3]?[0-9](?:st|nd|rd|th|er)?|(?:19|20)[0-9]{2}")
+
+
+class Month(NamedTuple):
+    """A month of one year, or of any."""
+
+    number: int
+    year: int | None
+
+    def covers(self, instant: str) -> bool:
+        """Whether an instant in RFC 3339 lies in this month, or at most DAYS_AFTER after it."""
+        year, month, day = int(instant[:4]), int(instant[5:7]), int(instant[8:10])
+        if day <= DAYS_AFTER and month == self.number % 12 + 1:
+            year, month = year - (month == 1), self.number
+        return month == self.number and self.year in {None, year}
+
+
+def find_months(question: str, *, names: Collection[str] = ()) -> list[Month]:
+    """The months of a question. `names` are people: June is then a month only where it stands like one."""
+    ambiguous = _AMBIGUOUS | _SHORT.keys() | {name.lower() for name in names}
+    words = ["", *re.findall(r"\w+", question.lower()), ""]
+    months = []
+    for at, word in enumerate(words):
+        if word in MONTH_NUMBERS and (word not in ambiguous or _stands_in_date(words[at - 1], words[at + 1])):
+            year = next((int(near) for near in words[at + 1 : at + 3] if re.fullmatch("(19|20)[0-9]{2}", near)), None)
+            months.append(Month(MONTH_NUMBERS[word], year))
+    for pattern in (r"\b([12][0-9]{3})-(0[1-9]|1[0-2])\b", "(?:([12][0-9]{3})[年년] ?)?(1[0-2]|[1-9])[月월]"):
+        months += [Month(int(month), int(year) if year else None) for year, month in re.findall(pattern, question)]
+    return list(islice(dict.fromkeys(months), MONTHS_MAX))
+
+
+def _stands_in_date(before: str, after: str) -> bool:
+    return before in _BEFORE_MONTH or any(map(_DAY_OR_YEAR.fullmatch, (before, after)))
