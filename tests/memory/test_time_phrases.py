@@ -54,7 +54,7 @@ NO_PHRASES = [
     "this may fail", "from May's notes", "in Spring Boot", "backups run every Monday", "ship by 12 November",
     "why does date.today() fail", "read logs/2026-11-12.txt", "port 2025", "the last day of the month",
     "on the 3rd attempt", "the last session", "99999999999月", "0001-01-01", "2026-13-45", "monday", "October",
-    "invoices go out on the 3rd",
+    "invoices go out on the 3rd", "deploy tuesday", "failed Friday backup", "what is the Monday meeting about",
 ]  # fmt: skip
 
 

@@ -38,6 +38,7 @@ _PARTS = {
 }
 _LOOKING_BACK = frozenset({"ago", "back", "earlier", "from", "last", "past", "previous", "since", "yesterday"})
 _PAST = frozenset({"did", "was", "were", "had", "happened", "went", "said", "made", "got", "came", "broke", "found"})
+_QUESTION_WORDS = frozenset({"what", "who", "why", "which", "how", "where", "did", "was", "were"})
 _PRESENT = frozenset({"is", "are", "do", "does", "will", "should", "can", "must", "happens", "starts", "ends"})
 
 
@@ -75,12 +76,12 @@ def find_time_phrase(query: str, now: str) -> TimePhrase | None:
         words = Words([word[0] for word in found], local)
         if not any(words[at] in _TRIGGERS or not words[at].isalpha() for at in range(len(found))):
             return None
-        if len(found) == 1 and (words[0] in known.WEEKDAYS or words[0] in known.MONTH_NUMBERS):
+        if len(found) == 1 and words[0] in known.MONTH_NUMBERS:
             return None  # a search for the word itself
         at = 0
         while at < len(found):
             reading = _read_phrase(words, at)
-            if reading and not _is_schedule(words, at, reading):
+            if reading and not (_is_schedule(words, at, reading) or _is_bare_weekday(words, at, reading)):
                 return _make_phrase(query, found, words, at, reading)
             at = reading.end if reading else at + 1
     except (ValueError, OverflowError, Invalid):
@@ -94,6 +95,14 @@ def _is_schedule(words: Words, at: int, reading: Reading) -> bool:
         return True
     is_lone_day = reading.end == at + 1 and words[at - 1] == "the" and words[at][:1].isdigit()
     return is_lone_day and _find_tense(words) != "past"
+
+
+def _is_bare_weekday(words: Words, at: int, reading: Reading) -> bool:
+    """Whether a weekday is a word to search for, as in "deploy tuesday", but not in "what broke Tuesday"."""
+    is_alone = reading.end == at + 1 and words[at] in known.WEEKDAYS
+    if not is_alone or words[at - 1] in known.PREPOSITIONS:
+        return False
+    return _find_tense(words) != "past" or words[0] not in _QUESTION_WORDS
 
 
 def find_expiry(phrase: TimePhrase, now: str) -> str:
