@@ -89,7 +89,11 @@ class StdioProxy:
     """One client on two descriptors, and a connection to the node. Once `must_leave`, the next call ends that."""
 
     def __init__(
-        self, lines: LineSource, outgoing: int, connection: ClientConnection, must_leave: Callable[[], bool]
+        self,
+        lines: LineSource,
+        outgoing: int,
+        connection: ClientConnection,
+        must_leave: Callable[[], bool] = lambda: False,
     ) -> None:
         self._must_leave = must_leave
         self._lines = lines

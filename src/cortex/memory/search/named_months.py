@@ -1,32 +1,20 @@
-"""The months that a question names: "in June", "8 May, 2023", "2023-05", "im März", "5月". Pure."""
+"""The months that a question names: "in June", "8 May, 2023", "2023-05", "im März", "5月". Pure.
+
+For programs that want only the months. Search itself uses `time_phrases`.
+"""
 
 import re
 from collections.abc import Collection
 from itertools import islice
 from typing import NamedTuple
 
+from cortex.memory.search.calendar_words import ENGLISH_MONTHS, MONTH_NUMBERS
+
 # People tell of an event a few days after it.
 DAYS_AFTER = 10
 MONTHS_MAX = 12
 
-# English, German, Spanish, French, Russian.
-_NAMES = (
-    "january januar enero janvier январе января",  # codespell:ignore
-    "february februar febrero février феврале февраля",  # codespell:ignore
-    "march märz marzo mars марте марта",
-    "april abril avril апреле апреля",
-    "may mai mayo мае мая",
-    "june juni junio juin июне июня",  # codespell:ignore
-    "july juli julio juillet июле июля",  # codespell:ignore
-    "august agosto août августе августа",
-    "september septiembre septembre сентябре сентября",
-    "october oktober octubre octobre октябре октября",  # codespell:ignore
-    "november noviembre novembre ноябре ноября",
-    "december dezember diciembre décembre декабре декабря",  # codespell:ignore
-)
-MONTH_NUMBERS = {name: number for number, names in enumerate(_NAMES, 1) for name in names.split()}
-_SHORT = {names[:3]: number for number, names in enumerate(_NAMES, 1)} | {"sept": 9}
-MONTH_NUMBERS |= _SHORT
+_SHORT = frozenset({name[:3] for name in ENGLISH_MONTHS} | {"sept"})
 # These are months only beside a number or after a word of time.
 _AMBIGUOUS = frozenset({"march", "mars", "may", "mayo", "julio", "марта"})
 _BEFORE_MONTH = frozenset(
@@ -51,7 +39,7 @@ class Month(NamedTuple):
 
 def find_months(question: str, *, names: Collection[str] = ()) -> list[Month]:
     """The months of a question. `names` are people: June is then a month only where it stands like one."""
-    ambiguous = _AMBIGUOUS | _SHORT.keys() | {name.lower() for name in names}
+    ambiguous = _AMBIGUOUS | _SHORT | {name.lower() for name in names}
     words = ["", *re.findall(r"\w+", question.lower()), ""]
     months = []
     for at, word in enumerate(words):
