@@ -1,6 +1,7 @@
 """The hits of a search for a model, in a fixed number of characters: the best ones keep the most text."""
 
 from datetime import datetime
+from itertools import chain
 
 from cortex import limits
 from cortex.ids import short
@@ -15,6 +16,8 @@ CHARS_PER_HIT = 210
 
 # Brackets and objections are shortened before the texts get less than this on average.
 _TEXT_CHARS_WANTED = 90
+# Later facts are shortened before the texts get less than this.
+_TEXT_CHARS_BESIDE_LATER = 60
 _TEXT_CHARS_MIN = 24
 _BEST_HITS = 3
 _SIMILAR_SHOWN = 2
@@ -24,7 +27,7 @@ _CUT_NOTE = "Texts with … are cut; show an id to read it whole."
 
 
 def format_hits(hits: list[Hit], notes: list[str], now: datetime) -> list[str]:
-    """A heading, a line for each hit, and the notes. Later facts, explanations and context come on top."""
+    """A heading, a line for each hit, and the notes. Explanations and context, if asked for, come on top."""
     chars = CHARS_PER_HIT * max(len(hits), limits.TOP_K_DEFAULT)
     shown = len(hits)
     lines, excess = _write_lines(hits, notes, now, chars)
@@ -42,14 +45,18 @@ def _write_lines(hits: list[Hit], notes: list[str], now: datetime, chars: int) -
     room = chars - len("\n".join([heading, _CUT_NOTE, *notes]))
     quoted = [quote(hit.snippet) for hit in hits]
     lengths = [len(text) - len('""') for text in quoted]
+    shortest = _fit_frames(hits, now, defaults, 0)
+    spare = room - sum(map(_frame_chars, shortest)) - sum(min(length, _TEXT_CHARS_BESIDE_LATER) for length in lengths)
+    later = _fit_later(hits, now, defaults, spare)
+    room -= sum(len(line) + 1 for line in chain(*later))
     frames = _fit_frames(hits, now, defaults, room - sum(min(length, _TEXT_CHARS_WANTED) for length in lengths))
     room -= sum(map(_frame_chars, frames))
     shares = _share_room(lengths, room)
     lines = [heading]
-    printed = {hit.fact.id for hit in hits}
-    for hit, (bracket, objection), text, length, share in zip(hits, frames, quoted, lengths, shares, strict=True):
+    rows = zip(hits, frames, quoted, lengths, shares, later, strict=True)
+    for hit, (bracket, objection), text, length, share, later_lines in rows:
         lines.append(f"- {bracket} {text if length == share else _quote_best_part(hit, share)}{objection}")
-        lines += format_later(hit.later, now, defaults, printed)
+        lines += later_lines
         lines += [f"  found by {reason.list}: place {reason.rank}, score {reason.score:g}" for reason in hit.explain]
         lines += [f"  {fact_lines.format_line(turn, now, defaults)}" for turn in hit.context]
     if shares != lengths or any(hit.snippet != hit.fact.content for hit in hits):
@@ -57,17 +64,49 @@ def _write_lines(hits: list[Hit], notes: list[str], now: datetime, chars: int) -
     return [*lines, *notes], sum(shares) - room
 
 
-def format_later(later: list[Fact], now: datetime, defaults: LineDefaults, printed: set[str]) -> list[str]:
-    """The later facts of a fact. Those that are `printed` elsewhere are named by id; the others are added to it."""
+def _fit_later(hits: list[Hit], now: datetime, defaults: LineDefaults, room: int) -> list[list[str]]:
+    """The lines of each hit's later facts. From the last hit on they are shortened until they fit."""
+    chars = [_LATER_CHARS] * len(hits)
+
+    def write() -> list[list[str]]:
+        printed = {hit.fact.id for hit in hits}
+        return [format_later(hit.later, now, defaults, printed, most) for hit, most in zip(hits, chars, strict=True)]
+
+    lines = write()
+    for shorter in (_TEXT_CHARS_WANTED, 0):
+        for place in reversed(range(not shorter, len(hits))):
+            if sum(len(line) + 1 for line in chain(*lines)) <= room:
+                return lines
+            if hits[place].later:
+                chars[place] = shorter
+                lines = write()
+    return lines
+
+
+def format_later(
+    later: list[Fact], now: datetime, defaults: LineDefaults, printed: set[str], chars: int = _LATER_CHARS
+) -> list[str]:
+    """The later facts of a fact. Those that are `printed` elsewhere are named by id; the others are added to it.
+
+    Each text gets `chars`. With 0, only the newest fact is shown, in its shortest form.
+    """
+    if not chars:
+        return [_format_tersely(fact, printed) for fact in later[:1]]
     named = [short(fact.id) for fact in later if fact.id in printed]
     lines = [f"  {LATER_LABEL}: {', '.join(named)}"] if named else []
     for fact in later:
         if fact.id not in printed:
             printed.add(fact.id)
             bracket, objection = fact_lines.format_bracket(fact, now, defaults), fact.objection
-            text = quote(fact.content, _LATER_CHARS) + fact_lines.format_objection(objection, terse=True)
+            text = quote(fact.content, chars) + fact_lines.format_objection(objection, terse=True)
             lines.append(f"  {LATER_LABEL}: {bracket} {text}")
     return lines
+
+
+def _format_tersely(later: Fact, printed: set[str]) -> str:
+    text = "" if later.id in printed else f" {quote(later.content, _TEXT_CHARS_BESIDE_LATER)}"
+    printed.add(later.id)
+    return f"  later: {short(later.id)}{text}{fact_lines.format_objection(later.objection, terse=True) if text else ''}"
 
 
 def _fit_frames(hits: list[Hit], now: datetime, defaults: LineDefaults, room: int) -> list[tuple[str, str]]:
