@@ -23,9 +23,8 @@ from opened import Memory
 
 
 def told(report: AuditReport) -> list[tuple[str, list[str], bool]]:
-    """Each finding by its kind, what it is about, and whether a person has to choose. Links are tested apart."""
-    findings = [each for each in report.findings if each.kind != "update"]
-    return [(each.kind, [fact.says for fact in each.facts], each.either) for each in findings]
+    """Each finding by its kind, what it is about, and whether a person has to choose."""
+    return [(each.kind, [fact.says for fact in each.facts], each.either) for each in report.findings]
 
 
 def only(report: AuditReport) -> AuditSuggestion:
@@ -228,7 +227,7 @@ def test_a_secret_is_found_in_what_stands_beside_the_text_and_in_the_history(mem
     retracted = memory.store("CI pushed by day", source=f"https://ann:{token}@github.com", allow_secret=True)
     memory.call(RetractFact(id=retracted.id))
 
-    report = memory.call(AuditFacts(kinds=["secret"]))
+    report = memory.call(AuditFacts())
 
     assert (2, 2, 3) == (report.looked_at, report.facts, report.projects[0].secrets)
     assert {

@@ -20,9 +20,11 @@ def report(found: AuditReport, screen: Screen) -> Iterator[str]:
         for each in told:
             yield from _finding(each, screen)
         all_told = project.secrets + project.contradictions + project.duplicates + project.junk + project.stale
-        all_told += project.updates
-        if len(told) < all_told:
-            yield f"  and {all_told - len(told):,} more: --limit tells more of each kind"
+        updates = sum(each.kind == "update" for each in told)
+        if (more := all_told - len(told) + updates) > 0:
+            yield f"  and {more:,} more: --limit tells more of each kind"
+        if updates < project.updates:
+            yield f"  {counted(project.updates - updates, 'possible update')} not listed: use --kind update and --limit"
     part = "" if found.looked_at == found.facts else f"{found.looked_at:,} of "
     yield f"looked at {part}{counted(found.facts, 'fact')}; nothing was changed"
     if found.next is not None:

@@ -16,10 +16,12 @@ from cortex.memory.checks import junk
 from cortex.memory.search import near_duplicates
 from cortex.memory.statements.comparison import ParsedStatement, Relation, compare_statements, parse_statement
 from cortex.memory.statements.related_pairs import StoredVector, find_related
+from cortex.memory.updates.wording import Wording
 from cortex.sensitive import credentials, match
 
 FLAW_SHOWN_CHARS = 100
 FLAW_OLD_DAYS = 180
+_TOGETHER_SECONDS = 0.1
 
 Kind = Literal["secret", "contradiction", "duplicate", "junk", "stale", "update"]
 KINDS: tuple[Kind, ...] = ("secret", "contradiction", "duplicate", "junk", "stale", "update")
@@ -81,6 +83,8 @@ class AuditFinding(Struct, frozen=True, kw_only=True):
     all_go: bool = True
     # Whether it is stale because the code that it cites changed.
     by_code: bool = False
+    # Whether it is only counted, unless its kind is asked for.
+    is_minor: bool = False
 
 
 def audited_text(
@@ -162,11 +166,22 @@ def report_links(
 ) -> Iterator[AuditFinding]:
     """A finding for each inferred link, given as the earlier and the later id, between two facts that hold."""
     holding = {each.id: each for each in statements if each.holds and each.words and not each.junk}
-    duplicates = {each.id: place for place, one in enumerate(found) if one.kind == "duplicate" for each in one.about}
+    duplicates, rivals = (
+        {each.id: place for place, one in enumerate(found) if one.kind == kind for each in one.about}
+        for kind in ("duplicate", "contradiction")
+    )
     for earlier, later in links:
         if earlier in holding and later in holding and duplicates.get(earlier, -1) != duplicates.get(later, -2):
             why = "the first is later, on the same subject: if it updates the second, let it replace that"
-            yield AuditFinding(kind="update", why=why, about=(holding[later], holding[earlier]), may_go=())
+            pair = holding[later], holding[earlier]
+            is_minor = rivals.get(earlier, -1) == rivals.get(later, -2) or _were_stored_together(*pair)
+            yield AuditFinding(kind="update", why=why, about=pair, may_go=(), is_minor=is_minor)
+
+
+def _were_stored_together(later: AuditedText, earlier: AuditedText) -> bool:
+    """Facts that came in one go seldom correct each other, unless the later one says that something changed."""
+    apart = times.parse(later.since) - times.parse(earlier.since)
+    return apart.total_seconds() < _TOGETHER_SECONDS and not Wording(later.shown).tells_of_change
 
 
 def _leaks(statements: Sequence[AuditedText]) -> Iterator[AuditFinding]:

@@ -300,10 +300,12 @@ def _report(request: AuditFacts, looked: _Looked, found: list[AuditFinding]) -> 
     wanted.sort(key=lambda flaw: (flaw.about[0].project, audit_rules.KINDS.index(flaw.kind)))
     told: list[AuditSuggestion] = []
     counts: Counter[tuple[str, Kind]] = Counter()
+    listed: Counter[tuple[str, Kind]] = Counter()
     for flaw in wanted:
         place = flaw.about[0].project, flaw.kind
         counts[place] += 1
-        if counts[place] <= request.limit:
+        if listed[place] < request.limit and (request.kinds or not flaw.is_minor):
+            listed[place] += 1
             told.append(_to_settle(flaw, commands=not request.paths))
     looked_at: Counter[str] = Counter()
     for each in looked.statements:
