@@ -6,7 +6,7 @@ from typing import NamedTuple
 from cortex.embed import model_files
 from cortex.memory.updates import signals, status, weights, wording
 from cortex.memory.updates.neighbours import Neighbour
-from cortex.memory.updates.reading import STATUS
+from cortex.memory.updates.reading import BRIEFING_SCORE_MIN, STATUS
 from cortex.memory.updates.texts import ComparedText
 from cortex.memory.updates.weights import WORDS
 from cortex.memory.updates.wording import Wording
@@ -34,6 +34,8 @@ _MARGIN_MIN = 0.03
 _RIVAL_TOOLS_ABOVE_MIN = 1.0
 _NEARLY_SAME = 0.85
 _FORMULA_LIKENESS_MIN = 0.4
+# Search shows a link with this score, and briefings do not.
+_DOUBTFUL_SCORE = BRIEFING_SCORE_MIN - 0.1
 
 
 class Link(NamedTuple):
@@ -166,8 +168,23 @@ def _score_links(new: ComparedText, statements: list[Neighbour], method: str) ->
         if are_rivals and not wording.has_other_subject(new.wording, old.wording):
             score = max(score, score_min + _RIVAL_TOOLS_ABOVE_MIN)
         score -= _MINOR_PENALTY * (bool(new.trait) + bool(old.trait)) + _SECTION_PENALTY * bool(new.document)
+        if not are_rivals and _is_doubtful(new, old):
+            score = min(score, _DOUBTFUL_SCORE)
         if score >= (_MINOR_SCORE_MIN if new.trait else score_min):
             yield Link(old, round(score, 2))
+
+
+def _is_doubtful(new: ComparedText, old: ComparedText) -> bool:
+    """Whether two facts of one date, or a `user` fact and a project's with one common term, show no sign of change."""
+    ours, theirs = new.wording, old.wording
+    if ours.tells_of_change or (ours.numbers - theirs.numbers and theirs.numbers - ours.numbers):
+        return False
+    if not ours.value_kinds.isdisjoint(theirs.value_kinds):
+        return False
+    shared = len(ours.terms & theirs.terms)
+    if new.since == old.since:
+        return not (ours.names.difference(theirs.words) and theirs.names.difference(ours.words))
+    return not new.codes and new.project == USER != old.project and shared < 2
 
 
 def _find_boilerplate(text: ComparedText, near: Sequence[Neighbour]) -> list[ComparedText]:
