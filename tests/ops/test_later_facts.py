@@ -114,7 +114,8 @@ def test_facts_from_before_an_upgrade_are_linked(memory: Memory) -> None:
     store_all(memory, OLD, MIDDLE)
     memory.close()
     with closing(memory.sql()) as tx:
-        tx.execute("DELETE FROM pending; INSERT INTO link_progress VALUES ('unread_up_to', 2), ('unlinked_up_to', 2)")
+        tx.execute("DELETE FROM pending; DELETE FROM link_queue")
+        tx.execute("INSERT INTO link_progress VALUES ('unread_up_to', 2), ('unlinked_up_to', 2)")
     with memory.reopen() as upgraded:
         assert later_of(upgraded, "Frankfurt") == [MIDDLE]
 

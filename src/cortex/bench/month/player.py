@@ -160,7 +160,7 @@ class _Player:
         # Closed before the next fork: a child must not inherit an open database.
         with closing(apsw.Connection(str(self._settings.db), flags=apsw.SQLITE_OPEN_READONLY)) as db:
             db.set_busy_timeout(MONTH_EMBEDDING_SECONDS * 1_000)
-            while db.execute("SELECT EXISTS (SELECT 1 FROM pending)").get:
+            while db.execute("SELECT EXISTS (SELECT 1 FROM pending UNION ALL SELECT 1 FROM link_queue)").get:
                 if time.monotonic() > deadline:
                     raise Unavailable(f"the MCP server did not embed a fact within {MONTH_EMBEDDING_SECONDS} s")
                 time.sleep(_POLL_SECONDS)

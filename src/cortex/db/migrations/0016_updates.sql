@@ -1,5 +1,12 @@
 -- Status, repeats and links to later facts (memory/updates/DESIGN.md). All of it is derived from `revision`, and none of
--- it is in the ledger. Tasks 4 and 5 in `pending` are revisions that wait to be compared with their neighbours.
+-- it is in the ledger.
+
+-- Revisions that wait to be compared with their neighbours. task: 4 is fresh, 5 is a backlog.
+CREATE TABLE link_queue (
+    task        INTEGER NOT NULL,
+    revision_id INTEGER NOT NULL,
+    PRIMARY KEY (task, revision_id)
+) STRICT, WITHOUT ROWID;
 
 -- trait: 1 reports how a task stands, 2 may do so, 3 is boilerplate. Most revisions have no row.
 CREATE TABLE revision_trait (
@@ -33,7 +40,7 @@ CREATE TABLE outcome_vector (
     codes       BLOB NOT NULL
 ) STRICT;
 
--- How far the passes over existing facts have got. A mark instead of rows in `pending` keeps this migration instant.
+-- How far the passes over existing facts have got. A mark instead of queued rows keeps this migration instant.
 CREATE TABLE link_progress (
     name  TEXT PRIMARY KEY,
     value ANY NOT NULL

@@ -1,7 +1,7 @@
 """What is derived from a revision and kept beside it: what happens to all of it when a revision comes, retires or goes.
 
 Called in the transaction of the change. The text index is made at once; vectors, entities and links are only
-noted in `pending`, and made after the commit.
+queued, and made after the commit.
 """
 
 from collections.abc import Callable, Sequence
@@ -76,7 +76,9 @@ def move_revisions(tx: Tx, row_ids: Sequence[int], move: Callable[[], None]) -> 
     for row_id in row_ids:
         near_duplicates.remove(tx, row_id)
         tables.remove(tx, row_id)
-        queue_revision(tx, row_id)
+        tx.execute("INSERT OR IGNORE INTO pending VALUES (?, ?)", (EXTRACT, row_id))
+    if row_ids:
+        updates.queue_range(tx, min(row_ids) - 1, max(row_ids))
 
 
 def queue_revision(tx: Tx, row_id: int) -> None:

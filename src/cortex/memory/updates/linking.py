@@ -17,7 +17,7 @@ from cortex.memory.updates.texts import ComparedText
 SHARED, PRIVATE = 0, 1
 _BULK_ROWS = 48
 
-_IS_WAITING = f"SELECT 1 FROM pending WHERE task IN ({FRESH}, {BACKLOG}) AND revision_id = ?"
+_IS_WAITING = f"SELECT 1 FROM link_queue WHERE task IN ({FRESH}, {BACKLOG}) AND revision_id = ?"
 _IS_CURRENT = "SELECT 1 FROM revision WHERE id = ? AND rev = ? AND retired_at IS NULL"
 _INCOMING = f"SELECT earlier, score, repeats FROM fact_link AS l WHERE later = ? AND score < {REPLACED_SCORE}"
 # A link from a retracted fact stays, since the chain runs through it.
@@ -73,7 +73,7 @@ def write_judgements(tx: Tx, judgements: Sequence[Judgement], done: Collection[i
         if not _is_current(tx, text):
             continue
         if text.row_id in finished:
-            tx.execute(f"DELETE FROM pending WHERE task IN ({FRESH}, {BACKLOG}) AND revision_id = ?", (text.row_id,))
+            tx.execute(f"DELETE FROM link_queue WHERE task IN ({FRESH}, {BACKLOG}) AND revision_id = ?", (text.row_id,))
         touched = [text] * (_write_trait(tx, text, text.trait) | _write_replacements(tx, text))
         touched += [
             one for one in boilerplate if _is_current(tx, one) and _write_trait(tx, one, one.trait or BOILERPLATE)

@@ -1,4 +1,4 @@
-"""What waits to be linked: rows in `pending`, facts from before an upgrade, and facts not compared across the files."""
+"""What waits to be linked: queued rows, facts from before an upgrade, and facts not compared across the files."""
 
 import json
 from typing import Any, NamedTuple
@@ -21,7 +21,7 @@ _IS_EMBEDDED = f"NOT EXISTS (SELECT 1 FROM pending WHERE task = {PASSAGE} AND re
 # A session has the vectors of its sentences once it is linked within its own file.
 _IS_READY = (
     f"iif({LINKABLE}, {_IS_EMBEDDED} AND NOT ({kept_sessions.KEPT} AND EXISTS"
-    f" (SELECT 1 FROM pending WHERE task IN ({FRESH}, {BACKLOG}) AND revision_id = r.id)), 1)"
+    f" (SELECT 1 FROM link_queue WHERE task IN ({FRESH}, {BACKLOG}) AND revision_id = r.id)), 1)"
 )
 _IS_STRAY = f"NOT EXISTS (SELECT 1 FROM revision AS r WHERE r.id = revision_id AND {LINKABLE})"
 
@@ -39,16 +39,17 @@ class Waiting(NamedTuple):
 
 def count_waiting(tx: Tx) -> Waiting:
     """Takes microseconds."""
-    count = f"(SELECT count(*) FROM (SELECT 1 FROM pending WHERE task = ? LIMIT {SMALL_BACKLOG + 1}))"
-    upgrade = "ifnull((SELECT value FROM link_progress WHERE name = 'unlinked_up_to'), 0)"
-    row: Any = tx.execute(f"SELECT {count}, {count} + {upgrade}", (FRESH, BACKLOG)).fetchone()
+    count = f"(SELECT count(*) FROM (SELECT 1 FROM link_queue WHERE task = ? LIMIT {SMALL_BACKLOG + 1}))"
+    mark = "ifnull((SELECT value FROM link_progress WHERE name = '{}'), 0)"
+    in_range = f"max(0, {mark.format('unlinked_up_to')} - {mark.format('unlinked_after')})"
+    row: Any = tx.execute(f"SELECT {count}, {count} + {in_range}", (FRESH, BACKLOG)).fetchone()
     return Waiting(*row)
 
 
 def choose_rows(tx: Tx, task: int, most: int, *, embedded: bool) -> list[int]:
     """The last waiting row and those before it in its project. With `embedded`, only rows that have their vectors."""
     rows: list[Any] = tx.execute(
-        "SELECT r.id, r.project_id FROM (SELECT revision_id FROM pending WHERE task = ? ORDER BY revision_id DESC"
+        "SELECT r.id, r.project_id FROM (SELECT revision_id FROM link_queue WHERE task = ? ORDER BY revision_id DESC"
         f" LIMIT {_LOOKED_AT}) AS w CROSS JOIN revision AS r ON r.id = w.revision_id"
         f" WHERE {LINKABLE} AND {_IS_EMBEDDED if embedded else 1}",
         (task,),
@@ -59,22 +60,22 @@ def choose_rows(tx: Tx, task: int, most: int, *, embedded: bool) -> list[int]:
 def postpone_fresh(tx: Tx) -> None:
     """Make a backlog of all but the last fresh rows: so many came by a bulk load or by sync."""
     last = value(
-        tx, f"SELECT revision_id FROM pending WHERE task = {FRESH} ORDER BY 1 DESC LIMIT 1 OFFSET {_KEPT_FRESH}"
+        tx, f"SELECT revision_id FROM link_queue WHERE task = {FRESH} ORDER BY 1 DESC LIMIT 1 OFFSET {_KEPT_FRESH}"
     )
-    older = f"FROM pending WHERE task = {FRESH} AND revision_id <= ?"
-    tx.execute(f"INSERT OR IGNORE INTO pending SELECT {BACKLOG}, revision_id {older}", (last,))
+    older = f"FROM link_queue WHERE task = {FRESH} AND revision_id <= ?"
+    tx.execute(f"INSERT OR IGNORE INTO link_queue SELECT {BACKLOG}, revision_id {older}", (last,))
     tx.execute(f"DELETE {older}", (last,))
 
 
 def has_stray_rows(tx: Tx, task: int) -> bool:
     """Whether the last waiting row is of no current revision, as in a file that was altered. It would wait for ever."""
-    last = "SELECT max(revision_id) AS revision_id FROM pending WHERE task = ?"
+    last = "SELECT max(revision_id) AS revision_id FROM link_queue WHERE task = ?"
     return value(tx, f"SELECT revision_id FROM ({last}) WHERE {_IS_STRAY}", (task,)) is not None
 
 
 def delete_stray_rows(tx: Tx) -> None:
     """Delete all such rows."""
-    tx.execute(f"DELETE FROM pending WHERE task IN ({FRESH}, {BACKLOG}) AND {_IS_STRAY}")
+    tx.execute(f"DELETE FROM link_queue WHERE task IN ({FRESH}, {BACKLOG}) AND {_IS_STRAY}")
 
 
 def list_unembedded_sessions(tx: Tx, model: str, rows: list[int]) -> list[tuple[int, str, str]]:
@@ -99,7 +100,7 @@ def store_outcome_vectors(tx: Tx, model: str, made: list[tuple[int, str, bytes]]
 
 def needs_upgrade_step(tx: Tx) -> bool:
     """Whether facts from before the upgrade are still to be read, or the next of them to be queued."""
-    is_idle = value(tx, "SELECT 1 FROM pending WHERE task = ?", (BACKLOG,)) is None
+    is_idle = value(tx, "SELECT 1 FROM link_queue WHERE task = ?", (BACKLOG,)) is None
     return _read(tx, "unread_up_to") is not None or (is_idle and _read(tx, "unlinked_up_to") is not None)
 
 
@@ -107,13 +108,14 @@ def take_upgrade_step(tx: Tx) -> None:
     """Mark the status among some facts from before the upgrade or, once all are marked, queue some. Latest first."""
     name = "unread_up_to" if _read(tx, "unread_up_to") is not None else "unlinked_up_to"
     last = _read(tx, name) or 0
-    after = max(0, last - UPGRADE_ROWS)
+    first = (_read(tx, "unlinked_after") or 0) if name == "unlinked_up_to" else 0
+    after = max(first, last - UPGRADE_ROWS)
     if name == "unread_up_to":
         tables.mark_status(tx, after, last)
         tx.execute("UPDATE project SET version = random(), altered = random()")
     else:
         tables.queue_again(tx, list(range(after + 1, last + 1)))
-    _write(tx, name, after or None)
+    _write(tx, name, after if after > first else None)
 
 
 class Crossing(NamedTuple):

@@ -7,7 +7,7 @@ from cortex.memory import kept_sessions
 from cortex.memory.updates import status
 from cortex.memory.updates.reading import STATUS
 
-# The tasks in `pending`. A search waits for FRESH ones. BACKLOG comes from bulk loads and upgrades, and can wait.
+# The tasks in `link_queue`. A search waits for FRESH ones. BACKLOG comes from bulk loads and upgrades, and can wait.
 FRESH, BACKLOG = 4, 5
 # From so many facts in one transaction, they are a bulk load.
 BULK_FACTS = 200
@@ -21,9 +21,13 @@ _SAID = f"substr(r.content, 1, {status.STATUS_CHARS_MAX + 1}), r.type, r.key, r.
 _ADDED = (
     f"SELECT r.fact_id, {LINKABLE}, o.id, (o.content, o.valid_from) IS NOT (r.content, r.valid_from), {_SAID}"
     " FROM revision AS r LEFT JOIN revision AS o ON o.id ="
-    " (SELECT max(id) FROM revision WHERE fact_id = r.fact_id AND id <> r.id) WHERE r.id = ?"
+    " (SELECT id FROM revision WHERE fact_id = r.fact_id AND id <> r.id ORDER BY number DESC LIMIT 1) WHERE r.id = ?"
 )
-_QUEUE = f"INSERT OR IGNORE INTO pending SELECT ?, r.id FROM revision AS r WHERE {LINKABLE} AND "
+_IS_CONNECTED = (
+    "SELECT EXISTS (SELECT 1 FROM fact_repeat WHERE fact_id = ?1)"
+    " OR EXISTS (SELECT 1 FROM fact_link WHERE earlier = ?1) OR EXISTS (SELECT 1 FROM fact_link WHERE later = ?1)"
+)
+_QUEUE = f"INSERT OR IGNORE INTO link_queue SELECT ?, r.id FROM revision AS r WHERE {LINKABLE} AND "
 
 
 def add_revision(tx: Tx, row_id: int) -> None:
@@ -32,13 +36,13 @@ def add_revision(tx: Tx, row_id: int) -> None:
     fact_id, is_linkable, previous, has_changed, *said = row
     if status.is_status(*said):
         tx.execute("INSERT OR REPLACE INTO revision_trait VALUES (?, ?)", (row_id, STATUS))
-    if previous is not None and has_changed:
+    if previous is not None and has_changed and value(tx, _IS_CONNECTED, (fact_id,)):
         tx.execute(f"{_QUEUE} r.fact_id IN (SELECT later FROM fact_link WHERE earlier = ?)", (FRESH, fact_id))
         # By sync an older revision can arrive late. It retires at once, and the current one needs its links back.
         tx.execute(f"{_QUEUE} r.fact_id = ?", (FRESH, fact_id))
         _detach(tx, fact_id)
     if is_linkable:
-        tx.execute("INSERT OR IGNORE INTO pending VALUES (?, ?)", (FRESH, row_id))
+        tx.execute("INSERT OR IGNORE INTO link_queue VALUES (?, ?)", (FRESH, row_id))
 
 
 def add_revisions_after(tx: Tx, last_id: int) -> None:
@@ -59,13 +63,23 @@ def mark_status(tx: Tx, after: int, last: int) -> int:
 
 def queue_again(tx: Tx, row_ids: list[int]) -> None:
     """Compare these revisions with their neighbours once more, unless they are waiting for that already."""
-    waiting = f"SELECT 1 FROM pending WHERE task = {FRESH} AND revision_id = r.id"
+    waiting = f"SELECT 1 FROM link_queue WHERE task = {FRESH} AND revision_id = r.id"
     tx.executemany(f"{_QUEUE} r.id = ? AND NOT EXISTS ({waiting})", [(BACKLOG, row_id) for row_id in row_ids])
+
+
+def queue_range(tx: Tx, after: int, last: int) -> None:
+    """Have a range of rows compared again. It is only noted here, so its length costs the transaction nothing."""
+    marks: Any = dict(tx.execute("SELECT name, value FROM link_progress").fetchall())  # type: ignore[arg-type]
+    if "unlinked_up_to" in marks:
+        after, last = min(after, marks.get("unlinked_after", 0)), max(last, marks["unlinked_up_to"])
+    if after < last:
+        rows = [("unlinked_after", after), ("unlinked_up_to", last)]
+        tx.executemany("INSERT OR REPLACE INTO link_progress VALUES (?, ?)", rows)
 
 
 def retire_revision(tx: Tx, row_id: int) -> None:
     """Links stay: readers pass through a retracted fact, and those who ask what was believed still see it."""
-    tx.execute(f"DELETE FROM pending WHERE task IN ({FRESH}, {BACKLOG}) AND revision_id = ?", (row_id,))
+    tx.execute(f"DELETE FROM link_queue WHERE task IN ({FRESH}, {BACKLOG}) AND revision_id = ?", (row_id,))
     tx.execute("DELETE FROM outcome_vector WHERE revision_id = ?", (row_id,))
 
 
@@ -121,7 +135,8 @@ def rebuild(tx: Tx) -> None:
         tx.execute(f"DELETE FROM {table}")
     kept = f"SELECT r.id FROM revision AS r WHERE {kept_sessions.KEPT} AND r.retired_at IS NULL"
     tx.execute(f"DELETE FROM outcome_vector WHERE revision_id NOT IN ({kept})")
-    tx.execute(f"DELETE FROM pending WHERE task IN ({FRESH}, {BACKLOG})")
-    for after in range(0, integer(tx, "SELECT ifnull(max(id), 0) FROM revision"), 10_000):
+    tx.execute("DELETE FROM link_queue")
+    last = integer(tx, "SELECT ifnull(max(id), 0) FROM revision")
+    for after in range(0, last, 10_000):
         mark_status(tx, after, after + 10_000)
-    tx.execute(f"{_QUEUE} 1", (BACKLOG,))
+    queue_range(tx, 0, last)
