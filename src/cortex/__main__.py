@@ -1,5 +1,6 @@
 """The entry point of `cortex`, `cortex-memory` and `python -m cortex`."""
 
+import atexit
 import gc
 import os
 import sys
@@ -9,6 +10,7 @@ from cortex._version import __version__
 
 # What a command still needs once Python has started, with the pages of its libraries.
 COMMAND_MEMORY_MB = 38
+COLLECTED_AFTER_OBJECTS = 50_000
 
 
 def main() -> int:
@@ -22,6 +24,8 @@ def main() -> int:
             _hook(sys.argv[2:])
         if os.environ.get("CORTEX_EDGE_MODE") == "on":
             _require_memory()
+        if sys.argv[1:2] in (["store"], ["store-batch"], ["import"]):
+            _collect_rarely()
         from cortex.cli.main import main as run
 
         return run(sys.argv[1:])
@@ -32,6 +36,12 @@ def main() -> int:
 
         abandon()
         return 141
+
+
+def _collect_rarely() -> None:
+    """Most objects of a short command belong to its modules. Looking for garbage in them takes a fifth of its time."""
+    gc.set_threshold(COLLECTED_AFTER_OBJECTS)
+    atexit.register(gc.freeze)  # Python would look through all of them several times as it ends
 
 
 def _require_memory() -> None:

@@ -55,7 +55,11 @@ class Linker:
         waiting = self.database.try_read_now(progress.count_waiting)
         if (waiting or await self.database.read(progress.count_waiting)).list_tasks(large=large):
             return True
-        return self.shared is not None and await self.database.read_with(self.shared.database, progress.is_behind)
+        if self.shared is None:
+            return False
+        shared = self.shared.database
+        behind = self.database.try_read_now(lambda tx: shared.try_read_now(partial(progress.is_behind, tx)))
+        return await self.database.read_with(shared, progress.is_behind) if behind is None else behind
 
     async def run(self, *, large: bool, seconds: float = math.inf, loads_model: bool = True) -> None:
         """Run rounds until nothing is left or the time is over. Those that one store needs always run."""
@@ -67,7 +71,9 @@ class Linker:
 
     async def run_round(self, *, large: bool, loads_model: bool = True) -> bool:
         """Link some of what waits, the latest first. False if nothing is left that can be done now."""
-        step = await self.database.read(partial(self._plan, large=large, loads_model=loads_model))
+        step = None
+        if self.database.try_read_now(progress.count_waiting) != (0, 0):
+            step = await self.database.read(partial(self._plan, large=large, loads_model=loads_model))
         if step is None and self.shared is not None:
             step = await self.database.read_with(
                 self.shared.database, partial(self._plan_crossing, provisional=False, loads_model=loads_model)

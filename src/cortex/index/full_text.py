@@ -57,6 +57,7 @@ _TERM_CHARS_MAX = 256
 _PHRASES_MAX = 2 * limits.QUERY_TERMS_MAX
 # Accents that follow their letter belong to the word; FTS5 leaves them out.
 _WORD = re.compile("[^\\W_](?:[^\\W_]|[\u0300-\u036f])*")
+_ASCII_WORD = re.compile("[A-Za-z0-9]+")
 # In a query also the vowel and tone marks of Thai, Lao, Burmese and Khmer, at which the index splits words.
 _QUERY_WORD = re.compile("[^\\W_](?:[^\\W_]|[\u0300-\u036f\u0e00-\u0eff\u1000-\u109f\u1780-\u17ff])*")
 # Korean letters and Japanese voicing marks, as some systems type them apart. Normalizing a whole text is not linear.
@@ -92,26 +93,49 @@ class Query(Struct, frozen=True):
 
 def parse(words: str, project_ids: tuple[int, ...] | None) -> Query | None:
     """The query for `words` within the given projects (None: all); None when nothing in `words` can be searched."""
-    typed = dict.fromkeys(_QUERY_WORD.findall(_composed(words)))
-    found = dict.fromkeys(_cut(word.lower()) for word in typed)
-    found.pop("", None)
-    latin = languages.detect_latin(typed, STOP_WORDS)
-    stop_words = STOP_WORDS if latin is None else STOP_WORDS | (latin.stop_words - languages.find_acronyms(typed))
-    kept = [word for word in found if word not in stop_words and word not in languages.RUSSIAN.stop_words] or list(
-        found
-    )
-    terms = tuple(kept[: limits.QUERY_TERMS_MAX])
+    terms, found, latin = _choose_terms(words)
     if not terms:
         return None
-    narrow = ""
-    if project_ids is not None:
-        narrow = f"project : ({' OR '.join(f'p{number}' for number in project_ids)}) AND "
     spaced, parts = _looked_up(terms)
     phrases = [f'"{word}"' for word in spaced] + [_quote_part(part) for part in parts]
     prefixes = tuple(dict.fromkeys(stem for word in spaced if (stem := languages.find_stem(word, latin))))
     phrases += [f'"{prefix}" *' for prefix in prefixes]
     ignored = tuple(word for word in found if word not in terms)
-    return Query(" OR ".join(phrases[:_PHRASES_MAX]), narrow, terms, ignored, parts, prefixes)
+    return Query(" OR ".join(phrases[:_PHRASES_MAX]), _narrow_to(project_ids), terms, ignored, parts, prefixes)
+
+
+def list_terms(words: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """The `terms` and `parts` that `parse` would give, without the work of making a query."""
+    terms = _choose_terms(words)[0]
+    return terms, () if words.isascii() else _looked_up(terms)[1]
+
+
+def match_word(word: str, project_ids: tuple[int, ...] | None) -> str | None:
+    """The expression that `parse` would give for FACTS, made quickly for a plain word in lower case."""
+    is_plain = word.isascii() and word.isalnum() and word.islower() and len(word) <= _TERM_CHARS_MAX
+    if is_plain and languages.detect_latin([word], STOP_WORDS) is None:
+        return Query(f'"{word}"', _narrow_to(project_ids), (word,), ()).expression(FACTS)
+    query = parse(word, project_ids)
+    return query and query.expression(FACTS)
+
+
+def _choose_terms(words: str) -> tuple[tuple[str, ...], dict[str, None], languages.Language | None]:
+    """The words to look up, all words, and their language."""
+    if words.isascii() and len(words) <= _TERM_CHARS_MAX:
+        typed = _ASCII_WORD.findall(words)
+        found = dict.fromkeys(map(str.lower, typed))
+    else:
+        typed = list(dict.fromkeys(_QUERY_WORD.findall(_composed(words))))
+        found = dict.fromkeys(_cut(word.lower()) for word in typed)
+        found.pop("", None)
+    latin = languages.detect_latin(typed, STOP_WORDS)
+    stop_words = STOP_WORDS if latin is None else STOP_WORDS | (latin.stop_words - languages.find_acronyms(typed))
+    kept = [word for word in found if word not in stop_words and word not in languages.RUSSIAN.stop_words]
+    return tuple((kept or list(found))[: limits.QUERY_TERMS_MAX]), found, latin
+
+
+def _narrow_to(project_ids: tuple[int, ...] | None) -> str:
+    return "" if project_ids is None else f"project : ({' OR '.join(f'p{number}' for number in project_ids)}) AND "
 
 
 def _quote_part(part: str) -> str:

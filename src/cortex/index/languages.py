@@ -111,6 +111,7 @@ RUSSIAN = _define(
     """,
 )
 _LATIN = (GERMAN, SPANISH, FRENCH, PORTUGUESE, ITALIAN, DUTCH)
+_LATIN_STOP_WORDS = frozenset().union(*(language.stop_words for language in _LATIN))
 # Stop words that English texts have too, as words, names or abbreviations: weak evidence of a language.
 _AMBIGUOUS = frozenset(
     """
@@ -134,7 +135,10 @@ def detect_latin(words: Collection[str], english: frozenset[str]) -> Language | 
 
     It needs more evidence than English has, whose stop words are `english`.
     """
-    distinct = {word.lower() for word in words} - _TECHNICAL - find_acronyms(words)
+    distinct = set(map(str.lower, words)) - _TECHNICAL
+    if (distinct & _LATIN_STOP_WORDS) <= english and all(map(str.isascii, words)):
+        return None  # most texts, and a store asks this of each of its neighbours
+    distinct -= find_acronyms(words)
     # Capitalised words with accents may be names, which English texts have too.
     accented = [word for word in words if word.islower() and not word.isascii()]
     best, most = None, 0.0

@@ -45,12 +45,14 @@ def find_overlapping(tx: Tx, text: str, narrow: VectorFilter, *, lenient: bool) 
     words = _content_words(text)
     tokenizer = tx.fts5_tokenizer("porter", ["unicode61", "remove_diacritics", "2"])
     stems = _stem_words(tokenizer, words)
+    tools = frozenset(word for word in words if word in subjects.CHOICES)
     scores = {}
     for row_id, content in _read_candidates(tx, words, narrow):
         other_words = _content_words(content)
         other_stems = _stem_words(tokenizer, other_words)
         shared = len(set(stems).intersection(other_stems))
-        shared += _RIVALS_WORDS * subjects.name_rivals(frozenset(words), frozenset(other_words))
+        if tools:
+            shared += _RIVALS_WORDS * subjects.name_rivals(tools, frozenset(other_words))
         if lenient and shared == 1 and _open_alike(stems, other_stems):
             shared += 1
         overlap = shared / math.sqrt(len(stems) * len(other_stems) or 1)
@@ -66,11 +68,9 @@ def _open_alike(one: list[str], other: list[str]) -> bool:
 
 def _content_words(text: str) -> list[str]:
     """The words that a search for the text would look up, without those that say nothing of its subject."""
-    query = full_text.parse(text[:COMPARED_CHARS], None)
-    if query is None:
-        return []
-    spaced = query.terms if text.isascii() else unspaced.others(query.terms)
-    return [*(word for word in spaced if len(word) > 1 and word not in _FILLERS), *query.parts]
+    terms, parts = full_text.list_terms(text[:COMPARED_CHARS])
+    spaced = terms if text.isascii() else unspaced.others(terms)
+    return [word for word in spaced if len(word) > 1 and word not in _FILLERS] + list(parts)
 
 
 def _stem_words(tokenizer: apsw.FTS5Tokenizer, words: list[str]) -> list[str]:
@@ -85,10 +85,10 @@ def _read_candidates(tx: Tx, words: list[str], narrow: VectorFilter) -> list[tup
     weights: dict[int, float] = defaultdict(float)
     # Long words are the rarer ones, as a rule.
     for word in sorted(words, key=lambda word: (word not in subjects.CHOICES, -len(word), word))[:_WORDS_LOOKED_UP]:
-        query = full_text.parse(" ".join(subjects.list_alternatives(word)), narrow.projects)
+        query = full_text.match_word(" ".join(subjects.list_alternatives(word)), narrow.projects)
         if query is None:
             continue
-        found: Any = tx.execute(_LATEST_WITH_WORD, (query.expression(full_text.FACTS),)).fetchone()
+        found: Any = tx.execute(_LATEST_WITH_WORD, (query,)).fetchone()
         rows = msgspec.json.decode(found[0])
         weight = math.log(1 + _FACTS_PER_WORD / (len(rows) or 1))
         for row_id in rows:

@@ -32,17 +32,15 @@ _WITH_WORD = (
 
 def find_candidates(tx: Tx, text: ComparedText, projects: tuple[int, ...] | None, *, is_own_file: bool) -> list[int]:
     """The rows that share most of a text's words. Rare words count more."""
-    own = full_text.parse(text.wording.text, None)
-    if own is None:
-        return []
+    terms, parts = full_text.list_terms(text.wording.text)
     # Long words are the rarer ones, as a rule.
-    words = [*(word for word in own.terms if not word.isdigit() and word not in wording.FILLERS), *own.parts]
+    words = [*(word for word in terms if not word.isdigit() and word not in wording.FILLERS), *parts]
     words.sort(key=lambda word: (word not in subjects.CHOICES, -len(word), word))
     last = text.row_id + _ROWS_AHEAD if is_own_file else 1 << 62
     weights: dict[int, float] = defaultdict(float)
-    for word in words[: _OUTCOME_WORDS_MAX if text.is_outcome or own.parts else _WORDS_MAX]:
-        if query := full_text.parse(" ".join(subjects.list_alternatives(word)), projects):
-            found: Any = tx.execute(_WITH_WORD, (query.expression(full_text.FACTS), last)).fetchone()
+    for word in words[: _OUTCOME_WORDS_MAX if text.is_outcome or parts else _WORDS_MAX]:
+        if query := full_text.match_word(" ".join(subjects.list_alternatives(word)), projects):
+            found: Any = tx.execute(_WITH_WORD, (query, last)).fetchone()
             rows = msgspec.json.decode(found[0])
             weight = math.log(1 + _FACTS_PER_WORD / (len(rows) or 1))
             for row_id in rows:

@@ -19,13 +19,14 @@ COMPARED_CHARS = 1_000
 FORMULA_WORDS = 10
 
 _STEM_CHARS = 5
+_STEM_CHARS_MIN = 3
 # Preferences are said again in ever new words, so they need fewer words in common than other statements.
 _PREFERENCE_COSINE = 0.72
 _REPEAT_OVERLAP_MIN = 0.4
 
 _WORD = re.compile(r"[^\W\d_]+|\d+")
 _CAMEL_CASE = re.compile(r"(?<=[a-z]{2})(?=[A-Z][a-z])")
-_ENDING = re.compile(r"(?<=...)(?:ing|ed|es|s|e|y)$")
+_ENDINGS = ("ing", "ed", "es", "s", "e", "y")
 _NAME = re.compile(r"(?<=[a-z,] )(?!\w+days?\b)[A-Z][a-z]\w+")
 _VERBS = frozenset({"is", "was", "needs", "runs", "starts"})
 _QUALIFIERS = frozenset({"sometimes", "usually", "often", "rarely", "mostly", "maybe", "except", "unless", "if"})
@@ -83,13 +84,13 @@ class Wording:
             words, pairs = unspaced.others(words), unspaced.telling_pairs(unspaced.find_runs(self.text))
         latin = languages.detect_latin(words, full_text.STOP_WORDS)
         skipped = _SKIPPED if latin is None else _SKIPPED | latin.stop_words
-        kept = (word for word in words if len(word) > 1 and word not in skipped and not word.isdigit())
-        return frozenset([*(_stem(word) for word in kept if word not in statement_words.NUMBERS), *pairs])
+        kept = set(words).difference(skipped).difference(statement_words.NUMBERS)
+        return frozenset([_stem(word) for word in kept if len(word) > 1 and not word.isdigit()] + pairs)
 
     @cached_property
     def tools(self) -> frozenset[str]:
         """The tools that it names, of those that have well-known rivals."""
-        return frozenset(word for word in self.words if word in subjects.CHOICES)
+        return frozenset(subjects.CHOICES.keys() & self.words)
 
     @cached_property
     def names(self) -> frozenset[str]:
@@ -121,6 +122,11 @@ class Wording:
         return frozenset(zip(*(self.words[start:] for start in range(FORMULA_WORDS)), strict=False))
 
     @cached_property
+    def normal_form(self) -> tuple[str, ...]:
+        """Equal for texts that surely say the same."""
+        return normalize_statement(self.text)
+
+    @cached_property
     def parsed(self) -> ParsedStatement | None:
         """The text as the audit compares it."""
         return parse_statement(self.text)
@@ -128,7 +134,11 @@ class Wording:
 
 def _stem(word: str) -> str:
     word = statement_words.SPELLINGS.get(word) or subjects.usual_name(word)
-    return _ENDING.sub("", word)[:_STEM_CHARS]
+    if word.endswith(_ENDINGS):
+        for ending in _ENDINGS:
+            if word.endswith(ending) and len(word) - len(ending) >= _STEM_CHARS_MIN:
+                return word[: -len(ending)][:_STEM_CHARS]
+    return word[:_STEM_CHARS]
 
 
 def measure_overlap(one: Wording, other: Wording) -> float:
@@ -152,7 +162,7 @@ def is_repeat(new: Wording, old: Wording, cosine: float | None, *, are_preferenc
     if new.terms == old.terms and are_same_words(new.text, old.text):
         return True
     if cosine is None:
-        return measure_overlap(new, old) > 0 and normalize_statement(new.text) == normalize_statement(old.text)
+        return measure_overlap(new, old) > 0 and new.normal_form == old.normal_form
     if cosine < RELATED_COSINE or not _QUALIFIERS.isdisjoint({*new.words} ^ {*old.words}):
         return False
     if measure_overlap(new, old) < _REPEAT_OVERLAP_MIN or new.numbers != old.numbers:
@@ -162,7 +172,7 @@ def is_repeat(new: Wording, old: Wording, cosine: float | None, *, are_preferenc
         return False
     # The same terms in another order can say something else: "A goes to B" and "B goes to A".
     if new.parsed.stems == old.parsed.stems and new.parsed.terms != old.parsed.terms:
-        return normalize_statement(new.text) == normalize_statement(old.text)
+        return new.normal_form == old.normal_form
     relation = compare_statements(new.parsed, old.parsed, cosine)
     if relation is None and are_preferences and cosine >= _PREFERENCE_COSINE:
         return _only_adds_or_drops(new.parsed, old.parsed)

@@ -30,7 +30,6 @@ from cortex.memory.updates.reading import Source
 from cortex.ops import fields
 from cortex.ops.facts.projects import ListProjects, Projects, ProjectSummary
 from cortex.ops.facts.read import FactPage, ListFacts
-from cortex.ops.private import marks
 from cortex.ops.private.files import BothFiles
 from cortex.ops.search import later_facts
 from cortex.ops.search.recall import Recall
@@ -253,6 +252,8 @@ async def export(both: BothFiles, request: "ExportFacts") -> Any:
 
 
 def _copy_lines(request: "ExportFacts", parts: tuple[Path, Path], write: Any) -> None:
+    from cortex.ops.private import marks  # loads the importers, which other commands do not need
+
     write(b"")  # an empty memory is a stream too
     mark = marks.mark_csv_rows if request.choose_format() == "csv" else marks.mark_json_lines
     with parts[0].open("rb") as lines:
@@ -261,6 +262,8 @@ def _copy_lines(request: "ExportFacts", parts: tuple[Path, Path], write: Any) ->
 
 
 def _join_exports(both: BothFiles, request: "ExportFacts", parts: tuple[Path, Path]) -> str | None:
+    from cortex.ops.private import marks  # as above
+
     if request.output is None:
         _copy_lines(request, parts, both.ctx.emit)
         return None
