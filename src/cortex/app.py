@@ -160,6 +160,8 @@ def app_on(
     )
     semantic_index.hindered = lambda: resource_guard.tight
     semantic_index.links_before_reads = caller.face != "node"
+    # A client's hooks cannot link, and next to embedding a fact, linking it at once adds little.
+    semantic_index.linking.is_eager = lambda: caller.face == "mcp" and handle.loaded
     context = Context(
         database=database,
         journal=LocalJournal(database, settings, key, semantic_index.committed, _open_relay),

@@ -6,6 +6,7 @@ from contextlib import closing
 import pytest
 
 from cortex import times
+from cortex.background import link_schedule
 from cortex.mcp.output.hits import format_hits
 from cortex.memory import lookup
 from cortex.memory.time_view import TimeView
@@ -171,3 +172,15 @@ def test_model_links_other_words_and_is_not_trusted_with_russian(opening: Callab
     assert later_of(memory, "password") == [update]
     assert later_of(memory, "средам") == russian[1:]
     assert memory.call(AuditFacts(kinds=["duplicate"])).findings == []
+
+
+def test_read_on_a_node_ends_the_wait_for_an_idle_moment(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("IDLE_SECONDS", "QUIET_WAIT_SECONDS_MAX", "LINK_BEFORE_READ_SECONDS"):
+        monkeypatch.setattr(link_schedule, name, 600)
+    monkeypatch.setattr(link_schedule, "QUIET_SECONDS", 0)
+    index = memory.app.context.semantic_index
+    index.links_before_reads = False
+    store_all(memory, OLD, MIDDLE)
+    index.linking.wake()  # as the deriving thread does, at a time of its own
+
+    assert later_of(memory, "Frankfurt") == [MIDDLE]

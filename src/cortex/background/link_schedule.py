@@ -13,6 +13,8 @@ from cortex.errors import CortexError
 # load there is still a round after QUIET_WAIT_SECONDS_MAX.
 QUIET_SECONDS = 0.1
 QUIET_WAIT_SECONDS_MAX = 5
+# A round costs about as much as a store, so most processes wait longer for one, or until a read needs it.
+IDLE_SECONDS = 1
 # A round of a large backlog holds the interpreter for a while, so it needs a longer pause before it.
 BACKLOG_QUIET_SECONDS = 2
 BACKLOG_WAIT_SECONDS_MAX = 60
@@ -20,7 +22,7 @@ CLOSE_SECONDS_MAX = 2
 # How long a search waits for the vectors of facts that were just stored, and again for their links.
 LINK_BEFORE_READ_SECONDS = 0.5
 # An import spends this share of its time for embedding on links. The rest of a large one is linked in the background.
-LINK_SHARE = 0.15
+LINK_SHARE = 0.05
 
 
 class LinkThread:
@@ -37,41 +39,65 @@ class LinkThread:
         self._worker = Worker(self._run_round, failed, lambda: False)
         self._stopping = threading.Event()
         self._woken = False
+        self._woken_at = 0.0
+        # Whether the next round waits only for QUIET_SECONDS.
+        self.is_eager: Callable[[], bool] = lambda: False
+        self._hurried = threading.Event()
+        self._caught_up = threading.Event()
+        self._caught_up.set()
         # The count of requests, and since when it has been that.
         self._quiet = -1, time.monotonic()
 
     def wake(self) -> None:
         """Facts may be waiting."""
-        self._woken = True
+        self._caught_up.clear()
+        self._woken, self._woken_at = True, time.monotonic()
         self._worker.wake()
+
+    async def hurry(self) -> None:
+        """Start the next round now and wait briefly for it, unless a run of stores is under way."""
+        if self._caught_up.is_set() or self._stopping.is_set() or time.monotonic() - self._woken_at < QUIET_SECONDS:
+            return
+        self._hurried.set()
+        await asyncio.to_thread(self._caught_up.wait, LINK_BEFORE_READ_SECONDS)
 
     def stop(self) -> None:
         """End after the round under way."""
         self._stopping.set()
+        self._hurried.set()
         self._worker.stop()
 
     async def _run_round(self) -> bool:
+        seconds = QUIET_SECONDS if self.is_eager() else IDLE_SECONDS
+        self._wait_for_quiet(seconds, QUIET_WAIT_SECONDS_MAX, self._hurried.wait)
         self._woken = False
-        self._wait_for_quiet(QUIET_SECONDS, QUIET_WAIT_SECONDS_MAX, lambda: False)
-        if self._stopping.is_set() or self._hindered():
-            return False
-        if await self._linker.has_work(large=False) and await self._linker.run_round(large=False):
-            return await self._linker.has_work(large=True)
-        if not await self._linker.has_work(large=True):
-            return False
-        self._wait_for_quiet(BACKLOG_QUIET_SECONDS, BACKLOG_WAIT_SECONDS_MAX, lambda: self._woken)
+        try:
+            if self._stopping.is_set() or self._hindered():
+                return False
+            self._hurried.clear()
+            has_linked = await self._linker.has_work(large=False) and await self._linker.run_round(large=False)
+        finally:
+            if not self._woken:
+                self._caught_up.set()
+        has_more = await self._linker.has_work(large=True)
+        if has_linked or not has_more:
+            return has_more
+        self._wait_for_quiet(
+            BACKLOG_QUIET_SECONDS, BACKLOG_WAIT_SECONDS_MAX, lambda _: self._stopping.wait(QUIET_SECONDS) or self._woken
+        )
         if self._woken or self._stopping.is_set() or self._hindered():
             return False
         return await self._linker.run_round(large=True)
 
-    def _wait_for_quiet(self, seconds: float, at_most: float, gives_up: Callable[[], bool]) -> None:
-        """Blocks the thread's own event loop, which has nothing else to do."""
+    def _wait_for_quiet(self, seconds: float, at_most: float, sleep: Callable[[float], bool]) -> None:
+        """Blocks the thread's own event loop, which has nothing else to do. `sleep` returns True to end the wait."""
         until = time.monotonic() + at_most
         while True:
             now, asked = time.monotonic(), self._asked()
             if asked != self._quiet[0]:
                 self._quiet = asked, now
-            if now >= min(until, self._quiet[1] + seconds) or gives_up() or self._stopping.wait(QUIET_SECONDS):
+            left = min(until, self._quiet[1] + seconds) - now
+            if left <= 0 or self._stopping.is_set() or sleep(left):
                 return
 
 

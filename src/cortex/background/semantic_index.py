@@ -74,7 +74,7 @@ class SemanticIndex:
         self.linking = LinkThread(
             self.linker, self.note, self._count_requests, lambda: bool(self._foreground) or self.hindered()
         )
-        # Whether a search links what was just stored. On a node, which serves many, it does not wait for that.
+        # Whether a search links what was just stored. On a node, which serves many, it only hurries the thread.
         self.links_before_reads = True
         self._shared: SemanticIndex | None = None
         self.private: SemanticIndex | None = None
@@ -124,6 +124,8 @@ class SemanticIndex:
         """Link what was just stored, for a short time. With `embeds` the local model may be loaded for that."""
         if self._shared is not None:
             await self._shared.link_before_read(embeds=embeds)
+        if not self.links_before_reads:
+            await self.linking.hurry()
         if not self.links_before_reads or self.hindered() or not await self.linker.has_work(large=False):
             return
         try:
