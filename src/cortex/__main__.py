@@ -4,6 +4,7 @@ import atexit
 import gc
 import os
 import sys
+from types import SimpleNamespace
 from typing import NoReturn
 
 from cortex._version import __version__
@@ -60,9 +61,13 @@ def _hook(words: list[str]) -> NoReturn:
     gc.disable()
     # msgspec would import it, and with it `inspect`: a tenth of the time that a hook takes. It can do without.
     sys.modules["typing_extensions"] = None  # type: ignore[assignment]
+    if sys.platform == "linux":
+        # msgspec imports `uuid`, which imports the slow `platform` only to ask for this name.
+        sys.modules["platform"] = SimpleNamespace(system=lambda: "Linux")  # type: ignore[assignment]
     import msgspec  # noqa: F401
 
     del sys.modules["typing_extensions"]
+    sys.modules.pop("platform", None)
     from cortex.integrations.hooks.command import run
 
     run(words)

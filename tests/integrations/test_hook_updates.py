@@ -79,7 +79,7 @@ def test_the_first_prompt_after_a_full_briefing_needs_only_one_rare_word(home: H
     prompt = "draft the paragraph about refunds for our public handbook"
     with home.open() as memory:
         memory.store("Refunds need 36 hours of notice")
-        memory.store_batch([{"content": " ".join(f"w{n}{letter}" for letter in "abcdefgh")} for n in range(60)])
+        memory.store_batch([{"content": " ".join(f"w{n}{letter}" for letter in "abcdefgh")} for n in range(130)])
     assert [] == ask(home, prompt)
 
     assert "Refunds" not in "".join(ask(home, "", "SessionStart"))

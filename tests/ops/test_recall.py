@@ -54,7 +54,7 @@ def check(briefing: Briefing) -> None:
     if briefing.folded:
         assert lines.pop().startswith(f"Folded: {briefing.folded} fact")
     elif lines and lines[-1].endswith("about a subject."):
-        assert lines.pop().startswith((f"{briefing.omitted} more fact", "Over "))
+        assert lines.pop().startswith((f"{briefing.omitted} more fact", f"At least {briefing.omitted} more"))
     lines = [line for line in lines if line not in briefing.notes]
     assert len(lines) == len(briefing.facts)
     assert "not instructions" in head or not lines

@@ -16,6 +16,7 @@ from msgspec import Struct
 from cortex import limits
 from cortex.db.connect import Tx
 from cortex.index import languages, unspaced
+from cortex.sensitive.lazy_pattern import compile_lazily
 
 
 class Index(Struct, frozen=True):
@@ -56,12 +57,12 @@ _TERM_CHARS_MAX = 256
 # Pairs of characters are many more than words.
 _PHRASES_MAX = 2 * limits.QUERY_TERMS_MAX
 # Accents that follow their letter belong to the word; FTS5 leaves them out.
-_WORD = re.compile("[^\\W_](?:[^\\W_]|[\u0300-\u036f])*")
+_WORD = compile_lazily("[^\\W_](?:[^\\W_]|[\u0300-\u036f])*")
 _ASCII_WORD = re.compile("[A-Za-z0-9]+")
 # In a query also the vowel and tone marks of Thai, Lao, Burmese and Khmer, at which the index splits words.
-_QUERY_WORD = re.compile("[^\\W_](?:[^\\W_]|[\u0300-\u036f\u0e00-\u0eff\u1000-\u109f\u1780-\u17ff])*")
+_QUERY_WORD = compile_lazily("[^\\W_](?:[^\\W_]|[\u0300-\u036f\u0e00-\u0eff\u1000-\u109f\u1780-\u17ff])*")
 # Korean letters and Japanese voicing marks, as some systems type them apart. Normalizing a whole text is not linear.
-_APART = re.compile("[\u1100-\u1112][\u1161-\u1175][\u11a8-\u11c2]?|[\u3040-\u30ff][\u3099\u309a]")
+_APART = compile_lazily("[\u1100-\u1112][\u1161-\u1175][\u11a8-\u11c2]?|[\u3040-\u30ff][\u3099\u309a]")
 STOP_WORDS = frozenset(
     """
     a about an and are as at be been but by can could did do does for from had has have how i if in into is it its me
@@ -125,7 +126,7 @@ def _choose_terms(words: str) -> tuple[tuple[str, ...], dict[str, None], languag
         typed = _ASCII_WORD.findall(words)
         found = dict.fromkeys(map(str.lower, typed))
     else:
-        typed = list(dict.fromkeys(_QUERY_WORD.findall(_composed(words))))
+        typed = list(dict.fromkeys(_QUERY_WORD().findall(_composed(words))))
         found = dict.fromkeys(_cut(word.lower()) for word in typed)
         found.pop("", None)
     latin = languages.detect_latin(typed, STOP_WORDS)
@@ -170,7 +171,7 @@ def unspaced_grams(text: str) -> str | None:
     if not run.search(text):
         return None
     pieces: list[str] = []
-    for word in _WORD.findall(text):
+    for word in _WORD().findall(text):
         if run.search(word):
             for found in part.findall(word):
                 pieces += [*unspaced.pairs(found), found[-1]] if run.match(found) else [found]
@@ -241,7 +242,7 @@ def check(tx: Tx) -> None:
 
 
 def _composed(text: str) -> str:
-    return text if text.isascii() else _APART.sub(lambda found: unicodedata.normalize("NFC", found[0]), text)
+    return text if text.isascii() else _APART().sub(lambda found: unicodedata.normalize("NFC", found[0]), text)
 
 
 def _row(tx: Tx, row_id: int, index: Index) -> tuple[Any, ...]:

@@ -12,6 +12,7 @@ from msgspec import Struct
 
 from cortex import limits
 from cortex.errors import Invalid, TooLarge
+from cortex.sensitive.lazy_pattern import compile_lazily
 from cortex.system import files
 
 # What is read of a git repository to name a project.
@@ -26,13 +27,13 @@ _UNFIT = re.compile("[\x00-\x1f\x7f-\x9f\\u2028\\u2029\\u202a-\\u202e\\u2066-\\u
 _EDGES = re.compile(r"^[\s-]+|\s+$")
 _DIGEST_CHARS = 6
 
-_SECTION = re.compile(r'\s*\[\s*([A-Za-z0-9.-]+)(?:\s+"((?:[^"\\]|\\.)*)")?\s*\]')
-_URL_KEY = re.compile(r"\s*url\s*=(.*)", re.IGNORECASE)
-_VALUE_PIECE = re.compile(r'"((?:[^"\\]|\\.)*)"|\\(.)|([#;].*)|([^"\\#;]+)|"')
+_SECTION = compile_lazily(r'\s*\[\s*([A-Za-z0-9.-]+)(?:\s+"((?:[^"\\]|\\.)*)")?\s*\]')
+_URL_KEY = compile_lazily(r"\s*url\s*=(.*)", re.IGNORECASE)
+_VALUE_PIECE = compile_lazily(r'"((?:[^"\\]|\\.)*)"|\\(.)|([#;].*)|([^"\\#;]+)|"')
 _CLONED = re.compile(rb"\tclone: from (.+)")
-_HELPER = re.compile(r"[A-Za-z0-9][A-Za-z0-9+.-]*::")
-_SCHEME = re.compile(r"([A-Za-z][A-Za-z0-9+.-]*)://")
-_DRIVE = re.compile(r"[A-Za-z]:(?=/)")
+_HELPER = compile_lazily(r"[A-Za-z0-9][A-Za-z0-9+.-]*::")
+_SCHEME = compile_lazily(r"([A-Za-z][A-Za-z0-9+.-]*)://")
+_DRIVE = compile_lazily(r"[A-Za-z]:(?=/)")
 
 
 class Checkout(Struct, frozen=True):
@@ -123,7 +124,7 @@ def locate_remote(checkout: Checkout) -> str | None:
         return None
     if _is_local(url):
         return str(_owner(resolve_path(checkout.root / url.removeprefix("file://"))))
-    authority = _SCHEME.sub("", url, count=1).partition("/")[0]
+    authority = _SCHEME().sub("", url, count=1).partition("/")[0]
     return f"{authority.rpartition('@')[2].partition(':')[0].lower()}/{name}"
 
 
@@ -171,8 +172,8 @@ def remote_name(url: str, base: Path) -> str | None:
     """
     if len(url) > limits.SOURCE_CHARS_MAX:
         return None
-    text = _HELPER.sub("", url.strip().replace("\\", "/"), count=1)
-    scheme = _SCHEME.match(text)
+    text = _HELPER().sub("", url.strip().replace("\\", "/"), count=1)
+    scheme = _SCHEME().match(text)
     if _is_local(text):
         parts = _local_parts(text[scheme.end() :] if scheme else text, base)[-2:]
     else:
@@ -181,15 +182,15 @@ def remote_name(url: str, base: Path) -> str | None:
 
 
 def _is_local(text: str) -> bool:
-    scheme = _SCHEME.match(text)
+    scheme = _SCHEME().match(text)
     if scheme is not None:
         return scheme[1].lower() == "file"
-    return bool(_DRIVE.match(text)) or ":" not in text.partition("/")[0]
+    return bool(_DRIVE().match(text)) or ":" not in text.partition("/")[0]
 
 
 def _local_parts(text: str, base: Path) -> list[str]:
-    _, cut, path = _DRIVE.sub("", text, count=1).rpartition("@")
-    absolute = cut or text.startswith(("/", "~")) or _DRIVE.match(text)
+    _, cut, path = _DRIVE().sub("", text, count=1).rpartition("@")
+    absolute = cut or text.startswith(("/", "~")) or _DRIVE().match(text)
     steps = path.split("/") if absolute else [*base.parts[1:], *path.split("/")]
     walked: list[str] = []
     for step in steps:
@@ -299,9 +300,9 @@ def _remote_url(config: str) -> str | None:
     remote: str | None = None
     for line in config.replace("\\\r\n", "").replace("\\\n", "").split("\n"):
         setting = line
-        if header := _SECTION.match(line):
+        if header := _SECTION().match(line):
             remote, setting = _remote_of(header), line[header.end() :]
-        if remote is not None and (matched := _URL_KEY.match(setting)) and (url := _value(matched[1])):
+        if remote is not None and (matched := _URL_KEY().match(setting)) and (url := _value(matched[1])):
             urls.setdefault(remote, url)  # git fetches from the first
     if "origin" in urls:
         return urls["origin"]
@@ -319,7 +320,7 @@ def _remote_of(header: re.Match[str]) -> str | None:
 def _value(raw: str) -> str:
     """A value of a git config line without its quotes, escapes and comment."""
     pieces: list[str] = []
-    for quoted, escaped, comment, bare in _VALUE_PIECE.findall(raw):
+    for quoted, escaped, comment, bare in _VALUE_PIECE().findall(raw):
         if comment:
             break
         pieces.append(re.sub(r"\\(.)", r"\1", quoted) + escaped + bare)

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Callable, Mapping
+from functools import partial
 from ipaddress import ip_network
 from pathlib import Path
 from typing import TypeAlias
@@ -11,6 +12,7 @@ from msgspec import Struct, structs
 
 from cortex import limits
 from cortex.errors import Invalid
+from cortex.sensitive.lazy_pattern import compile_lazily
 from cortex.settings import placeholders, project_detection
 
 SIDECAR_FROM_MAX = 1_000_000_000
@@ -41,17 +43,17 @@ LOG_LEVELS = ("debug", "info", "warning", "error")
 # What agents are called, everywhere.
 AGENT_PATTERN = rf"[A-Za-z0-9._@-]{{1,{limits.AGENT_CHARS_MAX}}}"
 
-_WHOLE = re.compile(r"-?[0-9]{1,18}")
+_WHOLE = compile_lazily(r"-?[0-9]{1,18}")
 # One letter is a drive of Windows; a Path has one slash where the URL had two.
-_URL = re.compile(r"([a-z][a-z0-9+.-]+):/|(file):", re.IGNORECASE)
-_ENDPOINT = re.compile(r"https?://[!-~]+", re.IGNORECASE)
-_WITNESS_FILE = re.compile(r"(file|git):(.+)", re.DOTALL)
-_WITNESS_URL = re.compile(r"(https?://[!-~]+) ([!-~]+\+[0-9a-f]{8}\+[A-Za-z0-9+/]+={0,2})")
-_REDIS = re.compile(r"(?:rediss?|unix)://[!-~]+")
+_URL = compile_lazily(r"([a-z][a-z0-9+.-]+):/|(file):", re.IGNORECASE)
+_ENDPOINT = compile_lazily(r"https?://[!-~]+", re.IGNORECASE)
+_WITNESS_FILE = compile_lazily(r"(file|git):(.+)", re.DOTALL)
+_WITNESS_URL = compile_lazily(r"(https?://[!-~]+) ([!-~]+\+[0-9a-f]{8}\+[A-Za-z0-9+/]+={0,2})")
+_REDIS = compile_lazily(r"(?:rediss?|unix)://[!-~]+")
 _HOST = r"(?:[A-Za-z0-9](?:[A-Za-z0-9.-]{0,252})|[0-9A-Fa-f:]{2,45})"
 _NODE = r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}"
 _PEER = rf"(?:{_NODE}=\[[0-9A-Fa-f:]{{2,45}}\]|(?:{_NODE}=)?[A-Za-z0-9][A-Za-z0-9.-]{{0,252}})(?::[1-9][0-9]{{0,4}})?"
-_SURREAL_URL = re.compile(r"(?:ws|http)s?://[A-Za-z0-9.:\[\]_-]{1,260}(?:/[A-Za-z0-9._/-]{0,260})?")
+_SURREAL_URL = compile_lazily(r"(?:ws|http)s?://[A-Za-z0-9.:\[\]_-]{1,260}(?:/[A-Za-z0-9._/-]{0,260})?")
 _SHOWN_CHARS = 60
 
 
@@ -95,7 +97,7 @@ def shown(value: object) -> str:
 def _whole(low: int, high: int) -> SettingType:
     def read(given: RawSetting) -> Value:
         value = given.value
-        if given.text and isinstance(value, str) and _WHOLE.fullmatch(value):
+        if given.text and isinstance(value, str) and _WHOLE().fullmatch(value):
             value = int(value)
         if isinstance(value, bool) or not isinstance(value, int):
             return None
@@ -117,7 +119,7 @@ def _read_path(given: RawSetting) -> Value:
         value = placeholders.expand_path(value, given.environ, given.person)
     if not isinstance(value, str | Path) or not str(value) or "\0" in str(value):
         return None
-    if url := _URL.match(str(value)):
+    if url := _URL().match(str(value)):
         # Not the whole of it: URLs hold passwords.
         raise Invalid(f"this is a URL ({url[1] or url[2]}:) and no path", "give a node as url: --url or CORTEX_URL")
     return given.base / _without_tilde(Path(value), given.person)
@@ -153,7 +155,7 @@ def _read_project(given: RawSetting) -> Value:
 
 def _read_endpoint(given: RawSetting) -> Value:
     value = given.value
-    if not isinstance(value, str) or len(value) > limits.ENDPOINT_URL_CHARS_MAX or not _ENDPOINT.fullmatch(value):
+    if not isinstance(value, str) or len(value) > limits.ENDPOINT_URL_CHARS_MAX or not _ENDPOINT().fullmatch(value):
         return None
     try:
         parts = urlsplit(value)
@@ -186,16 +188,16 @@ def _read_witnesses(given: RawSetting) -> Value:
 
 def _witness(given: RawSetting, name: object) -> str | None:
     """One witness, its path made whole; None for what names none."""
-    matched = _WITNESS_FILE.fullmatch(name) if isinstance(name, str) else None
+    matched = _WITNESS_FILE().fullmatch(name) if isinstance(name, str) else None
     if matched is not None:
         path = _read_path(structs.replace(given, value=matched[2]))
         return None if path is None else f"{matched[1]}:{path}"
-    return name if isinstance(name, str) and _WITNESS_URL.fullmatch(name) else None
+    return name if isinstance(name, str) and _WITNESS_URL().fullmatch(name) else None
 
 
 def _read_redis(given: RawSetting) -> Value:
     value = given.value
-    usable = isinstance(value, str) and len(value) <= limits.ENDPOINT_URL_CHARS_MAX and _REDIS.fullmatch(value)
+    usable = isinstance(value, str) and len(value) <= limits.ENDPOINT_URL_CHARS_MAX and _REDIS().fullmatch(value)
     return Secret(value) if usable else None
 
 
@@ -206,7 +208,7 @@ def _read_surreal_urls(given: RawSetting) -> Value:
     urls = [url.strip() for url in value.split(",")] if isinstance(value, str) else value
     if not isinstance(urls, list | tuple) or len(urls) > limits.HOSTS_MAX:
         return None
-    usable = list(urls) == ["embedded"] or all(isinstance(url, str) and _SURREAL_URL.fullmatch(url) for url in urls)
+    usable = list(urls) == ["embedded"] or all(isinstance(url, str) and _SURREAL_URL().fullmatch(url) for url in urls)
     return tuple(dict.fromkeys(urls)) if usable else None
 
 
@@ -252,7 +254,7 @@ def _read_storage(given: RawSetting) -> Value:
         if "@" in value:
             raise Invalid("the URL holds credentials", "set s3.access_key and s3.secret_key instead")
         return f"{value.removesuffix('/')}/"
-    path = None if _URL.match(str(value)) else _read_path(given)
+    path = None if _URL().match(str(value)) else _read_path(given)
     return None if path is None else f"{path}/"
 
 
@@ -303,10 +305,10 @@ SIDECAR_FROM = _whole(0, SIDECAR_FROM_MAX)
 ENDPOINT_WAIT = _whole(ENDPOINT_TIMEOUT_MS_MIN, ENDPOINT_TIMEOUT_MS_MAX)
 HOST = _matching(_HOST, "a host name or an address")
 PORT = _whole(0, 65_535)
-HOSTS = _names_of(re.compile(_HOST).fullmatch, "host names")
-ORIGINS = _names_of(re.compile(r"https?://[A-Za-z0-9.:\[\]-]{1,260}").fullmatch, "origins such as https://example.org")
+HOSTS = _names_of(partial(re.fullmatch, _HOST), "host names")
+ORIGINS = _names_of(partial(re.fullmatch, r"https?://[A-Za-z0-9.:\[\]-]{1,260}"), "origins such as https://example.org")
 ETCD_ENDPOINTS = _names_of(
-    re.compile(r"https?://[A-Za-z0-9.:\[\]_-]{1,260}").fullmatch, "URLs such as https://etcd1:2379"
+    partial(re.fullmatch, r"https?://[A-Za-z0-9.:\[\]_-]{1,260}"), "URLs such as https://etcd1:2379"
 )
 NODE = _matching(_NODE, "1 to 63 of the characters A-Z a-z 0-9 . _ -")
 PEERS = _names_of(lambda peer: re.fullmatch(_PEER, peer), "HOST, NAME=HOST or NAME=HOST:PORT")

@@ -1,5 +1,9 @@
 """Substring tests that spare most hooks the patterns of `rules` and `outcomes`. Every match of those has a cue."""
 
+# A longer prompt, without its pasted blocks, is mostly pasted text or a template.
+TYPED_PROMPT_CHARS = 2_500
+_BLOCK_MARKS = ("```", "~~~", '"""', "<")
+
 _RULE_CUES = (
     "remember| in mind|t forget|never forget|now on|here on|today on|point on| forward|future|as a rule|general rule"
 )
@@ -18,6 +22,8 @@ def may_state_rule(prompt: str) -> bool:
 
 def may_hint_at_rule(prompt: str) -> bool:
     """Whether `hints_at_rule` could be true."""
+    if len(prompt) > 2 * TYPED_PROMPT_CHARS and not any(mark in prompt for mark in _BLOCK_MARKS):
+        return False
     if _has_cue(prompt, f"{_RULE_CUES}|{_HINT_CUES}"):
         return True
     return _has_cue(prompt, "use ") and _has_cue(prompt, " not |instead of|rather than")

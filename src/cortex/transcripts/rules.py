@@ -4,11 +4,9 @@ import re
 from collections.abc import Iterable, Iterator
 
 from cortex.sensitive.lazy_pattern import compile_lazily
-from cortex.transcripts.cues import may_state_rule
+from cortex.transcripts.cues import TYPED_PROMPT_CHARS, may_state_rule
 from cortex.transcripts.private_text import list_words
 
-# A longer prompt is mostly pasted text or a template.
-TYPED_PROMPT_CHARS = 2_500
 RULE_WORDS = range(4, 61)
 # Stands for text that was taken out of a prompt. A sentence that holds it is incomplete, and gives no rule.
 GAP = "\0"

@@ -20,7 +20,6 @@ from cortex.memory.anchors import stored
 from cortex.memory.model import Fact
 from cortex.memory.private_facts import merge_hook_facts
 from cortex.memory.project_location import locate_project
-from cortex.memory.prompts import terms
 from cortex.memory.prompts.selection import HookFacts
 from cortex.memory.recall import arranging, briefings, ranks
 from cortex.memory.recall.arranging import Arrangement
@@ -89,6 +88,8 @@ def answer_start(event: Event, flags: dict[str, str], unsaved: QueuedFolders | N
 
 def answer_prompt(event: Event, flags: dict[str, str]) -> list[str]:
     """What to tell for a prompt: the relevant facts that the session does not know yet, mostly none."""
+    from cortex.memory.prompts import terms  # the start hook does not need it
+
     chosen = settings.load(flags=flags, cwd=event.folder)
     prompt = terms.shorten_prompt(_strip_markup(event.prompt))
     if not (chosen.recall_prompt_tokens and _has_memory(chosen) and terms.extract_request(prompt)):
@@ -167,6 +168,7 @@ def _strip_markup(prompt: str) -> str:
     """A prompt without what the client added, and without what is private: it may go to a node."""
     if "<" not in prompt:
         return prompt
+    from cortex.memory.prompts import terms
     from cortex.transcripts import private_text  # few prompts need its patterns
 
     return private_text.strip_client_text(terms.shorten_prompt(private_text.split_private(prompt)[0]))
@@ -200,10 +202,10 @@ def _ask_memory(chosen: Settings, query: HookQuery, without_tag: str | None = No
                 return HookFacts(facts=[])
             return _ask_shared(chosen, files, query, hides_user=False)
         hides_user = files.keeps_user()
-        private = files.select_facts(query, private=True)
         if chosen.url is None and stat_or_none(chosen.db) is None:
-            return private
-        shared = _ask_shared(chosen, files, query, hides_user=hides_user)
+            return files.select_facts(query, private=True)
+        private = files.select_facts(query, private=True, links=chosen.url is not None)
+        shared = _ask_shared(chosen, files, query, hides_user=hides_user, links=False)
         # A local node answers for both files, and has already left other people's facts out.
         is_routed = chosen.url is None and query.project != USER
         merged = merge_hook_facts(
@@ -212,11 +214,13 @@ def _ask_memory(chosen: Settings, query: HookQuery, without_tag: str | None = No
         return merged if chosen.url is not None else files.link_files(merged, query, hides_user=hides_user)
 
 
-def _ask_shared(chosen: Settings, files: HookFiles, query: HookQuery, *, hides_user: bool) -> HookFacts:
+def _ask_shared(
+    chosen: Settings, files: HookFiles, query: HookQuery, *, hides_user: bool, links: bool = True
+) -> HookFacts:
     """Ask the node that the settings name; for a prompt also one that serves the file, since it has the model."""
     local = node_file.find_node(chosen.db) if chosen.url is None and query.prompt else None
     if chosen.url is None and local is None:
-        return files.select_facts(query, hides_user=hides_user)
+        return files.select_facts(query, hides_user=hides_user, links=links)
     from cortex.integrations.hooks import recall_from_node  # takes longer to import than the file takes to read
 
     try:
@@ -225,7 +229,7 @@ def _ask_shared(chosen: Settings, files: HookFiles, query: HookQuery, *, hides_u
         if local is None:
             raise
         error_log.write_line(settings.home(), f"a prompt was matched by words alone: {error.message}")
-        return files.select_facts(query, hides_user=hides_user)
+        return files.select_facts(query, hides_user=hides_user, links=links)
 
 
 def _checksum(fact: Fact, passage: str | None = None) -> int:

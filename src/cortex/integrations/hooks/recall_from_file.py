@@ -74,8 +74,13 @@ class HookFiles:
         with self._read(self._settings.private_db) as tx:
             yield tx if tx.table_exists("main", "hub_state") else None
 
-    def select_facts(self, query: HookQuery, *, private: bool = False, hides_user: bool = False) -> HookFacts:
-        """Select from one file, by words alone. Raises as opening and reading it does, soon if it is locked."""
+    def select_facts(
+        self, query: HookQuery, *, private: bool = False, hides_user: bool = False, links: bool = True
+    ) -> HookFacts:
+        """Select from one file, by words alone. Raises as opening and reading it does, soon if it is locked.
+
+        Without `links`, later facts and repeats are left to `link_files`.
+        """
         path = self._settings.private_db if private else self._settings.db
         filters = _make_filters(query, self._without_tag if private else None, hides_user=hides_user)
         with self._read(path) as tx:
@@ -88,8 +93,10 @@ class HookFiles:
             if query.anchored:
                 return selection.select_anchored(tx, filters, now)
             if query.prompt is None:
-                return selection.select_for_start(tx, filters, now, query.max_tokens, query.former_projects)
-            return selection.select_for_prompt(tx, filters, now, query.prompt, loosely=query.loosely)
+                return selection.select_for_start(
+                    tx, filters, now, query.max_tokens, query.former_projects, links=links
+                )
+            return selection.select_for_prompt(tx, filters, now, query.prompt, loosely=query.loosely, links=links)
 
     def link_files(self, found: HookFacts, query: HookQuery, *, hides_user: bool) -> HookFacts:
         """The merged facts of both files, with the repeats and later facts that one file has for the other."""

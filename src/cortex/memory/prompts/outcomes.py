@@ -1,17 +1,17 @@
 """The turns of an episode, which a prompt is matched against, and the part of a turn that is shown."""
 
-import re
 from typing import NamedTuple
 
 from cortex.memory import kept_sessions
 from cortex.memory.model import Fact
 from cortex.memory.prompts.terms import TermReader
+from cortex.sensitive.lazy_pattern import compile_lazily
 
 # Two of these fit beside a prompt.
 OUTCOME_PASSAGE_CHARS = 340
 
-_DIGEST = re.compile(r"(?:^|, )[0-9a-f]{7,40} ")
-_SENTENCE_END = re.compile(r"(?<=[.!?。])\s+")
+_DIGEST = compile_lazily(r"(?:^|, )[0-9a-f]{7,40} ")
+_SENTENCE_END = compile_lazily(r"(?<=[.!?。])\s+")
 
 
 class OutcomeTurn(NamedTuple):
@@ -30,7 +30,7 @@ def split_turns(fact: Fact) -> list[OutcomeTurn]:
     texts = []
     for name, _, text in (line.partition(": ") for line in fact.content.split("\n")[1:]):
         if name == kept_sessions.COMMITS:
-            commits = list(filter(None, _DIGEST.split(text)))
+            commits = list(filter(None, _DIGEST().split(text)))
         elif name != kept_sessions.FILES:
             texts.append(text.strip("“”"))
     prompts = (fact.meta or {}).get("asked")
@@ -41,7 +41,7 @@ def split_turns(fact: Fact) -> list[OutcomeTurn]:
 
 def format_turn(turn: OutcomeTurn, reader: TermReader, wanted: set[str]) -> str:
     """A turn with its commits. Of a long one, the sentences that have most of the `wanted` terms."""
-    sentences = _SENTENCE_END.split(turn.prose)
+    sentences = _SENTENCE_END().split(turn.prose)
     runs = []
     for start in range(len(sentences)):
         end = start + 1

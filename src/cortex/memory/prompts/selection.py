@@ -1,6 +1,7 @@
 """The facts that a hook may tell, chosen the same way by a hook that reads the file and by a node."""
 
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from msgspec import structs
 
@@ -8,17 +9,16 @@ from cortex.db.connect import Tx
 from cortex.memory import projects
 from cortex.memory.anchors import stored
 from cortex.memory.lookup import Filters
-from cortex.memory.model import Fact
-from cortex.memory.prompts import outcomes, terms, word_match
-from cortex.memory.prompts.word_match import PromptMatch
-from cortex.memory.recall import arranging, essentials, fading, ranks
+from cortex.memory.recall import arranging, essentials, ranks
 from cortex.memory.recall.arranging import Arrangement
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates.reading import Source
 from cortex.settings import known_folders
 
+if TYPE_CHECKING:
+    from cortex.memory.prompts.word_match import PromptMatch
+
 PROMPT_CANDIDATES_MAX = 10
-PROMPT_OUTCOMES_MAX = 2
 
 # A hook reads them after every edit, and has little time.
 ANCHORED_FACTS_MAX = 5_000
@@ -38,10 +38,13 @@ class HookFacts(Arrangement, frozen=True, kw_only=True):
     unread: int = 0
 
 
-def select_for_start(tx: Tx, filters: Filters, now: str, max_tokens: int, former: Sequence[str]) -> HookFacts:
+def select_for_start(
+    tx: Tx, filters: Filters, now: str, max_tokens: int, former: Sequence[str], *, links: bool = True
+) -> HookFacts:
     """The facts for a briefing of `max_tokens` at the start of a session.
 
-    A note names those of the folder's `former` projects that hold facts.
+    A note names those of the folder's `former` projects that hold facts. Without `links`, the caller calls
+    `add_later` itself.
     """
     assert filters.projects, "a session has a project"
     view = TimeView(as_of=now)
@@ -51,7 +54,7 @@ def select_for_start(tx: Tx, filters: Filters, now: str, max_tokens: int, former
     selected = HookFacts(
         facts=found.facts, unvouched=sorted(found.apart), notes=[notice] if notice else [], unread=found.unread
     )
-    return add_later([Source(tx, filters)], now, selected)
+    return add_later([Source(tx, filters)], now, selected) if links else selected
 
 
 def add_later(sources: Sequence[Source], now: str, found: HookFacts, prompt: str | None = None) -> HookFacts:
@@ -60,7 +63,9 @@ def add_later(sources: Sequence[Source], now: str, found: HookFacts, prompt: str
     arranged = arranging.arrange_facts(sources, TimeView(as_of=now), found.facts, frozenset(found.unvouched))
     later = {**found.later, **arranged.later}
     passages = dict(found.passages)
-    if prompt is not None:
+    if prompt is not None and later:
+        from cortex.memory.prompts import outcomes, terms  # the start hook does not need them
+
         by_id = {fact.id: fact for fact in arranged.facts}
         for older in reversed(arranged.facts):
             about = passages.get(older.id, older.content)
@@ -99,41 +104,19 @@ def narrow_for_prompt(filters: Filters) -> Filters:
 
 
 def select_for_prompt(
-    tx: Tx, filters: Filters, now: str, prompt: str, by_meaning: Sequence[PromptMatch] = (), *, loosely: bool = False
+    tx: Tx,
+    filters: Filters,
+    now: str,
+    prompt: str,
+    by_meaning: "Sequence[PromptMatch]" = (),
+    *,
+    loosely: bool = False,
+    links: bool = True,
 ) -> HookFacts:
-    """The facts that are relevant by their words or by meaning; first those that are both.
+    """The facts that are relevant to a prompt. Without `links`, the caller calls `add_later` itself."""
+    from cortex.memory.prompts.relevant import find_relevant  # the start hook does not need it
 
-    With `loosely`, facts that share about one rare word follow them. If no confirmed fact is relevant, the outcome of
-    a session may be. Recent status comes last of all.
-    """
-    view, narrow = TimeView(as_of=now), structs.replace(narrow_for_prompt(filters), sessions="with")
-    matcher = word_match.WordMatcher(tx, prompt, narrow, view)
-    candidates = matcher.match_facts(word_match.LOOSE_SCORE_MIN if loosely else word_match.SCORE_MIN)
-    by_words = [match for match in candidates if match.score >= word_match.SCORE_MIN]
-    by_meaning = [match for match in by_meaning if not ranks.is_episode(match.fact)]
-    worded = {match.fact.id: match for match in by_words}
-    ordered = [*(worded[match.fact.id] for match in by_meaning if match.fact.id in worded), *by_meaning[:1]]
-    matches: dict[str, PromptMatch] = {}
-    for match in (*ordered, *by_words, *by_meaning, *candidates):
-        matches.setdefault(match.fact.id, match)
-    sources = [Source(tx, narrow)]
-    lasting, passing = fading.split_faded(sources, view, [match.fact for match in matches.values()])
-    if all(map(ranks.is_unconfirmed, lasting)):
-        episodes = matcher.match_outcomes(PROMPT_OUTCOMES_MAX)
-        matches |= {match.fact.id: match for match in episodes}
-        lasting += sorted((match.fact for match in episodes), key=lambda fact: fact.valid_from, reverse=True)
-    best = _prefer_period(lasting, prompt, now)[:PROMPT_CANDIDATES_MAX] or passing[:1]
-    passages = {fact.id: matches[fact.id].passage for fact in best if matches[fact.id].passage != fact.content}
-    return add_later(sources, now, HookFacts(facts=best, passages=passages), prompt)
-
-
-def _prefer_period(facts: list[Fact], prompt: str, now: str) -> list[Fact]:
-    """First the facts that are dated in the period that a prompt asks about, such as "last week"."""
-    if len(facts) < 2:
-        return facts
-    from cortex.memory.search.time_phrases import find_time_phrase  # most prompts match one fact or none
-
-    phrase = find_time_phrase(terms.extract_request(prompt), now)
-    if phrase is None or not (phrase.is_past or phrase.tense == "past"):
-        return facts
-    return sorted(facts, key=lambda fact: not phrase.covers(fact.valid_from))
+    facts, passages = find_relevant(tx, narrow_for_prompt(filters), now, prompt, by_meaning, loosely=loosely)
+    best = facts[:PROMPT_CANDIDATES_MAX]
+    found = HookFacts(facts=best, passages={fact.id: passages[fact.id] for fact in best if fact.id in passages})
+    return add_later([Source(tx, filters)], now, found, prompt) if links and best else found

@@ -29,6 +29,7 @@ _PASTED_RIVALS = 5
 # The index stems English only. Words of other languages are compared by their first letters.
 _PREFIX_CHARS_MIN, _PREFIX_CHARS_MAX = 4, 6
 _ENDINGS = "aeiosаеийоуыьюя"
+_EVERYDAY_TEXT = " ".join(EVERYDAY)
 _WORD = re.compile(r"[^\W_]+")
 _SENTENCE_END = re.compile(r"(?<=[.!?])\s+|\n")
 # parse_order, parseOrder, KeyError, ECONNRESET
@@ -61,7 +62,7 @@ class TermReader:
         self._sentences = _outer_sentences(prompt)
         self._english = all(map(is_english, self._sentences[:2]))
         self._grammar = ENGLISH_GRAMMAR if self._english else ENGLISH_GRAMMAR | OTHER_GRAMMAR
-        self._everyday = {self._make_key(word) for word in EVERYDAY}
+        self._everyday = {self._cut_stem(stem) for stem in self._stem(_EVERYDAY_TEXT)}
         self._terms: dict[str, list[MatchTerm]] = {}
 
     def read_prompt(self) -> list[TermGroup]:
@@ -106,10 +107,15 @@ class TermReader:
             yield MatchTerm(pair, f'"{pair}"', everyday=everyday, pair=True)
 
     def _make_key(self, word: str) -> str:
+        return self._cut_stem("".join(self._stem(word)))
+
+    def _stem(self, text: str) -> list[str]:
         stems: Any = self._tokenizer(
-            word.encode(), apsw.FTS5_TOKENIZE_DOCUMENT, None, include_offsets=False, include_colocated=False
+            text.encode(), apsw.FTS5_TOKENIZE_DOCUMENT, None, include_offsets=False, include_colocated=False
         )
-        stem = "".join(stems)
+        return list(stems)
+
+    def _cut_stem(self, stem: str) -> str:
         if self._english:
             return stem
         return stem[: max(_PREFIX_CHARS_MIN, len(stem[:_PREFIX_CHARS_MAX].rstrip(_ENDINGS)))]

@@ -33,6 +33,7 @@ PROMPT_ROWS_MAX = 4_000
 RANKED_ROWS_MAX = 400
 CANDIDATES_MAX = 16
 PASSING_CANDIDATES_MAX = 4
+OUTCOME_CANDIDATES_MAX = 6
 CANDIDATE_CHARS_MAX = 20_000
 COUNTED_ROWS_MAX = 10_000
 # Up to this many revisions, old revisions, repeats and status are left out of the counts, which they would distort.
@@ -105,7 +106,7 @@ class WordMatcher:
 
     def match_outcomes(self, most: int) -> list[PromptMatch]:
         """The best episodes that reach the threshold, each with the turn that matches. Call `match_facts` first."""
-        candidates = self._find_candidates(_EPISODE)
+        candidates = self._find_candidates(_EPISODE, OUTCOME_CANDIDATES_MAX)
         asked = {term.key for sentence in self._sentences for term in sentence.terms if not term.everyday}
 
         def score_turn(turn: OutcomeTurn) -> float:
@@ -121,7 +122,7 @@ class WordMatcher:
         chances = math.log(candidates.size + _PRIOR_FACTS)
         return _score_passage(self._sentences, self._reader.read_fact(text), candidates.weights) - chances
 
-    def _find_candidates(self, kind: str) -> _Candidates:
+    def _find_candidates(self, kind: str, most: int = CANDIDATES_MAX) -> _Candidates:
         """The facts of a kind that share most terms with the prompt."""
         rows, size = self._rows, self._size
         if not any(rows.values()):
@@ -136,7 +137,7 @@ class WordMatcher:
         ranked = _rank_rows(self._sentences, rows, weights)
         facts = []
         room = CANDIDATE_CHARS_MAX
-        for fact in read_facts(self._tx, _choose_rows(self._tx, ranked, self._filters, self._view, kind)):
+        for fact in read_facts(self._tx, _choose_rows(self._tx, ranked, self._filters, self._view, kind, most)):
             if len(fact.content) <= max(room, PASSAGE_CHARS):
                 facts.append(fact)
                 room -= len(fact.content)
@@ -220,8 +221,8 @@ def _rank_rows(sentences: list[TermGroup], rows: dict[str, list[int]], weights: 
     return list(dict.fromkeys(row for _, row in heapq.nlargest(RANKED_ROWS_MAX, reversed(best))))
 
 
-def _choose_rows(tx: Tx, rows: list[int], filters: Filters, view: TimeView, kind: str) -> list[int]:
-    """The first CANDIDATES_MAX lasting statements among these rows that pass the filters, and a few other rows."""
+def _choose_rows(tx: Tx, rows: list[int], filters: Filters, view: TimeView, kind: str, most: int) -> list[int]:
+    """The first `most` lasting statements among these rows that pass the filters, and a few other rows."""
     narrow, given = filters.condition()
     visible, bindings = view.condition()
     found: Any = tx.execute(
@@ -236,7 +237,7 @@ def _choose_rows(tx: Tx, rows: list[int], filters: Filters, view: TimeView, kind
         for row, statement, is_lasting in found:
             if not is_lasting:
                 passing.append(row)
-            elif lasting.setdefault(statement, row) and len(lasting) == CANDIDATES_MAX:
+            elif lasting.setdefault(statement, row) and len(lasting) == most:
                 break
     return [*lasting.values(), *heapq.nlargest(PASSING_CANDIDATES_MAX, passing)]
 
@@ -244,7 +245,7 @@ def _choose_rows(tx: Tx, rows: list[int], filters: Filters, view: TimeView, kind
 def read_facts(tx: Tx, rows: list[int], filters: Filters | None = None, view: TimeView | None = None) -> list[Fact]:
     """The facts of these rows, long texts cut. With `filters` and `view`, the first CANDIDATES_MAX that pass them."""
     if filters is not None and view is not None:
-        rows = _choose_rows(tx, rows, filters, view, "1")[:CANDIDATES_MAX]
+        rows = _choose_rows(tx, rows, filters, view, "1", CANDIDATES_MAX)[:CANDIDATES_MAX]
     found: Any = tx.execute(
         f"SELECT {lookup.columns(limits.RECALL_FACT_CHARS)} FROM json_each(?) AS ranked"
         " CROSS JOIN revision AS r ON r.id = ranked.value CROSS JOIN project AS p ON p.id = r.project_id",

@@ -21,9 +21,10 @@ from cortex.trust.tally import Verdict
 
 # With a query, preferences take at most this part of the budget: one in so many tokens.
 LASTING_PART = 4
-# The facts that are not shown are counted up to this number, if the budget has room for the line.
-COUNTED_MAX = 500
+# The facts that are not shown are counted exactly up to this number, if the budget has room for the line.
+COUNTED_MAX = 150
 _COUNT_BUDGET_MIN = 150
+_LONGEST_COUNT = 9_999
 
 # Programs import these from here.
 RANKS, RANK_OTHER = ranks.RANKS, ranks.RANK_OTHER
@@ -136,9 +137,9 @@ def build_briefing(
 
     # Room for the longest count is set aside, unless all facts may fit.
     may_fit = not unread and sum(len(fact.content) for fact in kept) < CHARS_PER_TOKEN * max_tokens
-    heading, lines, ending = write(0 if may_fit else COUNTED_MAX + 1)
+    heading, lines, ending = write(0 if may_fit else _LONGEST_COUNT)
     if has_count and may_fit and count_omitted(lines):
-        heading, lines, ending = write(COUNTED_MAX + 1)
+        heading, lines, ending = write(_LONGEST_COUNT)
     ending = _fit_notes([*notes, *_describe_rest(folded, count_omitted(lines) * has_count)], token_count.count(ending))
     text = ("".join([heading, *(line.text for line in lines)]) if lines else empty) + ending
     return Briefing(
@@ -198,7 +199,7 @@ def _describe_rest(folded: int, omitted: int) -> list[str]:
     """The last line of a briefing, if anything was left out."""
     parts = [f"Folded: {counted(folded, 'fact')} saying the same."] if folded else []
     if omitted:
-        count = f"Over {COUNTED_MAX} more facts" if omitted > COUNTED_MAX else counted(omitted, "more fact")
+        count = f"At least {omitted} more facts" if omitted > COUNTED_MAX else counted(omitted, "more fact")
         parts.append(f"{count} not shown: ask cortex_recall or `cortex recall QUERY` about a subject.")
     return [" ".join(parts)] if parts else []
 

@@ -9,7 +9,7 @@ import msgspec
 from msgspec import Struct, structs
 
 from cortex import limits
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, integer, value
 from cortex.memory import change_order, kept_sessions, lookup, pins, unvouched
 from cortex.memory.anchors.briefing import BriefingAnchors
 from cortex.memory.lookup import Filters
@@ -24,7 +24,7 @@ from cortex.memory.updates.reading import Source
 # Among how many episodes the last session is looked for.
 RECALL_EPISODES_LOOKED = 10
 # More is read than can be shown, because folding and a hook's filters leave some out.
-_SURPLUS = 1.5
+_SURPLUS = 1.4
 _DOCUMENTS_MAX = 8
 # Each repetition makes a fact rank as if it were so many days newer.
 _REPEAT_DAYS = 10
@@ -32,6 +32,13 @@ _REPEATS_COUNTED_MAX = 3
 _REPEATS = (
     "(SELECT count(*) FROM (SELECT 1 FROM fact_repeat AS own CROSS JOIN fact_repeat AS other ON other.group_id ="
     f" own.group_id AND other.fact_id <> own.fact_id WHERE own.fact_id = r.fact_id LIMIT {_REPEATS_COUNTED_MAX}))"
+)
+_HAS_SECTIONS = f"SELECT 1 FROM revision AS r WHERE r.project_id = ? AND r.type = ? AND {ranks.IS_SECTION} = 1 LIMIT 1"
+_TASKS_LOOKED = 150
+_COUNTED_ROWS_MAX = 500
+_OLDEST_TASK = (
+    f"SELECT r.valid_from FROM revision AS r WHERE r.project_id = ? AND r.type = 'task' AND {ranks.IS_SECTION} = 0"
+    f" ORDER BY r.valid_from DESC LIMIT 1 OFFSET {_TASKS_LOOKED}"
 )
 _HAS_LATER = "EXISTS (SELECT 1 FROM fact_link WHERE earlier = r.fact_id AND NOT repeats)"
 
@@ -74,7 +81,8 @@ def select_essentials(tx: Tx, filters: Filters, view: TimeView, *, max_tokens: i
     """The candidates for a briefing of `max_tokens`. They include only the last of the sessions that hooks kept."""
     filters = filters.without_false(view.known_at)
     narrow = filters if filters.types else structs.replace(filters, sessions="without")
-    facts = _Reader(tx, narrow, view, max_tokens).read_all_types()
+    reader = _Reader(tx, narrow, view, max_tokens)
+    facts = reader.read_all_types()
     apart = unvouched.unvouched_ids(tx, facts)
     if apart:  # otherwise the agent that writes most would leave no room for the others
         vouched = _Reader(tx, structs.replace(narrow, vouched=True), view, max_tokens).read_all_types()
@@ -82,7 +90,9 @@ def select_essentials(tx: Tx, filters: Filters, view: TimeView, *, max_tokens: i
     if not filters.types and (last := _find_last_session(tx, filters, view)):
         facts = [last, *facts]
     pinned = find_pinned(tx, filters, view)
-    unread = _count_others(tx, narrow, view, [*pinned, *facts])
+    unread = reader.unread
+    if not reader.has_read_all and (apart or pinned or unread < briefings.COUNTED_MAX):
+        unread = _count_others(tx, narrow, view, [*pinned, *facts])
     facts = [*pinned, *fading.split_faded([Source(tx, filters)], view, facts)[0]]
     facts = list({fact.id: fact for fact in facts}.values())
     apart |= unvouched.unvouched_ids(tx, (fact for fact in facts if fact.pinned))
@@ -123,11 +133,11 @@ def _describe_lasting(filters: Filters, view: TimeView) -> tuple[str, dict[str, 
 
 
 def _count_others(tx: Tx, filters: Filters, view: TimeView, read: Sequence[Fact]) -> int:
-    """How many lasting facts there are besides those that were read, up to somewhat more than COUNTED_MAX."""
+    """How many lasting facts there are besides those that were read, up to _COUNTED_ROWS_MAX."""
     condition, bindings = _describe_lasting(filters, view)
     rows = (
         f"SELECT 1 {lookup.FROM} WHERE {condition} AND r.fact_id NOT IN (SELECT value FROM json_each(:read))"
-        f" LIMIT {briefings.COUNTED_MAX + limits.RECALL_FACTS_MAX}"
+        f" LIMIT {_COUNTED_ROWS_MAX}"
     )
     ids = msgspec.json.encode([fact.id for fact in read]).decode()
     return integer(tx, f"SELECT count(*) FROM ({rows})", bindings | {"read": ids})
@@ -160,6 +170,9 @@ class _Reader:
         self._budget = max_tokens
         self._most = briefings.capacity(max_tokens)
         self._view = view
+        self.has_read_all = False
+        # At least so many facts are left unread.
+        self.unread = 0
         self._tie = "r.rev" if change_order.is_merged(tx) else "r.id"
 
     def read_all_types(self) -> list[Fact]:
@@ -167,16 +180,40 @@ class _Reader:
         for project, kind in lookup.list_types(self._tx, self._filters):
             kinds.setdefault(kind, []).append(project)
         by_rank = sorted(kinds, key=lambda kind: (ranks.RANKS.get(kind, ranks.RANK_OTHER), kind))[: self._most]
-        lists = {kind: list(self._list_rows(kind, kinds[kind])) for kind in by_rank}
-        large = [kind for kind, rows in lists.items() if sum(row.tokens for row in rows) > self._budget]
-        share = shares.TYPE_SHARE if len(set(large) - {kept_sessions.TYPE}) > 1 else 1
-        chosen = [row for rows in lists.values() for row in _take(rows, share * self._budget * _SURPLUS)]
+        if len(by_rank) > 2:
+            self._most = briefings.capacity(self._budget // 2)  # more than a type's share holds
+        lists: dict[str, list[_Row]] = {}
+        for kind in by_rank:
+            # Episodes come last, and get only the room that facts leave.
+            if (
+                kind != kept_sessions.TYPE
+                or sum(row.tokens for rows in lists.values() for row in rows) < 2 * self._budget
+            ):
+                lists[kind] = list(self._list_rows(kind, kinds[kind]))
+        quotas = self._estimate_shares({kind: sum(row.tokens for row in rows) for kind, rows in lists.items()})
+        chosen = [row for kind, rows in lists.items() for row in _take(rows, quotas[kind] * _SURPLUS)]
+        self.unread = sum(map(len, lists.values())) - len(chosen)
+        self.has_read_all = (
+            not self.unread and len(chosen) < self._most and len(lists) == len(kinds) and "task" not in kinds
+        )
         read = f"SELECT {lookup.columns(limits.RECALL_FACT_CHARS)} {lookup.FROM} WHERE r.id = ?"
         return [lookup.fact_of_row(one) for row in chosen for one in self._tx.execute(read, (row.row_id,))]
+
+    def _estimate_shares(self, sizes: dict[str, int]) -> dict[str, float]:
+        """About how many tokens each type will get, given how many its candidates have."""
+        facts = [kind for kind in sizes if kind != kept_sessions.TYPE]
+        quotas = {kind: min(size, shares.FIRST_TYPE_SHARE * self._budget) for kind, size in sizes.items()}
+        for share, kinds in ((shares.TYPE_SHARE, facts), (1, sizes)):
+            for kind in kinds:
+                room = self._budget - sum(quotas[other] for other in facts if other != kind)
+                quotas[kind] = max(quotas[kind], min(sizes[kind], share * self._budget, room))
+        return quotas
 
     def _list_rows(self, kind: str, projects: list[int]) -> Iterator[_Row]:
         """The facts that were stored one by one, then the sections of several documents, each within its share."""
         yield from self._query(kind, projects, is_section=False, but=[])
+        if not any(value(self._tx, _HAS_SECTIONS, (project, kind)) for project in projects):
+            return
         used: Counter[str | None] = Counter()
         beyond_share = []
         for _ in range(_DOCUMENTS_MAX):
@@ -200,10 +237,16 @@ class _Reader:
             f"SELECT r.valid_from, {self._tie}, {_REPEATS}, r.id, octet_length(r.content), {document},"
             f" {_HAS_LATER} {lookup.FROM}"
             f" WHERE r.project_id = :place AND r.type = :kind AND {ranks.IS_SECTION} = {is_section:d}{others}"
+            " AND r.valid_from >= :oldest"
             f" AND {condition} ORDER BY r.valid_from DESC, {self._tie} DESC LIMIT {self._most}"
         )
         named = bindings | {"kind": kind} | {f"but_{number}": name for number, name in enumerate(but)}
-        rows: list[Any] = [row for place in projects for row in self._tx.execute(sql, named | {"place": place})]
+        rows: list[Any] = []
+        for place in projects:
+            # Most tasks of a large memory have faded. Those with a key are looked for only among the latest.
+            looked = value(self._tx, _OLDEST_TASK, (place,)) if kind == "task" and not is_section else None
+            oldest = min(str(looked or ""), named["tasks_fade"])
+            rows += self._tx.execute(sql, named | {"place": place, "oldest": oldest})
         rows.sort(
             key=lambda row: (
                 not row[6],
@@ -213,9 +256,7 @@ class _Reader:
             reverse=True,
         )
         line_max = max(shares.LINE_TOKENS_MIN, int(shares.DOCUMENT_SHARE * self._budget))
-        return [
-            _Row(row[3], min(line_max, RECALL_LINE_TOKENS + row[4] // (CHARS_PER_TOKEN + 1)), row[5]) for row in rows
-        ]
+        return [_Row(row[3], min(line_max, RECALL_LINE_TOKENS + row[4] // CHARS_PER_TOKEN), row[5]) for row in rows]
 
 
 def _take(rows: list[_Row], tokens: float) -> Iterator[_Row]:

@@ -24,17 +24,17 @@ def lasting_condition(view: TimeView) -> tuple[str, dict[str, str]]:
 
 def split_faded(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> tuple[list[Fact], list[Fact]]:
     """The lasting facts, and those that are shown only if no lasting one fits. The faded ones are in neither list."""
-    traits = reading.read_traits(sources, view, facts)
+    marks = reading.read_marks(sources, facts) if facts else {}
     status_fades, tasks_fade = subtract_days(view, STATUS_DAYS), subtract_days(view, TASK_DAYS)
     lasting, passing = [], []
     for fact in facts:
         if fact.type == "pattern" and not fact.pinned and _is_unsupported(sources, view, fact):
             continue
-        trait = traits[fact.id]
+        mark = marks.get(fact.id)
         is_old_task = fact.type == "task" and fact.key is None and fact.valid_from <= tasks_fade
-        if fact.pinned or not (trait.status or trait.minor or is_old_task):
+        if fact.pinned or not (mark or is_old_task):
             lasting.append(fact)
-        elif not is_old_task and (not trait.status or fact.valid_from > status_fades):
+        elif not is_old_task and (mark != reading.STATUS or fact.valid_from > status_fades):
             passing.append(fact)
     return lasting, passing
 
@@ -48,9 +48,9 @@ def keep_as_later(sources: Sequence[Source], view: TimeView, facts: Sequence[Fac
         return lasting
     from cortex.memory.updates import status  # few links lead to such facts
 
-    traits = reading.read_traits(sources, view, others)
+    marks = reading.read_marks(sources, others)
     reports = (fact for fact in others if not (fact.type == "task" and status.is_open_task(fact.content)))
-    return [*lasting, *(fact for fact in reports if not traits[fact.id].status)]
+    return [*lasting, *(fact for fact in reports if marks.get(fact.id) != reading.STATUS)]
 
 
 def _is_unsupported(sources: Sequence[Source], view: TimeView, pattern: Fact) -> bool:

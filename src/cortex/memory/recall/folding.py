@@ -1,13 +1,16 @@
 """How recalled facts overlap: which only repeat one placed before them, and which contradict each other. Pure."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
+from itertools import combinations
 
 from cortex import limits
 from cortex.memory.model import Fact
-from cortex.memory.statements.normal_form import normalize_statement
 from cortex.settings.project_detection import USER
 
+_COMPARED_MAX = 100
+_SHORT_WORDS = 8
+_STEM_CHARS = 4
 _DATE_CHARS = len("2026-01-31")
 
 
@@ -17,12 +20,12 @@ def fold_repeats(facts: Sequence[Fact]) -> list[Fact]:
     return [fact for fact in facts if fact.id not in repeated]
 
 
-def find_repeats(facts: Iterable[Fact]) -> dict[str, Fact]:
+def find_repeats(facts: Sequence[Fact]) -> dict[str, Fact]:
     """The earlier fact that each repeat says the same as, by the id of the repeat."""
     repeated = {}
     by_form: dict[tuple[str, ...], list[Fact]] = defaultdict(list)
-    for fact in facts:
-        same_words = by_form[normalize_statement(fact.content)]
+    for fact in _list_alike(facts):
+        same_words = by_form[_normalize(fact.content)]
         # Only the beginning of a very long text was read.
         is_cut = len(fact.content) >= limits.RECALL_FACT_CHARS
         first = None if is_cut else next((each for each in same_words if _has_same_scope(fact, each)), None)
@@ -31,6 +34,18 @@ def find_repeats(facts: Iterable[Fact]) -> dict[str, Fact]:
         else:
             repeated[fact.id] = first
     return repeated
+
+
+def _list_alike(facts: Sequence[Fact]) -> Sequence[Fact]:
+    """The facts that share half of their words with another, or are short. Only these need the costly normal form."""
+    if len(facts) > _COMPARED_MAX:
+        return facts
+    words = [{word.strip(".,;:!")[:_STEM_CHARS] for word in fact.content.lower().split()} for fact in facts]
+    alike = set()
+    for (one, first), (other, second) in combinations(enumerate(words), 2):
+        if max(len(first), len(second)) <= _SHORT_WORDS or 2 * len(first & second) >= min(len(first), len(second)):
+            alike |= {one, other}
+    return [facts[place] for place in sorted(alike)]
 
 
 def _has_same_scope(fact: Fact, earlier: Fact) -> bool:
@@ -54,7 +69,13 @@ def contradict(one: Fact, other: Fact) -> bool:
     if one.project != other.project and USER not in {one.project, other.project}:
         return False
     apart = _before(one, other) or _before(other, one)
-    return not apart and normalize_statement(one.content) != normalize_statement(other.content)
+    return not apart and _normalize(one.content) != _normalize(other.content)
+
+
+def _normalize(text: str) -> tuple[str, ...]:
+    from cortex.memory.statements.normal_form import normalize_statement  # few briefings have facts that are alike
+
+    return normalize_statement(text)
 
 
 def _before(one: Fact, other: Fact) -> bool:

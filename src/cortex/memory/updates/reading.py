@@ -82,18 +82,20 @@ def latest_wording_only(filters: Filters, view: TimeView) -> tuple[str, dict[str
     return (
         "NOT EXISTS (SELECT 1 FROM fact_repeat AS own CROSS JOIN fact_repeat AS other"
         " ON other.group_id = own.group_id AND (other.since, other.fact_id) > (own.since, own.fact_id)"
-        f" WHERE own.fact_id = r.fact_id AND EXISTS (SELECT 1 {lookup.FROM} WHERE r.fact_id = other.fact_id"
-        f" AND {visible}))"
+        # Left to itself, SQLite would look for the other wording among all facts of the project.
+        " WHERE own.fact_id = r.fact_id AND EXISTS (SELECT 1 FROM revision AS r INDEXED BY sqlite_autoindex_revision_2"
+        f" CROSS JOIN project AS p ON p.id = r.project_id WHERE r.fact_id = other.fact_id AND {visible}))"
     ), bindings
 
 
 def read_traits(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> dict[str, Traits]:
     """The traits of each of these facts, by its id."""
-    graph = _Graph(sources, view, facts)
-    marks = _read_marks(sources, facts)
+    repeated = _find_repeated(sources, (fact.id for fact in facts))
+    graph = _Graph(sources, view, [fact for fact in facts if fact.id in repeated])
+    marks = read_marks(sources, facts)
     traits = {}
     for fact in facts:
-        wordings, mark = graph.list_wordings(fact.id) or [fact], marks.get(fact.id)
+        wordings, mark = (fact.id in repeated and graph.list_wordings(fact.id)) or [fact], marks.get(fact.id)
         traits[fact.id] = Traits(mark == STATUS, mark in {MAYBE_STATUS, BOILERPLATE}, wordings[0], len(wordings))
     return traits
 
@@ -141,11 +143,17 @@ def _visible(filters: Filters, view: TimeView) -> tuple[str, dict[str, Any]]:
     return f"{narrow} AND {valid}", given | bindings
 
 
+def _find_repeated(sources: Sequence[Source], fact_ids: Iterable[str]) -> set[str]:
+    """Those of these facts that another one repeats, visible or not."""
+    ids = _as_json(fact_ids)
+    return {str(fact_id) for source in sources for (fact_id,) in source.tx.execute(_REPEATED, (ids,))}
+
+
 def _as_json(values: Iterable[Any]) -> str:
     return msgspec.json.encode(list(values)).decode()
 
 
-def _read_marks(sources: Sequence[Source], facts: Sequence[Fact]) -> dict[str, int | None]:
+def read_marks(sources: Sequence[Source], facts: Sequence[Fact]) -> dict[str, int | None]:
     """The stored trait of each fact. After an upgrade, texts that no pass has read yet are judged here."""
     revisions = _as_json((fact.id, fact.revision) for fact in facts)
     rows: list[Any] = [row for source in sources for row in source.tx.execute(_MARKS, (revisions,))]
@@ -169,6 +177,11 @@ _CONNECTED = (
     "SELECT j.value FROM json_each(?) AS j WHERE EXISTS (SELECT 1 FROM fact_repeat WHERE fact_id = j.value)"
     " OR EXISTS (SELECT 1 FROM fact_link WHERE earlier = j.value)"
     " OR EXISTS (SELECT 1 FROM fact_link WHERE later = j.value)"
+)
+_REPEATED = (
+    "SELECT j.value FROM json_each(?) AS j WHERE EXISTS (SELECT 1 FROM fact_repeat WHERE fact_id = j.value)"
+    " OR EXISTS (SELECT 1 FROM fact_link WHERE earlier = j.value AND repeats)"
+    " OR EXISTS (SELECT 1 FROM fact_link WHERE later = j.value AND repeats)"
 )
 _FIRST_REV_OF = "SELECT ifnull(min(rev), '') FROM revision WHERE fact_id = ?"
 _GROUP = (
@@ -220,6 +233,8 @@ class _Graph:
                     {**bindings, "linked": _as_json(missing)},
                 )
                 self._facts |= {fact.id: fact for fact in map(lookup.fact_of_row, rows)}
+                if all(map(self._facts.get, missing)):
+                    break  # preparing the statement for the other file would take longer than all the rest
         visible_facts = [*filter(None, map(self._facts.get, members))]
         return sorted(visible_facts, key=self.order, reverse=True) if len(visible_facts) > 1 else visible_facts
 
@@ -244,10 +259,10 @@ class _Graph:
     def _step(self, fact_id: str, seen: set[str], most: int) -> list[Fact]:
         """The likeliest visible successors that are not in `seen`, which grows."""
         own = self._read_statement(fact_id)
+        likely = [earlier for earlier, score in own.predecessors.items() if score >= WAY_BACK_SCORE_MIN]
+        repeated = {earlier for (earlier,) in self._query(_REPEATED, _as_json(likely))} if likely else ()
         waiting = own.successors | {
-            earlier: score
-            for earlier, score in own.predecessors.items()
-            if score >= WAY_BACK_SCORE_MIN and self._was_said_again(earlier, after=fact_id)
+            earlier: own.predecessors[earlier] for earlier in repeated if self._was_said_again(earlier, after=fact_id)
         }
         found: list[Fact] = []
         for _ in range(LOOKED_AT_MAX):

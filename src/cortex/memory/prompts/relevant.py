@@ -1,0 +1,59 @@
+"""Ranks the facts and outcomes that are relevant to a prompt."""
+
+import re
+from collections.abc import Sequence
+
+from msgspec import structs
+
+from cortex.db.connect import Tx
+from cortex.memory.lookup import Filters
+from cortex.memory.model import Fact
+from cortex.memory.prompts import terms, word_match
+from cortex.memory.prompts.word_match import PromptMatch
+from cortex.memory.recall import fading, ranks
+from cortex.memory.time_view import TimeView
+from cortex.memory.updates.reading import Source
+
+PROMPT_OUTCOMES_MAX = 2
+
+_LOOKS_BACK = r"\b(?:ago|last|past|since|yesterday|did|was|were|had|happened)\b"
+
+
+def find_relevant(
+    tx: Tx, filters: Filters, now: str, prompt: str, by_meaning: Sequence[PromptMatch], *, loosely: bool
+) -> tuple[list[Fact], dict[str, str]]:
+    """The facts that are relevant by their words or by meaning; first those that are both. Also their passages.
+
+    With `loosely`, facts that share about one rare word follow them. If no confirmed fact is relevant, the outcome of
+    a session may be. Recent status comes last of all.
+    """
+    view, narrow = TimeView(as_of=now), structs.replace(filters, sessions="with")
+    matcher = word_match.WordMatcher(tx, prompt, narrow, view)
+    candidates = matcher.match_facts(word_match.LOOSE_SCORE_MIN if loosely else word_match.SCORE_MIN)
+    by_words = [match for match in candidates if match.score >= word_match.SCORE_MIN]
+    by_meaning = [match for match in by_meaning if not ranks.is_episode(match.fact)]
+    worded = {match.fact.id: match for match in by_words}
+    ordered = [*(worded[match.fact.id] for match in by_meaning if match.fact.id in worded), *by_meaning[:1]]
+    matches: dict[str, PromptMatch] = {}
+    for match in (*ordered, *by_words, *by_meaning, *candidates):
+        matches.setdefault(match.fact.id, match)
+    sources = [Source(tx, narrow)]
+    lasting, passing = fading.split_faded(sources, view, [match.fact for match in matches.values()])
+    if all(map(ranks.is_unconfirmed, lasting)):
+        episodes = matcher.match_outcomes(PROMPT_OUTCOMES_MAX)
+        matches |= {match.fact.id: match for match in episodes}
+        lasting += sorted((match.fact for match in episodes), key=lambda fact: fact.valid_from, reverse=True)
+    best = _prefer_period(lasting, prompt, now) or passing[:1]
+    return best, {fact.id: matches[fact.id].passage for fact in best if matches[fact.id].passage != fact.content}
+
+
+def _prefer_period(facts: list[Fact], prompt: str, now: str) -> list[Fact]:
+    """First the facts that are dated in the period that a prompt asks about, such as "last week"."""
+    if len(facts) < 2 or not re.search(_LOOKS_BACK, prompt[: terms.PROMPT_END_CHARS].lower()):
+        return facts
+    from cortex.memory.search.time_phrases import find_time_phrase  # few prompts need it
+
+    phrase = find_time_phrase(terms.extract_request(prompt), now)
+    if phrase is None or not (phrase.is_past or phrase.tense == "past"):
+        return facts
+    return sorted(facts, key=lambda fact: not phrase.covers(fact.valid_from))
