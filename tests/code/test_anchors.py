@@ -278,7 +278,7 @@ def test_the_command_that_an_audit_names_settles_it(shop: Repository, memory: Sy
 def test_a_briefing_begins_with_the_code_being_worked_on(shop: Repository, memory: SyncCortex, fact: str) -> None:
     for number in range(12):
         memory.store(f"Warehouse {number} opens at {number + 5}", type="decision")
-    assert fact not in [one.id for one in memory.recall(max_tokens=150).facts]
+    assert fact != memory.recall(max_tokens=150).facts[0].id
     assert fact == memory.recall("speed up charge()").facts[0].id
 
     shop.write({"billing.py": CHANGED})

@@ -132,6 +132,7 @@ def filled(ids: Ids, tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("filled")
     for name, others in (("alone", ()), ("among", OTHERS)):
         with Memory(folder / name / "memory.db", folder / name / "home", Clock(), embedder_kind="none") as memory:
+            memory.hold_background()
             fill(memory, ids, others)
             vote = CastVote(id=seen(1), vote=1, reason="I was there", vote_id=seen(0xF1))
             memory.call(vote, actor="ann")

@@ -32,7 +32,11 @@ def find_later(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact])
 def find_for_fact(sources: Sequence[Source], view: TimeView, fact: Fact) -> list[Fact]:
     """The later facts of a shown fact, without the one that replaced it: that is no guess, and has its own place."""
     successor = replacements.read_link(fact)
-    return [one for one in find_later(sources, view, [fact]).get(fact.id, []) if one.id != successor]
+    later = [one for one in find_later(sources, view, [fact]).get(fact.id, []) if one.id != successor]
+    if fact.key is None or len(sources) > 1:
+        return later
+    # Nor is the current value of its key. Only a chain through other facts, which may be out of reach, leads there.
+    return [one for one in later if (one.project, one.key) != (fact.project, fact.key)]
 
 
 async def find_in_both_files(private: Context, fact: Fact, known_at: str | None) -> list[Fact] | None:
