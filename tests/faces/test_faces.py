@@ -30,6 +30,7 @@ from cortex.ops.facts.audit import AuditFacts
 from cortex.ops.facts.day_counts import CountDays
 from cortex.ops.facts.forget_many import DeleteProject, ForgetFacts, ForgetTagged
 from cortex.ops.facts.graph import FindPath, ListEntities, RelateEntities, ShowGraph
+from cortex.ops.facts.pin import PinFact, UnpinFact
 from cortex.ops.facts.projects import ListProjects, RenameProject
 from cortex.ops.facts.read import ListFacts, ReadHistory, ShowFact
 from cortex.ops.facts.retract_many import RetractFacts
@@ -134,6 +135,9 @@ STEPS: list[Step] = [
     lambda s: RenameProject(old="nothing", new="else"),
     lambda s: RetractFact(id=s.id_of(2)),
     lambda s: RetractFact(id=s.id_of(2)),
+    lambda s: PinFact(id=s.id_of(0)),
+    lambda s: PinFact(id=s.id_of(2)),
+    lambda s: UnpinFact(id=s.id_of(0)),
     lambda s: ForgetFact(id=s.id_of(2)),
     lambda s: ShowFact(id=s.id_of(2)),
     lambda s: ReadLedgerHistory(fact=s.id_of(2)),
