@@ -117,7 +117,7 @@ def match_word(word: str, project_ids: tuple[int, ...] | None) -> str | None:
     if is_plain and languages.detect_latin([word], STOP_WORDS) is None:
         return Query(f'"{word}"', _narrow_to(project_ids), (word,), ()).expression(FACTS)
     query = parse(word, project_ids)
-    return query and query.expression(FACTS)
+    return None if query is None else query.expression(FACTS)
 
 
 def _choose_terms(words: str) -> tuple[tuple[str, ...], dict[str, None], languages.Language | None]:
