@@ -202,8 +202,8 @@ class _Reader:
     def _estimate_shares(self, sizes: dict[str, int]) -> dict[str, float]:
         """About how many tokens each type will get, given how many its candidates have."""
         facts = [kind for kind in sizes if kind != kept_sessions.TYPE]
-        quotas = {kind: min(size, shares.FIRST_TYPE_SHARE * self._budget) for kind, size in sizes.items()}
-        for share, kinds in ((shares.TYPE_SHARE, facts), (1, sizes)):
+        quotas = {kind: min(size, shares.TYPE_STEPS[0] * self._budget) for kind, size in sizes.items()}
+        for share, kinds in (*((step, facts) for step in shares.TYPE_STEPS), (1, list(sizes))):
             for kind in kinds:
                 room = self._budget - sum(quotas[other] for other in facts if other != kind)
                 quotas[kind] = max(quotas[kind], min(sizes[kind], share * self._budget, room))
@@ -245,7 +245,7 @@ class _Reader:
         for place in projects:
             # Most tasks of a large memory have faded. Those with a key are looked for only among the latest.
             looked = value(self._tx, _OLDEST_TASK, (place,)) if kind == "task" and not is_section else None
-            oldest = min(str(looked or ""), named["tasks_fade"])
+            oldest = min(str(looked or ""), fading.subtract_days(self._view, fading.TASK_DAYS))
             rows += self._tx.execute(sql, named | {"place": place, "oldest": oldest})
         rows.sort(
             key=lambda row: (

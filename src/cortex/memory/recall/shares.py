@@ -7,9 +7,9 @@ from cortex.memory import kept_sessions
 from cortex.memory.model import Fact
 from cortex.memory.recall import ranks
 
-# Shares of the whole budget. Each type first gets the small one, so that the first types cannot use everything.
-FIRST_TYPE_SHARE = 0.12
+# Shares of the whole budget. Those of types grow in steps, so that the first types leave room for the last ones.
 TYPE_SHARE = 0.4
+TYPE_STEPS = (0.12, 0.2, 0.26, 0.32, TYPE_SHARE)
 DOCUMENT_SHARE = 0.2
 LAST_SESSION_SHARE = 0.08
 # A line is not abridged to less than this.
@@ -52,7 +52,7 @@ def is_followed(fact: Fact, later: Mapping[str, Sequence[Fact]]) -> bool:
 
 def _share_out(plan: "_Plan", facts: Sequence[Fact]) -> bool:
     """Take facts within their shares. A share is lifted once nothing else waits. Returns whether all were taken."""
-    for type_share in (FIRST_TYPE_SHARE, TYPE_SHARE):
+    for type_share in TYPE_STEPS:
         plan.take(facts, type_share=type_share, document_share=DOCUMENT_SHARE, line_share=DOCUMENT_SHARE)
     if len({fact.type for fact in plan.list_waiting(facts)}) == 1:
         plan.take(facts, document_share=DOCUMENT_SHARE, line_share=DOCUMENT_SHARE)
