@@ -30,6 +30,15 @@ _BARE_LISTS = frozenset({"import_from_statement", "with_clause", "object_type", 
 _PYTHON_TUPLES = frozenset({"tuple", "expression_list", "tuple_pattern", "pattern_list"})
 # A comma after a single element makes a tuple.
 _MAYBE_TUPLES = frozenset({"subscript", "tuple_type", "tuple_pattern", "token_tree", "type_parameter"})
+# Lists whose last comma counts: Ruby's `a, = b` unpacks, and C#'s `int[,]` has two dimensions.
+_COUNTED_COMMAS = {
+    "ruby": ("left_assignment_list", "block_parameters"),
+    "csharp": ("array_rank_specifier", "type_argument_list"),
+}
+# Text with spaces that count, though the grammar does not call it a string.
+_VERBATIM = frozenset(
+    {("shell", "expansion"), ("typescript", "template_literal_type"), ("tsx", "template_literal_type")}
+)
 _NUMBERS = frozenset({"number", "integer", "float", "int_literal", "float_literal", "imaginary_literal"})
 _INTERPOLATIONS = frozenset({"interpolation", "template_substitution"})
 _JUMPS = frozenset({"return_expression", "break_expression", "continue_expression"})
@@ -114,7 +123,7 @@ class _ShapeReader:
             parts = [part for part in parts if part != ";"]
         elif kind == "expression_statement" and node.children[0].type in _JUMPS:
             parts = parts[:1]
-        if language == "shell" or "," not in parts:
+        if language == "shell" or "," not in parts or kind in _COUNTED_COMMAS.get(language, ()):
             return parts
         if kind in _BARE_LISTS:
             return [part for part in parts if part != ","]
@@ -167,7 +176,7 @@ class _ShapeReader:
             return [kind, header.partition("#")[0].strip(), textwrap.dedent(text).rstrip("\n")]
         if kind == "empty_statement":
             return "" if parent in _STATEMENT_LISTS and language != "rust" else kind
-        if kind == "jsx_text":
+        if kind == "jsx_text" or (language, kind) in _VERBATIM:
             return ["text", self._read_text(node)]
         return None
 
