@@ -64,6 +64,8 @@ def read_span(text: str, now: str, *, ahead: bool = False) -> tuple[str, str]:
     otherwise ("+7d", "in 7 days", "7d ago"). Raises Invalid.
     """
     typed = " ".join(text.lower().split())
+    if re.search(r"\d ?M\b", text):
+        raise Invalid(f"{text.strip()[:40]!r} may mean minutes or months", "use the unit min or mo")
     try:
         span = _read_moments(typed, parse(now), ahead=ahead)
         if span is not None:

@@ -201,3 +201,7 @@ def test_the_period_counts_across_the_private_file(memory):
         assert "Billing now retries failed charges twice" == find(memory, "billing yesterday", mode="text")[0]
         assert "Billing had a long outage at night" == find(memory, "billing in October", mode="text")[0]
         assert "Billing now retries failed charges twice" == find(memory, "what happened yesterday", mode="text")[0]
+
+
+def test_a_month_before_the_year_one_is_no_phrase():
+    assert find_time_phrase("what happened in May", "0001-02-01T00:00:00.000000Z") is None

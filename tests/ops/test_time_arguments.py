@@ -109,6 +109,11 @@ def test_an_error_names_the_accepted_forms(memory, text):
     assert all(form in caught.value.hint for form in ("2026-11-12", "7d", "yesterday"))
 
 
+def test_a_capital_m_is_not_read_as_minutes(memory):
+    with pytest.raises(Invalid, match="'6M' may mean minutes or months"):
+        memory.store("The trial runs for half a year", valid_until="6M")
+
+
 def test_since_and_until_filter_by_the_date_of_the_fact(memory):
     store_days(memory)
     between = {"since": DAYS[2], "until": DAYS[4]}

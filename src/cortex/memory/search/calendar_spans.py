@@ -174,6 +174,8 @@ def _read_month(words: Words, at: int, *, is_expected: bool) -> Reading | None:
         return None
     if which in _LAST and end == named + 1:
         spans = [span for span in spans if span[1] <= words.today]
+    if not spans:
+        return None  # before the year 1
     english = (known.ENGLISH_MONTHS[month - 1], f"{spans[0][0]:%Y-%m}") if months == 1 else ()
     return Reading(end, spans, (name, *english))
 
