@@ -6,7 +6,7 @@ from contextlib import closing
 import pytest
 
 from cortex import times
-from cortex.background import link_schedule
+from cortex.background import link_schedule, linker
 from cortex.mcp.output.hits import format_hits
 from cortex.memory import lookup
 from cortex.memory.time_view import TimeView
@@ -121,6 +121,23 @@ def test_facts_from_before_an_upgrade_are_linked(memory: Memory) -> None:
         assert later_of(upgraded, "Frankfurt") == [MIDDLE]
 
 
+def test_reads_do_not_wait_for_a_writer_to_link(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+    old, _ = store_all(memory, OLD, MIDDLE)
+    memory.close()
+    with closing(memory.sql()) as tx:
+        tx.execute("DELETE FROM pending; DELETE FROM link_queue; DELETE FROM fact_link")
+        tx.execute("INSERT INTO link_progress VALUES ('unlinked_up_to', 2)")
+    monkeypatch.setattr(link_schedule.LinkThread, "wake", lambda _: None)
+
+    with memory.reopen() as reader:
+        with closing(memory.sql()) as writer, monkeypatch.context() as patch:
+            patch.setattr(linker, "LOCK_WAIT_MS", 0)
+            writer.execute("BEGIN IMMEDIATE")
+            assert reader.call(ShowFact(id=old)).later == []
+            assert reader.app.context.semantic_index.trouble is None
+        assert later_of(reader, "Frankfurt") == [MIDDLE]
+
+
 def test_a_fact_that_is_set_apart_is_never_a_later_one(memory: Memory) -> None:
     memory.call(AddAgent(name="stranger", trust="untrusted"))
     store_all(memory, OLD)
@@ -181,6 +198,13 @@ def test_read_on_a_node_ends_the_wait_for_an_idle_moment(memory: Memory, monkeyp
     index = memory.app.context.semantic_index
     index.links_before_reads = False
     store_all(memory, OLD, MIDDLE)
+    run_round = index.linker.run_round
+
+    async def wake_during_round(*, large: bool) -> bool:
+        index.linking.wake()
+        return await run_round(large=large)
+
+    monkeypatch.setattr(index.linker, "run_round", wake_during_round)
     index.linking.wake()  # as the deriving thread does, at a time of its own
 
     assert later_of(memory, "Frankfurt") == [MIDDLE]

@@ -42,7 +42,9 @@ class LinkThread:
         self._woken_at = 0.0
         # Whether the next round waits only for QUIET_SECONDS.
         self.is_eager: Callable[[], bool] = lambda: False
+        # Set for as long as a read waits: a wake during one round makes that read wait for the next round too.
         self._hurried = threading.Event()
+        self._readers: set[object] = set()
         self._caught_up = threading.Event()
         self._caught_up.set()
         # The count of requests, and since when it has been that.
@@ -58,8 +60,14 @@ class LinkThread:
         """Start the next round now and wait briefly for it, unless a run of stores is under way."""
         if self._caught_up.is_set() or self._stopping.is_set() or time.monotonic() - self._woken_at < QUIET_SECONDS:
             return
+        self._readers.add(reader := object())
         self._hurried.set()
-        await asyncio.to_thread(self._caught_up.wait, LINK_BEFORE_READ_SECONDS)
+        try:
+            await asyncio.to_thread(self._caught_up.wait, LINK_BEFORE_READ_SECONDS)
+        finally:
+            self._readers.remove(reader)
+            if not self._readers:
+                self._hurried.clear()
 
     def stop(self) -> None:
         """End after the round under way."""
@@ -74,7 +82,6 @@ class LinkThread:
         try:
             if self._stopping.is_set() or self._hindered():
                 return False
-            self._hurried.clear()
             has_linked = await self._linker.has_work(large=False) and await self._linker.run_round(large=False)
         finally:
             if not self._woken:

@@ -3,6 +3,7 @@
 `cortex.memory.updates.linking` is imported only when a fact waits, so that other commands start as fast as before.
 """
 
+import asyncio
 import importlib
 import math
 import time
@@ -29,6 +30,8 @@ PROVISIONAL_FACTS = 8
 ROUND_SESSIONS = 4
 # The sentences of a session, its own file, the other file.
 ROUNDS_OF_A_STORE = 3
+# How long a read waits for another writer before it goes on without the newest links.
+LOCK_WAIT_MS = 500
 
 
 class LinkMethod(NamedTuple):
@@ -62,7 +65,13 @@ class Linker:
         return await self.database.read_with(shared, progress.is_behind) if behind is None else behind
 
     async def run(self, *, large: bool, seconds: float = math.inf, loads_model: bool = True) -> None:
-        """Run rounds until nothing is left or the time is over. Those that one store needs always run."""
+        """Run rounds until nothing is left or the time is over. Those that one store needs always run.
+
+        A short run is part of a read, so it does nothing while another process holds the write lock.
+        """
+        is_short = seconds < math.inf and not large
+        if is_short and await self.has_work(large=False) and await self._is_locked():
+            return
         until, rounds = time.monotonic() + seconds, 1
         while await self.run_round(large=large, loads_model=loads_model):
             if time.monotonic() >= until and (large or rounds >= ROUNDS_OF_A_STORE):
@@ -97,6 +106,9 @@ class Linker:
         if name in LINKS and name is not None and stored in {None, name} and not self._embedder.unavailable_reason():
             return LinkMethod(name, embeds=True)
         return LinkMethod(stored if stored is not None and stored in LINKS else WORDS, embeds=False)
+
+    async def _is_locked(self) -> bool:
+        return await asyncio.to_thread(self.database.is_locked, LOCK_WAIT_MS)
 
     def _plan(self, tx: Tx, *, large: bool, loads_model: bool) -> Callable[[], Any] | None:
         """Do the reading of the next round. Returns the rest of it."""

@@ -164,6 +164,16 @@ class Database:
                 return False
         return True
 
+    def is_locked(self, wait_ms: int) -> bool:
+        """Whether a writer still holds the file after `wait_ms`. Blocks; to be called off the event loop."""
+        with self._alone() as connection:
+            connection.set_busy_timeout(wait_ms)
+            try:
+                connection.execute("BEGIN IMMEDIATE; ROLLBACK")
+            except apsw.BusyError:
+                return True
+        return False
+
     def rewrite(self) -> None:
         """Write every page of the file anew, so that nothing that was deleted stays in unused parts of a page.
 
