@@ -38,6 +38,7 @@ class LinkThread:
         self._linker, self._asked, self._hindered = linker, asked, hindered
         self._worker = Worker(self._run_round, failed, lambda: False)
         self._stopping = threading.Event()
+        self._waking = threading.Lock()
         self._woken = False
         self._woken_at = 0.0
         # Whether the next round waits only for QUIET_SECONDS.
@@ -52,8 +53,9 @@ class LinkThread:
 
     def wake(self) -> None:
         """Facts may be waiting."""
-        self._caught_up.clear()
-        self._woken, self._woken_at = True, time.monotonic()
+        with self._waking:
+            self._caught_up.clear()
+            self._woken, self._woken_at = True, time.monotonic()
         self._worker.wake()
 
     async def hurry(self) -> None:
@@ -84,8 +86,9 @@ class LinkThread:
                 return False
             has_linked = await self._linker.has_work(large=False) and await self._linker.run_round(large=False)
         finally:
-            if not self._woken:
-                self._caught_up.set()
+            with self._waking:
+                if not self._woken:
+                    self._caught_up.set()
         has_more = await self._linker.has_work(large=True)
         if has_linked or not has_more:
             return has_more
