@@ -45,13 +45,15 @@ def later_of(memory: Memory, word: str, **options: object) -> list[str]:
     return [fact.content for fact in hits[0].later]
 
 
-def read_traits(memory: Memory) -> dict[str, reading.Traits]:
+def read_traits(memory: Memory) -> tuple[set[str], dict[str, reading.Wordings]]:
+    """The texts that are marked as status or minor, and the wordings of each text."""
     memory.call(Reindex())
     with closing(memory.sql()) as tx:
         filters, view = lookup.Filters(projects=None), TimeView(memory.clock.at)
         facts = list(lookup.all_facts(tx, filters, view))
-        traits = reading.read_traits([reading.Source(tx, filters)], view, facts)
-    return {fact.content: traits[fact.id] for fact in facts}
+        sources = [reading.Source(tx, filters)]
+        marks, wordings = reading.read_marks(sources, facts), reading.read_wordings(sources, view, facts)
+    return {fact.content for fact in facts if marks[fact.id]}, {fact.content: wordings[fact.id] for fact in facts}
 
 
 def test_search_attaches_the_update_also_to_a_cached_answer(memory: Memory) -> None:
@@ -163,9 +165,9 @@ def test_status_and_repeats_are_recognised(memory: Memory) -> None:
         "Finished replacing the mailer with Postmark",
     ]
     store_all(memory, *passing, *lasting, OLD, f"Note: {OLD}")
-    traits = read_traits(memory)
-    assert {text for text, one in traits.items() if one.status or one.minor} == set(passing)
-    assert (traits[OLD].latest.content, traits[OLD].count) == (f"Note: {OLD}", 2)
+    marked, wordings = read_traits(memory)
+    assert marked == set(passing)
+    assert (wordings[OLD].latest.content, wordings[OLD].total) == (f"Note: {OLD}", 2)
 
 
 def test_session_follows_a_session_but_no_fact(memory: Memory) -> None:

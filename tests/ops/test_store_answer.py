@@ -58,7 +58,7 @@ def test_a_loaded_model_names_more(opening: Opening) -> None:
     right, wrong = count_named(memory)
 
     assert right >= 39
-    assert wrong <= len(PAIRS)
+    assert wrong <= 30
 
 
 @needs_model

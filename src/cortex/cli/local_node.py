@@ -9,7 +9,7 @@ from cortex.app import actor_of
 from cortex.background import backlog
 from cortex.db.connect import connect
 from cortex.embed import choose
-from cortex.integrations.hooks.recall_from_file import HookFiles
+from cortex.integrations.hooks.recall_from_file import keeps_user
 from cortex.ops.catalog import BY_REQUEST
 from cortex.ops.cluster.status import ListClusterNodes, ReadClusterStatus
 from cortex.ops.facts.preferences import detects_by_default
@@ -68,8 +68,7 @@ def _may_be_private(settings: Settings, request: StoreFact | StoreFacts) -> bool
         return False
     if any(fact.key or fact.replaces for fact in (request.facts if isinstance(request, StoreFacts) else [request])):
         return True
-    with closing(HookFiles(settings)) as files:
-        return files.keeps_user()
+    return keeps_user(settings)
 
 
 def has_foreign_vectors(settings: Settings) -> bool:

@@ -30,7 +30,7 @@ class SimulatedClient:
         identity = {"name": "codex-mcp-client" if self._is_codex else name, "version": "1"}
         self._request("initialize", HANDSHAKE | {"clientInfo": identity})
         self._send({"method": "notifications/initialized"})
-        self._tools = {tool["name"]: tool["inputSchema"] for tool in self._request("tools/list", {})["tools"]}
+        self._request("tools/list", {})
         self.briefing = self._run_hooks("SessionStart", source="startup")
 
     def submit_prompt(self, prompt: str) -> str:
@@ -43,10 +43,6 @@ class SimulatedClient:
         """Record the agent's last message and run the stop hook."""
         self.transcript.add_answer(answer)
         self._run_hooks("Stop", last_assistant_message=answer, stop_hook_active=False)
-
-    def has_argument(self, tool: str, argument: str) -> bool:
-        """Whether the tool list offers this argument."""
-        return argument in self._tools[tool]["properties"]
 
     def call_tool(self, tool: str, arguments: dict[str, Any]) -> tuple[str, bool]:
         """The text of a tool's reply, and whether the call succeeded."""

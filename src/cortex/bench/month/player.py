@@ -134,11 +134,7 @@ class _Player:
         corrected = [fact_id for fact_id in dict.fromkeys(named) if self._is_corrected(fact_id, store)]
         if self._agent != "tidy" or not corrected:
             return
-        if client.has_argument("cortex_revise", "replaces"):
-            replies = [self._call_tool(client, "cortex_revise", {"id": own_id, "replaces": corrected})]
-        else:  # an older version, measured for comparison
-            replies = [self._call_tool(client, "cortex_retract", {"id": fact_id}) for fact_id in corrected]
-        self._replaced += all(replies)
+        self._replaced += bool(self._call_tool(client, "cortex_revise", {"id": own_id, "replaces": corrected}))
 
     def _is_corrected(self, fact_id: str, update: StoryStore) -> bool:
         older = self._labels.get(fact_id)

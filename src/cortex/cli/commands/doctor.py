@@ -2,7 +2,6 @@
 
 import asyncio
 import shlex
-from contextlib import closing
 from pathlib import Path
 
 import click
@@ -66,8 +65,7 @@ def _check_private(settings: Settings) -> list[Check]:
     if settings.url is None and not settings.hub_file.exists():
         return []
     try:
-        with closing(recall_from_file.HookFiles(settings)) as files:
-            is_private = files.keeps_user()
+        is_private = recall_from_file.keeps_user(settings)
     except CortexError as error:
         return [Check(name="personal facts", ok=False, found=error.message, hint=error.hint)]
     found = f"`user` facts stay in {settings.private_db}" if is_private else SHARED_FOUND

@@ -33,17 +33,17 @@ def arrange_facts(
     sources: Sequence[Source], view: TimeView, facts: Sequence[Fact], apart: Collection[str] = ()
 ) -> Arrangement:
     """Replace each fact by its latest wording, and put its later facts before it."""
-    traits = reading.read_traits([_only_vouched(source) for source in sources], view, facts)
+    wordings = reading.read_wordings([_only_vouched(source) for source in sources], view, facts)
     distinct: dict[str, Fact] = {}
     repeats: dict[str, tuple[str, int]] = {}
     for fact in facts:
-        trait = traits[fact.id]
-        must_stay = _must_stay(fact) or fact.id in apart or trait.latest.id in apart
-        is_retyped = fact.type != trait.latest.type and are_same_words(fact.content, trait.latest.content)
-        shown = fact if must_stay or is_retyped else trait.latest
-        if trait.latest.id not in repeats:
+        latest, total = wordings[fact.id]
+        must_stay = _must_stay(fact) or fact.id in apart or latest.id in apart
+        is_retyped = fact.type != latest.type and are_same_words(fact.content, latest.content)
+        shown = fact if must_stay or is_retyped else latest
+        if latest.id not in repeats:
             distinct.setdefault(shown.id, shown)
-            repeats[trait.latest.id] = shown.id, trait.count - 1
+            repeats[latest.id] = shown.id, total - 1
         elif must_stay:
             distinct.setdefault(fact.id, fact)
     arranged = attach_later(sources, view, list(distinct.values()), apart)
@@ -78,19 +78,11 @@ def _only_vouched(source: Source) -> Source:
     return Source(source.tx, structs.replace(source.filters, vouched=True))
 
 
-def _widen(sources: Sequence[Source]) -> list[Source]:
-    """A later fact is shown whatever its type and tags are, but never against reach, trust or a verdict."""
-    return [
-        Source(tx, structs.replace(filters, types=(), tags=(), sessions="with", without_documents=(), vouched=True))
-        for tx, filters in sources
-    ]
-
-
 def attach_later(
     sources: Sequence[Source], view: TimeView, facts: list[Fact], apart: Collection[str] = ()
 ) -> Arrangement:
     """Put each fact's later facts before it, without folding anything."""
-    sources = _widen(sources)
+    sources = list(map(reading.widen_filters, sources))
     direct: dict[str, list[Fact]] = {}
     waiting = facts
     for _ in range(_ROUNDS_MAX):

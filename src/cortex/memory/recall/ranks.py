@@ -1,12 +1,12 @@
 """The order of a briefing without a query: pinned facts, then facts that guide work, then episodes."""
 
 from cortex.memory import kept_sessions
+from cortex.memory.captured import LESSON_TAG
 from cortex.memory.model import Fact
 
 RANKS = {"preference": 0, "decision": 1, "error": 2, "pattern": 3, "task": 4, "knowledge": 6, "episode": 8}
 RANK_OTHER = 5
 _RANK_LESSON = 7
-UNCONFIRMED_TAG = "unconfirmed"
 
 # Whether a revision (aliased `r`) is a section of an imported document. The index `revision_briefing` has this term.
 IS_SECTION = "(instr(ifnull(r.key, ''), '#') > 0 AND instr(ifnull(r.source, ''), '#') > 0)"
@@ -33,12 +33,12 @@ def is_episode(fact: Fact) -> bool:
 def is_unconfirmed(fact: Fact) -> bool:
     """Whether a hook took the text from an agent's answer, which may echo the output of a tool."""
     is_outcome = fact.type == kept_sessions.TYPE and (fact.key or "").startswith(kept_sessions.KEY_PREFIX)
-    return is_outcome or UNCONFIRMED_TAG in fact.tags
+    return is_outcome or LESSON_TAG in fact.tags
 
 
 def rank_fact(fact: Fact) -> tuple[bool, int, bool]:
     """The sort key of a fact. Within a type, facts that were stored one by one precede sections of documents."""
     rank = RANKS.get(fact.type, RANK_OTHER)
-    if UNCONFIRMED_TAG in fact.tags:
+    if LESSON_TAG in fact.tags:
         rank = max(rank, _RANK_LESSON)
     return not fact.pinned, rank, find_document(fact) is not None

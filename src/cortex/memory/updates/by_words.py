@@ -19,7 +19,7 @@ _WORDS_MAX = 8
 _OUTCOME_WORDS_MAX = 40
 _FACTS_PER_WORD = 60
 # Rows so far beyond the text's own are looked at too: they may have an earlier date.
-_ROWS_AHEAD = 500
+ROWS_AHEAD = 500
 
 # A unit in common says nothing of the subject.
 _UNITS = wording.Wording("ms second minute hour day week month year kb mb gb percent").terms
@@ -36,7 +36,7 @@ def find_candidates(tx: Tx, text: ComparedText, projects: tuple[int, ...] | None
     # Long words are the rarer ones, as a rule.
     words = [*(word for word in terms if not word.isdigit() and word not in wording.FILLERS), *parts]
     words.sort(key=lambda word: (word not in subjects.CHOICES, -len(word), word))
-    last = text.row_id + _ROWS_AHEAD if is_own_file else 1 << 62
+    last = text.row_id + ROWS_AHEAD if is_own_file else 1 << 62
     weights: dict[int, float] = defaultdict(float)
     for word in words[: _OUTCOME_WORDS_MAX if text.is_outcome or parts else _WORDS_MAX]:
         if query := full_text.match_word(" ".join(subjects.list_alternatives(word)), projects):

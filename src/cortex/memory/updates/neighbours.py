@@ -20,8 +20,6 @@ if TYPE_CHECKING:
 # From which log-odds a text may be status, by its type. An agent that calls something a task mostly reports on one.
 _STATUS_SCORES_MIN = {"task": -2.5, "decision": 2.5, "error": 3.0}
 _STATUS_SCORE_MIN = 1.7
-# In a bulk load, rows so far beyond the last text are compared too: they may have an earlier date.
-_ROWS_AHEAD = 500
 
 
 class Neighbour(NamedTuple):
@@ -73,7 +71,7 @@ class FileReader:
         from cortex.memory.updates import by_meaning  # NumPy
 
         numbers = scope or [int(str(number)) for (number,) in self.tx.execute("SELECT id FROM project")]
-        last = max(text.row_id + _ROWS_AHEAD if text.file == self._file else 1 << 62 for text in group)
+        last = max(text.row_id + by_words.ROWS_AHEAD if text.file == self._file else 1 << 62 for text in group)
         near = by_meaning.VectorFinder(self.tx, self._model, numbers, last, self._open_index()).find(group)
         floor = weights.LINKS[self._model].floor
         self._read([row_id for rows in near for row_id, cosine in rows if cosine >= floor])

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 
 import msgspec
+from msgspec import structs
 
 from cortex.db.connect import Tx, value
 from cortex.memory import lookup, unvouched
@@ -57,17 +58,19 @@ class FactSource(NamedTuple):
 Source = FactSource
 
 
-class Traits(NamedTuple):
-    """What is derived for one fact.
+class Wordings(NamedTuple):
+    """The visible facts that say the same: the latest one, which may be the fact itself, and their number."""
 
-    `status` reports how a task stands. `minor` may do so, or is boilerplate. `latest` is the latest visible fact that
-    says the same, which is the same for all of a group and may be the fact itself. `count` is how many are visible.
-    """
-
-    status: bool
-    minor: bool
     latest: Fact
-    count: int  # type: ignore[assignment]
+    total: int
+
+
+def widen_filters(source: Source) -> Source:
+    """A later fact may have any type, tag and date. Reach, trust and verdicts still limit it."""
+    filters = structs.replace(
+        source.filters.dated(None, None), types=(), tags=(), sessions="with", without_documents=(), vouched=True
+    )
+    return Source(source.tx, filters)
 
 
 def stand_in_for_missing_tables(tx: Tx) -> None:
@@ -88,16 +91,12 @@ def latest_wording_only(filters: Filters, view: TimeView) -> tuple[str, dict[str
     ), bindings
 
 
-def read_traits(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> dict[str, Traits]:
-    """The traits of each of these facts, by its id."""
+def read_wordings(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> dict[str, Wordings]:
+    """The wordings of each of these facts, by its id."""
     repeated = _find_repeated(sources, (fact.id for fact in facts))
     graph = _Graph(sources, view, [fact for fact in facts if fact.id in repeated])
-    marks = read_marks(sources, facts)
-    traits = {}
-    for fact in facts:
-        wordings, mark = (fact.id in repeated and graph.list_wordings(fact.id)) or [fact], marks.get(fact.id)
-        traits[fact.id] = Traits(mark == STATUS, mark in {MAYBE_STATUS, BOILERPLATE}, wordings[0], len(wordings))
-    return traits
+    groups = {fact.id: (fact.id in repeated and graph.list_wordings(fact.id)) or [fact] for fact in facts}
+    return {fact_id: Wordings(group[0], len(group)) for fact_id, group in groups.items()}
 
 
 def find_later(
@@ -117,19 +116,6 @@ def find_later(
         if later := [one for one in near if graph.order(one) > graph.order(fact)]:
             found[fact.id] = sorted(later, key=graph.order, reverse=True)
     return found
-
-
-def with_later(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> dict[str, list[Fact]]:
-    """For each fact, its latest wording together with the facts that may update it, the newest first.
-
-    The latest wording is the last of its list, unless it was said again after an update.
-    """
-    graph = _Graph(sources, view, facts)
-    groups = {}
-    for fact in facts:
-        latest = (graph.list_wordings(fact.id) or [fact])[0]
-        groups[fact.id] = sorted([latest, *graph.follow(fact.id)], key=graph.order, reverse=True)
-    return groups
 
 
 def date_order(fact: Fact) -> tuple[str, str]:

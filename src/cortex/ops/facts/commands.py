@@ -1,5 +1,7 @@
 """The commands: decided changes as plain data, applied the same way on every machine and on replay."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import ClassVar
 
 from msgspec import Struct, structs
@@ -31,6 +33,17 @@ from cortex.ops.operation import Order
 STORED_COMPARED_MAX = 20
 
 
+@contextmanager
+def name_position(number: int, *, is_batch: bool = True) -> Iterator[None]:
+    """Prefix an error with the position of its fact in a batch."""
+    try:
+        yield
+    except CortexError as error:
+        if is_batch:
+            error.message = f"facts[{number}]: {error.message}"
+        raise
+
+
 class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="facts_stored"):
     """Facts of one request: all are kept, or none.
 
@@ -53,13 +66,9 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
         before_all = [slots.current(tx, new.project, new.key, log.ts) for new in self.facts]
         kept, ended = [], []
         for number, (new, of) in enumerate(zip(self.facts, said, strict=True)):
-            try:
+            with name_position(number, is_batch=len(self.facts) > 1):
                 kept.append(facts.insert(tx, log, new, of))
                 ended.append(self._succeed(tx, log, new, kept[-1].fact.id, duplicate=kept[-1].duplicate))
-            except CortexError as error:
-                if len(self.facts) > 1:
-                    error.message = f"facts[{number}]: {error.message}"
-                raise
         # Once all are there, so that facts of one request are told of each other.
         view = TimeView(as_of=log.ts)
         begun = {one.fact.project for one in kept if one.new_project}
@@ -94,11 +103,8 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
             error.message = f"facts[{len(answers)}]: {error.message}"
             raise
         for number, (new, answer) in enumerate(zip(self.facts, answers, strict=True)):
-            try:
+            with name_position(number):
                 ended = self._succeed(tx, log, new, answer.id, duplicate=answer.duplicate)
-            except CortexError as error:
-                error.message = f"facts[{number}]: {error.message}"
-                raise
             answers[number] = _add_succession(tx, log, answer, ended)
         return answers
 

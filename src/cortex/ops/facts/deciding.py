@@ -5,12 +5,12 @@ from typing import TYPE_CHECKING, Any
 from msgspec import structs
 
 from cortex.db.connect import Tx
-from cortex.errors import CortexError, Invalid
+from cortex.errors import Invalid
 from cortex.memory.model import Fact, RevisionContent, said_by
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.context import Context
 from cortex.ops.facts import replacing
-from cortex.ops.facts.commands import FactsStored
+from cortex.ops.facts.commands import FactsStored, name_position
 
 if TYPE_CHECKING:
     from cortex.ops.facts.write import NewFact, ReviseFact
@@ -21,12 +21,8 @@ def decide_all(ctx: Context, new: list[Any], allow_secret: bool) -> FactsStored:
     now = ctx.now()
     decided = []
     for number, fact in enumerate(new):
-        try:
+        with name_position(number, is_batch=len(new) > 1):
             decided.append(decide(ctx, fact, now, allow_secret=allow_secret))
-        except CortexError as error:
-            if len(new) > 1:
-                error.message = f"facts[{number}]: {error.message}"
-            raise
     return FactsStored(actor=ctx.caller.actor, at=now, facts=tuple(decided))
 
 
@@ -38,12 +34,8 @@ async def resolve_replaced(ctx: Context, command: FactsStored, names: list[list[
     def read(tx: Tx) -> FactsStored:
         facts = []
         for number, (new, named) in enumerate(zip(command.facts, names, strict=True)):
-            try:
+            with name_position(number, is_batch=len(names) > 1):
                 facts.append(structs.replace(new, replaces=replacing.resolve_all(tx, named, ctx.reach)))
-            except CortexError as error:
-                if len(names) > 1:
-                    error.message = f"facts[{number}]: {error.message}"
-                raise
         at = replacing.choose_time(tx, command.at)
         return structs.replace(command, facts=tuple(facts), at=at, reach=ctx.reach.patterns)
 

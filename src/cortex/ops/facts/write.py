@@ -8,7 +8,7 @@ from msgspec import Meta, Struct, structs
 
 from cortex import limits
 from cortex.db.connect import Tx
-from cortex.errors import CortexError, Invalid, RevisionConflict, TooLarge, Unavailable
+from cortex.errors import Invalid, RevisionConflict, TooLarge, Unavailable
 from cortex.ids import plain
 from cortex.ledger.fact_fields import FACT_FIELDS, fields_with
 from cortex.ledger.mark_entries import PIN_EXPORT_KEY
@@ -28,7 +28,7 @@ from cortex.ops.anchors import writing as anchoring
 from cortex.ops.anchors.reading import attach_anchors, attach_to_all
 from cortex.ops.context import Context
 from cortex.ops.facts import deciding, nearest, preferences, replacing
-from cortex.ops.facts.commands import FactRetracted, FactRevised
+from cortex.ops.facts.commands import FactRetracted, FactRevised, name_position
 from cortex.ops.facts.deciding import decide as decide  # noqa: PLC0414 - programs import it from here
 from cortex.ops.facts.erase import erase_fact
 from cortex.ops.operation import Cli, Request, Tool, operation
@@ -153,11 +153,8 @@ class StoreFacts(Request["StoredFacts"], frozen=True, kw_only=True):
     def check(self) -> None:
         """Check each fact and name the one that is wrong."""
         for number, fact in enumerate(self.facts):
-            try:
+            with name_position(number):
                 fact.check()
-            except CortexError as error:
-                error.message = f"facts[{number}]: {error.message}"
-                raise
         if (ended := sum(len(fact.replaces) for fact in self.facts)) > replacing.REPLACES_MAX:
             raise TooLarge(f"the batch replaces {ended} facts", f"replace at most {replacing.REPLACES_MAX} at once")
         size = sum(len(fact.content.encode()) for fact in self.facts)

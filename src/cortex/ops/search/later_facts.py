@@ -19,14 +19,9 @@ from cortex.settings.project_detection import USER
 T = TypeVar("T")
 
 
-def widen(filters: Filters) -> Filters:
-    """The filters for later facts: of any type, tag and date, but never against reach, trust or a verdict."""
-    return structs.replace(filters.dated(None, None), types=(), tags=(), sessions="with", vouched=True)
-
-
 def find_later(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> dict[str, list[Fact]]:
     """The later facts that are shown with each of these facts, by its id."""
-    return reading.find_later([Source(tx, widen(filters)) for tx, filters in sources], view, facts, reworded=True)
+    return reading.find_later(list(map(reading.widen_filters, sources)), view, facts, reworded=True)
 
 
 def find_for_fact(sources: Sequence[Source], view: TimeView, fact: Fact) -> list[Fact]:
