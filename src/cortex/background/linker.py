@@ -35,7 +35,7 @@ LOCK_WAIT_MS = 500
 
 
 class LinkMethod(NamedTuple):
-    """What a round compares by. `embeds`: this process makes those vectors, so a fact waits until it has its own."""
+    """The model that a round compares with. If this process `embeds` with it, a fact waits for its vectors."""
 
     model: str
     embeds: bool

@@ -1,4 +1,4 @@
-"""What `cortex doctor` says about whether a client's model sees the tools and may use them."""
+"""Check for `cortex doctor` whether a client's model sees the tools and may use them."""
 
 from collections.abc import Collection
 from typing import NamedTuple

@@ -42,7 +42,7 @@ class Servers(NamedTuple):
 
 
 class Approvals(NamedTuple):
-    """Where a client is told which tools run without a prompt.
+    """The files that list the tools a client runs without a prompt.
 
     Cortex writes to `files`. The user may have more rules in `other_files`. The `style` is `lists` for
     `permissions.allow`, `tables` for tables below the server's entry, and `policies` for Gemini CLI's policy engine.

@@ -42,7 +42,7 @@ def install_edits(
     grant: Grant = tool_permissions.NO_GRANT,
     remove_hooks: bool = False,
 ) -> list[FileEdit]:
-    """What to add or withdraw, one edit for each file.
+    """List the edits that add or withdraw parts, one for each file.
 
     Raises Invalid for what the host does not have, Forbidden for a file of the project that leads out of it.
     """

@@ -34,7 +34,7 @@ _NEVER_DEFERS = frozenset({"gemini"})
 
 
 class ToolRule(NamedTuple):
-    """What a client does when the model calls a tool, and the file that says so."""
+    """A client's decision about a tool, and the file that sets it."""
 
     decision: Decision
     path: Path

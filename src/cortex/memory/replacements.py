@@ -1,6 +1,7 @@
-"""Which fact replaced which. The revision that ends a fact names its successor in `meta`; the successor is untouched.
+"""Read chains of replaced facts. The revision that ends a fact names its successor in `meta`.
 
-So the link is in the ledger, in exports and on devices of every version, and it is forgotten with the older fact.
+The successor does not change. The link is in the ledger, in exports and on devices of every version, and it is
+forgotten with the older fact.
 """
 
 from collections.abc import Mapping
@@ -13,7 +14,7 @@ from cortex.memory.project_access import ProjectAccess
 from cortex.quoting import abridge
 
 REPLACED_BY = "cortex.replaced_by"
-# What a shared fact has in place of the id of a private successor.
+# A shared fact stores this instead of the id of a private successor.
 PRIVATE = "private"
 # Of a private fact: the ids of the shared facts that it replaced.
 REPLACES_SHARED = "cortex.replaces"
@@ -40,7 +41,7 @@ _HELD = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id W
 
 
 def read_link(fact: Fact) -> str | None:
-    """What a replaced fact has recorded about its successor: an id, or PRIVATE. None for any other fact."""
+    """Return the id of a replaced fact's successor, or PRIVATE. None if the fact was not replaced."""
     link = (fact.meta or {}).get(REPLACED_BY)
     return link if isinstance(link, str) and fact.valid_until is not None else None
 

@@ -15,7 +15,7 @@ ORDER, PLAYED, ASKED = "order.json", "played.json", "asked.json"
 
 
 class PlayOrder(Struct, frozen=True, kw_only=True):
-    """What to play. Without `may_fork` every process starts a new interpreter, as it does outside Linux."""
+    """The story and agent of a run. Without `may_fork` every process starts a new interpreter."""
 
     story: Story
     agent: AgentKind
@@ -32,7 +32,7 @@ class PlayRecord(Struct, frozen=True, kw_only=True):
 
 
 class HookTexts(Struct, frozen=True, kw_only=True):
-    """What the hooks showed to the model in the session of one question."""
+    """The output of the hooks in the session of one question."""
 
     at_start: str
     at_prompt: str
@@ -40,5 +40,5 @@ class HookTexts(Struct, frozen=True, kw_only=True):
 
 
 def read_order(folder: Path) -> PlayOrder:
-    """What is played in a folder."""
+    """Read the order of the run in a folder."""
     return msgspec.json.decode((folder / ORDER).read_bytes(), type=PlayOrder)

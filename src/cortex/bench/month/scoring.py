@@ -34,7 +34,7 @@ class ShownLine(Struct, frozen=True, kw_only=True):
 
 
 class JudgedQuestion(Struct, frozen=True, kw_only=True):
-    """What was shown in the session of one question."""
+    """The result of one question, with the lines that its session was shown."""
 
     prompt: str
     subject: str

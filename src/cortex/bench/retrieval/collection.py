@@ -28,7 +28,7 @@ class Question(Struct, frozen=True):
     """A question and the documents that answer it, with how much each is worth.
 
     `without` is a document that is not counted among the hits: the one that the question itself is. `sessions` are
-    the sessions that answer it, if the data names them. `asked_at` is the time that search takes for now.
+    the sessions that answer it, if the data names them. `asked_at` is the current time during its search.
     """
 
     id: str

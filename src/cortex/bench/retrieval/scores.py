@@ -19,7 +19,7 @@ _DIGITS = 4
 
 
 class Answered(Struct, frozen=True):
-    """What one question found, best first, and in how many milliseconds. `sessions` are ordered by their best turn."""
+    """The hits of one question, best first, and the search time. `sessions` are ordered by their best turn."""
 
     found: list[str]
     ms: float

@@ -1,4 +1,4 @@
-"""What `cortex install` is going to do for one client, as file edits and in plain words."""
+"""The plan of `cortex install` for one client, as file edits and in plain words."""
 
 from collections.abc import Iterator
 from contextlib import suppress
@@ -28,7 +28,7 @@ from cortex.settings import Settings
 
 
 class Choices(NamedTuple):
-    """What the user asked for besides the server. None keeps what an earlier install did."""
+    """The optional parts that the user chose. None keeps the choice of an earlier install."""
 
     hooks: bool | None
     no_keep: bool

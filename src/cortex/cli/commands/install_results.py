@@ -35,7 +35,7 @@ class PlanItem(Struct, frozen=True, kw_only=True):
 
 
 class InstallResult(Struct, frozen=True, kw_only=True):
-    """What was written for a host, under which name its agents write, and what is left to do.
+    """The files written for a client, its agent name, and the steps left to the user.
 
     `plan` says what Cortex does there from now on. `allowed_tools` run without a prompt.
     """

@@ -46,7 +46,7 @@ class CodeHasher:
         return read_shape(source, self._language, self._tree.root_node, (start, end), name_start)
 
     def _find_name(self, unit: Unit) -> tuple[int, int]:
-        """Where the unit's name is. That of a CSS rule is its selector, which is code."""
+        """Find the span of the unit's name. A CSS rule has none, since its selector counts as code."""
         position = unit.start_byte
         for _ in range(unit.name_line - unit.line):
             position = self._source.find(b"\n", position) + 1

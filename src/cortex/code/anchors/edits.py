@@ -1,4 +1,4 @@
-"""Which anchors lead to the code that an edit changed."""
+"""Select the anchors whose code an edit changed."""
 
 from collections.abc import Iterable, Mapping
 from functools import cached_property
@@ -48,7 +48,7 @@ def _find_old_blobs(reader: UnitReader, paths: set[str] | None) -> dict[str, str
     blobs = {path: tree.previous[path] for path in edited if path in tree.previous}
     if not edited or tree.kind == "folder" or (paths is not None and len(blobs) == len(edited)):
         return blobs
-    # What a checkout or a pull brought is nobody's edit.
+    # Changes from a checkout or a pull are not edits.
     uncommitted = {change.path: change.old for change in reader.workspace.changes(tree) if change.path in edited}
     committed = {path: old.blob if old else None for path, old in uncommitted.items()}
     return committed | {path: blob for path, blob in blobs.items() if paths is not None or path in uncommitted}

@@ -25,7 +25,7 @@ class CiteMentions(TreeJob[Citations], frozen=True, kw_only=True):
 
 
 class CheckedAnchor(Struct, frozen=True):
-    """What became of a record. `renewed` cites the unit as it is now, if that was asked for and it was found."""
+    """The state of a record. `renewed` cites the unit as it is now, if that was asked for and it was found."""
 
     record: AnchorRecord
     anchor: Anchor

@@ -20,7 +20,7 @@ Shape: TypeAlias = "str | list[Shape]"
 _SCRIPTS = frozenset({"javascript", "typescript", "tsx"})
 _OPTIONAL_SEMICOLONS = _SCRIPTS | {"python", "go", "kotlin", "ruby", "shell", "css"}
 _OPTIONAL_PARENTHESES = _SCRIPTS | {"python", "go", "rust", "java", "csharp", "php"}
-# What makes the choice of quotes matter.
+# In a string with one of these patterns, the kind of quotes changes the meaning.
 _QUOTED_SPECIALS = {"ruby": r"#[{@$]", "php": r"\$", "shell": r"[$`]", "yaml": r"\n", "toml": r"\n"}
 
 _FOR_HEADERS = frozenset({"for_statement", "for_clause", "c_style_for_statement"})

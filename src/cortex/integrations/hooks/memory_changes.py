@@ -56,7 +56,7 @@ class FolderChanges(Struct):
 def compare_folders(
     tx: Tx | None, folders: list[MemoryFolder], root: Path, deadline: float = math.inf
 ) -> FolderChanges:
-    """What has to change for the repository at `root`. `tx` reads the private file, if there is one.
+    """List the changes to save for the repository at `root`. `tx` reads the private file, if there is one.
 
     Files are read from the last changed to the first, until `deadline` on the monotonic clock.
     """

@@ -7,7 +7,7 @@ from cortex.quoting import escape_tags
 
 
 def format_reply(event: Event, text: str, notice: str = "") -> str:
-    """What to print so that `text` reaches the model, at the start of a session, with a prompt or after a tool.
+    """Format a reply that passes `text` to the model, at the start of a session, with a prompt or after a tool.
 
     `notice` is for the user, in the clients that can show one.
     """

@@ -39,7 +39,7 @@ _NO_CONSENT = (
 
 
 def answer_start(event: Event, flags: dict[str, str], unsaved: QueuedFolders | None = None) -> list[str]:
-    """What to tell when a session starts, or goes on after it was compacted; nothing where there is no news.
+    """Build the briefing for a new or compacted session. It is empty if the session has all of it already.
 
     `unsaved` are memory folders whose changes wait to be saved.
     """

@@ -23,7 +23,7 @@ UNSAVED_NOTES_MAX = 30
 
 
 def read_changes(chosen: Settings, queued: QueuedFolders, client: str) -> FolderChanges:
-    """What differs between the other clients' folders and the private file."""
+    """Compare the other clients' folders with the private file."""
     others = [folder for folder in queued.folders if folder.client != client]
     with closing(HookFiles(chosen)) as files, files.read_private() as tx:
         return compare_folders(tx, others, Path(queued.root), deadline=time.monotonic() + UNSAVED_SECONDS)

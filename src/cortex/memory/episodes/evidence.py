@@ -1,4 +1,4 @@
-"""Which episodes are evidence for a pattern: those with a stated or tested outcome, less their rollbacks."""
+"""Select a pattern's evidence: the episodes with a stated or tested outcome, without rollbacks."""
 
 import re
 from collections.abc import Iterable, Sequence

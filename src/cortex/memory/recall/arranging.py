@@ -57,7 +57,7 @@ def put_later_first(facts: Sequence[Fact], links: Arrangement) -> list[Fact]:
 
 
 def count_unread(unread: int, before: Sequence[Fact], after: Arrangement) -> int:
-    """How many facts are still unread, now that links have added some of them to the facts `before`."""
+    """Subtract from `unread` the later facts that links added to `before`."""
     brought = {each for ids in after.later.values() for each in ids}.difference(fact.id for fact in before)
     return max(0, unread - len(brought))
 

@@ -28,7 +28,7 @@ LENGTH = 0.10
 USUAL_CHARS = 150
 MENTIONS_SPEAKER = 0.17
 
-# What remains of a turn's score in a conversation with an assistant, by the side that the question asks for and the
+# The factor for a turn's score in a conversation with an assistant, by the side that the question asks for and the
 # turn's role. One side is lowered and none is raised, so that no turn gains on an ordinary fact.
 ROLE_FACTORS: Mapping[Role | None, Mapping[Role, float]] = {
     "user": {"user": 1.0, "assistant": 0.5, "program": 0.5},
@@ -42,12 +42,12 @@ _LABEL_CHARS = 48
 # How much of a fact is searched for the name of a speaker.
 _MENTION_CHARS = 4_000
 
-# What `read_role` takes.
+# The arguments of `read_role`.
 _LABEL = f"substr(content, 1, {_LABEL_CHARS}), coalesce(json_extract(meta, '$.role'), json_extract(meta, '$.speaker'))"
 
 
 class Turn(NamedTuple):
-    """What is known of a turn apart from its words."""
+    """The properties of a turn other than its words."""
 
     speaker: str
     chars: int

@@ -27,7 +27,7 @@ from cortex.memory.search.relevance import Relevance
 from cortex.memory.search.time_phrases import EARLIEST, TimePhrase
 from cortex.memory.time_view import Period, TimeView
 
-# What is added to the relevance of a fact. One whose text names the time gets more than one that is dated then, unless
+# Bonuses to a fact's relevance. A fact whose text names the time gets more than one that is dated then, unless
 # the question is about the past: "we deploy on Monday", but "what did we decide on Monday".
 DATED = 0.6
 DATED_IN_PRESENT = 0.25
@@ -37,7 +37,7 @@ NAMED_IN_PAST = 0.2
 RELEVANT_FROM, RELEVANT = 0.33, 0.48
 # The least relevance of a fact that has every word of the subject.
 ALL_WORDS = 0.7
-# What the cosine counts for a fact that says the same in other words.
+# The weight of the cosine for a fact that matches only semantically.
 MEANING_ALONE = 0.95
 SUBJECT_WORDS_MAX = 12
 # People talk about an event some days after it, so later turns of a dialogue get a share of the lift.
@@ -78,7 +78,7 @@ def find_subject(phrase: TimePhrase) -> list[str]:
 
 
 def choose_words(query: str, phrase: TimePhrase | None) -> str:
-    """What is looked up and embedded: the query without its phrase, unless that leaves no subject.
+    """Return the text to search for: the query without its time phrase, unless that leaves no subject.
 
     An opening such as "what did we decide about" goes too. It would find every decision, whatever its subject.
     """
@@ -197,7 +197,7 @@ def _choose_dated_bonus(phrase: TimePhrase) -> float:
 def _choose_named_bonus(phrase: TimePhrase) -> float:
     if phrase.tense != "past":
         return NAMED
-    # What a text says happened on a date is as good as a fact of that date.
+    # A text that names the date ranks like a fact dated then.
     return DATED if phrase.is_date else NAMED_IN_PAST
 
 

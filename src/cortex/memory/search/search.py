@@ -102,7 +102,7 @@ class SearchQuery:
 
     @cached_property
     def words(self) -> str:
-        """What is looked up: the query without its time phrase."""
+        """The query without its time phrase."""
         return period_ranking.choose_words(self.query, self.phrase)
 
     @property

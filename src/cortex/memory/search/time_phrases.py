@@ -14,7 +14,7 @@ from cortex.memory.search.calendar_spans import DAY, Reading, Span, Words, find_
 
 # So much of a query is searched for a phrase.
 QUERY_CHARS_MAX = 2_000
-# Where a period such as "before May" starts.
+# The start of an open period such as "before May".
 EARLIEST = "0001-01-01T00:00:00.000000Z"
 
 Tense = Literal["past", "present", "unknown"]

@@ -75,7 +75,7 @@ class VectorFinder:
         if len(texts) < BULK_TEXTS:
             return [self._ask_index(text) for text in texts]
         near = _find_nearest(texts, self._read_pool(self._last), NEIGHBOURS_MAX)
-        # What says that something changed is worth a search of everything.
+        # A text that reports a change is compared with the whole index.
         return [
             self._ask_index(text) if text.wording.tells_of_change else found
             for text, found in zip(texts, near, strict=True)

@@ -25,7 +25,7 @@ _OUTCOME_LIKENESS_MIN = {WORDS: 0.3, model_files.ENGLISH.version: 0.44, model_fi
 _OUTCOME_SCORE_SLOPE = 14
 # A minor text needs this score to be a later fact.
 _MINOR_SCORE_MIN = 0.5
-# What is taken off the log-odds for each of the two that is minor, and for a later section of a document.
+# Penalties to the log-odds for each minor text of a pair, and for a later section of a document.
 _MINOR_PENALTY = 2.0
 _SECTION_PENALTY = 1.5
 # A text that is hardly nearer to one fact than to three others updates none of them, unless they are nearly the same.
@@ -46,7 +46,7 @@ class Link(NamedTuple):
 
 
 class Judgement(NamedTuple):
-    """What was decided for one fact. `boilerplate` has it and the others that share a form with it, or is empty."""
+    """The repeats and links of one fact. `boilerplate` has it and the facts with the same form, or is empty."""
 
     text: ComparedText
     repeats: list[ComparedText]
@@ -104,7 +104,7 @@ def _list_comparable(text: ComparedText, neighbours: Sequence[Neighbour], method
     def can_follow(old: ComparedText) -> bool:
         if old.id == text.id or old.trait == STATUS or not old.is_linked_at_all:
             return False
-        # What a hook picked up from a session must not ride into briefings on a fact that somebody stored.
+        # Captured text is unconfirmed, so it must not enter a briefing as the update of a stored fact.
         if is_observation and not (old.is_outcome or old.is_lesson):
             return False
         # A session that ended with a lesson only repeats it. After more turns it may correct it.

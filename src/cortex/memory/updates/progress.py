@@ -1,4 +1,4 @@
-"""What waits to be linked: queued rows, facts from before an upgrade, and facts not compared across the files."""
+"""Track the facts to link: queued rows, facts from before an upgrade, and facts not compared across the files."""
 
 import json
 from typing import Any, NamedTuple

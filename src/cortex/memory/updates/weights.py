@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-# What stands for the name of an embedder where facts are compared by their words.
+# Used as the embedder's name if facts are compared by their words.
 WORDS = "words"
 
 

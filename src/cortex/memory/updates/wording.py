@@ -1,4 +1,4 @@
-"""What the words of two texts say about how they relate. Pure, and for any language where no list is needed."""
+"""Compare two texts by their words. Pure. The checks without a word list work in any language."""
 
 import math
 import re

@@ -171,7 +171,7 @@ def only_ends_or_reopens(before: Fact, after: RevisionContent) -> bool:
 
 
 def describe_retraction(tx: Tx, fact: Fact, reach: ProjectAccess) -> list[str]:
-    """What to know after retracting a fact that replaced others. That it was wrong does not make them true again."""
+    """List the facts that stay ended after their successor is retracted, each with the command to restore it."""
     return [
         f"Fact {short(old.id)}, which it replaced, stays ended. If that still holds: {describe_undo(old.id)}."
         for old in replacements.list_predecessors(tx, fact, reach)[:REPLACES_MAX]

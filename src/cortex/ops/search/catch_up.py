@@ -18,7 +18,7 @@ async def catch_up(ctx: Context, *, for_ms: int) -> None:
             indexes.append((await ctx.private.open()).semantic_index)
         except CortexError as error:
             ctx.semantic_index.note(error)
-    # What is new in both files comes before the backlog of either.
+    # New facts of both files come before the backlog of either.
     for place, index in enumerate(indexes):
         await index.settle_if_possible(for_ms=max(1, round(1000 * (until - time.monotonic()) / (len(indexes) - place))))
     for index in reversed(indexes):

@@ -44,7 +44,7 @@ async def find_in_both_files(private: Context, fact: Fact, known_at: str | None)
 
 
 def scope_of_fact(ctx: Context, fact: Fact, known_at: str | None) -> Filters:
-    """Where the later facts of one shown fact may be: in the projects that are recalled together with it."""
+    """Limit a shown fact's later facts to the projects that are recalled together with it."""
     names = (ctx.caller.project if fact.project == USER else fact.project, *(() if ctx.hides_user else (USER,)))
     return Filters(projects=names, reach=ctx.reach).without_false(known_at)
 
