@@ -12,6 +12,8 @@ from cortex.memory.time_view import effective_now
 
 LESSON_TAG = "unconfirmed"
 RULE_TAG = "from-prompt"
+# A sentence of a prompt that may be a rule. Its fact has ended from the start, until a person accepts it.
+CANDIDATE_TAG = "candidate"
 FOLLOWED_CLIENTS = ("claude-code", "codex")
 # The key in `meta` under which the fact of a client's note names its file.
 ORIGIN_KEY = "memory_note"
