@@ -1,0 +1,1 @@
+"""Finding the facts that wait for review, and remembering the decisions about them."""

@@ -1,0 +1,135 @@
+"""The requests and responses of the review queue."""
+
+from typing import Annotated, Literal
+
+from msgspec import Meta, Struct
+
+from cortex.errors import Invalid
+from cortex.memory.model import Fact
+from cortex.ops import fields
+from cortex.ops.operation import Request
+
+# How many items of one kind the terminal and the dashboard show together. Each has a digit.
+REVIEW_PAGE_ITEMS = 10
+REVIEW_ITEMS_MAX = 200
+
+# The most harmful kind comes first.
+ReviewKind = Literal["disputed", "update", "stale", "changed", "unconfirmed", "duplicates", "junk", "new"]
+ActionName = Literal[
+    "true", "false", "replace", "both", "confirm", "accept", "discard", "merge", "keep", "edit", "pin", "retract",
+    "revert",
+]  # fmt: skip
+ItemId = Annotated[
+    str, Meta(description="The `id` of an item. It changes when one of its facts does.", min_length=1, max_length=200)
+]
+
+
+class ReviewAction(Struct, frozen=True, kw_only=True):
+    """One way to decide an item. `key` is a small letter; with `needs_text` the decision has a new text."""
+
+    name: ActionName
+    key: str
+    label: str
+    needs_text: bool = False
+
+
+class ReviewFact(Struct, frozen=True, kw_only=True):
+    """A fact of an item, with its part in it, such as `older` or `newer`. The anchors of a stale fact have the diff."""
+
+    role: str
+    fact: Fact
+    private: bool = False
+
+
+class ReviewProposal(Struct, frozen=True, kw_only=True):
+    """The action that an agent suggests for an item."""
+
+    agent: str
+    action: ActionName
+
+
+class ReviewItem(Struct, frozen=True, kw_only=True):
+    """One decision to make. `why` is a sentence; the first of `facts` is the one that `edit` changes."""
+
+    id: str
+    kind: ReviewKind
+    why: str
+    facts: list[ReviewFact]
+    actions: list[ReviewAction]
+    proposal: ReviewProposal | None = None
+
+
+class ReviewGroup(Struct, frozen=True, kw_only=True):
+    """How many items of a kind wait, and the heading that they are shown under."""
+
+    kind: ReviewKind
+    title: str
+    count: int
+
+
+class ReviewQueue(Struct, frozen=True, kw_only=True):
+    """The first items of the queue, the most harmful first."""
+
+    items: list[ReviewItem]
+    waiting: Annotated[int, Meta(description="The items of all kinds, including those after this page.")]
+    groups: list[ReviewGroup]
+    older: Annotated[
+        str | None, Meta(description="Pass it as `before` for older facts. Null if all facts were examined.")
+    ] = None
+    may_decide: Annotated[bool, Meta(description="False if the caller's decisions are only proposals.")] = False
+    notes: list[str] = []
+
+
+class ListReview(Request[ReviewQueue], frozen=True, kw_only=True):
+    """List the items that wait for review."""
+
+    project: fields.Project | None = None
+    all_projects: fields.AllProjects = False
+    kinds: Annotated[list[ReviewKind], Meta(description="Only items of these kinds.", max_length=8)] = []
+    limit: Annotated[int, Meta(description="How many items to list.", ge=1, le=REVIEW_ITEMS_MAX)] = 50
+    offset: Annotated[int, Meta(description="How many items to skip.", ge=0, le=1_000_000)] = 0
+    before: Annotated[str, Meta(description="`older` of an earlier answer.", max_length=64)] | None = None
+
+
+class ItemOutcome(Struct, frozen=True, kw_only=True):
+    """The result for one item. With an `error`, `summary` says what went wrong."""
+
+    item: str
+    summary: str
+    error: Annotated[str | None, Meta(description="The kind of error, if it failed.")] = None
+    undo: Annotated[str | None, Meta(description="Pass it to `review_undo` to take the decision back.")] = None
+
+
+class ReviewOutcome(Struct, frozen=True, kw_only=True):
+    """The result of deciding or undoing. `ok` is false if any item failed."""
+
+    ok: bool
+    outcomes: list[ItemOutcome]
+    proposed: Annotated[bool, Meta(description="Whether nothing changed yet, because a person must confirm.")] = False
+    notes: list[str] = []
+
+
+class DecideReview(Request[ReviewOutcome], frozen=True, kw_only=True):
+    """Apply one action to items of the queue."""
+
+    items: Annotated[list[ItemId], Meta(description="Ids of items.", min_length=1, max_length=REVIEW_ITEMS_MAX)]
+    action: Annotated[ActionName, Meta(description="One of the items' `actions`.")]
+    text: Annotated[fields.Content, Meta(description="The new text, for `edit`.")] | None = None
+
+    def check(self) -> None:
+        """Raise Invalid unless there is a text exactly for `edit`, and then one item."""
+        if (self.action == "edit") != (self.text is not None):
+            raise Invalid("`edit` needs a text, and no other action takes one", "pass `text` with `edit` only")
+        if self.text is not None:
+            fields.check_content(self.text)
+            if len(self.items) > 1:
+                raise Invalid("cannot give several facts the same text", "edit one item at a time")
+
+
+class UndoReview(Request[ReviewOutcome], frozen=True, kw_only=True):
+    """Take decisions back."""
+
+    decisions: Annotated[
+        list[ItemId],
+        Meta(description="The `undo` values of decisions. Default: the latest decision.", max_length=REVIEW_ITEMS_MAX),
+    ] = []
