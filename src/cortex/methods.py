@@ -385,6 +385,8 @@ class Methods:
         thread: str | None = None,
         verdicts: list[Literal["contested", "verified", "disputed"]] | None = None,
         pinned: bool | None = None,
+        agent: str | None = None,
+        stale: bool | None = None,
         as_of: Time | None = None,
         known_at: Time | None = None,
         since: Time | None = None,
@@ -450,13 +452,17 @@ class Methods:
         *,
         tags: list[str] | None = None,
         source: str | None = None,
+        types: list[str] | None = None,
+        agent: str | None = None,
+        since: Time | None = None,
+        until: Time | None = None,
         whole_project: bool | None = None,
         project: str | None = None,
         all_projects: bool | None = None,
         yes: bool | None = None,
         if_digest: str | None = None,
     ) -> RetractedFacts:
-        """Retract facts by ids, tag, source or project.
+        """Retract facts by ids, filters or project.
 
         Shows them first. Their history stays.
         """
@@ -475,13 +481,17 @@ class Methods:
         *,
         tags: list[str] | None = None,
         source: str | None = None,
+        types: list[str] | None = None,
+        agent: str | None = None,
+        since: Time | None = None,
+        until: Time | None = None,
         whole_project: bool | None = None,
         project: str | None = None,
         all_projects: bool | None = None,
         yes: bool | None = None,
         if_digest: str | None = None,
     ) -> ForgottenFacts:
-        """Erase facts for good by ids, tag, source or project.
+        """Erase facts for good by ids, filters or project.
 
         Retracted and expired ones too. Shows them first; cannot be undone.
         """

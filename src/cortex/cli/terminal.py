@@ -3,6 +3,7 @@
 import contextlib
 import errno
 import os
+import re
 import shutil
 import sys
 import unicodedata
@@ -111,6 +112,25 @@ def cut(spans: Spans, width: int) -> Spans:
         if len(taken) < len(text):
             break
     return [*kept, ("…", False)]
+
+
+def wrap(text: str, width: int, indent: str = "") -> list[str]:
+    """One printable line as lines of at most `width` columns, all but the first indented.
+
+    Lines break at spaces. A word that would not fit on a line of its own breaks where the line is full.
+    """
+    room = max(1, width - cells(indent))
+    lines, current, left = [], "", width
+    for gap, word in re.findall(r"( *)([^ ]+)", text):
+        rest = gap + word
+        if current and cells(rest) > left and (cells(word) <= room or left <= len(gap) + 1):
+            lines.append(current)
+            current, left, rest = indent, room, word
+        while cells(rest) > left and len(taken := _prefix(rest, left) or rest[0]) < len(rest):
+            lines.append(current + taken)
+            current, left, rest = indent, room, rest[len(taken) :]
+        current, left = current + rest, left - cells(rest)
+    return [*lines, current]
 
 
 def _prefix(text: str, width: int) -> str:

@@ -54,6 +54,11 @@ _AUTHOR = (
     f"iif(r.number = 1, r.actor, (SELECT same.actor FROM revision AS same WHERE {SAME_STATEMENT}"
     " ORDER BY same.number LIMIT 1))"
 )
+_BY_AGENT = f"instr(lower({_AUTHOR}) || '@', lower(:only_agent) || '@') = 1"
+_STALE = (
+    "(r.fact_id IN (SELECT value FROM json_each(:outdated_ids))"
+    f" OR (r.recorded_at <= :recorded_by AND r.number = 1 AND {STANDING} IS NULL))"
+)
 COLUMNS = f"r.fact_id, p.name, {SAID}, r.recorded_at, r.retired_at, r.number, {_AUTHOR}, {pins.IS_PINNED}, {_VOTES}"
 
 
@@ -194,11 +199,19 @@ def facts_keyed_below(tx: Tx, project: str, prefix: str, view: TimeView) -> list
     return [fact_of_row(row) for row in rows]
 
 
+class Staleness(msgspec.Struct, frozen=True):
+    """The facts whose cited code changed, and those recorded by a time that nobody has revised or voted on."""
+
+    outdated_ids: frozenset[str]
+    recorded_by: str
+
+
 class Filters(msgspec.Struct, frozen=True, kw_only=True):
     """What narrows lists and searches. `projects` None means all that are in `reach`.
 
     `vouched` leaves out what a briefing shows apart, `hide_false` what a person resolved as false,
-    `without_documents` the unrevised sections that were imported from these documents.
+    `without_documents` the unrevised sections that were imported from these documents. `agent` is the author in any
+    case; without an `@` it also matches that agent on every machine.
     """
 
     projects: tuple[str, ...] | None
@@ -216,6 +229,8 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
     pinned: bool = False
     since: str | None = None
     until: str | None = None
+    agent: str | None = None
+    stale: Staleness | None = None
 
     def dated(self, since: str | None, until: str | None) -> "Filters":
         """These filters for facts whose `valid_from` is in a range, both ends included."""
@@ -243,6 +258,13 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
             parts.append(f"{_VERDICT} IN ({_named('verdict', self.verdicts, bindings)})")
         if self.pinned:
             parts.append(f"r.fact_id IN ({pins.PINNED_IDS})")
+        if self.agent is not None:
+            parts.append(_BY_AGENT)
+            bindings["only_agent"] = self.agent
+        if self.stale is not None:
+            parts.append(_STALE)
+            bindings["outdated_ids"] = msgspec.json.encode(self.stale.outdated_ids).decode()
+            bindings["recorded_by"] = self.stale.recorded_by
         parts += self._exclusions(bindings)
         tests = {"key": "r.key =", "thread": "r.thread =", "since": "r.valid_from >=", "until": "r.valid_from <="}
         for name, test in tests.items():

@@ -1,5 +1,6 @@
 """Reading a list of facts page by page, from a snapshot that later changes do not disturb."""
 
+from collections.abc import Callable
 from typing import Annotated, Any
 
 from msgspec import Meta, Struct
@@ -43,12 +44,18 @@ def resolve_snapshot(tx: Tx, snapshot: Snapshot) -> LogSizes:
 
 
 def read_page(
-    tx: Tx, filters: lookup.Filters, view: TimeView, *, before: int | str | None, limit: int
+    tx: Tx,
+    filters: lookup.Filters,
+    view: TimeView,
+    *,
+    before: int | str | None,
+    limit: int,
+    accepts: Callable[[Fact], bool] | None = None,
 ) -> tuple[list[tuple[int | str, Fact]], bool]:
     """Facts, the last changed first, with their positions: those below `before` when that is given.
 
     A position is a row number, or in a merged file a `rev`. At most `limit` facts, and no more once they come to
-    PAGE_BYTES_MAX. Also says whether there are more.
+    PAGE_BYTES_MAX. Also says whether there are more. `accepts` is a further filter that SQL cannot express.
     """
     narrow, given = filters.condition()
     visible, bindings = view.condition()
@@ -60,13 +67,16 @@ def read_page(
     rows: Any = tx.execute(
         f"SELECT {position}, {lookup.COLUMNS} {source} WHERE {narrow} AND {visible} {below}"
         f" ORDER BY {position} DESC LIMIT :limit",
-        {**given, **bindings, "before": before, "limit": limit + 1},
+        {**given, **bindings, "before": before, "limit": -1 if accepts else limit + 1},
     )
     found: list[tuple[int | str, Fact]] = []
     size = 0
     for row in rows:
+        fact = lookup.fact_of_row(row[1:])
+        if accepts is not None and not accepts(fact):
+            continue
         if len(found) == limit or size >= limits.PAGE_BYTES_MAX:
             return found, True
-        found.append((row[0], lookup.fact_of_row(row[1:])))
-        size += len(found[-1][1].content)
+        found.append((row[0], fact))
+        size += len(fact.content)
     return found, False

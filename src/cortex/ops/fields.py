@@ -78,6 +78,14 @@ AsOf = Annotated[Instant, Meta(description="What was true then: a date, a time o
 KnownAt = Annotated[Instant, Meta(description="What was believed then: a date, a time or 7d (ago). Default: now.")]
 Types = Annotated[list[Type], Meta(description="Only these types.", max_length=limits.TAGS_MAX)]
 HasTags = Annotated[list[Tag], Meta(description="Only facts that have all of these tags.", max_length=limits.TAGS_MAX)]
+ByAgent = Annotated[
+    str,
+    Meta(
+        description="Only facts by this agent. `codex` includes `codex@laptop`.",
+        min_length=1,
+        max_length=limits.AGENT_CHARS_MAX,
+    ),
+]
 AllProjects = Annotated[bool, Meta(description="Look in every project.")]
 Limit = Annotated[int, Meta(description="How many at most.", ge=1, le=limits.PAGE_MAX)]
 # Files lie where the caller is: `file_fields.py` says what becomes of them over a network.

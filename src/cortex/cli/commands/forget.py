@@ -22,6 +22,7 @@ from cortex.ops.operation import Operation
 from cortex.plurals import counted
 
 SHOWN_TEXT_CHARS = 2_000
+_SELECTORS = ("tags", "source", "types", "agent", "since", "until", "whole_project", "all_projects")
 
 
 class _Removal(NamedTuple):
@@ -48,21 +49,32 @@ class RemoveCommand(OperationCommand):
             *super()._options(),
             click.Option(["--tag", "tags"], multiple=True, help="Instead of ID: facts with this tag. May be repeated."),
             click.Option(["--source"], help="Instead of ID: facts with exactly this source."),
+            click.Option(
+                ["--type", "types"], multiple=True, help="Instead of ID: facts of this type. May be repeated."
+            ),
+            click.Option(["--agent"], help="Instead of ID: facts by this agent. `codex` includes `codex@laptop`."),
+            click.Option(
+                ["--since"], metavar="TIME", help="Instead of ID: facts dated from then on, such as 7d (ago)."
+            ),
+            click.Option(["--until"], metavar="TIME", help="Instead of ID: facts dated up to then, that day included."),
             click.Option(["--all", "whole_project"], is_flag=True, help="Instead of ID: every fact of the project."),
-            click.Option(["--all-projects"], is_flag=True, help="With --tag or --source: in every project."),
+            click.Option(["--all-projects"], is_flag=True, help="With a filter such as --tag: in every project."),
             click.Option(["--yes"], is_flag=True, help="Do not ask."),
         ]
 
     def _run(self, **options: object) -> int:
         ctx = click.get_current_context()
         given, yes = globals_of(ctx), ctx.params.pop("yes")
-        selector = {name: ctx.params.pop(name) for name in ("tags", "source", "whole_project", "all_projects")}
+        # An empty value stays in, so that `--agent "$UNSET"` is refused instead of ignored.
+        selector = {name: value for name in _SELECTORS if (value := ctx.params.pop(name)) not in (None, (), False)}
         ids = [unmark_dash_values(word) for word in ctx.params[str(self.params[0].name)]]
-        if not ids and given.project is not None and not any(selector.values()):
+        if not ids and given.project is not None and not selector:
             if yes:  # `forget $ID --project P --yes` with an empty variable must not empty the project
-                raise Invalid("no facts are chosen", "give ids, --tag or --source; add --all for the whole project")
+                raise Invalid(
+                    "no facts are chosen", "give ids or a filter such as --tag; add --all for the whole project"
+                )
             selector["whole_project"] = True
-        if len(ids) <= 1 and not any(selector.values()):
+        if len(ids) <= 1 and not selector:
             return super()._run(**options) if yes or not _may_ask(given) else self._remove_one(self.read(ctx), given)
         if ctx.params.get("if_revision") is not None:
             raise Invalid("--if-revision is for one fact", "leave it out, or give one id")

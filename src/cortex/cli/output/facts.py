@@ -7,7 +7,7 @@ from msgspec import structs
 from cortex.cli.output import votes
 from cortex.cli.output.later_facts import later_lines
 from cortex.cli.output.plain import details
-from cortex.cli.terminal import Screen, Spans, block, cells, one_line, printable
+from cortex.cli.terminal import Screen, Spans, block, cells, one_line, printable, wrap
 from cortex.ids import short
 from cortex.memory.anchors.lines import format_anchors, summarize_anchors
 from cortex.memory.anchors.stored import strip_records
@@ -35,15 +35,50 @@ from cortex.ops.facts.read import FactHistory, FactPage, FactView
 from cortex.ops.facts.replacing import describe_undo
 from cortex.ops.facts.write import StoredFacts
 from cortex.ops.search.search import SearchResult
+from cortex.plurals import counted
 
 _QUOTED = "  | "
 _CONTENT_CELLS_MIN = 20
 _BEGINNING_CHARS = 100
+# A list on a terminal shows this much of each fact.
+LISTED_CHARS_MAX = 2_000
+# Wrapped lines leave the column of ids free, unless the terminal is narrower than this.
+_INDENT, _NARROW_INDENT, _NARROW_CELLS = " " * 10, "  ", 60
 
 
 def line(fact: Fact, screen: Screen, before: str = "", content: Spans | None = None) -> str:
     """A fact on one line: `7f3a9c2e  billing  decision  Invoices are sent on the 3rd  (claude-code, 2d)`."""
-    head = f"{before}{short(fact.id)}  {one_line(fact.project)}  {one_line(fact.type)}  "
+    head, tail = before + _format_head(fact), _format_tail(fact, screen)
+    spans = content or [(one_line(fact.content), False)]
+    room = None if screen.width is None else screen.width - cells(head) - cells(tail)
+    if room is not None and room >= _CONTENT_CELLS_MIN:
+        return head + Screen(room, screen.color, screen.now).line(spans) + tail
+    return screen.line([(head, False), *spans, (tail, False)])
+
+
+def wrap_fact(fact: Fact, screen: Screen, chars_max: int = LISTED_CHARS_MAX) -> Iterator[str]:
+    """A fact's line and the objection to it, wrapped on a terminal. In a pipe it stays one complete line, for grep."""
+    if screen.width is None:
+        yield from _with_objection(line(fact, screen), fact, screen)
+        return
+    text = one_line(fact.content[:chars_max])
+    if (more := len(fact.content) - chars_max) > 0:
+        text += f"… [{counted(more, 'more character')}: cortex show {short(fact.id)}]"
+    indent = _NARROW_INDENT if screen.width < _NARROW_CELLS else _INDENT
+    lines, tail = wrap(_format_head(fact) + text, screen.width, indent), _format_tail(fact, screen)
+    for part in filter(None, (tail, _format_objection(fact))):
+        if cells(lines[-1] + part) <= screen.width:
+            lines[-1] += part
+        else:
+            lines += wrap(indent + part.lstrip(), screen.width, indent)
+    yield from lines
+
+
+def _format_head(fact: Fact) -> str:
+    return f"{short(fact.id)}  {one_line(fact.project)}  {one_line(fact.type)}  "
+
+
+def _format_tail(fact: Fact, screen: Screen) -> str:
     retracted = ", retracted" if fact.retired_at is not None else ""
     if read_link(fact) is not None:
         retracted += ", replaced"
@@ -53,22 +88,20 @@ def line(fact: Fact, screen: Screen, before: str = "", content: Spans | None = N
         retracted += f", {fact.verdict}{' (resolved)' if fact.resolved else ''}"
     if fact.anchors:
         retracted += f", {summarize_anchors(fact.anchors, terse=screen.width is not None)}"
-    tail = f"  ({one_line(fact.actor)}, {age(fact.valid_from, screen.now)}{retracted})"
-    spans = content or [(one_line(fact.content), False)]
-    room = None if screen.width is None else screen.width - cells(head) - cells(tail)
-    if room is not None and room >= _CONTENT_CELLS_MIN:
-        return head + Screen(room, screen.color, screen.now).line(spans) + tail
-    return screen.line([(head, False), *spans, (tail, False)])
+    return f"  ({one_line(fact.actor)}, {age(fact.valid_from, screen.now)}{retracted})"
+
+
+def _format_objection(fact: Fact) -> str:
+    if fact.objection is None:
+        return ""
+    who = fact.objection.name_voters(one_line(fact.objection.agent))
+    return f"  objection by {who}: {one_line(fact.objection.reason)}"
 
 
 def _with_objection(text: str, fact: Fact, screen: Screen) -> Iterator[str]:
     """A fact's line with the objection to it, which goes below where the terminal is too narrow for both."""
-    if fact.objection is None:
-        yield text
-        return
-    who = fact.objection.name_voters(one_line(fact.objection.agent))
-    objection = f"  objection by {who}: {one_line(fact.objection.reason)}"
-    if screen.width is None or cells(text + objection) <= screen.width:
+    objection = _format_objection(fact)
+    if not objection or screen.width is None or cells(text + objection) <= screen.width:
         yield text + objection
     else:
         yield from (text, f"  {objection}")
@@ -188,9 +221,11 @@ def _votes(fact: FactView, screen: Screen) -> Iterator[str]:
 
 def page(found: FactPage, screen: Screen) -> Iterator[str]:
     for fact in found.facts:
-        yield from _with_objection(line(fact, screen), fact, screen)
+        yield from wrap_fact(fact, screen)
     if not found.facts:
         yield "no facts"
+    if found.unchecked:
+        yield f"note: the code of {counted(found.unchecked, 'fact')} could not be checked; `cortex list` marks them"
     if found.next is not None:
         yield f"more: --cursor {found.next}"
 

@@ -8,10 +8,13 @@ from cortex.ops.facts.forget_many import ForgottenFacts
 from cortex.ops.facts.retract_many import RetractedFacts
 from cortex.plurals import counted
 
+_PREVIEW_CHARS = 300
+
 
 def render_removed(result: ForgottenFacts | RetractedFacts, screen: Screen) -> Iterator[str]:
     """The newest of the facts, unless they were erased, and how many went."""
-    yield from (facts.line(fact, screen) for fact in result.newest)
+    for fact in result.newest:
+        yield from facts.wrap_fact(fact, screen, _PREVIEW_CHARS)
     if result.newest and (more := result.facts - len(result.newest)):
         yield f"and {more:,} more"
     if not result.facts:

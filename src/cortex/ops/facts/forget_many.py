@@ -1,4 +1,4 @@
-"""Operations that erase many facts: by ids, tags, source or project. They preview unless confirmed."""
+"""Operations that erase many facts: by ids, filters or project. They preview unless confirmed."""
 
 import asyncio
 from typing import Annotated, Literal
@@ -69,7 +69,7 @@ class ForgetFacts(FactSelector, Request[ForgottenFacts], frozen=True, kw_only=Tr
     http=("POST /v1/forget",),
 )
 async def forget_many(ctx: Context, request: ForgetFacts) -> ForgottenFacts:
-    """Erase facts for good by ids, tag, source or project.
+    """Erase facts for good by ids, filters or project.
 
     Retracted and expired ones too. Shows them first; cannot be undone.
     """

@@ -15,6 +15,7 @@ from cortex.ledger import chain
 from cortex.memory import change_order, lookup, pages, replacements, slots
 from cortex.memory.anchors import stored
 from cortex.memory.checks import fact_texts
+from cortex.memory.lookup import Filters
 from cortex.memory.model import Contradicts, Fact, Later, Replaced, ReplacedBy, SimilarTo, SlotNow, SlotValue
 from cortex.memory.search import near_duplicates
 from cortex.memory.tally_sql import select_tally
@@ -25,6 +26,7 @@ from cortex.ops.anchors.reading import attach_anchors, attach_to_all
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.facts.authors import FactChange, list_changes
+from cortex.ops.facts.stale import find_stale
 from cortex.ops.operation import Cli, Request, Tool, operation
 from cortex.ops.search import later_facts
 from cortex.ops.votes.fact_votes import ShownVote, to_shown_vote
@@ -208,11 +210,12 @@ def _resolve_or_name_eraser(tx: Tx, ctx: Context, name: str) -> str:
         raise NotFound(f"{error.message} by {author}", f"`cortex ledger history {fact_id}` lists its changes") from None
 
 
-class FactPage(Struct, frozen=True, kw_only=True):
+class FactPage(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A page of facts, the last changed first. `next` is the cursor of the following page, null on the last."""
 
     facts: list[Fact]
     next: str | None
+    unchecked: Annotated[int, Meta(description="With `stale`: how many facts cite code that could not be checked.")] = 0
 
 
 class ListFacts(Request[FactPage], frozen=True, kw_only=True):
@@ -229,6 +232,10 @@ class ListFacts(Request[FactPage], frozen=True, kw_only=True):
         Meta(description="Only facts that the votes came to one of these verdicts on.", max_length=3),
     ] = []
     pinned: Annotated[bool, Meta(description="Only pinned facts.")] = False
+    agent: fields.ByAgent | None = None
+    stale: Annotated[
+        bool, Meta(description="Only facts whose cited code changed or is gone, or that are old and unconfirmed.")
+    ] = False
     as_of: fields.AsOf | None = None
     known_at: fields.KnownAt | None = None
     since: fields.Since | None = None
@@ -238,7 +245,8 @@ class ListFacts(Request[FactPage], frozen=True, kw_only=True):
     cursor: fields.Cursor | None = None
 
     def check(self) -> None:
-        """Raise Invalid for an empty range."""
+        """Raise Invalid for an empty range or an impossible agent."""
+        fields.check_name("agent", self.agent)
         fields.check_range(self.since, self.until)
 
 
@@ -284,20 +292,32 @@ async def list_facts(ctx: Context, request: ListFacts) -> FactPage:
     """List facts, the last changed first. Pages go on at what was believed when the first one was read."""
     names = fields.list_projects(ctx, request.project, every=request.all_projects)
     narrow = fields.filters(ctx, names, request.types, request.tags, request.key, request.thread)
-    narrow = structs.replace(narrow, verdicts=tuple(request.verdicts), pinned=request.pinned)
+    narrow = structs.replace(narrow, verdicts=tuple(request.verdicts), pinned=request.pinned, agent=request.agent)
     place = _place(request.cursor)
     asked, now = _asked(request, names or ctx.reach.patterns), ctx.now()
     if place is not None:
         _check_continues(place, request, asked, now)
 
-    def read(tx: Tx) -> FactPage:
+    def locate(tx: Tx) -> tuple[_Place, Filters, TimeView]:
         at = place or _first(tx, request, now, asked)
         end = (at.log, at.size) if at.snapshot is None else pages.resolve_snapshot(tx, at.snapshot)
         seen = TimeView(as_of=None if request.every else at.as_of, known_at=at.known_at, before=end if place else None)
-        dated = narrow.dated(at.since, at.until)
-        shown, more = pages.read_page(tx, dated, seen, before=place.before if place else None, limit=request.limit)
+        return at, narrow.dated(at.since, at.until), seen
+
+    stale = await find_stale(ctx, *(await ctx.database.read(locate))[1:]) if request.stale else None
+
+    def read(tx: Tx) -> FactPage:
+        at, dated, seen = locate(tx)
+        shown, more = pages.read_page(
+            tx,
+            stale.narrow(dated) if stale else dated,
+            seen,
+            before=place.before if place else None,
+            limit=request.limit,
+            accepts=stale.includes if stale else None,
+        )
         cursor = _cursor(structs.replace(at, before=shown[-1][0])) if more else None
-        return FactPage(facts=[fact for _, fact in shown], next=cursor)
+        return FactPage(facts=[fact for _, fact in shown], next=cursor, unchecked=stale.unchecked if stale else 0)
 
     page = await ctx.database.read(read)
     return structs.replace(page, facts=await attach_to_all(ctx, page.facts))
@@ -307,6 +327,8 @@ def _asked(request: ListFacts, names: tuple[str, ...] | None) -> str:
     """What a list was asked for, in a few characters: a cursor goes with that alone."""
     plain = structs.asdict(structs.replace(request, cursor=None, limit=1, as_of=None, known_at=None))
     del plain["since"], plain["until"]
+    if request.agent is None and not request.stale:  # nodes that lack these filters continue the same cursors
+        del plain["agent"], plain["stale"]
     plain["projects"] = names
     return hashlib.blake2b(repr(plain).encode(), digest_size=9).hexdigest()
 

@@ -51,7 +51,7 @@ class RetractFacts(FactSelector, Request[RetractedFacts], frozen=True, kw_only=T
     http=("POST /v1/retract",),
 )
 async def retract_many(ctx: Context, request: RetractFacts) -> RetractedFacts:
-    """Retract facts by ids, tag, source or project.
+    """Retract facts by ids, filters or project.
 
     Shows them first. Their history stays.
     """

@@ -1,11 +1,11 @@
-"""Choosing the facts that are retracted or erased together: by ids, tags, source or project."""
+"""Choosing the facts that are retracted or erased together: by ids, by filters, or a whole project."""
 
 import hashlib
 from functools import partial
 from itertools import islice
 from typing import Annotated, NamedTuple
 
-from msgspec import Meta, Struct
+from msgspec import Meta, Struct, structs
 
 from cortex import limits
 from cortex.db.connect import Tx
@@ -21,7 +21,7 @@ from cortex.ops.sync.bulk_rules import check_bulk_removal
 
 PREVIEW_FACTS = 10
 # Fields of `FactSelector` that have another name on the command line.
-SELECTOR_OPTIONS = {"tags": "tag", "whole_project": "all"}
+SELECTOR_OPTIONS = {"tags": "tag", "types": "type", "whole_project": "all"}
 
 # Declares an operation that retracts or erases a selection.
 bulk_removal = partial(
@@ -33,7 +33,7 @@ Digest = Annotated[str, Meta(description="The `digest` of a preview: refuse if t
 
 
 class FactSelector(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Which facts are meant. Tags and source may be combined."""
+    """Which facts are meant. The filters (tags, source, types, agent, dates) may be combined."""
 
     ids: Annotated[list[fields.FactId], Meta(description="Ids of the facts.", max_length=limits.BATCH_FACTS_MAX)] = []
     tags: Annotated[
@@ -45,6 +45,10 @@ class FactSelector(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
         ]
         | None
     ) = None
+    types: fields.Types = []
+    agent: fields.ByAgent | None = None
+    since: fields.Since | None = None
+    until: fields.Until | None = None
     whole_project: Annotated[bool, Meta(description="Every fact of the project.")] = False
     project: fields.Project | None = None
     all_projects: fields.AllProjects = False
@@ -53,14 +57,21 @@ class FactSelector(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
 
     def check(self) -> None:
         """Raise Invalid unless the facts are chosen in exactly one way."""
-        filtered = bool(self.tags or self.source)
+        fields.check_name("agent", self.agent)
+        fields.check_range(self.since, self.until)
+        filtered = bool(self.tags or self.source or self.types or self.agent or self.since or self.until)
         if (ways := bool(self.ids) + filtered + self.whole_project) != 1:
             raise Invalid(
                 "the facts are chosen in more than one way" if ways else "no facts are chosen",
-                "give ids, or a tag or a source, or the whole project",
+                "give ids, or filters (tag, source, type, agent, since, until), or the whole project",
             )
         if self.all_projects and not filtered:
-            raise Invalid("all projects are searched only for a tag or a source", "leave that out")
+            raise Invalid("all projects are searched only with a filter", "add a filter, or leave that out")
+
+    def to_filters(self, ctx: Context, projects: tuple[str, ...] | None) -> lookup.Filters:
+        """All filters but the source. Raises Invalid for a type or tag that no fact can have."""
+        filters = fields.filters(ctx, projects, self.types, self.tags).dated(self.since, self.until)
+        return structs.replace(filters, agent=self.agent)
 
 
 class SelectedFacts(NamedTuple):
@@ -76,7 +87,7 @@ async def select_facts(ctx: Context, selector: FactSelector, *, believed_only: b
     """Raises NotFound for an unknown id, and Conflict if the facts are not those of the selector's digest."""
     ids = [await resolve_id(ctx, name) for name in selector.ids]
     projects = None if ids else fields.list_projects(ctx, selector.project, every=selector.all_projects)
-    filters = fields.filters(ctx, projects, [], selector.tags)
+    filters = selector.to_filters(ctx, projects)
 
     def read(tx: Tx) -> SelectedFacts:
         rows = bulk_erase.select_facts(tx, filters, ids=ids, source=selector.source, believed_only=believed_only)

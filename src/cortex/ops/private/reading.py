@@ -210,9 +210,11 @@ async def list_facts(both: BothFiles, request: ListFacts) -> FactPage:
         return await runs[side](structs.replace(request, cursor=cursors[side] or None, limit=limit))
 
     shown: list[Fact] = []
+    unchecked = 0
     while len(shown) < request.limit and cursors != [_DONE, _DONE]:
         room = request.limit - len(shown)
         pages = [await read(side, room) for side in (0, 1)]
+        unchecked = max(unchecked, sum(page.unchecked for page in pages))
         sides = ([(side, fact) for fact in page.facts] for side, page in enumerate(pages))
         taken = list(heapq.merge(*sides, key=lambda one: one[1].recorded_at, reverse=True))[:room]
         counts = Counter(side for side, _ in taken)
@@ -222,7 +224,8 @@ async def list_facts(both: BothFiles, request: ListFacts) -> FactPage:
             elif counts[side]:
                 cursors[side] = (await read(side, counts[side])).next or _DONE
         shown += [fact for side, fact in taken if side or not both.is_hidden(fact.project)]
-    return FactPage(facts=shown, next=None if cursors == [_DONE, _DONE] else _SEPARATOR.join(cursors))
+    cursor = None if cursors == [_DONE, _DONE] else _SEPARATOR.join(cursors)
+    return FactPage(facts=shown, next=cursor, unchecked=unchecked)
 
 
 async def list_projects(both: BothFiles, request: ListProjects) -> Projects:

@@ -10,11 +10,10 @@ from cortex.errors import Conflict, Invalid, NotFound
 from cortex.memory import projects, slots
 from cortex.memory.changes import bulk_erase
 from cortex.memory.personal_preferences import is_about_person
-from cortex.ops import fields
 from cortex.ops.facts import preferences
 from cortex.ops.facts.projects import RenameProject
 from cortex.ops.facts.read import ShowFact
-from cortex.ops.facts.selection import PREVIEW_FACTS
+from cortex.ops.facts.selection import PREVIEW_FACTS, FactSelector
 from cortex.ops.facts.write import ForgetFact, StoreFact, StoreFacts
 from cortex.ops.private import replacing
 from cortex.ops.private.files import BothFiles, Run
@@ -118,10 +117,12 @@ async def _forget_shared_copies(both: BothFiles, request: Any) -> None:
     """
     if getattr(request, "ids", None) or not _is_only_private(both, request):
         return
-    filters = fields.filters(both.ctx, (USER,), [], getattr(request, "tags", []))
-    source = getattr(request, "source", None)
+    # The requests that erase a project or a tag have only some of a selector's fields.
+    given = {name: getattr(request, name) for name in FactSelector.__struct_fields__ if hasattr(request, name)}
+    selector = FactSelector(**given)
+    filters = selector.to_filters(both.ctx, (USER,))
     selected = await both.ctx.database.read(
-        lambda tx: bulk_erase.select_facts(tx, filters, ids=[], source=source, believed_only=False)
+        lambda tx: bulk_erase.select_facts(tx, filters, ids=[], source=selector.source, believed_only=False)
     )
     for fact_id in selected:
         with suppress(NotFound):

@@ -1,0 +1,57 @@
+"""Which facts of a list are stale: the same ones that `audit` reports."""
+
+from typing import NamedTuple
+
+from msgspec import structs
+
+from cortex import times
+from cortex.importers import document_names
+from cortex.memory.anchors import stored
+from cortex.memory.checks import audit_rules
+from cortex.memory.lookup import Filters, Staleness
+from cortex.memory.model import Fact
+from cortex.memory.time_view import TimeView
+from cortex.ops import refuse_secrets
+from cortex.ops.anchors.reading import attach_to_all
+from cortex.ops.context import Context
+
+_DAY_SECONDS = 86_400
+
+
+class StaleFacts(NamedTuple):
+    """The part of the test that SQL can do, and how many facts cite code that could not be checked."""
+
+    staleness: Staleness
+    unchecked: int
+
+    def narrow(self, filters: Filters) -> Filters:
+        """Filters that pass every stale fact, and few others."""
+        return structs.replace(filters, stale=self.staleness, hide_false=True)
+
+    def includes(self, fact: Fact) -> bool:
+        """Whether a fact that passed those filters is stale. Age does not count for documents and junk."""
+        if fact.id in self.staleness.outdated_ids:
+            return True
+        if document_names.document(fact.key, fact.source):
+            return False
+        audited = audit_rules.audited_text(
+            id=fact.id,
+            project=fact.project,
+            texts=dict(refuse_secrets.texts(fact)),
+            actor=fact.actor,
+            since=fact.valid_from,
+            until=fact.valid_until,
+            recorded_at=fact.recorded_at,
+            holds=False,  # skips parsing, which only comparisons need
+        )
+        return audited.junk is None
+
+
+async def find_stale(ctx: Context, filters: Filters, view: TimeView) -> StaleFacts:
+    """Compare the code that the facts cite with the caller's tree."""
+    anchored = await ctx.database.read(lambda tx: stored.find_anchored(tx, filters, view))
+    checked = await attach_to_all(ctx, anchored, wait=True)
+    outdated = frozenset(fact.id for fact in checked if any(anchor.is_outdated for anchor in fact.anchors))
+    unchecked = {fact.id for fact in checked if any(anchor.state == "unchecked" for anchor in fact.anchors)}
+    recorded_by = times.later(ctx.now(), seconds=-audit_rules.FLAW_OLD_DAYS * _DAY_SECONDS)
+    return StaleFacts(Staleness(outdated, recorded_by), len(unchecked - outdated))
