@@ -33,6 +33,7 @@ class Dashboard:
         await self._pages(scope, receive, send)
 
     def _load(self) -> "DashboardRoutes":
+        from cortex.dashboard.login import KeyLogin
         from cortex.dashboard.routes import DashboardRoutes
 
-        return DashboardRoutes(self._app, self._authenticator, self._sessions, self._load_samples)
+        return DashboardRoutes(self._app, KeyLogin(self._authenticator, self._sessions), self._load_samples)

@@ -1,4 +1,6 @@
-"""Signing in with an API key, and out."""
+"""The interface for signing in, and signing in to a node with an API key."""
+
+from typing import NamedTuple, Protocol
 
 from starlette.requests import Request as HttpRequest
 from starlette.responses import RedirectResponse, Response
@@ -8,12 +10,43 @@ from cortex.dashboard import rendering
 from cortex.dashboard.request import form_of, theme_of
 from cortex.dashboard.sessions import LoginAttempts, Sessions
 from cortex.errors import RateLimited, Unauthenticated
+from cortex.ops.context import Context
 from cortex.ops.node import api_keys
-from cortex.ops.node.api_key_cache import ApiKeyAccess
 from cortex.serving.authentication import Authenticator
 
 
-class Login:
+class SignedIn(NamedTuple):
+    """The name shown in the menu, and the context in which the pages call operations."""
+
+    name: str
+    context: Context
+
+
+class Login(Protocol):
+    """A way to sign in: with an API key on a node, or by the link of `cortex ui`."""
+
+    async def check(self, request: HttpRequest) -> None:
+        """Raise a CortexError for a request that must not reach any path."""
+
+    def admit(self, request: HttpRequest) -> SignedIn | None:
+        """The request's session; None if it has none."""
+
+    async def show(self, request: HttpRequest) -> Response:
+        """Answer `GET /login`."""
+
+    async def enter(self, request: HttpRequest) -> Response:
+        """Answer `POST /login`."""
+
+    async def leave(self, request: HttpRequest) -> Response:
+        """Answer `POST /logout`."""
+
+
+def is_present(request: HttpRequest) -> bool:
+    """Whether a person caused the request. Pages that refresh themselves say so in a header."""
+    return "cortex-refresh" not in request.headers
+
+
+class KeyLogin:
     """Keeps who is signed in. A session holds no more than its key allows at each request, and ends with the key."""
 
     def __init__(self, authenticator: Authenticator, sessions: Sessions) -> None:
@@ -21,18 +54,21 @@ class Login:
         self._sessions = sessions
         self._attempts = LoginAttempts()
 
-    def admit(self, request: HttpRequest) -> ApiKeyAccess | None:
+    async def check(self, request: HttpRequest) -> None:
+        """Refuse nothing: the node has checked the host and the origin."""
+
+    def admit(self, request: HttpRequest) -> SignedIn | None:
         """Whom a request comes from; None where nobody is signed in, or the key has ended. Raises RateLimited."""
         cookie = request.cookies.get(_name(request), "")
-        # Pages that refresh themselves say so.
-        key = self._sessions.key(cookie, present="cortex-refresh" not in request.headers)
+        key = self._sessions.key(cookie, present=is_present(request))
         if key is None:
             return None
         try:
-            return self._authenticator.readmit(key)
+            admitted = self._authenticator.readmit(key)
         except Unauthenticated:
             self._sessions.end(cookie)
             return None
+        return SignedIn(admitted.name, self._authenticator.context(admitted, {}, "dashboard"))
 
     async def show(self, request: HttpRequest) -> Response:
         """The page that asks for a key."""

@@ -28,11 +28,9 @@ from cortex.dashboard import (
 from cortex.dashboard.load_samples import LoadSampler
 from cortex.dashboard.login import Login
 from cortex.dashboard.request import PageRequest, form_of, theme_of
-from cortex.dashboard.sessions import Sessions
 from cortex.dashboard.slow_query_cache import SlowQueryCache
 from cortex.errors import CortexError, Internal, NotFound
 from cortex.ops.catalog import load_operations
-from cortex.serving.authentication import Authenticator
 from cortex.serving.problems import status_of
 from cortex.serving.request_info import request_info
 
@@ -60,11 +58,10 @@ ASSETS = ("dashboard.css", "dashboard.js", "graph.js", "mark.svg")
 class DashboardRoutes:
     """The pages as an ASGI application."""
 
-    def __init__(self, app: App, authenticator: Authenticator, sessions: Sessions, load: LoadSampler) -> None:
+    def __init__(self, app: App, login: Login, load: LoadSampler) -> None:
         self._app = app
         self._kept = SlowQueryCache()
-        self._authenticator = authenticator
-        self._login = Login(authenticator, sessions)
+        self._login = login
         ledger = ledger_page.LedgerPage()
         shown: tuple[tuple[str, str, Shown], ...] = (
             ("GET", "/", overview_page.OverviewPage(load).show),
@@ -112,6 +109,7 @@ class DashboardRoutes:
 
         request_info(scope).route = "dashboard"
         try:
+            await self._login.check(HttpRequest(scope))
             await self._router(scope, receive, guarded)
         except HTTPException as error:
             fault = CortexError(error.detail, "use the links and buttons of the pages")
@@ -132,10 +130,10 @@ class DashboardRoutes:
             if admitted is None:
                 here = request.url.path + (f"?{request.url.query}" if request.url.query else "")
                 return RedirectResponse(rendering.link("login", next=here if request.method == "GET" else ""), 303)
-            request_info(request.scope).key = admitted.grant.key
+            request_info(request.scope).key = admitted.context.caller.grant.key
             page_request = PageRequest(
                 app=self._app,
-                context=self._authenticator.context(admitted, {}, "dashboard"),
+                context=admitted.context,
                 key_name=admitted.name,
                 theme=theme_of(request),
                 path=request.path_params,

@@ -1,0 +1,82 @@
+"""`cortex ui`: the dashboard of the local memory, in the browser."""
+
+import os
+import sys
+import threading
+
+import click
+import msgspec
+
+from cortex.cli import terminal
+from cortex.cli.click_classes import CommandLine, globals_of
+from cortex.cli.load_settings import load
+
+
+@click.command(cls=CommandLine, remote=True)
+@click.option("--no-open", is_flag=True, help="Only print the link.")
+@click.pass_context
+def ui(ctx: click.Context, *, no_open: bool) -> int:
+    """Open the dashboard in the browser.
+
+    It needs no API key. The link signs you in once, and only on this machine; run the command again for a new one. The
+    dashboard stops after an hour without use, when you sign out, or with Ctrl-C.
+
+    If the settings name a node (`--url`), this opens the node's dashboard, which asks for an API key.
+    """
+    given = globals_of(ctx)
+    settings = load(given).settings
+
+    def print_link(link: str, note: str) -> None:
+        if given.json:
+            terminal.say_json(msgspec.json.encode({"url": link}).decode())
+        else:
+            terminal.say([link])
+        terminal.note([note])
+
+    if settings.url is not None:
+        print_link(
+            settings.url, "This memory is on a node. Sign in there with your API key; it shows no private facts."
+        )
+        if not no_open:
+            _open_browser(settings.url)
+        return 0
+
+    # Imported here, so that the help starts fast.
+    from cortex.dashboard.link_login import IDLE_MINUTES, LINK_MINUTES
+    from cortex.dashboard.local_server import serve_dashboard
+    from cortex.system import socket_owner
+
+    checks_user = socket_owner.can_identify_browser()
+    # A browser gets the link as an argument, which other users can read with `ps`. That is harmless if their
+    # connections are refused. Windows hides arguments from other users, and a WSL system belongs to one of its users.
+    is_safe_to_open = checks_user or sys.platform == "win32" or socket_owner.is_wsl()
+
+    def ready(link: str) -> None:
+        print_link(link, f"The link works once, within {LINK_MINUTES} minutes. Press Ctrl-C to stop the dashboard.")
+        if no_open:
+            return
+        if is_safe_to_open:
+            # In a thread, because some browsers return only when they are closed.
+            threading.Thread(target=_open_browser, args=(link,), name="cortex-browser", daemon=True).start()
+        else:
+            terminal.note(["Paste the link into your browser. Opening it from here would show it to other users."])
+
+    reasons = {
+        "unused": f"the link was not opened within {LINK_MINUTES} minutes",
+        "idle": f"it was not used for {IDLE_MINUTES} minutes",
+        "signed out": "you signed out",
+    }
+    if ending := serve_dashboard(settings, ready, checks_user=checks_user):
+        terminal.note([f"The dashboard stopped because {reasons[ending]}. Run `cortex ui` to open it again."])
+    return 0
+
+
+def _open_browser(link: str) -> None:
+    import webbrowser
+
+    # Without a display, Python would start a text browser in this terminal.
+    has_display = sys.platform in {"darwin", "win32"} or any(
+        os.environ.get(name) for name in ("BROWSER", "DISPLAY", "WAYLAND_DISPLAY")
+    )
+    if not (has_display and webbrowser.open(link)):
+        terminal.note(["Could not open a browser. Open the link yourself."])

@@ -1,0 +1,76 @@
+"""Whether a TCP connection on IPv4 loopback was opened by this user."""
+
+import os
+import platform
+import shutil
+import socket
+import subprocess
+import sys
+from pathlib import Path
+
+Address = tuple[str, int]
+
+_PROC_NET = Path("/proc/net")
+_ESTABLISHED = "01"
+# The kernel lists sockets a page at a time, and can skip one while others open and close.
+_TABLE_READS_MAX = 3
+_LSOF_SECONDS_MAX = 10
+
+
+def is_own_connection(client: Address, server: Address) -> bool:
+    """Whether a process of this user holds the client's end. False if the system does not show that end."""
+    if sys.platform == "win32":
+        return False
+    if not (_PROC_NET / "tcp").exists():
+        return _is_listed_by_lsof(client, server, os.geteuid())
+    for _ in range(_TABLE_READS_MAX):
+        if (owner := _read_owner(client, server)) is not None:
+            return owner == os.geteuid()
+    return False
+
+
+def can_identify_browser() -> bool:
+    """Whether `is_own_connection` would recognize this user's browser. It is tried on a connection to this process."""
+    if is_wsl():
+        return False  # the browser is a Windows process, which a relay connects
+    with socket.create_server(("127.0.0.1", 0)) as server, socket.create_connection(server.getsockname()) as client:
+        return is_own_connection(client.getsockname(), server.getsockname())
+
+
+def is_wsl() -> bool:
+    """Whether this is the Windows Subsystem for Linux."""
+    return "microsoft" in platform.release().lower()
+
+
+def _read_owner(client: Address, server: Address) -> int | None:
+    # A client may reach an IPv4 address through an IPv6 socket.
+    for table, prefix in (("tcp", b""), ("tcp6", bytes(10) + b"\xff\xff")):
+        # A socket that its process has closed is listed as root's, so only established ones count.
+        wanted = [_format_address(client, prefix), _format_address(server, prefix), _ESTABLISHED]
+        try:
+            lines = (_PROC_NET / table).read_text().splitlines()
+        except OSError:
+            continue
+        for columns in map(str.split, lines):
+            if columns[1:4] == wanted:
+                return int(columns[7])
+    return None
+
+
+def _format_address(address: Address, prefix: bytes) -> str:
+    """An address as /proc/net writes it: 32-bit words in the machine's byte order, then the port."""
+    packed = prefix + socket.inet_aton(address[0])
+    words = (int.from_bytes(packed[start : start + 4], sys.byteorder) for start in range(0, len(packed), 4))
+    return "".join(f"{word:08X}" for word in words) + f":{address[1]:04X}"
+
+
+def _is_listed_by_lsof(client: Address, server: Address, user: int) -> bool:
+    if (program := shutil.which("lsof", path=f"{os.defpath}{os.pathsep}/usr/sbin")) is None:
+        return False
+    near, far = (f"{host}:{port}" for host, port in (client, server))
+    command = [program, "-nPw", "-Fn", "-a", f"-u{user}", f"-iTCP@{near}"]
+    try:
+        listed = subprocess.run(command, capture_output=True, timeout=_LSOF_SECONDS_MAX, check=False)  # noqa: S603
+    except (subprocess.TimeoutExpired, OSError):
+        return False
+    return f"n{near}->{far}" in os.fsdecode(listed.stdout).splitlines()
