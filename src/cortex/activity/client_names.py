@@ -1,0 +1,33 @@
+"""One name for a client, whether it comes from a hook, an agent's name or the MCP handshake."""
+
+import re
+from functools import lru_cache
+
+# The names that `cortex install --client` takes, each with the beginnings of its names in the MCP handshake.
+KNOWN_CLIENTS = {
+    "claude-code": ("claude-code",),
+    "claude-desktop": ("claude-desktop", "claude-ai"),
+    "cursor": ("cursor",),
+    "vscode": ("vscode", "visual-studio-code", "code-oss", "github-copilot"),
+    "windsurf": ("windsurf", "devin"),
+    "codex": ("codex",),
+    "gemini": ("gemini",),
+}
+
+_SEPARATORS = re.compile(r"[^a-z0-9]+")
+_NAME_CHARS_MAX = 64
+
+
+@lru_cache(256)
+def name_client(agent: str, handshake_name: str = "") -> str:
+    """The known client that an agent's name or its handshake stands for, or else the agent's name in lower case."""
+    names = [_simplify(agent.partition("@")[0]), _simplify(handshake_name)]
+    for name in names:
+        for client, beginnings in KNOWN_CLIENTS.items():
+            if name.startswith(beginnings):
+                return client
+    return names[0] or "unknown"
+
+
+def _simplify(name: str) -> str:
+    return _SEPARATORS.sub("-", name[:_NAME_CHARS_MAX].lower()).strip("-")

@@ -1,0 +1,52 @@
+"""The events of the activity record. They hold ids, counts and times, and never a prompt, a query or a fact's text."""
+
+from typing import Literal, Protocol, TypeAlias
+
+from msgspec import Struct
+
+EventKind: TypeAlias = Literal["briefing", "prompt", "edit", "map", "tool", "capture"]
+
+
+class FactRef(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
+    """One revision of a fact. Without a `revision`, it is the one that was current at the time of the event."""
+
+    id: str
+    revision: int = 0
+    recorded_at: str = ""
+
+
+class Revised(Protocol):
+    """A fact in any of its shapes that names its revision."""
+
+    @property
+    def id(self) -> str: ...
+    @property
+    def revision(self) -> int: ...
+    @property
+    def recorded_at(self) -> str: ...
+
+
+def refer_to(fact: Revised) -> FactRef:
+    """The reference to a fact's revision."""
+    return FactRef(fact.id, fact.revision, fact.recorded_at)
+
+
+class RecordedEvent(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """One reply of a hook or a tool, or one save by a hook.
+
+    `source` is a digest of the client's session id for a hook, and the id of the connection for a tool. `processes` are
+    the ids of the processes that may be the client's. `has_key` is true for a caller with an API key.
+    """
+
+    at: str
+    kind: EventKind
+    client: str
+    agent: str
+    project: str
+    source: str = ""
+    processes: tuple[int, ...] = ()
+    has_key: bool = False
+    tool: str = ""
+    tokens: int = 0
+    shown: tuple[FactRef, ...] = ()
+    changed: tuple[FactRef, ...] = ()
