@@ -155,7 +155,8 @@ def _where_stored(given: Globals, request: Request[Any], result: Struct) -> list
 
 def _run_here(settings: Settings, operation: Operation, request: Request[Any], stream: _Stream) -> Struct:
     with _context(request.opens(operation.file), settings) as opened:
-        context = replace(opened, emit=stream.emit)
+        caller = replace(opened.caller, at_terminal=terminal.is_interactive())
+        context = replace(opened, emit=stream.emit, caller=caller)
         try:
             return _run(context, operation, request)
         except Locked as error:

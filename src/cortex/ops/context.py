@@ -48,6 +48,10 @@ class Caller:
     grant: Permissions = EVERYTHING
     # Where it works on this machine; a relative path follows the working directory. None over a network.
     folder: Path | None = None
+    # Whether a person types the command and sees its output.
+    at_terminal: bool = False
+    # Whether an MCP server passes the request on over REST.
+    for_model: bool = False
 
 
 class CodeHandle:

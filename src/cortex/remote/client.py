@@ -97,7 +97,8 @@ class Client:
         if settings.key is not None and not here and not secure:
             self.warning = f"the API key goes to {self._host} unencrypted: whoever is on the way can read it; use https"
         self._http = httpx2.AsyncClient(
-            headers=headers.headers(settings, self._project) | (headers.folder_header(cwd) if same_machine else {}),
+            headers=headers.headers(settings, self._project, for_model=face == "mcp")
+            | (headers.folder_header(cwd) if same_machine else {}),
             # Without HTTPS it is never used, and to read the system's certificates takes a while.
             verify=ssl_context(settings.url_ca) if secure else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT),
             # The key goes to this node alone, and what never leaves the machine through no proxy.

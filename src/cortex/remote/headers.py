@@ -5,17 +5,19 @@ from urllib.parse import quote
 
 from cortex._version import __version__
 from cortex.errors import Unauthenticated
-from cortex.serving.headers import AGENT, FOLDER, FORMER_PROJECTS, PROJECT
+from cortex.serving.headers import AGENT, FOLDER, FOR_MODEL, FORMER_PROJECTS, PROJECT
 from cortex.settings import Settings, known_folders
 
 
-def headers(settings: Settings, project: str) -> dict[str, str]:
+def headers(settings: Settings, project: str, *, for_model: bool = False) -> dict[str, str]:
     """Its version, the project that it works in, and where they are set its agent and its key."""
     said = {"user-agent": f"cortex/{__version__}", PROJECT: quote(project, safe="")}
     if settings.agent is not None:
         said[AGENT] = quote(settings.agent, safe="")
     if settings.key is not None:
         said["authorization"] = f"Bearer {settings.key!s}"
+    if for_model:
+        said[FOR_MODEL] = "1"
     return said
 
 

@@ -26,5 +26,5 @@ class NodeApp(App):
         context = context or self.context
         project = context.caller.project
         if project not in self._clients:
-            self._clients[project] = Client(structs.replace(self._settings, project=project))
+            self._clients[project] = Client(structs.replace(self._settings, project=project), face="mcp")
         return await self._clients[project].call(request, progress=context.progress, private=context)

@@ -12,7 +12,7 @@ from cortex.errors import Invalid, Unauthenticated
 from cortex.ops.context import Caller, Context
 from cortex.ops.node.api_key_cache import ApiKeyAccess, ApiKeyCache
 from cortex.ops.permissions import EVERYTHING
-from cortex.serving.headers import AGENT, FOLDER, PROJECT
+from cortex.serving.headers import AGENT, FOLDER, FOR_MODEL, PROJECT
 from cortex.settings import project_detection
 
 CALLERS_MAX = 1_000
@@ -64,6 +64,8 @@ class Authenticator:
             self._own_project = project
             self._contexts.cache_clear()
         context = self._contexts(admitted, headers.get(AGENT, ""), headers.get(PROJECT, ""), face)
+        if FOR_MODEL in headers:
+            context = replace(context, caller=replace(context.caller, for_model=True))
         if admitted is _OWNER and face == "rest" and FOLDER in headers:
             # A command beside the node: anchors are about the worktree that it runs in.
             folder = Path(unquote(headers[FOLDER], errors="surrogateescape"))

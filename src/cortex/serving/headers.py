@@ -14,6 +14,8 @@ AGENT = "cortex-agent"
 FOLDER = "cortex-folder"
 # The project names that the client's folder had before: percent-encoded, separated by commas.
 FORMER_PROJECTS = "cortex-former-projects"
+# Sent by an MCP server that calls a node over REST: whatever its API key, the caller is no person.
+FOR_MODEL = "cortex-for-model"
 
 # What a proxy adds: whoever asks through one is not on this machine, though the connection is.
 _FORWARDED = {"forwarded", "x-forwarded-for", "x-real-ip", "via"}

@@ -2,20 +2,22 @@
 
 import asyncio
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import msgspec
 from msgspec import Meta, Struct
 
 from cortex import limits
 from cortex.db.connect import Tx
-from cortex.errors import Corrupt, CortexError, Invalid, KeyNotValid, NotFound
+from cortex.errors import Corrupt, CortexError, Forbidden, Invalid, KeyNotValid, NotFound
 from cortex.ops import fields, refuse_secrets
-from cortex.ops.agents import key_rotation, registration_notes
+from cortex.ops.agents import key_rotation, persons, registration_notes
 from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, OutcomeUnknown, Proposal
 from cortex.ops.operation import Cli, Request, Tool, operation
+from cortex.ops.sync.handle import Syncing
 from cortex.ops.votes.tally import Tally, as_fields
 from cortex.ops.votes.vote_checker import (
     DecidedVote,
@@ -39,6 +41,11 @@ from cortex.trust.receipts import promise, reader, receipt_file
 from cortex.trust.receipts.receipt import AgentReceipt
 
 _GROUP = "Trust"
+
+_ASK_FOR_REASON = "why is it wrong? Vote -1 again with a reason: search and recall then show it on the fact's line"
+_OWN_FACT = "an author earns no reputation by voting on its own fact"
+# Notes that only help a caller who cast the vote by hand.
+ADVICE = (_ASK_FOR_REASON, _OWN_FACT)
 
 
 class CountedVote(Tally, frozen=True, kw_only=True):
@@ -156,50 +163,77 @@ def _screen(votes: Sequence[NewVote]) -> None:
             refuse_secrets.check_reason(vote.reason, allow_secret=vote.allow_secret)
 
 
-async def _cast(ctx: Context, votes: Sequence[NewVote], key_file: str | None) -> list[CountedVote]:
+def find_hub_loop(ctx: Context) -> Syncing | None:
+    """The sync loop of a device, whose hub counts its votes. None on any other node."""
+    return ctx.sync.current_loop() if ctx.settings.hub_file.exists() else None
+
+
+async def cast_here_or_at_hub(ctx: Context, votes: list[NewVote], *, needs_trust: bool = False) -> list[CountedVote]:
+    """Cast votes for another operation, in one transaction. `needs_trust` makes the calling person trusted or fails."""
+    if (hub := find_hub_loop(ctx)) is None:
+        return await _cast(ctx, votes, None, needs_trust=needs_trust)
+    answer: Any = await hub.run_operation(ctx, cast_batch, CastVotes(votes=votes))
+    return list(answer.votes)
+
+
+async def _cast(
+    ctx: Context, votes: Sequence[NewVote], key_file: str | None, *, needs_trust: bool = False
+) -> list[CountedVote]:
     if ctx.keyring.origin is not None:
         try:
-            return await _with_news(ctx, *await _ordered(ctx, votes, key_file), [])
+            return await _with_news(ctx, *await _ordered(ctx, votes, key_file, needs_trust), [])
         except NotFound:
             if await ctx.database.read(logs.state) is not None:
                 raise
             ctx.keyring.forget()  # a backup from before the log came back
     async with registration_notes.votes_log_ready(ctx) as began:
-        counted, registered = await _ordered(ctx, votes, key_file)
+        counted, registered = await _ordered(ctx, votes, key_file, needs_trust)
     return await _with_news(ctx, counted, registered, began)
 
 
 async def _ordered(
-    ctx: Context, votes: Sequence[NewVote], key_file: str | None
+    ctx: Context, votes: Sequence[NewVote], key_file: str | None, needs_trust: bool
 ) -> tuple[list[CountedVote], list[Signed]]:
-    """The votes in the log, and the agents that they registered."""
+    """The votes in the log, and the agents that they registered as untrusted."""
     key = None if key_file is None else await asyncio.to_thread(key_from_file, key_file, votes[0].agent)
     ballots = [ballot_of(vote) for vote in votes]
     at, made = ctx.now(), [(vote.vote_id or ctx.new_id(), ctx.new_salt() if vote.reason else b"") for vote in votes]
     names = name_voters(ctx, votes, ballots, key)
+    stand_ins = await _find_stand_ins(ctx, names, ballots, key)
+    names = [stand_ins.get(name, name) if ballot is None else name for name, ballot in zip(names, ballots, strict=True)]
     own = [name for name, ballot in zip(names, ballots, strict=True) if ballot is None]
     held = await keys_for(ctx, own, key)
+    promotion = None
+    if (needs_trust or _is_by_hand(ctx)) and ctx.caller.actor in own and any(vote.vote for vote in votes):
+        promotion = await persons.plan_promotion(ctx, required=needs_trust)
     kept: list[DecidedVote] = []
     leaves: list[bytes] = []
     registered: list[Signed] = []
 
     def decide(tx: Tx) -> Proposal[list[CountedVote]]:
         log = logs.require_log(tx)
+        if not persons.is_person(ctx):
+            persons.refuse_person_names(tx, log, set(own))
         deciding = VoteChecker(tx, log, at, held, ctx.reach)
         decided = []
         for number, given in enumerate(zip(votes, names, ballots, made, strict=True)):
             with name_item_in_errors(number, len(votes)):
                 vote, name, ballot, fresh = given
                 decided.append(deciding.vote(vote, name, ballot, *fresh))
-        kept[:], registered[:] = decided, deciding.registered
-        told = (*deciding.registered, *(vote.signed for vote in decided))
+        trust, notes = ([], []) if promotion is None else promotion.decide(tx, log, at)
+        notes += [f"{person} is a person, so this vote counts as {name}'s" for person, name in stand_ins.items()]
+        promoted = {getattr(one.event, "agent", None) for one in trust}
+        kept[:] = decided
+        registered[:] = [one for one in deciding.registered if getattr(one.event, "agent", None) not in promoted]
+        told = (*deciding.registered, *trust, *(vote.signed for vote in decided))
         loose = tuple(vote.signed.event.id for vote, ballot in zip(decided, ballots, strict=True) if ballot is None)
         command = EventsOrdered(at=at, events=told, loose=loose)
 
         def answer(tx: Tx, applied: list[Applied]) -> list[CountedVote]:
-            done = applied[len(deciding.registered) :]
+            done = applied[-len(decided) :]
             leaves[:] = [one.data for one in done]
-            return _answers(tx, log, decided, done)
+            first, *others = _answers(tx, log, decided, done)
+            return [msgspec.structs.replace(first, notes=[*notes, *first.notes]) if notes else first, *others]
 
         return Proposal(command, answer)
 
@@ -215,6 +249,37 @@ async def _ordered(
         with key_rotation.no_other_key(own):
             counted = await _commit(ctx, decide, kept)
     return [await _promised(ctx, *vote) for vote in zip(counted, kept, leaves, strict=True)], registered
+
+
+def _is_by_hand(ctx: Context) -> bool:
+    """Whether a person votes at a terminal or in the dashboard."""
+    return (ctx.caller.at_terminal or ctx.caller.face == "dashboard") and persons.is_person(ctx)
+
+
+async def _find_stand_ins(
+    ctx: Context, names: Sequence[str], ballots: Sequence[Signed | None], key: EventSigner | None
+) -> dict[str, str]:
+    """The name to vote under instead, for each person whose name is used by a caller that is no person."""
+    if persons.is_person(ctx):
+        return {}
+
+    def select(tx: Tx) -> list[str]:
+        return [name for name in dict.fromkeys(names) if persons.is_person_name(tx, name)]
+
+    found = ctx.database.try_read_now(select) if len(names) == 1 else None
+    found = await ctx.database.read(select) if found is None else found
+    stand_ins = {}
+    for name, ballot in zip(names, ballots, strict=True):
+        if name not in found:
+            continue
+        if key is not None or (ballot is not None and ctx.caller.for_model):
+            raise Forbidden(
+                f"an agent cannot sign with the key of {name}, a person", "set CORTEX_AGENT to another name"
+            )
+        if ballot is None:  # anybody may hand in a ballot that the person signed
+            stand_ins[name] = persons.name_stand_in(name)
+            replace(ctx.caller.grant, agent=None).check_agent(stand_ins[name])
+    return stand_ins
 
 
 async def _commit(
@@ -300,9 +365,9 @@ def _answer(tx: Tx, log: Log, vote: DecidedVote, event: Ballot, done: Applied) -
 def _notes(event: Ballot, vote: DecidedVote, *, replaced: bool) -> list[str]:
     notes = []
     if event.vote < 0 and event.reason_digest is None and not replaced:
-        notes.append("why is it wrong? Vote -1 again with a reason: search and recall then show it on the fact's line")
+        notes.append(_ASK_FOR_REASON)
     if event.agent == event.author:
-        notes.append("an author earns no reputation by voting on its own fact")
+        notes.append(_OWN_FACT)
     if event.fact_digest != vote.on.digest.hex():
         notes.append("that vote was on an earlier revision; the score is that of the newest")
     if replaced:

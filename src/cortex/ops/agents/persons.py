@@ -1,0 +1,132 @@
+"""People in the votes log: which callers are one, how they become trusted, and how agents are kept from their names.
+
+The log has no field for "this agent is a person". The `trust` event that Cortex signs for one has an id derived from
+the name, so every copy of the log can tell with one lookup.
+"""
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from itertools import pairwise
+from typing import Any
+
+from cortex import ids, limits
+from cortex.db.connect import Tx, value
+from cortex.errors import Forbidden, Unavailable
+from cortex.ops.agents import key_rotation
+from cortex.ops.agents.client_names import is_client_agent
+from cortex.ops.context import Context
+from cortex.trust import events
+from cortex.trust import log as logs
+from cortex.trust.events import Signed, TrustSet
+from cortex.trust.keys.keyring import EventSigner, sign
+from cortex.trust.log import Log
+
+_STAND_IN_SUFFIX = "-agent"
+_LEVELS = ("revoked", "untrusted", "standard", "trusted")
+# `kind <> 'vote'` selects the index of all other events.
+_LEVEL_HISTORY = (
+    "SELECT event ->> '$.trust' FROM vote_ledger WHERE kind <> 'vote' AND kind IN ('agent', 'trust')"
+    " AND event ->> '$.agent' = ? ORDER BY id"
+)
+
+
+def is_person(ctx: Context) -> bool:
+    """Whether the caller is the file's owner or has an admin API key, and is neither a model nor a hook."""
+    caller, grant = ctx.caller, ctx.caller.grant
+    if caller.face == "mcp" or caller.for_model or is_client_agent(caller.actor):
+        return False
+    if grant.key is not None:
+        return grant.allows("admin") and grant.agent is None
+    # Hooks reach the node on their machine as the owner too, but only a command runs there `alone`.
+    return grant.allows("admin") and (caller.face != "rest" or caller.alone)
+
+
+def is_person_name(tx: Tx, name: str) -> bool:
+    """Whether a person has voted under this name."""
+    log = logs.state(tx)
+    return log is not None and _find_mark(tx, log.origin, name)[1]
+
+
+def refuse_person_names(tx: Tx, log: Log, names: Iterable[str]) -> None:
+    """Raise Unavailable if one of the names became a person's after the caller's votes were prepared."""
+    for name in names:
+        if _find_mark(tx, log.origin, name)[1]:
+            raise Unavailable(f"{name} has just become a person's name", "vote again", retry_after_ms=100)
+
+
+def name_stand_in(person: str) -> str:
+    """The name under which agents vote if they run under a person's name."""
+    return person[: limits.AGENT_CHARS_MAX - len(_STAND_IN_SUFFIX)] + _STAND_IN_SUFFIX
+
+
+def read_level(tx: Tx, name: str) -> str | None:
+    """An agent's level of trust; None if it is not registered."""
+    level = value(tx, "SELECT level FROM vote_agent WHERE name = ?", (name,))
+    return None if level is None else str(level)
+
+
+def was_lowered(tx: Tx, name: str) -> bool:
+    """Whether the admin ever lowered or revoked an agent. Only `cortex agent trust` raises it again."""
+    ranks = [_LEVELS.index(str(level)) for (level,) in tx.execute(_LEVEL_HISTORY, (name,))]
+    return any(after < before for before, after in pairwise(ranks))
+
+
+@dataclass(frozen=True, slots=True)
+class Promotion:
+    """The step that makes a person trusted with their vote. Without the `admin` key, `obstacle` says why not."""
+
+    name: str
+    admin: EventSigner | None
+    obstacle: str | None = None
+
+    def decide(self, tx: Tx, log: Log, at: str) -> tuple[list[Signed], list[str]]:
+        """The events to put before the person's votes, and the notes for the answer."""
+        if self.admin is None:
+            return [], [f"you ({self.name}) are not trusted yet: {self.obstacle}"]
+        event_id, is_marked = _find_mark(tx, log.origin, self.name)
+        before: Any = read_level(tx, self.name)
+        if is_marked or before == "revoked":
+            return [], []
+        level = before if was_lowered(tx, self.name) else "trusted"
+        event = TrustSet(
+            agent=self.name, at=at, id=event_id, key=self.admin.public, log=log.origin, trust=level, v=events.VERSION
+        )
+        note = f"you ({self.name}) hold the admin key, so you are now trusted: your votes weigh more than an agent's"
+        return [sign(event, self.admin)], [] if level == before else [note]
+
+
+async def plan_promotion(ctx: Context, *, required: bool) -> Promotion | None:
+    """Read the admin key if the caller's vote is their first as a person; None if nothing is to be done.
+
+    If it is `required`, raise Locked or Forbidden when they should become trusted and the key cannot be used.
+    """
+    name = ctx.caller.actor
+
+    def read(tx: Tx) -> tuple[bool, bool]:
+        if is_person_name(tx, name):
+            return True, False
+        return False, read_level(tx, name) != "trusted" and not was_lowered(tx, name)
+
+    is_marked, is_due = await ctx.database.read(read)
+    if is_marked:
+        return None
+    try:
+        if ctx.reach.limited:
+            raise Forbidden("this API key reaches only some projects", "use an admin API key for all projects")
+        return Promotion(name, (await key_rotation.current_admin_key(ctx))[1])
+    except Forbidden as error:
+        if not is_due:
+            return None
+        if required:
+            error.message = f"cannot make {name} trusted: {error.message}"
+            raise
+        return Promotion(name, None, f"{error.message}; {error.hint}")
+
+
+def _find_mark(tx: Tx, origin: str, name: str) -> tuple[str, bool]:
+    """The id of the event that marks a name as a person's, and whether the log has it."""
+    event_id = ids.uuid8(f"person\n{origin}\n{name}")
+    # Voters choose their own ids, so a vote may have taken this one.
+    while (kind := value(tx, "SELECT kind FROM vote_ledger WHERE event_id = ?", (event_id,))) not in {None, "trust"}:
+        event_id = ids.uuid8(event_id)
+    return event_id, kind is not None
