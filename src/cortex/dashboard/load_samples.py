@@ -1,4 +1,4 @@
-"""How busy the node is, looked at every few seconds: what the charts of the overview are drawn from."""
+"""How busy the node is, looked at every few seconds: what the charts of the server page are drawn from."""
 
 import asyncio
 import time

@@ -1,36 +1,59 @@
-"""The first page: what this memory holds, whether it is sound, and how busy its node is."""
+"""The first page: new facts, the review queue, the connected clients and the next briefing."""
+
+import logging
+from collections.abc import Awaitable
+from typing import TypeVar
 
 from starlette.responses import Response
 
 from cortex.dashboard import rendering
-from cortex.dashboard.charts import line
-from cortex.dashboard.load_samples import LoadSampler
+from cortex.dashboard.next_briefing import preview_briefing
 from cortex.dashboard.request import PageRequest
-from cortex.ops.facts.projects import ListProjects
+from cortex.errors import CortexError, Internal
+from cortex.ops.facts.projects import ListProjects, ProjectSummary
 from cortex.ops.facts.read import ListFacts
-from cortex.ops.node import database_file
-from cortex.ops.node.database_file import ReadStatus
 from cortex.ops.node.health import ReadHealth
+from cortex.settings.project_detection import USER
 
-_RECENT = 8
+logger = logging.getLogger("cortex.dashboard")
+
+RECENT_FACTS = 6
+
+T = TypeVar("T")
 
 
-class OverviewPage:
-    """The page, with the charts of how busy the node is."""
+async def show(request: PageRequest) -> Response:
+    """The overview of all projects that the caller may see. The briefing is for one of them."""
+    projects = [project for project in (await request.lately(ListProjects())).projects if project.facts]
+    project = request.asked("project") or _choose_project(projects, request.context.caller.project)
+    health = await request.call(ReadHealth())
+    return rendering.page(
+        "overview.html",
+        request=request,
+        # Search works without an embedder, and the server page says so.
+        alarms=[check for check in health.checks if check.status != "ok" and check.name != "embeddings"],
+        projects=projects,
+        project=project,
+        recent=(await request.call(ListFacts(all_projects=True, limit=RECENT_FACTS))).facts,
+        briefing=await _read_panel(preview_briefing(request, project)) if projects else None,
+        queue=None,
+        activity=None,
+    )
 
-    def __init__(self, load: LoadSampler) -> None:
-        self._load = load
 
-    async def show(self, request: PageRequest) -> Response:
-        """Figures, health and what changed last."""
-        recent = await request.call(ListFacts(all_projects=True, limit=_RECENT))
-        return rendering.page(
-            "overview.html",
-            request=request,
-            status=await request.lately(ReadStatus()) if request.may(database_file.status) else None,
-            health=await request.call(ReadHealth()),
-            projects=(await request.lately(ListProjects())).projects,
-            recent=recent.facts,
-            load=self._load,
-            line=line,
-        )
+def _choose_project(projects: list[ProjectSummary], current: str) -> str:
+    """The working directory's project if it has facts, else the one that changed last."""
+    if not projects or any(project.name == current for project in projects):
+        return current
+    return max(projects, key=lambda project: (project.name != USER, project.changed_at or "")).name
+
+
+async def _read_panel(reading: Awaitable[T]) -> T | CortexError:
+    """The content of one panel, or the error to show in it. The other panels matter most when a file is damaged."""
+    try:
+        return await reading
+    except CortexError as error:
+        return error
+    except Exception:
+        logger.exception("a panel of the overview failed")
+        return Internal("this part of the page failed", "the server's log has the details")

@@ -16,6 +16,7 @@ from markupsafe import Markup, escape
 from starlette.responses import HTMLResponse
 
 from cortex import ids, times
+from cortex.errors import CortexError
 from cortex.memory.anchors.stored import strip_records, summarize_records
 from cortex.plurals import counted
 
@@ -24,6 +25,7 @@ from cortex.plurals import counted
 _UNSEEN = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u00ad\u034f\u061c\u115f\u1160\u17b4\u17b5\u180e\u200b\u200e\u200f"
                      "\u2028-\u202e\u2060-\u206f\u2800\u3164\ufeff\uffa0\ufff9-\ufffb\U0001d173-\U0001d17a"
                      "\U000e0000-\U000e0fff]")  # fmt: skip
+_WRITTEN_OUT = re.compile(r"\[U\+([0-9A-F]{4,5})\]")
 _CODE = re.compile(r"`([^`]+)`")
 _ID = re.compile(r"([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})")
 _MONTHS = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"]
@@ -41,6 +43,17 @@ def plain(given: Any) -> Any:
     if isinstance(given, Markup) or not isinstance(given, str):
         return given
     return _UNSEEN.sub(lambda found: f"[U+{ord(found[0]):04X}]", given)
+
+
+def list_unseen(text: str) -> str:
+    """List the invisible characters of a text as `plain` writes them, each once."""
+    return str(plain("".join(sorted(set(_UNSEEN.findall(text))))))
+
+
+def restore_unseen(text: str, listed: str) -> str:
+    """Undo `plain` for the characters that `list_unseen` listed."""
+    characters = {match[0]: chr(int(match[1], 16)) for match in _WRITTEN_OUT.finditer(listed)}
+    return _WRITTEN_OUT.sub(lambda match: characters.get(match[0], match[0]), text)
 
 
 def format_time(stored: str | None) -> str:
@@ -144,10 +157,12 @@ def environment() -> Environment:
         "short": ids.short,
         "told": message_html,
         "counted": counted,
+        "unseen": list_unseen,
         "diff_lines": classify_diff_lines,
         "tree_name": shorten_tree_name,
     }
     made.filters["json"] = lambda given: msgspec.json.encode(given).decode()
+    made.tests["error"] = lambda value: isinstance(value, CortexError)
     made.globals |= {"link": link, "asset": asset_link, "with_ids": with_ids}
     return made
 

@@ -1,43 +1,27 @@
 """One request of somebody who is signed in: what a page is made from."""
 
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import TypeVar
 from urllib.parse import parse_qsl
 
 from msgspec import Struct
 from starlette.requests import Request as HttpRequest
 
+from cortex import limits
 from cortex.app import App
+from cortex.dashboard.notices import NoticeStore
 from cortex.dashboard.slow_query_cache import SlowQueryCache
 from cortex.errors import Forbidden, Invalid, TooLarge
-from cortex.ops.agents import agents
-from cortex.ops.cluster import conflicts, status
 from cortex.ops.context import Context
-from cortex.ops.facts import graph, read
 from cortex.ops.invoke import permit, permitted
-from cortex.ops.ledger import ledger
-from cortex.ops.node import api_keys
 from cortex.ops.operation import Operation, Request
-from cortex.ops.search import search
 
 FORM_BYTES_MAX = 64 << 10
+# Room for the longest fact. A browser sends a newline as six bytes: %0D%0A.
+FACT_FORM_BYTES_MAX = 6 * limits.CONTENT_BYTES_MAX + FORM_BYTES_MAX
 
 R = TypeVar("R", bound=Struct)
-
-# The pages of the menu, each with an operation that it is made from.
-_MENU = (
-    ("/", "Overview", read.list_facts),
-    ("/search", "Search", search.find),
-    ("/graph", "Graph", graph.show),
-    # Its own operations need the same permission, and naming one would import code memory.
-    ("/code", "Code", read.list_facts),
-    ("/agents", "Agents", agents.list_agents),
-    ("/ledger", "Ledger", ledger.verify),
-    ("/cluster", "Cluster", status.show_status),
-    ("/conflicts", "Conflicts", conflicts.list_conflicts),
-    ("/keys", "Keys", api_keys.list_keys),
-)
 
 
 @dataclass(frozen=True)
@@ -52,6 +36,9 @@ class PageRequest:
     query: Mapping[str, str]
     form: Mapping[str, str]
     kept: SlowQueryCache
+    # The path and the name of each entry.
+    menu: Sequence[tuple[str, str]] = ()
+    notices: NoticeStore = field(default_factory=NoticeStore)
 
     async def call(self, request: Request[R]) -> R:
         """What an operation answers to this caller."""
@@ -70,10 +57,9 @@ class PageRequest:
         return permitted(self.context.caller.grant, operation)
 
     @property
-    def menu(self) -> list[tuple[str, str]]:
-        """The pages that the key lets see something, with their names."""
-        hidden = "/code" if self.context.settings.code_enabled == "off" else None
-        return [(path, name) for path, name, operation in _MENU if self.may(operation) and path != hidden]
+    def is_local(self) -> bool:
+        """Whether this is the file's owner in `cortex ui`, and not an API key on a node."""
+        return self.context.caller.grant.key is None
 
     def asked(self, name: str) -> str | None:
         """A field of the query with something in it."""
@@ -85,15 +71,15 @@ class PageRequest:
         return given if given in known else known[0]
 
 
-async def form_of(request: HttpRequest) -> dict[str, str]:
+async def form_of(request: HttpRequest, bytes_max: int = FORM_BYTES_MAX) -> dict[str, str]:
     """The fields of a form that was posted from our own pages. Raises Forbidden for those of others."""
     check_origin(request)
     parts, size = [], 0
     async for part in request.stream():
         parts.append(part)
         size += len(part)
-        if size > FORM_BYTES_MAX:
-            raise TooLarge(f"the form has more than {FORM_BYTES_MAX} bytes", "shorten it")
+        if size > bytes_max:
+            raise TooLarge(f"the form has more than {bytes_max} bytes", "shorten it")
     try:
         return dict(parse_qsl(b"".join(parts).decode(), keep_blank_values=True, max_num_fields=100))
     except ValueError as error:

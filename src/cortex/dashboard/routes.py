@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -17,17 +18,21 @@ from cortex.app import App
 from cortex.dashboard import (
     agent_pages,
     cluster_pages,
+    fact_list_page,
     fact_page,
     graph_page,
     key_page,
     ledger_page,
+    menu,
     overview_page,
     rendering,
     search_page,
+    server_page,
 )
 from cortex.dashboard.load_samples import LoadSampler
 from cortex.dashboard.login import Login
-from cortex.dashboard.request import PageRequest, form_of, theme_of
+from cortex.dashboard.notices import NoticeStore
+from cortex.dashboard.request import FACT_FORM_BYTES_MAX, FORM_BYTES_MAX, PageRequest, check_origin, form_of, theme_of
 from cortex.dashboard.slow_query_cache import SlowQueryCache
 from cortex.errors import CortexError, Internal, NotFound
 from cortex.ops.catalog import load_operations
@@ -52,7 +57,9 @@ _HEADERS = {
     "cross-origin-resource-policy": "same-origin",
 }
 
-ASSETS = ("dashboard.css", "dashboard.js", "graph.js", "mark.svg")
+_TAKES_FACT_TEXT = (fact_list_page.act, fact_page.act)
+
+ASSETS = ("actions.css", "actions.js", "dashboard.css", "dashboard.js", "graph.js", "mark.svg")
 
 
 class DashboardRoutes:
@@ -61,12 +68,17 @@ class DashboardRoutes:
     def __init__(self, app: App, login: Login, load: LoadSampler) -> None:
         self._app = app
         self._kept = SlowQueryCache()
+        self._notices = NoticeStore()
         self._login = login
         ledger = ledger_page.LedgerPage()
         shown: tuple[tuple[str, str, Shown], ...] = (
-            ("GET", "/", overview_page.OverviewPage(load).show),
+            ("GET", "/", overview_page.show),
+            ("GET", "/server", partial(server_page.show, load)),
             ("GET", "/search", search_page.show),
+            ("GET", "/facts", fact_list_page.show),
+            ("POST", "/facts", fact_list_page.act),
             ("GET", "/facts/{id}", fact_page.show),
+            ("POST", "/facts/{id}", fact_page.act),
             ("GET", "/facts/{id}/proof.json", fact_page.proof),
             ("GET", "/votes/{id}/proof.json", fact_page.vote_proof),
             ("GET", "/agents", agent_pages.show_all),
@@ -125,12 +137,15 @@ class DashboardRoutes:
         """A page for those who are signed in; others are led to the login page and back."""
 
         async def answer(request: HttpRequest) -> Response:
-            form = await form_of(request) if request.method == "POST" else {}
+            if request.method == "POST":
+                check_origin(request)
             admitted = self._login.admit(request)
             if admitted is None:
                 here = request.url.path + (f"?{request.url.query}" if request.url.query else "")
                 return RedirectResponse(rendering.link("login", next=here if request.method == "GET" else ""), 303)
             request_info(request.scope).key = admitted.context.caller.grant.key
+            bytes_max = FACT_FORM_BYTES_MAX if page in _TAKES_FACT_TEXT else FORM_BYTES_MAX
+            form = await form_of(request, bytes_max) if request.method == "POST" else {}
             page_request = PageRequest(
                 app=self._app,
                 context=admitted.context,
@@ -140,9 +155,14 @@ class DashboardRoutes:
                 query=dict(request.query_params),
                 form=form,
                 kept=self._kept,
+                notices=self._notices,
             )
+            page_request = replace(page_request, menu=await menu.list_pages(page_request, request.url.path))
             request.state.page_request = page_request
-            return await page(page_request)
+            answer = await page(page_request)
+            if request.method == "POST":
+                self._kept = SlowQueryCache()  # the next page must show the change
+            return answer
 
         return answer
 

@@ -10,6 +10,7 @@ import msgspec
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, globals_of
 from cortex.cli.load_settings import load
+from cortex.system import socket_owner
 
 
 @click.command(cls=CommandLine, remote=True)
@@ -44,22 +45,13 @@ def ui(ctx: click.Context, *, no_open: bool) -> int:
     # Imported here, so that the help starts fast.
     from cortex.dashboard.link_login import IDLE_MINUTES, LINK_MINUTES
     from cortex.dashboard.local_server import serve_dashboard
-    from cortex.system import socket_owner
 
     checks_user = socket_owner.can_identify_browser()
-    # A browser gets the link as an argument, which other users can read with `ps`. That is harmless if their
-    # connections are refused. Windows hides arguments from other users, and a WSL system belongs to one of its users.
-    is_safe_to_open = checks_user or sys.platform == "win32" or socket_owner.is_wsl()
 
     def ready(link: str) -> None:
         print_link(link, f"The link works once, within {LINK_MINUTES} minutes. Press Ctrl-C to stop the dashboard.")
-        if no_open:
-            return
-        if is_safe_to_open:
-            # In a thread, because some browsers return only when they are closed.
-            threading.Thread(target=_open_browser, args=(link,), name="cortex-browser", daemon=True).start()
-        else:
-            terminal.note(["Paste the link into your browser. Opening it from here would show it to other users."])
+        if not no_open:
+            _open_secret_link(link, checks_user=checks_user)
 
     reasons = {
         "unused": f"the link was not opened within {LINK_MINUTES} minutes",
@@ -69,6 +61,16 @@ def ui(ctx: click.Context, *, no_open: bool) -> int:
     if ending := serve_dashboard(settings, ready, checks_user=checks_user):
         terminal.note([f"The dashboard stopped because {reasons[ending]}. Run `cortex ui` to open it again."])
     return 0
+
+
+def _open_secret_link(link: str, *, checks_user: bool) -> None:
+    # A browser gets the link as an argument, which other users can read with `ps`. That is harmless if their
+    # connections are refused. Windows hides arguments from other users, and a WSL system belongs to one of its users.
+    if checks_user or sys.platform == "win32" or socket_owner.is_wsl():
+        # In a thread, because some browsers return only when they are closed.
+        threading.Thread(target=_open_browser, args=(link,), name="cortex-browser", daemon=True).start()
+    else:
+        terminal.note(["Paste the link into your browser. Opening it from here would show it to other users."])
 
 
 def _open_browser(link: str) -> None:

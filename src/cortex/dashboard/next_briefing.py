@@ -1,0 +1,35 @@
+"""A preview of the briefing that the start hook gives to a new agent session. Nothing is recorded as told."""
+
+from cortex import limits
+from cortex.dashboard.request import PageRequest
+from cortex.memory.anchors import stored
+from cortex.memory.anchors.briefing import BriefingAnchors, choose_nearby
+from cortex.memory.prompts.selection import HookFacts
+from cortex.memory.recall.arranging import Arrangement
+from cortex.memory.recall.briefings import Briefing, build_briefing
+from cortex.ops.anchors.reading import check_facts, load_code_jobs
+from cortex.ops.search.hook_facts import SelectHookFacts
+
+
+async def preview_briefing(request: PageRequest, project: str) -> Briefing:
+    """Build it by the hook's steps. Only a hook knows its client, and leaves out what that reads from its own files."""
+    ctx = request.context
+    budget = min(ctx.settings.recall_tokens, limits.HOOK_RECALL_TOKENS)
+    found = await request.lately(SelectHookFacts(project=project, max_tokens=budget))
+    anchored, anchors = HookFacts(facts=[]), BriefingAnchors()
+    if ctx.code.has_workspaces(ctx.settings):
+        anchored = await request.lately(SelectHookFacts(project=project, anchored=True))
+    if records := stored.collect_records(anchored.facts):
+        anchors.nearby = choose_nearby(anchored.facts, await load_code_jobs(ctx).select_nearby(records))
+    anchors.states = await check_facts(ctx, [*anchors.nearby, *found.facts])
+    return build_briefing(
+        anchors.attach_states(anchors.add_nearby(found.facts, frozenset(found.unvouched))),
+        max_tokens=budget,
+        now=ctx.now(),
+        apart=found.unvouched,
+        notes=found.notes + anchored.notes,
+        links=Arrangement(
+            facts=[*anchored.facts, *found.facts], later=anchored.later | found.later, repeats=found.repeats
+        ),
+        unread=found.unread,
+    )
