@@ -1,4 +1,4 @@
-"""One fact: its text, its times by both clocks, who vouches for it, and its place in the ledger."""
+"""The page of one fact: its text, history, votes and ledger entries, and the forms that change it."""
 
 from dataclasses import dataclass
 
@@ -7,16 +7,18 @@ from msgspec import Struct
 from starlette.responses import Response
 
 from cortex import ids, times
-from cortex.dashboard import rendering
+from cortex.dashboard import fact_actions, forms, rendering
 from cortex.dashboard.charts import TimeScale
 from cortex.dashboard.request import PageRequest
+from cortex.errors import CortexError, Invalid, NotFound
 from cortex.ops.agents import agents
 from cortex.ops.facts.read import FactView, ShowFact
 from cortex.ops.ledger import ledger
 from cortex.ops.ledger.ledger import ProveFact, ReadLedgerHistory
 from cortex.ops.votes import fact_votes, history_and_proofs
-from cortex.ops.votes.fact_votes import ReadVotes
+from cortex.ops.votes.fact_votes import FactVotes, ReadVotes
 from cortex.ops.votes.history_and_proofs import ProveVote
+from cortex.serving.problems import status_of
 
 _YEARS_SHOWN = 50
 
@@ -43,22 +45,72 @@ class Timeline:
     now: float
 
 
-async def show(request: PageRequest) -> Response:
-    """The page of a fact. Ids that are written short lead to it as well."""
+async def show(request: PageRequest, fault: CortexError | None = None) -> Response:
+    """Show a fact, also by its short id. With a `fault`, the refused form is shown again as it was filled in."""
     fact = await request.call(ShowFact(id=request.path["id"], history=True))
     history = await request.call(ReadLedgerHistory(fact=fact.id)) if request.may(ledger.ledger_history) else None
+    votes, is_private = None, False
+    try:
+        votes = await request.call(ReadVotes(id=fact.id)) if request.may(fact_votes.read) else None
+    except Invalid:  # the id is valid, so this is the refusal to vote on a private fact
+        is_private = True
     return rendering.page(
         "fact.html",
+        200 if fault is None else status_of(fault),
         request=request,
         fact=fact,
-        votes=await request.call(ReadVotes(id=fact.id)) if request.may(fact_votes.read) else None,
+        votes=votes,
+        is_private=is_private,
         entries=history.entries if history else [],
         timeline=_timeline(fact, request.context.now()),
         may_verify=request.may(ledger.verify),
         may_see_agents=request.may(agents.show),
         may_prove=request.may(ledger.prove),
         may_prove_votes=request.may(history_and_proofs.prove),
+        offered=_list_offered(request, fact, votes),
+        notice=forms.pop_notice(request),
+        fault=fault,
     )
+
+
+async def act(request: PageRequest) -> Response:
+    """Apply the action of a form to the fact. Forgetting asks first."""
+    action = fact_actions.find_action(request)
+    try:
+        fact = await fact_actions.read_unchanged(request, request.path["id"], request.form.get("revision", ""))
+        if request.form["action"] == "forget" and "confirmed" not in request.form:
+            back = rendering.link("facts", fact.id)
+            return rendering.page(
+                "confirm.html", request=request, action="forget", facts=[fact], failures=[], back=back
+            )
+        result = await action.run(request, fact)
+    except CortexError as error:
+        try:
+            return await show(request, error)
+        except NotFound:
+            return rendering.page("unsaved.html", status_of(error), request=request, fault=error)
+    return forms.redirect_with_notice(request, result.notice, "facts", *filter(None, [result.fact]))
+
+
+def _list_offered(request: PageRequest, fact: FactView, votes: FactVotes | None) -> set[str]:
+    """The actions that the caller may take and that make sense for this fact."""
+    offered = {"forget", "unpin"} if fact.pinned else {"forget"}
+    if fact.retired_at is not None:
+        return offered & fact_actions.list_allowed(request)
+    offered |= {"edit", "confirm", "retract"}
+    if fact.replaced_by:
+        offered.add("reopen")
+    if not fact.replaced_by or fact.replaced_by[0].retracted:
+        offered |= {"replace", "replace_by_later"}
+    if not (fact.pinned or fact.replaced_by):
+        offered.add("pin")
+    if votes is not None:
+        offered |= {"vote_for", "vote_against", "resolve_true", "resolve_false"}
+        if votes.more or any(vote.vote and vote.agent == request.context.caller.actor for vote in votes.votes):
+            offered.add("withdraw")
+        if fact.resolved:
+            offered.add("resolve_open")
+    return offered & fact_actions.list_allowed(request)
 
 
 async def proof(request: PageRequest) -> Response:

@@ -11,6 +11,7 @@ from starlette.responses import Response
 from cortex import times
 from cortex.dashboard import rendering
 from cortex.dashboard.charts import TimeScale
+from cortex.dashboard.forms import split_words
 from cortex.dashboard.request import PageRequest
 from cortex.errors import CortexError
 from cortex.memory.model import Fact
@@ -96,14 +97,10 @@ def _asked(request: PageRequest, at: dict[str, str | None]) -> dict[str, Any]:
     return {
         "project": project,
         "all_projects": project is None,
-        "types": _words(request.asked("type")),
-        "tags": _words(request.asked("tag")),
+        "types": split_words(request.asked("type")),
+        "tags": split_words(request.asked("tag")),
         **{name: None if given is None else Instant(given) for name, given in at.items()},
     }
-
-
-def _words(given: str | None) -> list[str]:
-    return [word.strip() for word in (given or "").split(",") if word.strip()]
 
 
 async def _found(request: PageRequest, asked: dict[str, Any]) -> Listing:

@@ -1,0 +1,56 @@
+// Conveniences for the forms that change facts. All of those forms also work without this script.
+
+/** Keep "Select all", the count and the buttons in step with the checkboxes of the list. */
+function trackSelection(form) {
+  const all = form.querySelector("[data-select-all]");
+  const boxes = [...form.querySelectorAll(".pick input")];
+  const update = () => {
+    const count = boxes.filter((box) => box.checked).length;
+    all.checked = count > 0 && count === boxes.length;
+    all.indeterminate = count > 0 && count < boxes.length;
+    form.querySelector("[data-selected-count]").textContent = `${count} of ${boxes.length} selected`;
+    for (const button of form.querySelectorAll(".toolbar button")) button.disabled = count === 0;
+  };
+  form.addEventListener("change", (event) => {
+    if (event.target === all) for (const box of boxes) box.checked = all.checked;
+    update();
+  });
+  addEventListener("pageshow", update); // the browser restores the checkboxes after Back
+  update();
+}
+
+const selectAll = document.querySelector("[data-select-all]");
+if (selectAll) trackSelection(selectAll.form);
+
+// Opening a form moves the focus to its first field.
+document.addEventListener("click", (event) => {
+  const fold = event.target.closest(".fold > summary")?.parentElement;
+  if (!fold || fold.open || event.defaultPrevented) return;
+  event.preventDefault();
+  fold.open = true;
+  const field = fold.querySelector("textarea, input:not([type=hidden])");
+  field.focus();
+  field.setSelectionRange(field.value.length, field.value.length);
+});
+
+// Ctrl+Enter sends a text, and Escape closes its form.
+document.addEventListener("keydown", (event) => {
+  const fold = event.target.closest(".fold[open]");
+  if (!fold || event.isComposing || event.defaultPrevented) return;
+  if (event.key === "Escape") {
+    fold.open = false;
+    fold.querySelector("summary").focus();
+  } else if (event.key === "Enter" && (event.ctrlKey || event.metaKey) && event.target.matches("textarea")) {
+    event.preventDefault();
+    fold.querySelector("button.main").click();
+  }
+});
+
+// After a double click the second request would be refused as outdated, and only that answer would be shown.
+const RESEND_MS = 3000;
+let sent = { form: null, at: 0 };
+addEventListener("submit", (event) => {
+  if (event.defaultPrevented || event.target.method !== "post") return;
+  if (event.target === sent.form && event.timeStamp - sent.at < RESEND_MS) event.preventDefault();
+  else sent = { form: event.target, at: event.timeStamp };
+});

@@ -1,0 +1,44 @@
+"""The result of an action, held in memory until the page after the redirect shows it."""
+
+import secrets
+from collections import OrderedDict
+from dataclasses import dataclass, field
+
+NOTICES_MAX = 200
+
+
+@dataclass(frozen=True)
+class ActionFailure:
+    """The part of an action that failed. `fact` is the id of the fact concerned."""
+
+    message: str
+    fact: str | None = None
+
+
+@dataclass(frozen=True)
+class ActionNotice:
+    """A report on one action. `undo` has the values that take review decisions back."""
+
+    summary: str
+    notes: list[str] = field(default_factory=list)
+    failures: list[ActionFailure] = field(default_factory=list)
+    undo: list[str] = field(default_factory=list)
+
+
+class NoticeStore:
+    """Notices by random token, so that a link cannot put words on a page. Use it on one event loop."""
+
+    def __init__(self) -> None:
+        self._notices: OrderedDict[tuple[str | None, str], ActionNotice] = OrderedDict()
+
+    def add(self, api_key: str | None, notice: ActionNotice) -> str:
+        """Store a notice for the caller with this API key id, and return its token."""
+        token = secrets.token_urlsafe(12)
+        self._notices[api_key, token] = notice
+        while len(self._notices) > NOTICES_MAX:
+            self._notices.popitem(last=False)
+        return token
+
+    def pop(self, api_key: str | None, token: str) -> ActionNotice | None:
+        """Remove and return a notice. A reload therefore does not report the action again."""
+        return self._notices.pop((api_key, token), None)
