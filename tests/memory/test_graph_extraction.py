@@ -106,6 +106,28 @@ def test_a_word_that_begins_a_sentence_is_a_name_when_it_is_one_elsewhere_in_the
     assert [] == names("Caching is slow. That is why we left caching.")
 
 
+@pytest.mark.parametrize(
+    ("content", "expected"),
+    [
+        ("Commits: 1a2b3c4 Add retries, 9f8e7d6 Accrue fines in Redis, Fail CI on warnings", ["Redis", "CI"]),
+        ("Five Postgres replicas run. We kept Twenty-one of them", ["Postgres"]),
+        ("1) Add tests\n[ci] Zap the cache\nSHOP-12 Remove the flag\n#41 Drop it", ["SHOP-12"]),
+        ('the commit "Add retries" - Revert it soon', []),
+        ("Re-enable SMS. Tidied JSON output. Stricter CSV checks", ["SMS", "JSON", "CSV"]),
+        ("Make it fast. Go through the list. Make CSV the default", ["CSV"]),
+        ("we build Go, Rust and Swift with Make", ["Go", "Rust", "Swift", "Make"]),
+        (
+            "Go replaces Python. Make calls Gradle. Mark works at Acme",
+            ["Go", "Python", "Make", "Gradle", "Mark", "Acme"],
+        ),
+        ("in 1a2b3c4 Maria fixed the “Reports” page - Anna knows", ["Maria", "Reports", "Anna"]),
+        ("the queue is Postgres-backed, and GPT-4 reads it", ["Postgres", "GPT-4"]),
+    ],
+)
+def test_opening_words_and_numbers_are_no_names(content: str, expected: list[str]) -> None:
+    assert expected == names(content)
+
+
 def test_a_first_name_stands_for_the_full_name_in_the_same_fact() -> None:
     assert ["Anna Berger", "Rome"] == names("We met Anna Berger, and Anna went to Rome")
 

@@ -1,5 +1,6 @@
 """The operations on the graph: entities, what is round one, paths, and relations that callers state."""
 
+from contextlib import closing
 from datetime import UTC, datetime
 from typing import Any
 
@@ -220,3 +221,19 @@ def test_nothing_to_read_is_no_fault_of_the_graph(memory: Memory) -> None:
     with pytest.raises(CortexError):
         memory.call(ShowGraph(entity="anything"))
     assert [] == listed(memory)
+
+
+def test_graph_of_earlier_rules_is_made_again_once(memory: Memory) -> None:
+    memory.store("we moved to Redis")
+    memory.call(ListEntities())
+
+    def rename_entity() -> list[str]:
+        with closing(memory.sql()) as outside:
+            outside.execute("UPDATE entity SET name = 'Add'")
+        return [entity.name for entity in memory.call(ListEntities()).entities]
+
+    with closing(memory.sql()) as outside:
+        outside.execute("DELETE FROM link_progress WHERE name = 'entity_rules'")
+
+    assert ["Redis"] == rename_entity()
+    assert ["Add"] == rename_entity()

@@ -105,6 +105,12 @@ def embedder_of_vectors(tx: Tx) -> str | None:
     return None if found is None else str(found)
 
 
+async def renew_outdated_graph(database: Database) -> None:
+    """Have all entities found again if earlier rules found them."""
+    if await database.read(tables.is_outdated):
+        await database.write(derived_data.queue_outdated_graph)
+
+
 async def extract_entities(database: Database, most: int = limits.EXTRACT_BATCH) -> int:
     """Find the entities of `most` revisions or fewer. Returns how many revisions that were."""
 

@@ -52,6 +52,14 @@ def store_extracted(tx: Tx, row_ids: Sequence[int], found: Sequence[tables.Revis
     tx.executemany("DELETE FROM pending WHERE task = ? AND revision_id = ?", [(EXTRACT, row_id) for row_id in row_ids])
 
 
+def queue_outdated_graph(tx: Tx) -> None:
+    """Empty a graph that earlier rules made, and queue its facts to be read again."""
+    if tables.is_outdated(tx):
+        tx.execute("INSERT OR IGNORE INTO pending SELECT ?, id FROM revision WHERE retired_at IS NULL", (EXTRACT,))
+        tables.clear(tx)
+        vector_store.renew_epoch(tx)  # tells a mirror that derived data changed without a ledger entry
+
+
 def retire_revision(tx: Tx, row_id: int) -> None:
     """A revision is believed no more. Text and vectors stay, for those who ask what was believed."""
     dialogue_windows.remove_turn(tx, row_id)
@@ -139,8 +147,8 @@ def rebuild(tx: Tx) -> int:
         " (SELECT revision_id FROM vector WHERE kind = ?)",
         (EMBED_WINDOW, vector_store.WINDOW),
     )
+    updates.rebuild(tx)  # first, since it empties the table in which the graph records its version
     tables.rebuild(tx)
-    updates.rebuild(tx)
     tx.execute("DELETE FROM pending WHERE task = ?", (EXTRACT,))
     vector_store.renew_epoch(tx)
     return integer(tx, "SELECT count(*) FROM revision")

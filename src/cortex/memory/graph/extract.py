@@ -187,7 +187,7 @@ def _settle(read: list[Sentence]) -> None:
         titled = _is_titled(sentence)
         for place, name in _told_by_capitals(sentence):
             _settle_kind(name, sentence.items, place)
-            if titled or (nouns_capital and _may_be_a_noun(name)):
+            if titled or sentences.is_number(name.name) or (nouns_capital and _may_be_a_noun(name)):
                 sentence.items[place] = name.name.lower()
     sure = {name_patterns.comparison_key(name.name) for name in _names(read) if not name.unsure}
     sure |= {

@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
+from cortex.memory import kept_sessions
 from cortex.memory.graph import name_patterns, word_lists
 
 # Scripts without spaces, and their marks.
@@ -15,6 +16,11 @@ _PIECE = re.compile(rf"`([^`]{{1,200}})`|([{_UNSPACED}]+)|([^\s`{_UNSPACED}]+|`)
 _UNSPACED_END = re.compile("[。！？｡]")
 _CAPITAL = re.compile("[^\\W\\d_](?:[^\\W_]|['’&+.-]|[\u0300-\u036f]){0,60}")
 _DAY = re.compile(r"(\d{1,2})(?:st|nd|rd|th)?")
+# What stands before a sentence without being part of it: "2)", "#41", "[ci]", a commit's hash.
+_HASH = re.compile(r"(?=[a-f]*\d)[0-9a-f]{7,40}")
+_LABEL = re.compile(r"[(#]{0,2}\d{1,6}\)|#\d{1,7}|\(?[a-z]\)|\[[a-z0-9][\w./-]{0,30}\]")
+_TICKET = re.compile(r"\[?[A-Z]{2,10}-\d{1,7}\]?")
+_DASHES = frozenset({"-", "--", "–", "—", "->", "→"})
 _YEAR = re.compile(r"\d{4}")
 _IMPORTS = re.compile(
     r"from ([\w.]{1,100}) import [\w*(]"
@@ -31,6 +37,21 @@ _PACKAGES_MAX = 10
 # What is no word of a sentence, where relations are looked for.
 OPAQUE, BREAK = "…", ","
 _COMMON = word_lists.OPENING_WORDS | word_lists.PLAIN_WORDS
+_QUOTES = frozenset("\"'“‘«(")
+_COMMITS = f"{kept_sessions.COMMITS}: "
+
+
+def _inflect(word: str, *endings: str) -> set[str]:
+    """A word and its regular forms: "tidy" gives "tidies" and "tidied"."""
+    stem = f"{word[:-1]}i" if word[-1] == "y" and word[-2] not in "aeou" else word
+    return {word, *(stem.removesuffix("e") + end if end[0] == "e" else stem + end for end in endings)}
+
+
+_OPENERS = word_lists.OPENING_WORDS.union(
+    word_lists.NUMBER_WORDS,
+    *(_inflect(verb, "s", "es", "ed", f"{verb[-1]}ed") for verb in word_lists.OPENING_VERBS),
+    *(_inflect(adjective, "er", "ly") for adjective in word_lists.OPENING_ADJECTIVES),
+)
 
 
 @dataclass(slots=True, eq=False)
@@ -61,6 +82,19 @@ class Sentence:
 def is_name_anywhere(word: str) -> bool:
     """Whether a capitalised word is a name whatever begins with it: `PostgreSQL`, `EC2`, `Node.js`."""
     return name_patterns.has_hump(word) or not word.replace("-", "").isalpha()
+
+
+def is_number(word: str) -> bool:
+    """Whether a word spells a number: `Five`, `Twenty-one`."""
+    return word_lists.NUMBER_WORDS.issuperset(word.lower().split("-"))
+
+
+def _is_opener(low: str) -> bool:
+    """Whether a word that begins a sentence is an ordinary one: `add`, `five`, `caching`, `re-enable`."""
+    if low in _OPENERS or (len(low) > 4 and low.endswith("ing")):
+        return True
+    first, _, rest = low.partition("-")
+    return (first in _OPENERS or first in {"re", "un", "auto", "pre"}) and (rest in _OPENERS or rest in _COMMON)
 
 
 def read_sentences(text: str) -> Iterator[Sentence]:
@@ -132,17 +166,47 @@ class _Line:
         self._unsure = False
         self._skipped_to = 0
         self._at_start = True
+        # The line of a session's episode that lists commit subjects, with commas between them.
+        self._lists_commits = line.startswith(_COMMITS)
         self.sentences: list[Sentence] = [Sentence(titled=self._heading)]
         for place, (code, unspaced, piece) in enumerate(self._found):
             if place < self._skipped_to:
                 continue
             if piece:
-                self._piece(piece, place)
+                self._read_in_context(piece, place)
             elif code:
                 self._code(code)
             else:
                 self._foreign(unspaced)
         self._flush()
+
+    def _read_in_context(self, piece: str, place: int) -> None:
+        """Read a piece, and notice sentences that begin without a full stop before them."""
+        if piece[0].islower() and piece.isalpha():
+            self._piece(piece, place)
+            return
+        previous = self._found[place - 1][2] if place else ""
+        is_hash = _HASH.fullmatch(piece) is not None
+        if not self._at_start and self._begins_sentence(piece, previous, place, is_hash=is_hash):
+            self._flush()
+            self._end()
+        is_label = self._at_start and (is_hash or _LABEL.fullmatch(piece) is not None)
+        self._piece(piece, place)
+        if is_label:
+            self._flush()
+            self._end()
+
+    def _begins_sentence(self, piece: str, previous: str, place: int, *, is_hash: bool) -> bool:
+        if previous.endswith(",") and is_hash:
+            return True
+        follows_mark = previous in _DASHES or (self._lists_commits and previous.endswith(","))
+        if not (follows_mark or piece[0] in _QUOTES or _HASH.fullmatch(previous) or _TICKET.fullmatch(previous)):
+            return False
+        # A name may stand here too, so it takes an ordinary word that more words follow: "Add tests", but "Reports".
+        _, core, after = name_patterns.strip_marks(piece[: name_patterns.PIECE_CHARS_MAX])
+        following = self._found[place + 1][2] if place + 1 < len(self._found) else OPAQUE
+        is_title = not self._lists_commits and following.istitle() and following.lower() in _OPENERS
+        return core[:1].isupper() and _is_opener(core.lower()) and not (after or is_title or following == OPAQUE)
 
     def _piece(self, piece: str, place: int) -> None:
         if piece.islower() and piece.isalpha():
@@ -179,6 +243,9 @@ class _Line:
             for part in core.split("/"):
                 self._core(part, "", place, opened=False)
                 self._put([OPAQUE])
+        elif core[0].isupper() and "-" in core and core.rpartition("-")[2] in word_lists.NAME_SUFFIXES:
+            self._core(core.rpartition("-")[0], "", place, opened=opened)
+            self._put([OPAQUE])
         elif not self._capital(core, low, after, possessive=possessive):
             self._plain(low)
 
@@ -221,8 +288,10 @@ class _Line:
         if len(core) == 1 and not (after.startswith(".") or self._run):
             return False
         opening = self._at_start and not self._run
-        if opening and (low in word_lists.OPENING_WORDS or (len(low) > 4 and low.endswith("ing"))):
-            return False
+        if opening and _is_opener(low):
+            if low in word_lists.VERB_NAMES:
+                self._put([Name(core, "name", capital=True, unsure=True, possessive=possessive)])
+            return low in word_lists.VERB_NAMES
         acronym = len(core) > 1 and core.isupper()
         if acronym and len(core) > _ACRONYM_CHARS_MAX:
             return False

@@ -12,12 +12,17 @@ from typing import Any, NamedTuple
 import msgspec
 
 from cortex import limits
-from cortex.db.connect import Tx
+from cortex.db.connect import Tx, value
+from cortex.memory import captured
 from cortex.memory.graph import extract, name_patterns
 from cortex.memory.graph.extract import Extracted, Mentioned
 
 _CHUNK = 200
 _TABLES = ("mention", "relation", "link", "entity_form", "entity")
+# Raise it when `extract` finds other entities in the same text. Graphs made by earlier rules are then made again.
+_RULES_VERSION = 2
+# The version is kept with the progress of links, the one table of named values for derived data.
+_VERSION_NAME = "entity_rules"
 _decode_tags = msgspec.json.Decoder(list[str]).decode
 _encode = msgspec.json.Encoder().encode
 
@@ -66,11 +71,30 @@ def store(tx: Tx, found: Sequence[RevisionEntities]) -> None:
         if (one.revision_id, one.rev) in projects
     ]
     if any(extracted.mentions for _, _, extracted in new):
+        if _is_empty(tx):
+            tx.execute("INSERT OR REPLACE INTO link_progress VALUES (?, ?)", (_VERSION_NAME, _RULES_VERSION))
         _insert(tx, new)
+
+
+def _is_empty(tx: Tx) -> bool:
+    return value(tx, "SELECT 1 FROM entity LIMIT 1") is None
+
+
+def is_outdated(tx: Tx) -> bool:
+    """Whether the tables were filled by earlier rules."""
+    is_current = value(tx, "SELECT value >= ? FROM link_progress WHERE name = ?", (_RULES_VERSION, _VERSION_NAME))
+    return not (is_current or _is_empty(tx))
+
+
+def clear(tx: Tx) -> None:
+    """Empty the tables."""
+    for table in _TABLES:
+        tx.execute(f"DELETE FROM {table}")
 
 
 _MISSING = (
     "FROM json_each(?) AS wanted JOIN revision AS r ON r.id = wanted.value WHERE r.retired_at IS NULL"
+    f" AND NOT {captured.IS_CANDIDATE}"
     " AND NOT EXISTS (SELECT 1 FROM mention AS m WHERE m.revision_id = r.id) GROUP BY r.id ORDER BY r.id"
 )
 
@@ -103,8 +127,7 @@ def remove(tx: Tx, revision_id: int) -> None:
 
 def rebuild(tx: Tx) -> None:
     """Make all of it anew from the revisions that are believed."""
-    for table in _TABLES:
-        tx.execute(f"DELETE FROM {table}")
+    clear(tx)
     last = 0
     while chunk := _next_ids(tx, last):
         derive(tx, chunk)

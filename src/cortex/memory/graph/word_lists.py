@@ -110,6 +110,57 @@ OPENING_WORDS = _words(
     """
 )
 
+NUMBER_WORDS = _words(
+    """
+    zero one two three four five six seven eight nine ten eleven twelve thirteen fourteen fifteen sixteen seventeen
+    eighteen nineteen twenty thirty forty fifty sixty seventy eighty ninety hundred hundreds thousand thousands million
+    millions dozen dozens half twice fourth fifth sixth seventh eighth ninth tenth
+    """
+)
+
+# Further words that open an order or a commit subject. Their forms with -s and -ed count too. Verbs that are also
+# well-known names (Mark, Grant, React, Slack) are left out.
+OPENING_VERBS = _words(
+    """
+    abort absorb acquire activate adapt address adopt advance alert align allocate alter amend analyse annotate append
+    archive arrange assert attempt audit augment authenticate authorize automate await backfill backport balance ban
+    benchmark bind block bound broaden buffer bundle bypass calculate cap capture carry cast centralize clamp clarify
+    classify cleanup coerce collapse compress compute condense consolidate constrain construct consume count cover
+    deactivate debounce declare decode decouple decrease decrypt dedupe deduplicate defer delay delegate deliver deny
+    deprecate derive deserialize destroy detach detect determine differentiate disallow discard disconnect discover
+    dispatch distinguish divide downgrade draft draw dump eliminate embed emit emphasize encode enforce enhance enlarge
+    enqueue erase escalate escape estimate evaluate evict exclude exit expand expire expose extract fail fall flatten
+    flip flush fold forbid forget forward freeze gather generalize guard halve hand harden highlight honor honour
+    hook identify indent indicate infer inherit init initialise initialize inject inline integrate invalidate invert
+    investigate isolate iterate label lift lint listen localize lock loosen lower mask match measure mend minimize
+    mirror modernize modify mute narrow normalise normalize obey omit optimise organize overhaul overwrite pad paginate
+    parallelize parameterize parametrize pause perform permit persist pin polish poll populate precompute prefix preload
+    prepend preserve prioritize prohibit promote propagate protect prune purge rank rearrange recognise recognize
+    reconcile recover redact redesign redirect redo refine reflect reformat refresh refuse regenerate reindex
+    reintroduce relax relocate rely reopen reorder reorganise reorganize repair repeat rephrase replay reserve resize
+    respect respond restrict restructure resume retain retire retract retrieve reverse revise revoke reword rework
+    rewrite roll round route sanitize scale scan scope seed separate serialize shorten shrink shut silence simplify
+    simulate split squash stabilize standardize stream streamline strip stub submit substitute suggest suppress surface
+    suspend swap synchronize throttle tidy tighten toggle tolerate trace transform trim truncate trust tune tweak
+    unblock undo unify uninstall unpack unpin unset unwrap warm widen wire wrap yield
+    """
+)
+# Adjectives and adverbs that open a note. Their forms with -er and -ly count too.
+OPENING_ADJECTIVES = _words(
+    """
+    additional automatic basic brief broken clean clear concise conditional consistent correct custom easy empty
+    explicit fast final graceful immutable incompatible incorrect initial internal invalid lazy manual misc neat
+    obsolete optional partial proper redundant safe sharp silent simple slight small stale strict temporary tiny
+    typo unnecessary unused various wide
+    """
+)
+# Ordinary verbs that are also the names of tools. At the start of a sentence they need a further sign.
+VERB_NAMES = _words("go make")
+# "Postgres-backed" speaks of Postgres.
+NAME_SUFFIXES = _words(
+    "backed based compatible driven enabled friendly hosted like managed only powered specific style"
+)
+
 # Verbs before which a capitalised word at the start of a sentence is taken for a name, and for a person's.
 PERSON_VERBS = _words(
     "prefers likes loves hates dislikes enjoys says said thinks thought asked told joined wrote lives believes hopes"
