@@ -4,10 +4,11 @@ import re
 from collections.abc import Iterable, Iterator
 
 from cortex.sensitive.lazy_pattern import compile_lazily
-from cortex.transcripts.cues import TYPED_PROMPT_CHARS, may_state_rule
+from cortex.transcripts.cues import TYPED_PROMPT_CHARS, may_hint_at_rule, may_state_rule
 from cortex.transcripts.private_text import list_words
 
 RULE_WORDS = range(4, 61)
+CANDIDATE_WORDS = range(3, 51)
 # Stands for text that was taken out of a prompt. A sentence that holds it is incomplete, and gives no rule.
 GAP = "\0"
 # A sentence of an answer repeats a rule if it has this share of the rule's words.
@@ -30,8 +31,28 @@ _HENCEFORTH = (
     rf"|{_CLAUSE}going forward\b|\bgoing forward(?=[,:.!]|$)"
 )
 _EXPLICIT = compile_lazily(rf"(?i){_CLAUSE}{_REMEMBER}|{_HENCEFORTH}")
+# Wording that may state a rule, and about as often does not.
+_CANDIDATE = compile_lazily(
+    # An order, and no report such as "always fails" or "never worked".
+    rf"(?i){_CLAUSE}(?:always|never) (?!(?:mind|\w+(?:[^e]ed|[^s]s)|\w{{3,}}ing)\b)\w"
+    r"|\b(?:we(?: will)?|you (?:need|have) to) (?:always|never) (?!(?:\w+[^e]ed|had|did|got|saw|was|were)\b)\w"
+    r"|\b(?:should|must|make sure to|make sure you|we (?:need|have) to) (?:always|never)\b"
+    r"|\b(?:whenever|every time|any time) you\b"
+    rf"|{_CLAUSE}(?:in this (?:repo|repository|project|codebase) )?"
+    r"(?:we|i) (?:(?:don'?t|do not|only) use|use|prefer|always (?:use|prefer))\b(?! to\b)"
+    r"|\b(?:our|the project'?s?) (?:convention|policy|rule|standard) is\b"
+)
+# A reaction to what the model just did. Its words make sense only in that conversation.
+_CORRECTION = compile_lazily(
+    r"(?i)^\W*(?:no+|nope|wrong|actually|wait|stop|again|ugh)\b(?:[,.!:]| [-–—]| (?:we|i|you|always|never)\b)"
+    r"|\bi(?:'ve| have)? (?:already |just )?told you\b|\byou (?:forgot|keep|broke|ignored)\b"
+    r"|\b(?:that'?s|that is|this is) (?:not right|not what|wrong)\b"
+)
 _ORDER = compile_lazily(rf"(?i){_HENCEFORTH}|\b(?:always|never|prefers?|must|should)\b")
 _OPENER = compile_lazily(rf"(?i)^{_FILLER}(?:{_REMEMBER}|{_HENCEFORTH})[,:]? *")
+_FRAMING = compile_lazily(
+    r"(?i)^(?:(?:ok|okay|also|please|pls|oh|btw|and|but|so),? )+|(?:,? (?:from now on|going forward|please))?[.!]*$"
+)
 _QUESTION = compile_lazily(
     r"(?i)\?\W*$|^(?:(?:so|and|but|ok|also),? )*"
     r"(?:why|how|what|where|which|who|is|are|does|did|should|shall|(?:do|can|could|would|will) (?:you|we|i))\b"
@@ -121,6 +142,11 @@ def find_rules(prompt: str) -> list[str]:
     return list(dict.fromkeys(sentence for sentence, own in _split_typed(prompt) if _is_rule(own)))
 
 
+def find_candidates(prompt: str) -> list[str]:
+    """The sentences that may state a rule without saying so, such as "always run the linter", as they were typed."""
+    return list(dict.fromkeys(sentence for sentence, own in _split_typed(prompt) if _is_candidate(own)))
+
+
 def hints_at_rule(prompt: str) -> bool:
     """Whether the typed words hint at a rule or a correction. This is often wrong, so a model has to decide."""
     return any(_HINT().search(own) or _EXPLICIT().search(own) for _, own in _split_typed(prompt))
@@ -136,6 +162,11 @@ def strip_opener(rule: str) -> str:
     return _OPENER().sub("", rule, count=1)
 
 
+def strip_framing(rule: str) -> str:
+    """A rule without its opener, filler words before it, a closing "from now on", and its final punctuation."""
+    return _FRAMING().sub("", strip_opener(rule))
+
+
 class StatedRules:
     """The rules of a session. They are private, so its shared episode must not repeat them.
 
@@ -143,17 +174,21 @@ class StatedRules:
     """
 
     def __init__(self, prompts: Iterable[str], notes: Iterable[str] = ()) -> None:
-        self._rules = [rule for prompt in prompts for text in _list_readings(prompt) for rule in find_rules(text)]
+        readings = [text for prompt in prompts for text in _list_readings(prompt)]
+        self._rules = [rule for text in readings for rule in find_rules(text)]
+        self._candidates = [one for text in readings if may_hint_at_rule(text) for one in find_candidates(text)]
         self._statements = [_flatten(strip_opener(rule)).rstrip(".!") for rule in self._rules]
         self._words = [words for one in self._statements if (words := list_words(_EXPLICIT().sub(" ", one)))]
         self._saved_words = list_words(" ".join(notes)).union(*self._words)
 
     def remove_from(self, prompt: str) -> str:
-        """A prompt without the rules."""
-        if self._rules:
+        """A prompt without the rules and the candidates for rules."""
+        if self._rules or self._candidates:
             prompt = " ".join(prompt.replace("**", "").split())
         for rule in self._rules:
             prompt = prompt.replace(rule if rule in prompt else rule.partition(": ")[2] or rule, "")
+        for candidate in self._candidates:
+            prompt = prompt.replace(candidate, "")
         return prompt.strip()
 
     def are_quoted_in(self, text: str) -> bool:
@@ -195,6 +230,15 @@ def _is_rule(sentence: str) -> bool:
     if _FROM_NOW_ON().search(sentence) and _CHANGE_REQUEST().search(statement):
         return False
     return not any(map(_DEPENDS_ON_CONTEXT().search, (sentence, statement, statement.partition(": ")[2])))
+
+
+def _is_candidate(sentence: str) -> bool:
+    cue = _CANDIDATE().search(sentence)
+    if cue is None or len(sentence.split()) not in CANDIDATE_WORDS or _REPORTED().search(sentence[: cue.start()]):
+        return False
+    # A sentence with an explicit cue is a rule already, or was found to be none.
+    reasons = (_EXPLICIT, _CORRECTION, _QUESTION, _ONE_OFF, _CHANGE_REQUEST, _DEPENDS_ON_CONTEXT)
+    return not any(reason().search(sentence) for reason in reasons)
 
 
 def _split_typed(prompt: str) -> Iterator[tuple[str, str]]:

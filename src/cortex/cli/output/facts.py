@@ -11,6 +11,7 @@ from cortex.cli.terminal import Screen, Spans, block, cells, one_line, printable
 from cortex.ids import short
 from cortex.memory.anchors.lines import format_anchors, summarize_anchors
 from cortex.memory.anchors.stored import strip_records
+from cortex.memory.captured import is_candidate
 from cortex.memory.model import (
     NAMED_FIELDS,
     ChainFact,
@@ -82,6 +83,8 @@ def _format_tail(fact: Fact, screen: Screen) -> str:
     retracted = ", retracted" if fact.retired_at is not None else ""
     if read_link(fact) is not None:
         retracted += ", replaced"
+    if is_candidate(fact):
+        retracted += ", candidate"
     if fact.pinned:
         retracted += ", pinned"
     if fact.verdict != "none":

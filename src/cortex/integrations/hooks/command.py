@@ -128,7 +128,7 @@ def _answer(words: list[str]) -> list[str]:
     """Do what an event asks for, and return what is to be printed, if anything."""
     deadline = time.monotonic() + CODE_SECONDS
     plain, flags = split_options(words)
-    event = _read_event(plain, _standard_input)
+    event = _read_event(plain, _standard_input)._replace(keeps=NO_KEEP not in words)
     deed = events.action_for(event.name) or ""
     texts: list[str] = []
     if deed != "edit":
@@ -202,6 +202,7 @@ def _capture_rules(event: events.Event, flags: dict[str, str], texts: list[str],
     texts += filter(None, [reply.context])
     if reply.notice:
         notices.append(reply.notice)
+    if reply.notice or reply.has_candidates:
         save_queue.start_saving(settings.home())
 
 

@@ -1,14 +1,15 @@
-"""At a prompt: queue the rules that the user states explicitly, or nudge the model where there may be one."""
+"""At a prompt: queue the rules that the user states explicitly. For a possible rule, queue a candidate and nudge."""
 
 import time
 import zlib
 from contextlib import closing
+from functools import partial
 from typing import NamedTuple
 
-from cortex import ids, settings
-from cortex.integrations.hooks import save_queue, sessions
+from cortex import ids, settings, times
+from cortex.integrations.hooks import activity, save_queue, sessions
 from cortex.integrations.hooks.events import Event
-from cortex.integrations.hooks.save_queue import QueuedRule
+from cortex.integrations.hooks.save_queue import QueuedCandidate, QueuedRule
 from cortex.quoting import quote
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
@@ -17,6 +18,8 @@ from cortex.transcripts.private_text import PrivateWords, split_private, strip_c
 
 PROMPT_RULES_MAX = 10
 SESSION_RULES_MAX = 20
+PROMPT_CANDIDATES_MAX = 3
+SESSION_CANDIDATES_MAX = 10
 SESSION_NUDGES_MAX = 5
 PROMPT_CHARS_MAX = 100_000
 
@@ -31,10 +34,11 @@ class RuleReply(NamedTuple):
 
     context: str = ""
     notice: str = ""
+    has_candidates: bool = False
 
 
 def answer_prompt(event: Event, flags: dict[str, str]) -> RuleReply:
-    """Queue the explicit rules of a prompt, and say which. Raises if they cannot be queued."""
+    """Queue the explicit rules of a prompt, and say which; queue its candidates silently. Raises if they cannot be queued."""
     if event.subagent or len(event.prompt) > PROMPT_CHARS_MAX:
         return RuleReply()
     public, private = split_private(event.prompt, rules.GAP)
@@ -43,17 +47,24 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> RuleReply:
         return RuleReply()
     chosen = settings.load(flags=flags, cwd=event.folder)
     stated = rules.find_rules(typed)
-    allowed = [rule for rule in stated if _may_store(chosen, rule, event.prompt, PrivateWords([private], [typed]))]
+    may_store = partial(_may_store, chosen, prompt=event.prompt, private=PrivateWords([private], [typed]))
+    allowed, candidates = list(filter(may_store, stated)), list(filter(may_store, rules.find_candidates(typed)))
     with sessions.session_state(settings.home(), event.session) as remembered:
         if _is_repeated(remembered, typed):
             return RuleReply()
         kept = allowed[: max(0, min(PROMPT_RULES_MAX, SESSION_RULES_MAX - remembered.rules))]
         remembered.rules += len(kept)
+        candidates = candidates[: max(0, min(PROMPT_CANDIDATES_MAX, SESSION_CANDIDATES_MAX - remembered.candidates))]
+        remembered.candidates += len(candidates)
         # A nudge would have the model store the very secret or private text that was left out here.
-        if not kept and not private.strip() and allowed == stated and remembered.nudges < SESSION_NUDGES_MAX:
-            remembered.nudges += 1
-            return RuleReply(NUDGE)
-    return _describe(_enqueue(chosen, event, flags, kept), len(stated) - len(kept)) if kept else RuleReply()
+        nudges = not kept and not private.strip() and allowed == stated and remembered.nudges < SESSION_NUDGES_MAX
+        remembered.nudges += nudges
+    # First, so that a failure here cannot leave a rule stored but not announced.
+    if candidates:
+        _enqueue_candidates(chosen, event, flags, candidates)
+    if kept:
+        return _describe(_enqueue(chosen, event, flags, kept), len(stated) - len(kept))
+    return RuleReply(NUDGE if nudges else "", has_candidates=bool(candidates))
 
 
 def _is_repeated(remembered: sessions.Session, typed: str) -> bool:
@@ -75,19 +86,35 @@ def _may_store(chosen: Settings, rule: str, prompt: str, private: PrivateWords) 
     return not (chosen.store_personal == "refuse" and personal.find(rule))
 
 
+def _classify(chosen: Settings, text: str, project: str) -> tuple[str, str]:
+    """The type and the project of a rule."""
+    from cortex.memory.personal_preferences import is_about_person  # few prompts state a rule
+
+    if chosen.project is None and is_about_person(rules.strip_opener(text)):
+        return "preference", USER
+    return "preference" if rules.is_order(text) else "knowledge", project
+
+
+def _enqueue_candidates(chosen: Settings, event: Event, flags: dict[str, str], texts: list[str]) -> None:
+    settled = save_queue.settle_flags(event, flags)
+    for text in texts:
+        kind, project = _classify(chosen, text, settled["project"])
+        queued = QueuedCandidate(
+            text=text, type=kind, host=event.host, at=times.now(), flags=settled | {"project": project}
+        )
+        save_queue.enqueue_candidate(settings.home(), queued)
+
+
 def _enqueue(chosen: Settings, event: Event, flags: dict[str, str], texts: list[str]) -> list[QueuedRule]:
     # Few prompts state a rule.
-    from cortex import times
     from cortex.db.connect import connect
     from cortex.integrations.hooks.recall_from_file import HOOK_BUSY_MS
     from cortex.memory import captured
-    from cortex.memory.personal_preferences import is_about_person
 
     settled = save_queue.settle_flags(event, flags)
     queued = []
     for text in texts:
-        is_personal = chosen.project is None and is_about_person(rules.strip_opener(text))
-        project = USER if is_personal else settled["project"]
+        kind, project = _classify(chosen, text, settled["project"])
         if chosen.private_db.exists():
             with closing(connect(chosen.private_db, busy_timeout_ms=HOOK_BUSY_MS)) as tx:
                 # Another process may be creating the file.
@@ -98,13 +125,14 @@ def _enqueue(chosen: Settings, event: Event, flags: dict[str, str], texts: list[
             QueuedRule(
                 id=fact_id,
                 text=text,
-                type="preference" if is_personal or rules.is_order(text) else "knowledge",
+                type=kind,
                 host=event.host,
                 at=times.now(),
                 flags=settled | {"project": project},
             )
         )
     save_queue.enqueue_rules(settings.home(), queued)
+    activity.record_capture(chosen, event.host, event.session, settled["project"], [rule.id for rule in queued])
     return queued
 
 

@@ -14,6 +14,7 @@ from cortex.app import App, open_app, open_private_app
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, TooLarge, Unavailable
 from cortex.integrations import clients
 from cortex.integrations.hooks import (
+    activity,
     error_log,
     hub_sync,
     save_private,
@@ -22,7 +23,7 @@ from cortex.integrations.hooks import (
     sessions,
     transcripts,
 )
-from cortex.integrations.hooks.save_queue import QueuedFolders, QueuedRule, QueuedSession, QueueEntry
+from cortex.integrations.hooks.save_queue import QueuedCandidate, QueuedFolders, QueuedRule, QueuedSession, QueueEntry
 from cortex.integrations.hooks.session_episode import describe_episode, uses_code_memory
 from cortex.integrations.hooks.session_summary import SessionSummary
 from cortex.integrations.hooks.transcripts import SessionLog
@@ -43,7 +44,11 @@ CATCH_UP_MS = 3_000
 
 _Memory: TypeAlias = App | Client
 
-_SUBJECTS: Mapping[type, str] = {QueuedRule: "a rule from a prompt", QueuedFolders: "a client's memory folder"}
+_SUBJECTS: Mapping[type, str] = {
+    QueuedRule: "a rule from a prompt",
+    QueuedCandidate: "a possible rule from a prompt",
+    QueuedFolders: "a client's memory folder",
+}
 
 
 def save_waiting(home: Path) -> set[Path]:
@@ -100,6 +105,8 @@ async def _save_entry(home: Path, entry: QueueEntry) -> Settings:
     chosen = settings.load(flags=entry.flags, environ=_environment(entry), cwd=folder)
     if isinstance(entry, QueuedRule):
         await save_private.save_rule(chosen, entry)
+    elif isinstance(entry, QueuedCandidate):
+        await save_private.save_candidate(chosen, entry)
     elif isinstance(entry, QueuedFolders):
         await save_private.save_folders(chosen, entry)
     else:
@@ -142,6 +149,8 @@ async def _save_episode(
             # It would be refused again.
             error_log.write_line(home, f"what happened in a session is not kept: {error.message}")
             return
+        if fact_id != known_id:
+            activity.record_capture(chosen, session.host, session.session, session.flags["project"], [fact_id])
         if episode and (episode.outcome != "unknown" or is_rollback(episode.task)) and uses_code_memory(chosen):
             await _draw_patterns(memory, home)
     with sessions.session_state(home, session.session) as remembered:

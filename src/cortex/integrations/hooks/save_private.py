@@ -1,4 +1,4 @@
-"""Write captured facts to the private file: lessons, rules, and the notes of the clients' memory folders."""
+"""Write captured facts to the private file: lessons, rules, candidates, and the notes of the clients' memory folders."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -10,21 +10,24 @@ from msgspec import structs, to_builtins
 
 from cortex import times
 from cortex.app import open_private_app
+from cortex.db.connect import Tx
 from cortex.errors import Conflict, Invalid, NotFound, TooLarge
 from cortex.integrations import clients
-from cortex.integrations.hooks import error_log, memory_folders, session_summary, sessions
+from cortex.integrations.hooks import activity, error_log, memory_folders, session_summary, sessions
 from cortex.integrations.hooks.memory_changes import FolderChanges, NoteChange, NoteOrigin, compare_folders
-from cortex.integrations.hooks.save_queue import QueuedFolders, QueuedRule, QueuedSession
+from cortex.integrations.hooks.save_queue import QueuedCandidate, QueuedFolders, QueuedRule, QueuedSession
 from cortex.integrations.hooks.session_summary import Lesson
-from cortex.memory import captured, kept_sessions
+from cortex.memory import captured, kept_sessions, lookup
 from cortex.memory.model import Fact
+from cortex.memory.time_view import TimeView, effective_now
 from cortex.ops.context import Context
-from cortex.ops.facts.write import NewFact, ReviseFact, revise
+from cortex.ops.facts.write import ForgetFact, NewFact, ReviseFact, forget, revise
 from cortex.ops.operation import Instant
 from cortex.ops.private import capturing
 from cortex.request_base import Deadline
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
+from cortex.transcripts import rules
 
 
 async def save_lessons(chosen: Settings, session: QueuedSession, lessons: list[Lesson]) -> list[str]:
@@ -43,13 +46,21 @@ async def save_lessons(chosen: Settings, session: QueuedSession, lessons: list[L
         for lesson in lessons
     ]
     async with _open(chosen) as ctx:
+        unused = await ctx.database.read(partial(_list_unused_ids, project=ctx.caller.project, lessons=lessons))
         stored = await capturing.store_lessons(ctx, facts, limit)
+        new = await ctx.database.read(lambda tx: [one for one in unused if captured.is_used(tx, one)])
+        activity.record_capture(chosen, session.host, session.session, ctx.caller.project, new)
         forgotten = await ctx.database.read(
             lambda tx: [one.text for one in lessons if captured.is_forgotten_lesson(tx, ctx.caller.project, one.text)]
         )
     with sessions.session_state(chosen.home, session.session) as remembered:
         remembered.lessons += stored
     return forgotten
+
+
+def _list_unused_ids(tx: Tx, project: str, lessons: list[Lesson]) -> list[str]:
+    chosen = (captured.choose_lesson_id(tx, project, lesson.text) for lesson in lessons)
+    return [fact_id for fact_id in chosen if not captured.is_used(tx, fact_id)]
 
 
 async def save_rule(chosen: Settings, rule: QueuedRule) -> None:
@@ -59,6 +70,39 @@ async def save_rule(chosen: Settings, rule: QueuedRule) -> None:
     )
     async with _open(chosen) as ctx:
         await capturing.store_once(ctx, rule.id, fact)
+        find = partial(captured.find_waiting_candidate, project=ctx.caller.project, text=_read_statement(rule.text))
+        # Erased and not retracted, so that forgetting the rule leaves no copy of it.
+        if (candidate_id := await ctx.database.read(find)) is not None:
+            await forget.run(ctx, ForgetFact(id=candidate_id))
+
+
+async def save_candidate(chosen: Settings, candidate: QueuedCandidate) -> None:
+    """Store a candidate as a fact that has already ended, unless the project ever had it or has it as a rule."""
+    fact = NewFact(
+        content=candidate.text,
+        type=candidate.type,
+        tags=[captured.CANDIDATE_TAG],
+        source=candidate.host,
+        valid_from=Instant(candidate.at),
+        valid_until=Deadline(times.later(candidate.at, seconds=1e-6)),
+    )
+    statement = _read_statement(candidate.text)
+    async with _open(chosen) as ctx:
+        filters = lookup.Filters(projects=(ctx.caller.project,), tags=(captured.RULE_TAG,))
+
+        def choose_id(tx: Tx) -> str | None:
+            stated = lookup.all_facts(tx, filters, TimeView(effective_now(tx, ctx.now())))
+            if statement in {_read_statement(rule.content) for rule in stated}:
+                return None
+            return captured.choose_candidate_id(tx, ctx.caller.project, statement)
+
+        if (fact_id := await ctx.database.read(choose_id)) is not None:
+            await capturing.store_once(ctx, fact_id, fact)
+
+
+def _read_statement(rule: str) -> str:
+    """The words that "Please always use pnpm." and "From now on, always use pnpm" have in common."""
+    return rules.strip_framing(rule).casefold()
 
 
 async def save_folders(chosen: Settings, queued: QueuedFolders) -> None:

@@ -29,7 +29,7 @@ HOOK_WAITING_SECONDS = 7 * 86_400
 
 _TAKEN = ".taken"
 # The beginnings of the names of files. Those of sessions have none.
-_RULE, _FOLDERS = "rule-", "notes-"
+_RULE, _CANDIDATE, _FOLDERS = "rule-", "candidate-", "notes-"
 
 
 class QueuedSession(Struct, frozen=True, kw_only=True):
@@ -57,6 +57,16 @@ class QueuedRule(Struct, frozen=True, kw_only=True):
     flags: dict[str, str]
 
 
+class QueuedCandidate(Struct, frozen=True, kw_only=True):
+    """A sentence that may be a rule, to be stored for the review."""
+
+    text: str
+    type: str
+    host: str
+    at: str
+    flags: dict[str, str]
+
+
 class MemoryFolder(Struct, frozen=True):
     """A folder in which a client keeps its own memory."""
 
@@ -72,7 +82,7 @@ class QueuedFolders(Struct, frozen=True, kw_only=True):
     flags: dict[str, str]
 
 
-QueueEntry: TypeAlias = QueuedSession | QueuedRule | QueuedFolders
+QueueEntry: TypeAlias = QueuedSession | QueuedRule | QueuedCandidate | QueuedFolders
 
 
 def enqueue_rules(home: Path, rules: list[QueuedRule]) -> None:
@@ -81,6 +91,11 @@ def enqueue_rules(home: Path, rules: list[QueuedRule]) -> None:
         raise Unavailable(f"a rule was not stored: {HOOK_WAITING_MAX} others wait", "run `cortex doctor`")
     for rule in rules:
         _write(home, _RULE + ids.uuid8(ascii((rule.id, rule.flags.get("db"), rule.flags.get("url")))), rule)
+
+
+def enqueue_candidate(home: Path, candidate: QueuedCandidate) -> None:
+    """Queue a candidate, in place of an earlier entry for the same one."""
+    _write(home, _CANDIDATE + ids.uuid8(ascii((candidate.text, candidate.flags))), candidate)
 
 
 def enqueue_folders(home: Path, queued: QueuedFolders) -> None:
@@ -230,6 +245,8 @@ def _read(path: Path) -> QueueEntry | None:
     try:
         if path.name.startswith(_RULE):
             return msgspec.json.decode(path.read_bytes(), type=QueuedRule)
+        if path.name.startswith(_CANDIDATE):
+            return msgspec.json.decode(path.read_bytes(), type=QueuedCandidate)
         if path.name.startswith(_FOLDERS):
             return msgspec.json.decode(path.read_bytes(), type=QueuedFolders)
         return msgspec.json.decode(path.read_bytes(), type=QueuedSession)

@@ -39,9 +39,10 @@ class Session(Struct):
     lacks_map: bool = False
     # Whether the briefing left facts out, and no prompt has been matched since.
     lacks_facts: bool = False
-    # How many lessons and rules were stored, and how often the model was nudged to store.
+    # How many lessons, rules and candidates were stored, and how often the model was nudged to store.
     lessons: int = 0
     rules: int = 0
+    candidates: int = 0
     nudges: int = 0
     # The checksum and time of the last prompt that gave a rule or a nudge.
     last_cue: tuple[int, float] = (0, 0.0)

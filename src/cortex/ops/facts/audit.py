@@ -21,7 +21,7 @@ from cortex.errors import Invalid
 from cortex.ids import short
 from cortex.importers import Item, document_names
 from cortex.index import vector_store
-from cortex.memory import lookup
+from cortex.memory import captured, lookup
 from cortex.memory.checks import audit_rules
 from cortex.memory.checks.audit_rules import AuditedText, AuditFinding, Kind
 from cortex.memory.language_share import is_foreign
@@ -214,7 +214,7 @@ def _step(tx: Tx, narrow: lookup.Filters, now: str, before: int) -> tuple[list[A
     for each in read:
         rows.append(each.row_id)
         statement = _of_fact(each, _telling(tx, each.fact.id), _read_vector(tx, each) if each.holds else None)
-        if statement.believed or statement.secret:
+        if (statement.believed and not captured.is_candidate(each.fact)) or statement.secret:
             statements.append(statement)
     return statements, rows[-1] if len(rows) == AUDIT_STEP_FACTS else None
 

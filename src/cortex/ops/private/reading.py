@@ -14,7 +14,7 @@ from msgspec import structs
 
 from cortex import times
 from cortex.errors import Invalid
-from cortex.memory import private_facts
+from cortex.memory import captured, private_facts
 from cortex.memory.model import Fact
 from cortex.memory.prompts import selection
 from cortex.memory.prompts.selection import HookFacts
@@ -232,10 +232,14 @@ async def list_projects(both: BothFiles, request: ListProjects) -> Projects:
     """Each project once, with the facts of both files."""
     shared: Projects = await both.shared(request)
     by_name = {one.name: one for one in shared.projects if not both.is_hidden(one.name)}
+    candidates = await both.ctx.database.read(captured.count_candidates)
     for one in (await both.private(request)).projects:
+        if one.facts == candidates.get(one.name):
+            continue
         other = by_name.get(one.name) or ProjectSummary(name=one.name, facts=0, changed_at=None)
         changed_at = max(filter(None, (one.changed_at, other.changed_at)), default=None)
-        by_name[one.name] = ProjectSummary(name=one.name, facts=one.facts + other.facts, changed_at=changed_at)
+        facts = one.facts - candidates.get(one.name, 0) + other.facts
+        by_name[one.name] = ProjectSummary(name=one.name, facts=facts, changed_at=changed_at)
     return structs.replace(shared, projects=[by_name[name] for name in sorted(by_name)])
 
 

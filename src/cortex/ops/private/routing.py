@@ -93,7 +93,16 @@ async def _refuse_votes(both: BothFiles, request: Any) -> Any:
 
 async def _read_status(both: BothFiles, request: Any) -> Any:
     private = await both.private(request)
-    return structs.replace(await both.shared(request), private_path=private.path, private_facts=private.facts)
+    facts = private.facts - sum((await both.ctx.database.read(captured.count_candidates)).values())
+    return structs.replace(await both.shared(request), private_path=private.path, private_facts=facts)
+
+
+async def _look_up_told(both: BothFiles, request: Any) -> Any:
+    """The private file first, so that a node never learns its ids."""
+    private = await both.private(request)
+    rest = [told for told, fact in zip(request.revisions, private.facts, strict=True) if fact is None]
+    shared = iter((await both.shared(structs.replace(request, revisions=rest))).facts)
+    return structs.replace(private, facts=[fact or next(shared) for fact in private.facts])
 
 
 async def _verify(both: BothFiles, request: Any) -> Any:
@@ -122,6 +131,15 @@ async def _maintain(both: BothFiles, request: Any) -> Any:
     return structs.replace(shared, **{name: getattr(shared, name) + n for name, n in private.items() if type(n) is int})
 
 
+async def _review(both: BothFiles, request: Any) -> Any:
+    """The review of a local memory reads both files itself."""
+    if not both.is_remote:
+        return await both.shared(request)
+    from cortex.ops.private import reviewing  # it imports the votes, which everyday commands do not need
+
+    return await reviewing.route_review(both, request)
+
+
 # An operation that is not listed works on the shared file.
 ROUTES: dict[str, Route] = {
     "fact.store": writing.store,
@@ -139,8 +157,10 @@ ROUTES: dict[str, Route] = {
     "transfer.import": _import,
     "node.backup": _back_up,
     "node.status": _read_status,
+    "activity.facts": _look_up_told,
     "node.doctor": _diagnose,
     "ledger.verify": _verify,
+    **dict.fromkeys(("review.list", "review.decide", "review.propose", "review.undo"), _review),
     **dict.fromkeys(("node.reindex", "memory.embed"), _maintain),
     **dict.fromkeys(("fact.retract_many", "project.delete"), writing.remove_many),
     **dict.fromkeys(("fact.forget_many", "fact.forget_tagged"), partial(forget_with_quotes, writing.remove_many)),
