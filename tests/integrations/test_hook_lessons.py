@@ -169,3 +169,40 @@ def test_private_text_typed_during_a_turn_is_not_saved(home: Home) -> None:
     content = summarize(home, prompt, {"type": "attachment", "attachment": typed}, answer).content
 
     assert content.endswith("“The build passes.”")
+
+
+def test_shared_lesson_stays_in_the_episode_of_a_continued_session(home: Home) -> None:
+    lines = turn("Why does the build hang?", CAUSE, "Edit")
+    home.end_session(*lines)
+    (lesson,) = home.private_facts()
+    with home.open() as memory:
+        memory.share_private([lesson.id])
+
+    home.end_session(*lines, *turn("Rename the flag", "The flag is renamed.", "Edit"))
+
+    (episode,) = home.episodes()
+    assert episode.content.endswith(f"“{CAUSE}”\nOutcome: “The flag is renamed.”")
+    assert [] == home.private_facts()
+
+
+@pytest.mark.parametrize("how", ["by id", "by tag", "edited first"])
+def test_forgetting_a_shared_lesson_reaches_its_episode(home: Home, how: str) -> None:
+    lines = turn("Why does the build hang?", f"I looked. {CAUSE}", "Edit")
+    home.end_session(*lines)
+    (lesson,) = home.private_facts()
+
+    with home.open() as memory:
+        if how == "edited first":
+            memory.revise(lesson.id, content="Old locks make the build hang.")
+        (shared,) = memory.share_private([lesson.id]).facts
+        memory.forget(memory.store("Lunch is at noon").id)
+        assert CAUSE in memory.list_facts(types=["episode"])[0].content
+        result = (
+            memory.forget_many(tags=["unconfirmed"], yes=True) if how == "by tag" else memory.forget(shared.id[-8:])
+        )
+    home.end_session(*lines, *turn("Rename the flag", "The flag is renamed.", "Edit"))
+
+    (episode,) = home.episodes()
+    assert episode.id[-8:] in result.note
+    assert episode.content.endswith("[forgotten]”\nOutcome: “The flag is renamed.”")
+    assert [] == [path for path in home.own.rglob("*") if path.is_file() and b"stale lock" in path.read_bytes()]

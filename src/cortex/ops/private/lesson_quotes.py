@@ -1,30 +1,38 @@
 """Forgetting a lesson also takes its sentence out of the shared episode of the session that gave it."""
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from msgspec import structs
 
-from cortex.errors import CortexError
+from cortex.errors import CortexError, NotFound
 from cortex.ids import short
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory import captured, kept_sessions
-from cortex.memory.captured import CapturedLesson
+from cortex.memory.captured import CapturedLesson, SharedLesson
 from cortex.memory.model import Fact
 from cortex.ops.facts.pin import PinFact
-from cortex.ops.facts.read import ListFacts, ReadHistory
+from cortex.ops.facts.read import FactPage, ListFacts, ReadHistory, ShowFact
 from cortex.ops.facts.write import ForgetFact, StoreFact
 from cortex.ops.private.files import BothFiles
+from cortex.transcripts.outcomes import find_lessons
 
 
 async def forget_with_quotes(forget: Callable[[BothFiles, Any], Awaitable[Any]], both: BothFiles, request: Any) -> Any:
     """Run `forget`, then rewrite the episodes that quote a lesson which it erased."""
     before = await both.ctx.database.read(captured.list_lessons)
+    shared = await _read_shared_lessons(both, request)
     result = await forget(both, request)
     by_session: dict[tuple[str, str], list[CapturedLesson]] = {}
     remaining = {lesson.id for lesson in await both.ctx.database.read(captured.list_lessons)}
     for lesson in before:
         if lesson.id not in remaining:
+            by_session.setdefault((lesson.project, lesson.session_key), []).append(lesson)
+    for tie, lesson in shared.items():
+        if await _read_revisions(both, lesson.id) is None:
+            await both.ctx.database.write(partial(captured.remove_shared_lesson, lesson=tie))
             by_session.setdefault((lesson.project, lesson.session_key), []).append(lesson)
     notes, failure = [], None
     for (project, key), lessons in by_session.items():
@@ -39,11 +47,64 @@ async def forget_with_quotes(forget: Callable[[BothFiles, Any], Awaitable[Any]],
     return structs.replace(result, note=" ".join([*notes, result.note]).strip()) if notes else result
 
 
+async def _read_shared_lessons(both: BothFiles, request: Any) -> dict[SharedLesson, CapturedLesson]:
+    """The shared lessons that a request may erase, while their text can still be read."""
+    ties = await both.ctx.database.read(captured.list_shared_lessons)
+    if not ties or not getattr(request, "yes", True):
+        return {}
+    if names := [request.id] if hasattr(request, "id") else getattr(request, "ids", []):
+        # The node is not asked about private facts, so that they can be erased while it is down.
+        ids = set()
+        for name in [name for name in names if await both.find_private(name) is None]:
+            with suppress(NotFound):  # `forget` reports it
+                ids.add((await both.shared(ShowFact(id=name))).id)
+        ties = [tie for tie in ties if tie.shared_id in ids]
+    elif both.is_only_private(request):
+        return {}
+    lessons = {}
+    for tie in ties:
+        if (revisions := await _read_revisions(both, tie.shared_id)) is not None:
+            project = revisions[-1].project
+            text = await _find_first_wording(both, tie, project, revisions[0].content)
+            lessons[tie] = CapturedLesson(tie.shared_id, project, tie.session_key, text)
+    return lessons
+
+
+async def _read_revisions(both: BothFiles, fact_id: str) -> list[Fact] | None:
+    """The history of a shared fact; None if it is erased or out of reach."""
+    try:
+        revisions: list[Fact] = (await both.shared(ReadHistory(id=fact_id))).revisions
+    except NotFound:
+        return None
+    return revisions
+
+
+async def _find_first_wording(both: BothFiles, tie: SharedLesson, project: str, shared_text: str) -> str:
+    """The sentence that the episode quotes. If the lesson was edited before sharing, only its private id tells."""
+
+    async def is_first(text: str) -> bool:
+        choose_id = partial(captured.choose_lesson_id, project=project, text=text)
+        return await both.ctx.database.read(choose_id) == tie.private_id
+
+    if await is_first(shared_text):
+        return shared_text
+    for episode in await _list_episodes(both, project, tie.session_key):
+        for revision in await _read_revisions(both, episode.id) or ():
+            for sentence in find_lessons(revision.content.replace("“", "\n").replace("”", "\n")):
+                if await is_first(sentence):
+                    return sentence
+    return shared_text
+
+
+async def _list_episodes(both: BothFiles, project: str, key: str) -> list[Fact]:
+    page: FactPage = await both.shared(ListFacts(project=project, types=[kept_sessions.TYPE], key=key, every=True))
+    return page.facts
+
+
 async def _rewrite_episodes(both: BothFiles, project: str, key: str, lessons: list[str]) -> list[str]:
     """A revision would leave the sentence in the history, so an episode is erased and stored again without it."""
     notes = []
-    page = await both.shared(ListFacts(project=project, types=[kept_sessions.TYPE], key=key, every=True))
-    for episode in page.facts:
+    for episode in await _list_episodes(both, project, key):
         revisions: list[Fact] = (await both.shared(ReadHistory(id=episode.id))).revisions
         texts = [[one.content, one.meta] for one in revisions]
         if _remove_quotes(texts, lessons) == texts:

@@ -80,6 +80,7 @@ async def share_facts(both: BothFiles, request: SharePrivate) -> SharedFacts:
             stored = await both.shared(_make_store(fact))
             if fact.pinned:
                 await both.shared(PinFact(id=stored.id))
+            await _keep_tie(both, fact, stored.id)
             await both.private(ForgetFact(id=fact.id))
         except CortexError as error:
             done = ", ".join(short(one.private_id) for one in shared) or "none"
@@ -89,11 +90,21 @@ async def share_facts(both: BothFiles, request: SharePrivate) -> SharedFacts:
     return SharedFacts(facts=shared)
 
 
+async def _keep_tie(both: BothFiles, fact: Fact, shared_id: str) -> None:
+    """Record a lesson's episode, so that forgetting the shared fact still reaches it."""
+    for lesson in await both.ctx.database.read(captured.list_lessons):
+        if lesson.id == fact.id:
+            tie = captured.SharedLesson(fact.id, shared_id, lesson.session_key)
+            await both.ctx.database.write(partial(captured.add_shared_lesson, lesson=tie))
+
+
 async def _read_shareable(both: BothFiles, name: str) -> Fact:
     fact_id = await both.find_private(name) or refuse_unknown(name)
     fact = await both.ctx.database.read(partial(lookup.current, fact_id=fact_id))
     now = both.ctx.now()
     slot = await both.ctx.database.read(partial(slots.current, project=fact.project, key=fact.key, now=now))
+    if fact.retired_at is None and captured.is_candidate(fact):
+        raise Conflict(f"cannot share {name}: it is only a candidate for a rule", "accept it first: `cortex review`")
     if fact.retired_at or (fact.valid_until and fact.valid_until <= now) or slot not in {None, fact.id}:
         raise Conflict(f"cannot share {name}: it was retracted or has ended", "store it again if it still holds")
     if both.is_private_project(fact.project):
