@@ -117,3 +117,32 @@ def test_a_script_loses_nothing_by_a_wrong_or_missing_id() -> None:
         assert "invalid" == run(["--json", "forget", "--project", "here", "--yes", *wrong]).error_kind
     assert 2 == run(["--json", "retract", first, second, first]).body["facts"]
     assert 3 == run(["--json", "forget", "--project", "here", "--all", "--yes"]).body["facts"]
+
+
+@pytest.mark.parametrize("command", ["retract", "forget"])
+def test_filters_combine_in_both_files(command: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    may = ("--type", "task", "--valid-from", "2024-05-31T12:00")
+    store("other agent", *may)
+    monkeypatch.setenv("CORTEX_AGENT", "codex@laptop")
+    store("shared", *may)
+    store("private", *may, "--private")
+    store("other type", *may[2:], "--private")
+    store("earlier", *may[:3], "2024-04-30")
+    store("later", *may[:3], "2024-06-01")
+    words = ["--json", command, "--type", "task", "--agent", "Codex", "--since", "2024-05-01", "--until", "2024-05-31"]
+
+    assert (1, 2) == ((preview := run(words)).exit_code, preview.body["facts"])
+    assert 0 == run([*words, "--tag", "absent", "--yes"]).body["facts"]
+    assert 2 == run([*words, "--yes"]).body["facts"]
+    assert {"other agent", "other type", "earlier", "later"} == contents()
+
+
+@pytest.mark.parametrize(
+    "option",
+    [["--agent", ""], ["--agent", " "], ["--type", ""], ["--since", ""], ["--since", "1d", "--until", "2d"], ["--all"]],
+)
+def test_a_bad_filter_removes_nothing(option: list[str]) -> None:
+    store("kept", "--tag", "a")
+
+    assert "invalid" == run(["--json", "forget", "--tag", "a", *option, "--yes"]).error_kind
+    assert {"kept"} == contents()

@@ -21,7 +21,7 @@ from cortex.memory.project_access import ProjectAccess
 from cortex.memory.prompts import selection
 from cortex.ops.fields import as_stored
 from cortex.ops.permissions import Permissions
-from cortex.requests import ShowCode
+from cortex.requests import ListFacts, ShowCode
 from nodes import running
 from repositories import Repository
 
@@ -273,6 +273,20 @@ def test_the_command_that_an_audit_names_settles_it(shop: Repository, memory: Sy
     assert 0 == shop.run_cli(*shlex.split(finding.settle[0])[1:]).returncode
 
     assert (fact, []) == (finding.facts[0].id, memory.audit().findings)
+
+
+def test_list_finds_facts_whose_code_changed(shop: Repository, memory: SyncCortex, fact: str) -> None:
+    private = memory.store("Tax is doubled", at=["cart.py:add_tax"], private=True).id
+    memory.store("Totals include tax", at=["cart.py:Cart.total"])
+    assert [] == memory.list_facts(stale=True)
+
+    shop.write({"billing.py": None, "cart.py": CART.replace("* 2", "* 3")})
+
+    first = memory.call(ListFacts(stale=True, limit=1))
+    second = memory.call(ListFacts(stale=True, limit=1, cursor=first.next))
+    assert ([private, fact], None) == ([one.id for one in first.facts + second.facts], second.next)
+    shop.write({"billing.py": "def ((("})
+    assert "1 fact could not be checked" in shop.run_cli("list", "--stale").stdout
 
 
 def test_a_briefing_begins_with_the_code_being_worked_on(shop: Repository, memory: SyncCortex, fact: str) -> None:

@@ -10,8 +10,9 @@ from hypothesis import strategies as st
 
 from cortex import limits
 from cortex.errors import Conflict, CortexError, Invalid
+from cortex.ops.facts.audit import AuditFacts
 from cortex.ops.facts.read import FactPage, ListFacts
-from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
+from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFact, StoreFacts
 from opened import Clock, Memory
 from sampling import examples
 
@@ -238,3 +239,33 @@ def test_a_page_has_from_one_to_as_many_facts_as_allowed(memory: Memory) -> None
 def test_a_project_and_all_projects_are_not_given_together(memory: Memory) -> None:
     with pytest.raises(Invalid, match="all_projects"):
         memory.call(ListFacts(project="work", all_projects=True))
+
+
+def test_agent_is_the_author_on_any_machine_unless_one_is_named(memory: Memory) -> None:
+    for actor in ("codex", "Codex@laptop", "codex@laptop2", "codex-mcp"):
+        last = memory.call(StoreFact(content=f"by {actor}"), actor=actor)
+    memory.call(StoreFact(content="newer", replaces=[last.id]), actor="ana")
+
+    def list_authors(agent: str) -> list[str]:
+        return [fact.actor for fact in memory.call(ListFacts(agent=agent, every=True)).facts]
+
+    assert ["codex@laptop2", "Codex@laptop", "codex"] == list_authors("CODEX")
+    assert ["Codex@laptop"] == list_authors("codex@laptop")
+    assert (["codex-mcp"], ["ana"], []) == (list_authors("codex-mcp"), list_authors("ana"), list_authors("cod%"))
+
+
+def test_stale_pages_have_what_audit_calls_stale(memory: Memory) -> None:
+    old = [memory.store(f"The {name} service runs in Dublin").id for name in ("mail", "tax", "pay")]
+    memory.call(ReviseFact(id=memory.store("Invoices leave on Mondays").id, content="Invoices leave on Fridays"))
+    memory.store("Builds need Docker", key="README.md#build", source="README.md#build")
+    memory.store("ok")
+    memory.clock.advance(days=180)
+    memory.store("Refunds take three days")
+
+    first = memory.call(ListFacts(stale=True, limit=2))
+    second = memory.call(ListFacts(stale=True, limit=2, cursor=first.next))
+
+    assert (sorted(old), None) == (sorted(fact.id for fact in first.facts + second.facts), second.next)
+    assert set(old) == {one.facts[0].id for one in memory.call(AuditFacts(kinds=["stale"])).findings}
+    with pytest.raises(Invalid, match="another list"):
+        memory.call(ListFacts(cursor=first.next))

@@ -24,6 +24,7 @@ from cortex.progress import silent
 MINE = "I prefer quokka tea in the morning"
 SHARED = "The office orders tea on Mondays"
 SHARED_ONLY = {
+    "activity": "list",  # it looks its facts up by an operation that has a route
     "admin": "lock rotate show unlock",
     "agent": "add history key list revoke rotate show trust",
     "cluster": "check conflicts init join leave nodes rejoin settle status token",
@@ -152,6 +153,19 @@ def test_forgetting_by_tag_erases_the_hubs_copy_but_not_other_peoples(sites: Sit
 
     assert ["I prefer green tea"] == hub.texts() == laptop.texts()
     assert set() == search(laptop)
+
+
+def test_forgetting_by_type_erases_no_other_copies_on_the_hub(sites: Sites, hub: Site) -> None:
+    laptop = sites("laptop")
+    laptop.call(ask.SetHub(url=hub.url, key=hub.make_key(name="laptop"), share_user=True))
+    laptop.store(MINE, project="user")
+    laptop.store("Buy tea", project="user", type="task")
+    laptop.sync()
+    laptop.call(ask.EnablePrivate())
+
+    assert 1 == laptop.call(ask.ForgetFacts(types=["task"], project="user", yes=True)).facts
+
+    assert [MINE] == hub.texts() == laptop.texts()
 
 
 def test_api_keys_never_reach_the_private_file(laptop: Site, hub: Site, tmp_path: Path) -> None:

@@ -258,20 +258,22 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
             parts.append(f"{_VERDICT} IN ({_named('verdict', self.verdicts, bindings)})")
         if self.pinned:
             parts.append(f"r.fact_id IN ({pins.PINNED_IDS})")
-        if self.agent is not None:
-            parts.append(_BY_AGENT)
-            bindings["only_agent"] = self.agent
-        if self.stale is not None:
-            parts.append(_STALE)
-            bindings["outdated_ids"] = msgspec.json.encode(self.stale.outdated_ids).decode()
-            bindings["recorded_by"] = self.stale.recorded_by
-        parts += self._exclusions(bindings)
+        parts += [*self._history_tests(bindings), *self._exclusions(bindings)]
         tests = {"key": "r.key =", "thread": "r.thread =", "since": "r.valid_from >=", "until": "r.valid_from <="}
         for name, test in tests.items():
             if (wanted := getattr(self, name)) is not None:
                 parts.append(f"{test} :only_{name}")
                 bindings[f"only_{name}"] = wanted
         return " AND ".join(parts) or "1", bindings
+
+    def _history_tests(self, bindings: dict[str, Any]) -> Iterator[str]:
+        if self.agent is not None:
+            bindings["only_agent"] = self.agent
+            yield _BY_AGENT
+        if self.stale is not None:
+            bindings["outdated_ids"] = msgspec.json.encode(self.stale.outdated_ids).decode()
+            bindings["recorded_by"] = self.stale.recorded_by
+            yield _STALE
 
     def _exclusions(self, bindings: dict[str, Any]) -> Iterator[str]:
         if self.vouched:

@@ -12,6 +12,7 @@ from cortex.mcp.output import hits, votes
 from cortex.memory.anchors.lines import format_anchors, summarize_anchors
 from cortex.memory.anchors.stored import strip_records
 from cortex.memory.model import (
+    CONFIRMS_NOTE,
     NAMED_FIELDS,
     ChainFact,
     ChangedFact,
@@ -108,7 +109,8 @@ def _search(found: SearchResult, now: datetime) -> list[str]:
 
 def _stored(fact: StoredFact) -> str:
     """The answer to a store in one line. The model has just written the text, so it is not repeated."""
-    known = "Known already." if fact.replaced else "Known already; nothing changed."
+    has_voted = any(note.startswith(CONFIRMS_NOTE) for note in fact.notes)
+    known = "Known already." if fact.replaced or has_voted else "Known already; nothing changed."
     done = known if fact.duplicate else "Stored."
     parts = [f"{done} [{short(fact.id)} in {label(fact.project)}]{format_objection(fact.objection)}", *fact.notes]
     if is_resolved_false(fact):
@@ -161,10 +163,9 @@ def _nearby(other: NearbyFact | ChainFact, fact: Fact) -> str:
 
 
 def _page(page: FactPage, now: datetime) -> list[str]:
-    if not page.facts:
-        return ["No facts."]
+    unchecked = [f"Facts whose code could not be checked: {page.unchecked}."] if page.unchecked else []
     more = [f"More: call again with cursor {quote(page.next)}."] if page.next else []
-    return [*format_facts(page.facts, now), *more]
+    return [*(format_facts(page.facts, now) if page.facts else ["No facts."]), *more, *unchecked]
 
 
 def _fact(fact: Fact, now: datetime) -> list[str]:
