@@ -71,7 +71,7 @@ def test_who_is_a_person(memory: Memory, caller: dict[str, Any], expected: bool)
 
 
 def test_every_installable_client_is_known_by_name() -> None:
-    assert set(clients.BY_NAME) == client_names.CLIENTS
+    assert all(client_names.is_client_agent(clients.agent_name(name)) for name in clients.BY_NAME)
 
 
 def test_first_review_begins_the_log_and_trusts_the_person(memory: Memory) -> None:

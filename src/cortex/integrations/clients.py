@@ -4,11 +4,9 @@ DESIGN.md has where each of these facts comes from. `config_paths.py` knows what
 without lies in the project. Of several files for one thing, each is written whose folder is there, or else the first.
 """
 
-import re
 from collections.abc import Mapping
 from typing import Literal, NamedTuple, TypeAlias
 
-from cortex import limits
 from cortex.system import machine
 
 
@@ -245,5 +243,4 @@ BY_NAME: Mapping[str, ClientProgram] = {host.name: host for host in HOSTS}
 
 def agent_name(host: str) -> str:
     """The name that agents of a host write under: `claude-code@laptop`."""
-    plain = re.sub(r"[^A-Za-z0-9_-]+", "-", machine.machine_name()).strip("-")
-    return f"{host}@{plain}"[: limits.AGENT_CHARS_MAX] if plain else host
+    return machine.name_agent_here(host)

@@ -138,6 +138,8 @@ class NearbyFact(Struct, frozen=True, kw_only=True):
 
 
 ComparedBy = Literal["meaning", "words"]
+# The beginning of the note on a store that counted as a vote.
+CONFIRMS_NOTE = "Your store confirms"
 
 
 class StoredFact(WrittenFact, frozen=True, kw_only=True):

@@ -2,7 +2,10 @@
 
 import getpass
 import os
+import re
 import sys
+
+from cortex import limits
 
 # The numbers of `M_ARENA_MAX` and `M_MMAP_THRESHOLD` in glibc's malloc.h.
 _ARENAS_MAX = -8
@@ -14,6 +17,12 @@ def machine_name() -> str:
     """What the machine is called, without a domain: some networks give it one, and others none."""
     called = os.environ.get("COMPUTERNAME", "") if os.name == "nt" else os.uname().nodename
     return called.partition(".")[0]
+
+
+def name_agent_here(client: str) -> str:
+    """The name of a client's agent on this machine: `claude-code@laptop`."""
+    plain = re.sub(r"[^A-Za-z0-9_-]+", "-", machine_name()).strip("-")
+    return f"{client}@{plain}"[: limits.AGENT_CHARS_MAX] if plain else client
 
 
 def user_name() -> str:

@@ -2,13 +2,18 @@
 
 import asyncio
 import sys
+from contextlib import closing
 from pathlib import Path
 
 import click
 from msgspec import structs
 
 from cortex import settings
-from cortex.app import open_app
+from cortex.activity import keeping
+from cortex.activity.client_names import name_client
+from cortex.activity.installed import list_installed
+from cortex.activity.record import ActivityRecord
+from cortex.app import App, open_app
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, globals_of
 from cortex.cli.commands.install_consent import ask_for_consent, confirm_clients
@@ -30,8 +35,11 @@ from cortex.integrations.clients import ClientProgram, Files
 from cortex.integrations.find_clients import find_clients
 from cortex.integrations.mcp_entry import LaunchCommand
 from cortex.integrations.reversible_edit import FileChange
+from cortex.memory.project_location import locate_project
+from cortex.ops.agents import persons
 from cortex.ops.agents.agents import AddAgent
 from cortex.ops.facts.projects import ListProjects
+from cortex.ops.votes import ballots, client_agents
 from cortex.settings import Loaded, Settings, project_detection
 
 _CLIENTS = click.Choice(list(clients.BY_NAME))
@@ -122,7 +130,7 @@ def install(
     _keep_program(home)
     results = [
         structs.replace(result, plan=[item for item in result.plan if item not in shown])
-        for result in _apply(plans, scope, home)
+        for result in _apply(plans, scope, home, choices)
     ]
     return print_installed([*_install_driver(git_config, loaded, dry_run=False), *results], given)
 
@@ -190,18 +198,38 @@ def _report(plan: Plan, files: list[ChangedFile], todo: list[str]) -> InstallRes
     )
 
 
-def _apply(plans: list[Plan], scope: config_paths.Scope, home: Path) -> list[InstallResult]:
+def _apply(plans: list[Plan], scope: config_paths.Scope, home: Path, asked: Choices) -> list[InstallResult]:
     # All files of all clients are read and checked before the first one is written.
     checked = [[reversible_edit.add_part(home, edit) for edit in plan.edits] for plan in plans]
+    levels: dict[str, str | None] = {}
     for plan in plans:
-        (_register if plan.settings.url is None else _check_agent)(plan.settings, plan.launch.agent)
+        if plan.settings.url is None:
+            levels[plan.host.name] = _register(plan.settings, plan.launch.agent)
+        else:
+            _check_agent(plan.settings, plan.launch.agent)
     results: list[InstallResult] = []
     for plan, first_read in zip(plans, checked, strict=True):
         # Clients may share a file through a link, which an earlier one has changed by now.
         changes = [reversible_edit.add_part(home, edit) for edit in plan.edits] if results else first_read
+        _set_recording(plan, asked)
         files = [_write(home, change, scope) for change in changes]
-        results.append(_report(plan, files, _todo(plan.host, scope, changes, hooks=plan.hooks)))
+        result = _report(plan, files, _todo(plan.host, scope, changes, hooks=plan.hooks))
+        results.append(structs.replace(result, trust=levels.get(plan.host.name)))
     return results
+
+
+def _set_recording(plan: Plan, asked: Choices) -> None:
+    """Turn the activity record of a client on, or turn it off and clear it."""
+    own, host = plan.settings, plan.host
+    record = ActivityRecord.locate(own)
+    project = locate_project(own, Path.cwd()).name if plan.scope == "project" else None
+    # On a node all clients may share one agent's name.
+    names = {host.name, name_client(own.agent)} if own.url is not None and own.agent else {host.name}
+    if asked.no_keep or (plan.hooks and not plan.launch.keep):
+        keeping.stop_keeping(record, names, project)
+    # For a client that runs no hooks, the mark is all that remembers an earlier --no-keep.
+    elif host.hooks is not None or asked.hooks is not None or host.name not in list_installed(own):
+        keeping.resume_keeping(record, names, project)
 
 
 @click.command(cls=CommandLine)
@@ -307,22 +335,33 @@ def _write(home: Path, change: FileChange, scope: config_paths.Scope) -> Changed
     return ChangedFile(path=path, done="wrote" if change.found is None else "added to", backup=backup)
 
 
-def _register(own: Settings, agent: str) -> None:
-    """Register the agent, with a key of its own for its votes. One that is not registered here is by its first vote.
+def _register(own: Settings, agent: str) -> str | None:
+    """Register the agent with a key of its own, and vouch for it. Returns its level of trust, if it has one here.
 
     Raises what opening the database does: a host is not led to a file that cannot be used.
     """
-    app = open_app(own, face="cli")
+    with closing(open_app(own, face="cli")) as app:
+        return asyncio.run(_add_and_vouch(app, agent))
+
+
+async def _add_and_vouch(app: App, agent: str) -> str | None:
     try:
-        added = asyncio.run(app.call(AddAgent(name=agent)))
+        added = await app.call(AddAgent(name=agent))
     except Conflict:
-        return  # it is registered already
+        pass  # it is registered already, here or on this device's hub
     except CortexError as error:
         terminal.note([f"note: {agent} will be registered by its first vote: {terminal.one_line(error.message)}"])
-        return
-    finally:
-        app.close()
-    terminal.note(f"note: {terminal.one_line(note)}" for note in added.notes)
+        return None
+    else:
+        terminal.note(f"note: {terminal.one_line(note)}" for note in added.notes)
+        return added.level
+    if ballots.find_hub_loop(app.context) is not None:
+        return None
+    try:
+        await client_agents.vouch_for_clients(app.context, [agent])
+    except CortexError as error:
+        terminal.note([f"note: could not vouch for {agent}: {terminal.one_line(error.message)}"])
+    return await app.context.database.read(lambda tx: persons.read_level(tx, agent))
 
 
 def _check_agent(node: Settings, agent: str) -> None:

@@ -37,7 +37,8 @@ class PlanItem(Struct, frozen=True, kw_only=True):
 class InstallResult(Struct, frozen=True, kw_only=True):
     """The files written for a client, its agent name, and the steps left to the user.
 
-    `plan` says what Cortex does there from now on. `allowed_tools` run without a prompt.
+    `plan` says what Cortex does there from now on. `allowed_tools` run without a prompt. `trust` is the agent's level
+    in the votes log; None after a dry run, and if a node or a hub keeps that log.
     """
 
     client: str
@@ -46,6 +47,7 @@ class InstallResult(Struct, frozen=True, kw_only=True):
     todo: list[str]
     plan: list[PlanItem] = []
     allowed_tools: list[str] = []
+    trust: str | None = None
 
 
 class InstallResults(InstallResult, frozen=True, kw_only=True):
@@ -107,6 +109,10 @@ def _lines(result: InstallResult) -> Iterator[str]:
         yield from _describe_file(file)
     if result.todo and result.agent:
         yield f"its agents write as {result.agent}"
+    if result.trust in {"standard", "trusted"}:
+        yield f"their votes count: you vouch for them as {result.trust}"
+    elif result.trust is not None:
+        yield f"their votes do not count: they are {result.trust}"
     for step in result.todo:
         yield f"now {step}"
 

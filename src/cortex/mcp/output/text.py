@@ -8,7 +8,7 @@ import msgspec
 from msgspec import Struct
 
 from cortex.ids import short
-from cortex.mcp.output import hits, votes
+from cortex.mcp.output import hits, review, votes
 from cortex.memory.anchors.lines import format_anchors, summarize_anchors
 from cortex.memory.anchors.stored import strip_records
 from cortex.memory.model import (
@@ -31,6 +31,7 @@ from cortex.ops.agents.agents import AgentList
 from cortex.ops.catalog import find_output
 from cortex.ops.facts.pin import PinResult
 from cortex.ops.facts.read import FactHistory, FactPage, FactView
+from cortex.ops.review.model import ReviewOutcome, ReviewQueue
 from cortex.ops.search.search import SearchResult
 from cortex.ops.verification.run import VotesReport
 from cortex.ops.votes.ballots import CountedVote, CountedVotes
@@ -77,8 +78,12 @@ def _declared_lines(response: Struct) -> list[str]:
 
 
 def _of_votes(response: Struct, now: datetime) -> list[str]:
-    """What is about votes and agents; nothing for any other response."""
+    """The lines of a response about votes, agents or the review; none for any other."""
     match response:
+        case ReviewQueue():
+            return review.format_queue(response)
+        case ReviewOutcome():
+            return review.format_outcome(response)
         case CountedVote():
             return votes.vote(response)
         case CountedVotes():

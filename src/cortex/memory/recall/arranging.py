@@ -36,11 +36,13 @@ def arrange_facts(
     wordings = reading.read_wordings([_only_vouched(source) for source in sources], view, facts)
     distinct: dict[str, Fact] = {}
     repeats: dict[str, tuple[str, int]] = {}
+    # A verified wording stands for its statement, even if another one is later.
+    verified = {wordings[fact.id].latest.id: fact for fact in reversed(facts) if fact.verdict == "verified"}
     for fact in facts:
         latest, total = wordings[fact.id]
         must_stay = _must_stay(fact) or fact.id in apart or latest.id in apart
         is_retyped = fact.type != latest.type and are_same_words(fact.content, latest.content)
-        shown = fact if must_stay or is_retyped else latest
+        shown = fact if must_stay or is_retyped else verified.get(latest.id, latest)
         if latest.id not in repeats:
             distinct.setdefault(shown.id, shown)
             repeats[latest.id] = shown.id, total - 1

@@ -40,6 +40,15 @@ _OLDEST_TASK = (
     f"SELECT r.valid_from FROM revision AS r WHERE r.project_id = ? AND r.type = 'task' AND {ranks.IS_SECTION} = 0"
     f" ORDER BY r.valid_from DESC LIMIT 1 OFFSET {_TASKS_LOOKED}"
 )
+# Verified facts are read however old they are, but only so many, so that they leave room for new ones.
+_VERIFIED_MAX = 12
+# No index finds them, so they are looked for among the tallies of the newest facts.
+_TALLIES_LOOKED = 10_000
+_VERIFIED_IDS = " UNION ALL ".join(
+    f"SELECT fact FROM (SELECT fact, verdict, resolved FROM {table} ORDER BY fact DESC LIMIT {_TALLIES_LOOKED})"
+    " WHERE iif(resolved, resolved > 0, verdict = 'verified')"
+    for table in ("vote_tally", "hub_verdict")
+)
 _HAS_LATER = "EXISTS (SELECT 1 FROM fact_link WHERE earlier = r.fact_id AND NOT repeats)"
 
 
@@ -89,6 +98,7 @@ def select_essentials(tx: Tx, filters: Filters, view: TimeView, *, max_tokens: i
         facts = [*vouched, *(fact for fact in facts if fact.id in apart)]
     if not filters.types and (last := _find_last_session(tx, filters, view)):
         facts = [last, *facts]
+    facts = [*facts, *_find_verified(tx, narrow, view)]
     pinned = find_pinned(tx, filters, view)
     unread = reader.unread
     if not reader.has_read_all and (apart or pinned or unread < briefings.COUNTED_MAX):
@@ -120,6 +130,21 @@ def find_pinned(tx: Tx, filters: Filters, view: TimeView) -> list[Fact]:
         given | bindings | {"pinned": str(pinned)},
     )
     return [lookup.fact_of_row(row) for row in rows]
+
+
+def _find_verified(tx: Tx, filters: Filters, view: TimeView) -> list[Fact]:
+    """The newest verified facts."""
+    if value(tx, f"{_VERIFIED_IDS} LIMIT 1") is None:
+        return []
+    narrow, given = structs.replace(filters, verdicts=filters.verdicts or ("verified",)).condition()
+    visible, bindings = view.condition()
+    rows: Any = tx.execute(
+        f"SELECT {lookup.columns(limits.RECALL_FACT_CHARS)} FROM ({_VERIFIED_IDS}) AS tally"
+        " CROSS JOIN revision AS r INDEXED BY sqlite_autoindex_revision_2 ON r.fact_id = tally.fact"
+        f" CROSS JOIN project AS p ON p.id = r.project_id WHERE {narrow} AND {visible} LIMIT {_VERIFIED_MAX}",
+        given | bindings,
+    )
+    return [fact for fact in map(lookup.fact_of_row, rows) if fact.verdict == "verified"]
 
 
 def _describe_lasting(filters: Filters, view: TimeView) -> tuple[str, dict[str, Any]]:

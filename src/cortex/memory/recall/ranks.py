@@ -36,9 +36,11 @@ def is_unconfirmed(fact: Fact) -> bool:
     return is_outcome or LESSON_TAG in fact.tags
 
 
-def rank_fact(fact: Fact) -> tuple[bool, int, bool]:
-    """The sort key of a fact. Within a type, facts that were stored one by one precede sections of documents."""
+def rank_fact(fact: Fact) -> tuple[bool, int, int]:
+    """The sort key of a fact. Within a type, verified facts come first and sections of documents last."""
     rank = RANKS.get(fact.type, RANK_OTHER)
+    if fact.verdict == "verified":
+        return not fact.pinned, rank, -1
     if LESSON_TAG in fact.tags:
         rank = max(rank, _RANK_LESSON)
     return not fact.pinned, rank, find_document(fact) is not None

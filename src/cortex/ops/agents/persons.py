@@ -84,10 +84,10 @@ class Promotion:
         if self.admin is None:
             return [], [f"you ({self.name}) are not trusted yet: {self.obstacle}"]
         event_id, is_marked = _find_mark(tx, log.origin, self.name)
-        before: Any = read_level(tx, self.name)
+        before = read_level(tx, self.name)
         if is_marked or before == "revoked":
             return [], []
-        level = before if was_lowered(tx, self.name) else "trusted"
+        level: Any = before if was_lowered(tx, self.name) else "trusted"
         event = TrustSet(
             agent=self.name, at=at, id=event_id, key=self.admin.public, log=log.origin, trust=level, v=events.VERSION
         )

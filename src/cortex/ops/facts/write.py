@@ -28,7 +28,7 @@ from cortex.ops.anchors import writing as anchoring
 from cortex.ops.anchors.reading import attach_anchors, attach_to_all
 from cortex.ops.context import Context
 from cortex.ops.facts import deciding, nearest, preferences, replacing
-from cortex.ops.facts.commands import FactRetracted, FactRevised, name_position
+from cortex.ops.facts.commands import STORED_COMPARED_MAX, FactRetracted, FactRevised, name_position
 from cortex.ops.facts.deciding import decide as decide  # noqa: PLC0414 - programs import it from here
 from cortex.ops.facts.erase import erase_fact
 from cortex.ops.operation import Cli, Request, Tool, operation
@@ -132,7 +132,16 @@ async def store(ctx: Context, request: StoreFact) -> StoredFact:
     fact = (await ctx.journal.commit(command))[0]
     if fact.meta or fact.duplicate:
         fact = await anchoring.describe_stored(ctx, fact, command.facts[0])
-    return await nearest.add_nearest(ctx, fact) if compare else fact
+    return await _confirm_known(ctx, await nearest.add_nearest(ctx, fact) if compare else fact)
+
+
+async def _confirm_known(ctx: Context, fact: StoredFact) -> StoredFact:
+    """Count a repeat of another agent's fact as a vote. Only over MCP is it on record what the caller was shown."""
+    if ctx.caller.face != "mcp" or not (fact.duplicate or fact.nearest or fact.similar_to):
+        return fact
+    from cortex.ops.votes.confirming import confirm_known  # other stores need not load the rules for paraphrases
+
+    return await confirm_known(ctx, fact)
 
 
 def _is_personal_preference(ctx: Context, request: StoreFact) -> bool:
@@ -192,6 +201,8 @@ async def store_batch(ctx: Context, request: StoreFacts) -> StoredFacts:
     stored = await attach_to_all(ctx, await ctx.journal.commit(command))
     for number, note in anchor_notes.items():
         stored[number] = structs.replace(stored[number], notes=[note])
+    if len(stored) <= STORED_COMPARED_MAX:  # a larger batch is a bulk load
+        stored = [await _confirm_known(ctx, fact) for fact in stored]
     stored[-1] = write_guard.add_notes(stored[-1], warnings)
     if len(stored) == 1:
         stored = [structs.replace(stored[0], nearest=[], replaces=None)]  # as in a batch of any other size

@@ -1,0 +1,226 @@
+"""Votes from stores: an agent that states a known fact without having been shown it confirms that fact.
+
+A wrong vote is worse than a missing one, so every doubt ends in no vote.
+"""
+
+import asyncio
+from collections.abc import Collection, Sequence
+from typing import Any
+
+from msgspec import structs
+
+from cortex.activity import shown
+from cortex.activity.client_names import name_client
+from cortex.db.connect import Tx
+from cortex.embed import model_files
+from cortex.errors import CortexError, NotFound
+from cortex.ids import short
+from cortex.ledger import attribution
+from cortex.memory import captured, kept_sessions, lookup
+from cortex.memory.model import CONFIRMS_NOTE, Fact, StoredFact, is_resolved_false
+from cortex.memory.recall import ranks
+from cortex.memory.time_view import TimeView, effective_now
+from cortex.memory.updates import repeats, wording
+from cortex.memory.updates.reading import WORDINGS_MAX, date_order
+from cortex.memory.updates.wording import Wording
+from cortex.ops.agents import persons
+from cortex.ops.agents.client_names import is_client_agent
+from cortex.ops.context import Context
+from cortex.ops.votes import ballots
+from cortex.ops.votes.ballots import CountedVote
+from cortex.ops.votes.client_agents import AUTOMATIC, act_as
+from cortex.ops.votes.held_votes import read_held_votes
+from cortex.ops.votes.vote_checker import NewVote
+from cortex.system import machine
+from cortex.trust import log as logs
+
+# Retagging a fact does not make an agent its author, so this looks for the first revision with the text.
+_FIRST_WRITTEN = (
+    "SELECT r.actor, l.origin, r.idx FROM revision AS r JOIN ledger_log AS l ON l.id = r.log"
+    " WHERE r.fact_id = ? AND r.content = ? ORDER BY r.number LIMIT 1"
+)
+_HAS_OWN_KEY = "SELECT 1 FROM vote_key WHERE agent = ? AND custody = 'agent' AND ended IS NULL"
+
+
+async def confirm_known(ctx: Context, stored: StoredFact) -> StoredFact:
+    """The answer to an agent's store, after the votes that it leads to. The fact is stored, so a failure is a note."""
+    if ctx.settings.is_private_file or not _is_statement(stored):
+        return stored
+    try:
+        return await _confirm(ctx, stored)
+    except CortexError as error:
+        return _add_note(stored, f"It repeats a known fact, but the vote for that failed ({error.kind}).")
+
+
+async def _confirm(ctx: Context, stored: StoredFact) -> StoredFact:
+    agent = ctx.caller.actor
+    same = await _find_unseen_wordings(ctx, stored)
+    if not same or any(map(is_resolved_false, same)) or await _is_persons_name(ctx, agent):
+        return stored
+    # The review keeps the wording with the highest score, so all votes go to that one.
+    target = max(same, key=lambda fact: fact.consensus_score)
+    author, has_api_key = await ctx.database.read(lambda tx: _find_author(tx, target))
+    is_by_agent = await _is_agent(ctx, author, target)
+    # A person's fact with a source may come from a file that the agent's client loads by itself.
+    if name_client(author) == name_client(agent) or (target.source is not None and not is_by_agent):
+        return stored
+    decided = await _list_decided(ctx, same, target)
+    if name_client(agent) in decided:
+        return stored
+    counted = await _vote(ctx, target, "stored the same fact without having been shown it")
+    note = f"{CONFIRMS_NOTE} {'it' if target.id == stored.id else f'[{short(target.id)}]'} independently: +1."
+    # Only the first wording is surely its author's own: a later one may be an echo.
+    if is_by_agent and target is same[0] and name_client(author) not in decided:
+        try:
+            if await _may_sign_for(ctx, author, has_api_key=has_api_key):
+                why = f"wrote this fact, and {agent} stored the same independently"
+                counted = await _vote(act_as(ctx, author), target, why)
+        except CortexError as error:
+            note += f" The vote of its author failed ({error.kind})."
+    if target.id == stored.id:
+        stored = structs.replace(stored, verdict=counted.verdict, consensus_score=counted.consensus_score)
+    return _add_note(stored, note)
+
+
+async def _find_unseen_wordings(ctx: Context, stored: StoredFact) -> list[Fact]:
+    """The earlier facts that say the same, the oldest first. Empty if the caller may have seen any wording."""
+    same = await _select_same(ctx, stored, [*stored.similar_to, *(fact.id for fact in stored.nearest)])
+    if stored.duplicate:
+        same.append(stored)
+    wordings = await _list_wordings(ctx, stored, same) if same else None
+    if wordings is None or not await asyncio.to_thread(_is_independent, ctx, wordings):
+        return []
+    same += await _select_same(ctx, stored, wordings - {fact.id for fact in same})
+    return sorted(same, key=date_order)
+
+
+async def _list_decided(ctx: Context, same: Sequence[Fact], target: Fact) -> set[str]:
+    """The clients, on any machine, that voted on the target, or voted against another wording or withdrew from it."""
+    return {
+        name_client(voter)
+        for fact in same
+        for voter, vote in (await read_held_votes(ctx, fact.id)).items()
+        if vote <= 0 or fact is target
+    }
+
+
+async def _vote(ctx: Context, fact: Fact, why: str) -> CountedVote:
+    vote = NewVote(id=fact.id, vote=1, revision=fact.revision, reason=AUTOMATIC + why)
+    return (await ballots.cast_here_or_at_hub(ctx, [vote]))[0]
+
+
+def _add_note(stored: StoredFact, note: str) -> StoredFact:
+    return structs.replace(stored, notes=[*stored.notes, note])
+
+
+def _is_statement(fact: Fact) -> bool:
+    """Whether a fact is neither an event, nor a section of an imported document, nor captured by a hook."""
+    is_event = fact.thread is not None or fact.type == kept_sessions.TYPE
+    is_captured = captured.RULE_TAG in fact.tags or captured.ORIGIN_KEY in (fact.meta or ())
+    return not (is_event or is_captured or ranks.is_unconfirmed(fact) or ranks.find_document(fact))
+
+
+async def _select_same(ctx: Context, stored: StoredFact, fact_ids: Collection[str]) -> list[Fact]:
+    """Those of the facts that are current and surely say what `stored` says."""
+    others = await ctx.database.read(lambda tx: _read_comparable(tx, stored, fact_ids, ctx.now()))
+    new, embedder = Wording(stored.content), ctx.semantic_index.embedder
+    # Only the English model's cosines tell paraphrases.
+    has_cosines = stored.compared_by == "meaning" and embedder.name == model_files.ENGLISH.version
+    same = []
+    for fact in others:
+        old, are_preferences = Wording(fact.content), stored.type == fact.type == "preference"
+        if wording.is_repeat(new, old, None, are_preferences=are_preferences):
+            same.append(fact)
+        # Most neighbours fail even with the highest cosine, and then need no vector.
+        elif (
+            has_cosines
+            and not _is_narrower(new, old)
+            and wording.is_repeat(new, old, 1.0, are_preferences=are_preferences)
+        ):
+            cosine = float(await embedder.query(stored.content) @ await embedder.query(fact.content))
+            if wording.is_repeat(new, old, cosine, are_preferences=are_preferences):
+                same.append(fact)
+    return same
+
+
+def _is_narrower(new: Wording, old: Wording) -> bool:
+    """Whether `new` may claim less than `old`: "Deploys to production need approval" says nothing of others."""
+    return new.terms > old.terms or ("only" in new.words) != ("only" in old.words)
+
+
+def _read_comparable(tx: Tx, stored: StoredFact, fact_ids: Collection[str], now: str) -> list[Fact]:
+    """The current facts among these that are about the same project, key and time as `stored`."""
+    now = effective_now(tx, now)
+    if len(stored.content) > wording.COMPARED_CHARS or stored.valid_from > now:
+        return []
+    visible, bindings = TimeView(as_of=now).condition()
+    read = f"SELECT {lookup.COLUMNS} {lookup.FROM} WHERE r.fact_id = :id AND p.name = :project AND {visible}"
+    bindings["project"] = stored.project
+    rows = [row for each in set(fact_ids) - {stored.id} for row in tx.execute(read, {**bindings, "id": each})]
+    return [
+        fact
+        for fact in map(lookup.fact_of_row, rows)
+        if _is_statement(fact)
+        and len(fact.content) <= wording.COMPARED_CHARS
+        and fact.valid_until == stored.valid_until
+        and not (fact.key and stored.key)
+    ]
+
+
+async def _list_wordings(ctx: Context, stored: StoredFact, same: Sequence[Fact]) -> set[str] | None:
+    """The ids of all earlier wordings of a statement, also private ones. None if there are too many to tell."""
+    known = {stored.id, *(fact.id for fact in same)}
+    found = await ctx.database.read(lambda tx: repeats.list_wordings(tx, known))
+    if ctx.caller.grant.key is None and ctx.private.exists():
+        private = await ctx.private.open(ctx)
+        found |= await private.database.read(lambda tx: repeats.list_wordings(tx, known | found))
+    return None if len(found) >= WORDINGS_MAX else (found - {stored.id}) | {fact.id for fact in same}
+
+
+def _is_independent(ctx: Context, wordings: set[str]) -> bool:
+    """Whether the caller surely has seen none of the wordings."""
+    settings, agent = ctx.settings, ctx.caller.actor
+    return shown.can_tell(settings, agent, ctx.caller.grant.key) and not shown.list_shown(settings, agent, wordings)
+
+
+def _find_author(tx: Tx, fact: Fact) -> tuple[str, bool]:
+    """Who wrote a fact's text, and whether they did so with an API key."""
+    row: Any = tx.execute(_FIRST_WRITTEN, (fact.id, fact.content)).fetchone()
+    if row is None:
+        raise NotFound(f"fact {fact.id} was forgotten just now")
+    return row[0], attribution.find_key(tx, row[1], row[2]) is not None
+
+
+async def _is_persons_name(ctx: Context, name: str) -> bool:
+    """Whether a person has voted under this name, or will: the user's login name is their default."""
+    is_login = name.lower() == machine.user_name().lower()
+    return is_login or await ctx.database.read(lambda tx: persons.is_person_name(tx, name))
+
+
+async def _is_agent(ctx: Context, author: str, fact: Fact) -> bool:
+    """Whether an author is an installed client, or used the fact through MCP tools. Any other may be a person."""
+    if is_client_agent(author):
+        return True
+    if await _is_persons_name(ctx, author):
+        return False
+    return bool(await asyncio.to_thread(shown.list_shown, ctx.settings, author, [fact.id]))
+
+
+async def _may_sign_for(ctx: Context, author: str, *, has_api_key: bool) -> bool:
+    """Whether Cortex keeps the author's signing key, or made it when it installed the author's client here."""
+
+    def read(tx: Tx) -> tuple[str | None, str | None, bool]:
+        log = logs.state(tx)
+        has_own_key = tx.execute(_HAS_OWN_KEY, (author,)).fetchone() is not None
+        return None if log is None else log.origin, persons.read_level(tx, author), has_own_key
+
+    # The caller of an API key may have borrowed the name of a client here.
+    is_installed_here = is_client_agent(author) and not has_api_key
+    if ballots.find_hub_loop(ctx) is not None:
+        return is_installed_here
+    origin, level, has_own_key = await ctx.database.read(read)
+    if level == "revoked" or origin is None:
+        return False
+    if not has_own_key:
+        return True
+    return is_installed_here and await asyncio.to_thread(ctx.keyring.key_for, origin, author) is not None

@@ -1,0 +1,29 @@
+"""Who has voted how on a fact, for operations that must not overwrite a vote."""
+
+from typing import Any
+
+from cortex import limits
+from cortex.db.connect import Tx
+from cortex.memory import vote_target
+from cortex.ops.context import Context
+from cortex.ops.votes import ballots, fact_votes
+from cortex.ops.votes.fact_votes import ReadVotes
+
+_HELD = "SELECT agent, vote FROM vote_current WHERE fact = ? AND digest = ?"
+
+
+async def read_held_votes(ctx: Context, fact_id: str) -> dict[str, int]:
+    """The votes on a fact's newest revision by agent, with 0 for a withdrawn one.
+
+    A device asks its hub, and raises Unavailable if that does not answer.
+    """
+    if (hub := ballots.find_hub_loop(ctx)) is not None:
+        answer: Any = await hub.run_operation(ctx, fact_votes.read, ReadVotes(id=fact_id, limit=limits.PAGE_MAX))
+        return {vote.agent: vote.vote for vote in answer.votes}
+
+    def read(tx: Tx) -> dict[str, int]:
+        on = vote_target.find_target(tx, fact_id, ctx.reach, retracted=True)
+        rows: Any = tx.execute(_HELD, (on.fact, on.digest))
+        return dict(rows)
+
+    return await ctx.database.read(read)
