@@ -11,6 +11,7 @@ from cortex.memory.model import ChangedFact, Fact, ForgetReceipt, StoredFact, Wr
 from cortex.memory.prompts.selection import HookFacts
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.search.search import Hit
+from cortex.ops.activity.model import Activity, ListActivity, LookUpToldFacts, ToldFacts, ToldRevision
 from cortex.ops.agents.admin_key import AdminChange, AdminStatus, LockAdmin, RotateAdmin, ShowAdmin, UnlockAdmin
 from cortex.ops.agents.agents import AddAgent, AgentList, AgentView, ListAgents, ShowAgent
 from cortex.ops.agents.history import AgentHistory, ReadAgentHistory
@@ -63,6 +64,7 @@ from cortex.ops.node.health import Health, ReadHealth
 from cortex.ops.operation import Request
 from cortex.ops.private.enable import EnablePrivate, PrivateFile
 from cortex.ops.private.sharing import SharedFacts, SharePrivate
+from cortex.ops.review.model import DecideReview, ListReview, ProposeReview, ReviewOutcome, ReviewQueue, UndoReview
 from cortex.ops.search.embed import Embedded, EmbedFacts
 from cortex.ops.search.hook_facts import SelectHookFacts
 from cortex.ops.search.model import ModelStatus, PulledModel, PullModel, ReadModelStatus
@@ -168,7 +170,10 @@ class Methods:
         return await self.call(InitNode())
 
     async def status(self) -> Status:
-        """Figures: facts, projects, sizes, the ledger."""
+        """Show the clients, the facts and the last activity.
+
+        Then the sizes of the file and the state of the ledger.
+        """
         return await self.call(ReadStatus())
 
     async def doctor(self) -> Diagnosis:
@@ -594,6 +599,101 @@ class Methods:
         Shows them first; cannot be undone. To keep the facts of a mistyped project, rename it with `join` instead.
         """
         return await self.call(DeleteProject(**_given(locals())))
+
+    async def review(
+        self,
+        *,
+        project: str | None = None,
+        all_projects: bool | None = None,
+        kinds: list[Literal["disputed", "update", "stale", "changed", "unconfirmed", "duplicates", "junk", "new"]]
+        | None = None,
+        limit: int | None = None,
+        offset: int | None = None,
+        before: str | None = None,
+    ) -> ReviewQueue:
+        """List what a person should look at, the most harmful first: disputes, updates, stale facts, duplicates, junk.
+
+        Each item has its facts and the actions that decide it. Nothing is changed.
+        """
+        return await self.call(ListReview(**_given(locals())))
+
+    async def review_decide(
+        self,
+        items: list[str],
+        action: Literal[
+            "true",
+            "false",
+            "replace",
+            "both",
+            "confirm",
+            "accept",
+            "discard",
+            "merge",
+            "keep",
+            "edit",
+            "pin",
+            "retract",
+            "revert",
+        ],
+        *,
+        text: str | None = None,
+    ) -> ReviewOutcome:
+        """Apply one action to items of the review queue. Keeping or confirming a fact is also the person's vote for it.
+
+        This needs the owner of the file or an API key with the scope `admin`. For any other caller it is only a proposal.
+        """
+        return await self.call(DecideReview(**_given(locals())))
+
+    async def review_propose(
+        self,
+        items: list[str],
+        action: Literal[
+            "true",
+            "false",
+            "replace",
+            "both",
+            "confirm",
+            "accept",
+            "discard",
+            "merge",
+            "keep",
+            "edit",
+            "pin",
+            "retract",
+            "revert",
+        ],
+    ) -> ReviewOutcome:
+        """Suggest an action for items of the review queue. No fact changes until a person confirms it."""
+        return await self.call(ProposeReview(**_given(locals())))
+
+    async def review_undo(self, decisions: list[str] | None = None) -> ReviewOutcome:
+        """Take review decisions back, by default the caller's latest one. Their items return to the queue.
+
+        A retracted fact comes back under a new id and without its votes.
+        """
+        return await self.call(UndoReview(**_given(locals())))
+
+    async def activity(
+        self,
+        session: str | None = None,
+        *,
+        client: str | None = None,
+        limit: int | None = None,
+        full: bool | None = None,
+    ) -> Activity:
+        """Show what your agents were told.
+
+        Lists recent agent sessions with their counts of facts and tokens. For one session it shows the briefing, the facts
+        that hooks and tools added, and those that the agent stored or changed.
+        """
+        return await self.call(ListActivity(**_given(locals())))
+
+    async def activity_facts(self, revisions: list[ToldRevision]) -> ToldFacts:
+        """Look up the revisions that an agent was shown, and what has become of them.
+
+        A client of a node needs this for the record that its hooks keep on its own machine.
+        """
+        return await self.call(LookUpToldFacts(**_given(locals())))
 
     async def vote(
         self,

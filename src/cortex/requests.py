@@ -3,6 +3,7 @@
 import importlib
 from typing import TYPE_CHECKING
 
+from cortex.ops.activity.model import ListActivity, LookUpToldFacts, ToldRevision
 from cortex.ops.agents.admin_key import LockAdmin, RotateAdmin, ShowAdmin, UnlockAdmin
 from cortex.ops.agents.agents import AddAgent, ListAgents, ShowAgent
 from cortex.ops.agents.history import ReadAgentHistory
@@ -39,6 +40,7 @@ from cortex.ops.node.edge import InvalidateCache, ReadEdgeHealth, ReadEdgeMetric
 from cortex.ops.node.health import ReadHealth
 from cortex.ops.private.enable import EnablePrivate
 from cortex.ops.private.sharing import SharePrivate
+from cortex.ops.review.model import DecideReview, ListReview, ProposeReview, UndoReview
 from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.hook_facts import SelectHookFacts
 from cortex.ops.search.model import PullModel, ReadModelStatus
@@ -186,6 +188,7 @@ __all__ = [
     "CreateJoinToken",
     "CreateKey",
     "CreateWorkspace",
+    "DecideReview",
     "DeleteFiles",
     "DeleteProject",
     "DeleteWorkspace",
@@ -228,6 +231,7 @@ __all__ = [
     "InvalidateCache",
     "JoinCluster",
     "LeaveCluster",
+    "ListActivity",
     "ListAgents",
     "ListAnchoredFacts",
     "ListCheckpoints",
@@ -246,11 +250,13 @@ __all__ = [
     "ListLocks",
     "ListPatterns",
     "ListProjects",
+    "ListReview",
     "ListSessions",
     "ListUnits",
     "ListVoteExports",
     "ListWorkspaces",
     "LockAdmin",
+    "LookUpToldFacts",
     "MakeCheckpoint",
     "MakeVoteCheckpoint",
     "MergeSession",
@@ -261,6 +267,7 @@ __all__ = [
     "PinFact",
     "PreviewFlush",
     "PreviewMerge",
+    "ProposeReview",
     "ProveFact",
     "ProveVote",
     "PullModel",
@@ -329,7 +336,9 @@ __all__ = [
     "SubmitEvent",
     "SyncHub",
     "TakeLock",
+    "ToldRevision",
     "TrustAgent",
+    "UndoReview",
     "UnlockAdmin",
     "UnpinFact",
     "UnsetCommand",

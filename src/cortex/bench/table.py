@@ -50,6 +50,10 @@ def format_month(runs: Sequence[MonthScore]) -> Iterator[str]:
         for run in runs
     ]
     yield from _table([_MONTH_HEAD, *rows], right=range(1, len(_MONTH_HEAD)))
+    for review in filter(None, (run.review for run in runs)):
+        yield f"Noisy, reviewed: {review.items} items in {review.keystrokes} keystrokes, then {review.right} right."
+        yield f"Questions with any outdated fact: {review.any_outdated_before} before, {review.any_outdated} after."
+        yield f"Repeats in the briefing: {review.briefing_repeats_before} before, {review.briefing_repeats} after."
     if first.embedder is None:
         yield "Played without an embedding model. `cortex model pull` installs one."
     for run in runs:

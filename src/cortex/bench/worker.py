@@ -40,6 +40,7 @@ _PROBES = MappingProxyType(
         "ask questions": ("cortex.bench.retrieval.probes", "ask"),
         "play month": ("cortex.bench.month.player", "play"),
         "ask month": ("cortex.bench.month.player", "ask"),
+        "review month": ("cortex.bench.month.player", "review"),
         "embedder": ("cortex.bench.vectors.index", "embedder"),
         "make vectors": ("cortex.bench.vectors.index", "make"),
         "fill vectors": ("cortex.bench.vectors.index", "fill"),

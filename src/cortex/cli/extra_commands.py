@@ -37,6 +37,7 @@ EXTRAS: tuple[ExtraCommand, ...] = (
     ExtraCommand("quickstart", "Every day", "cortex.cli.commands.quickstart:quickstart", leads=True),
     ExtraCommand("install", "Every day", "cortex.cli.commands.install:install", leads=True),
     ExtraCommand("ui", "Every day", "cortex.cli.commands.ui:ui"),
+    ExtraCommand("review", "Every day", "cortex.cli.commands.review:review"),
     ExtraCommand("uninstall", "Agents' clients", "cortex.cli.commands.install:uninstall"),
     ExtraCommand("hook", "Agents' clients", "cortex.cli.commands.hook:hook"),
     ExtraCommand("merge-file", "Code", "cortex.cli.commands.merge_file:merge_files", error_code=255),

@@ -4,6 +4,8 @@ ENTRY_KIND = "import"
 # How the subject of a mark begins. The id of a real import is a UUIDv7, which begins with a time instead.
 PREFIX = "fffffc"
 PIN = f"{PREFIX}01"
+# The marks of the review queue (`memory/review/DESIGN.md`).
+DECISION, PROPOSAL, UNDO_STEP = f"{PREFIX}02", f"{PREFIX}03", f"{PREFIX}04"
 # The key of `meta` by which an export says that a fact is pinned. In a stored fact it means nothing.
 PIN_EXPORT_KEY = "cortex.pinned"
 

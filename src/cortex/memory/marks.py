@@ -23,7 +23,8 @@ if TYPE_CHECKING:
 
 _COUNTER = slice(16, 24)
 _COUNTER_MAX = 2**64 - 1
-_COUNTS = f"m.kind = '{ENTRY_KIND}' AND NOT {unvouched_sql('m.actor')}"
+# Whether an entry (aliased `m`) is a mark that counts.
+COUNTS = f"m.kind = '{ENTRY_KIND}' AND NOT {unvouched_sql('m.actor')}"
 
 
 def is_mark(kind: str, subject: str | None) -> bool:
@@ -43,7 +44,11 @@ def may_mark(tx: Tx, actor: str) -> bool:
 
 def write_mark(tx: Tx, log: "LogAppender", mark: str, fact_id: str, project: str, state: int) -> None:
     """Give a fact's mark a new value. 0 removes the mark."""
-    subject = mark + fact_id[8:]
+    write_subject(tx, log, mark + fact_id[8:], fact_id, project, state)
+
+
+def write_subject(tx: Tx, log: "LogAppender", subject: str, fact_id: str, project: str, state: int) -> None:
+    """As `write_mark`, for a kind of mark that has several subjects for each fact."""
     last = value(tx, "SELECT max(digest) FROM transactions WHERE subject = ?", (subject,))
     # Entries of the same transaction are not in the table yet.
     digests = [last if isinstance(last, bytes) else b"", *log.list_unwritten_digests(subject)]
@@ -57,7 +62,7 @@ def write_mark(tx: Tx, log: "LogAppender", mark: str, fact_id: str, project: str
 def read_mark(tx: Tx, log: "LogAppender", mark: str, fact_id: str) -> int:
     """The value of a fact's mark, including changes of the current transaction; 0 without one."""
     subject = mark + fact_id[8:]
-    last = value(tx, f"SELECT max(m.digest) FROM transactions AS m WHERE m.subject = ? AND {_COUNTS}", (subject,))
+    last = value(tx, f"SELECT max(m.digest) FROM transactions AS m WHERE m.subject = ? AND {COUNTS}", (subject,))
     return int.from_bytes(max([last if isinstance(last, bytes) else b"", *log.list_unwritten_digests(subject)])[24:])
 
 
@@ -66,10 +71,10 @@ def is_marked_sql(mark: str) -> str:
     latest = f"SELECT max(m.digest) FROM transactions AS m WHERE m.subject = '{mark}' || substr(r.fact_id, 9)"
     return (
         f"iif(EXISTS (SELECT 1 FROM transactions AS m WHERE {mark_entries.is_of_kind_sql(mark)}),"
-        f" ifnull(substr(({latest} AND {_COUNTS}), 25) > zeroblob(8), 0), 0)"
+        f" ifnull(substr(({latest} AND {COUNTS}), 25) > zeroblob(8), 0), 0)"
     )
 
 
 def select_marked_sql(mark: str) -> str:
     """SQL: a query for the ids of the facts that have a mark. It reads only the marks."""
-    return mark_entries.select_marked_sql(mark, _COUNTS)
+    return mark_entries.select_marked_sql(mark, COUNTS)

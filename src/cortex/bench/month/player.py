@@ -20,6 +20,7 @@ from cortex.bench.month import processes, records
 from cortex.bench.month.client import SimulatedClient
 from cortex.bench.month.processes import SimulatedUser
 from cortex.bench.month.records import HookTexts, PlayRecord
+from cortex.bench.month.reviewer import SimulatedReviewer
 from cortex.bench.month.story import LAST_DAY, StoryStore, StoryTurn
 from cortex.bench.task import Task
 from cortex.embed import choose
@@ -53,10 +54,17 @@ def ask(task: Task) -> list[Figure]:
     return []
 
 
+def review(task: Task) -> list[Figure]:
+    """Review the month in the subfolder `task.mode`, and leave the number of items and of keystrokes there."""
+    folder = task.path / task.mode
+    (folder / records.REVIEWED).write_bytes(msgspec.json.encode(_Player(folder).review_month()))
+    return []
+
+
 class _Player:
     def __init__(self, folder: Path) -> None:
         order = records.read_order(folder)
-        self._story, self._agent = order.story, order.agent
+        self._folder, self._story, self._agent = folder, order.story, order.agent
         # On macOS, system libraries may crash in a forked process.
         self._user = SimulatedUser(folder / "home", forks=order.may_fork and sys.platform == "linux")
         self._repository = folder / "work" / order.story.name
@@ -92,7 +100,8 @@ class _Player:
 
     def ask_questions(self) -> list[HookTexts]:
         """Ask each question in a new session, every third in Codex. No session is saved, so none affects the next."""
-        self._user.set_clock(_FIRST_MORNING + timedelta(days=LAST_DAY))
+        is_reviewed = (self._folder / records.REVIEWED).exists()
+        self._user.set_clock(_FIRST_MORNING + timedelta(days=LAST_DAY, hours=2 * is_reviewed))
         texts = []
         for number, question in enumerate(self._story.questions, start=1):
             client = SimulatedClient(self._user, "claude-code" if number % 3 else "codex", self._repository)
@@ -100,6 +109,11 @@ class _Player:
             client.stop_server()
             texts.append(HookTexts(at_start=client.briefing, at_prompt=at_prompt, problems=self._read_hook_errors()))
         return texts
+
+    def review_month(self) -> tuple[int, int]:
+        self._user.set_clock(_FIRST_MORNING + timedelta(days=LAST_DAY, hours=1))
+        played = msgspec.json.decode((self._folder / records.PLAYED).read_bytes(), type=PlayRecord)
+        return SimulatedReviewer(self._user, self._repository, self._story, played.labels).review_month()
 
     def _play_turn(self, client: SimulatedClient, turn: StoryTurn) -> None:
         client.submit_prompt(turn.prompt)

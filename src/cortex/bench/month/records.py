@@ -11,7 +11,7 @@ from cortex.bench.month.story import Story, StoryStore
 AgentKind: TypeAlias = Literal["noisy", "tidy", "silent"]
 AGENTS: tuple[AgentKind, ...] = ("noisy", "tidy", "silent")
 
-ORDER, PLAYED, ASKED = "order.json", "played.json", "asked.json"
+ORDER, PLAYED, ASKED, REVIEWED = "order.json", "played.json", "asked.json", "reviewed.json"
 
 
 class PlayOrder(Struct, frozen=True, kw_only=True):

@@ -31,6 +31,20 @@ STORIES = Path(__file__).parent.parent / "data" / "month"
 _QUICK_QUESTIONS = 3
 
 
+class ReviewScore(Struct, frozen=True, kw_only=True):
+    """A review of the month by a person who decides rightly, and the questions asked again afterwards."""
+
+    items: int
+    keystrokes: int
+    right: int
+    any_outdated_before: Annotated[
+        int, Meta(description="Questions that were shown an outdated fact on their subject.")
+    ]
+    any_outdated: int
+    briefing_repeats_before: Annotated[int, Meta(description="The most repeated statements in one briefing.")]
+    briefing_repeats: int
+
+
 class MonthScore(Struct, frozen=True, kw_only=True):
     """One story played by one kind of agent. `right` and `only_outdated` count questions."""
 
@@ -51,6 +65,7 @@ class MonthScore(Struct, frozen=True, kw_only=True):
     start_tokens: Annotated[float, Meta(description="Mean per session.")]
     prompt_tokens: Annotated[float, Meta(description="Mean per prompt.")]
     problems: Annotated[list[str], Meta(description="Failed hooks and tool calls.")]
+    review: ReviewScore | None = None
 
 
 class MonthResult(Struct, frozen=True, kw_only=True):
@@ -81,6 +96,8 @@ def run(options: Options, progress: Progress) -> MonthResult:
         for number, order in enumerate(orders):
             play_story(order, folder / str(number))
             score, questions = ask_questions(folder / str(number))
+            if order.agent == "noisy":
+                score = structs.replace(score, review=review_story(folder / str(number), questions))
             scores.append(score)
             if results is not None:
                 heading = {"story": score.story, "agent": score.agent}
@@ -131,6 +148,29 @@ def ask_questions(folder: Path) -> tuple[MonthScore, list[JudgedQuestion]]:
         problems=played.problems + [problem for text in texts for problem in text.problems],
     )
     return score, questions
+
+
+def review_story(folder: Path, before: list[JudgedQuestion]) -> ReviewScore:
+    """Review the month that was played in a folder, and ask its questions again."""
+    _run_probe("review month", folder)
+    items, keystrokes = msgspec.json.decode((folder / records.REVIEWED).read_bytes(), type=tuple[int, int])
+    score, after = ask_questions(folder)
+
+    def count_outdated(questions: list[JudgedQuestion]) -> int:
+        return sum(any(one.subject in line.outdated for line in one.lines) for one in questions)
+
+    def count_repeats(questions: list[JudgedQuestion]) -> int:
+        return max(sum(line.place == "start" and line.noise == "repeat" for line in one.lines) for one in questions)
+
+    return ReviewScore(
+        items=items,
+        keystrokes=keystrokes,
+        right=score.right,
+        any_outdated_before=count_outdated(before),
+        any_outdated=count_outdated(after),
+        briefing_repeats_before=count_repeats(before),
+        briefing_repeats=count_repeats(after),
+    )
 
 
 def _run_probe(probe: str, folder: Path) -> None:

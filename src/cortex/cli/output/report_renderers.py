@@ -6,6 +6,7 @@ from typing import Any
 from msgspec import Struct
 
 from cortex.cli.output import (
+    activity,
     api_keys,
     audit,
     cluster,
@@ -18,12 +19,14 @@ from cortex.cli.output import (
     ledger,
     private,
     reports,
+    review,
     votes,
     votes_log,
 )
 from cortex.cli.terminal import Screen
 from cortex.ledger.findings import Verification
 from cortex.memory.prompts.selection import HookFacts
+from cortex.ops.activity.model import Activity
 from cortex.ops.agents.admin_key import AdminChange, AdminStatus
 from cortex.ops.agents.agents import AgentList, AgentView
 from cortex.ops.agents.trust_level import AgentChange
@@ -42,6 +45,7 @@ from cortex.ops.node.database_file import Initialized, Status
 from cortex.ops.node.doctor import Diagnosis
 from cortex.ops.node.health import Health
 from cortex.ops.private.sharing import SharedFacts
+from cortex.ops.review.model import ReviewOutcome, ReviewQueue
 from cortex.ops.sync.hub import HubSynced
 from cortex.ops.sync.hub_status import HubStatus
 from cortex.ops.transfer.documents import ImportedDocuments
@@ -61,9 +65,12 @@ RENDERERS: dict[type[Struct], Callable[[Any, Screen], Iterable[str]]] = {
     HookFacts: hook_facts.render_hook_facts,
     ForgottenFacts: forgotten.render_removed,
     RetractedFacts: forgotten.render_removed,
+    ReviewQueue: review.format_queue,
+    ReviewOutcome: review.format_outcome,
     EntityList: graph.entities,
     Neighbourhood: graph.neighbourhood,
     EntityPath: graph.path,
+    Activity: activity.render_activity,
     Status: reports.status,
     Diagnosis: reports.diagnosis,
     Health: reports.health,

@@ -13,6 +13,7 @@ from cortex.db.connect import Tx, value
 from cortex.memory import lookup, unvouched
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
+from cortex.memory.review import decisions
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates.openers import are_same_words
 
@@ -174,10 +175,12 @@ _GROUP = (
     "SELECT fact_id FROM fact_repeat WHERE group_id = (SELECT group_id FROM fact_repeat WHERE fact_id = ?)"
     f" ORDER BY since DESC LIMIT {WORDINGS_MAX}"
 )
+_STANDS = f"(l.score >= {REPLACED_SCORE} OR NOT {decisions.is_dismissed_sql('l.earlier', 'l.later')})"
 _LINKS = (
     "SELECT l.later, l.score, l.repeats, 1 FROM json_each(?1) AS j CROSS JOIN fact_link AS l ON l.earlier = j.value"
-    " UNION ALL"
+    f" WHERE {_STANDS} UNION ALL"
     " SELECT l.earlier, l.score, l.repeats, 0 FROM json_each(?1) AS j CROSS JOIN fact_link AS l ON l.later = j.value"
+    f" WHERE {_STANDS}"
 )
 
 

@@ -94,7 +94,9 @@ async def _refuse_votes(both: BothFiles, request: Any) -> Any:
 async def _read_status(both: BothFiles, request: Any) -> Any:
     private = await both.private(request)
     facts = private.facts - sum((await both.ctx.database.read(captured.count_candidates)).values())
-    return structs.replace(await both.shared(request), private_path=private.path, private_facts=facts)
+    shared = await both.shared(request)
+    last = max(filter(None, (private.last_activity_at, shared.last_activity_at)), default=None)
+    return structs.replace(shared, private_path=private.path, private_facts=facts, last_activity_at=last)
 
 
 async def _look_up_told(both: BothFiles, request: Any) -> Any:

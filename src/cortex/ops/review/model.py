@@ -6,6 +6,7 @@ from msgspec import Meta, Struct
 
 from cortex.errors import Invalid
 from cortex.memory.model import Fact
+from cortex.memory.review.cases import ReviewKind as ReviewKind  # noqa: PLC0414 - part of this interface
 from cortex.ops import fields
 from cortex.ops.operation import Request
 
@@ -13,8 +14,6 @@ from cortex.ops.operation import Request
 REVIEW_PAGE_ITEMS = 10
 REVIEW_ITEMS_MAX = 200
 
-# The most harmful kind comes first.
-ReviewKind = Literal["disputed", "update", "stale", "changed", "unconfirmed", "duplicates", "junk", "new"]
 ActionName = Literal[
     "true", "false", "replace", "both", "confirm", "accept", "discard", "merge", "keep", "edit", "pin", "retract",
     "revert",
@@ -49,7 +48,7 @@ class ReviewProposal(Struct, frozen=True, kw_only=True):
 
 
 class ReviewItem(Struct, frozen=True, kw_only=True):
-    """One decision to make. `why` is a sentence; the first of `facts` is the one that `edit` changes."""
+    """One decision to make. `why` is empty if the kind says it all. `edit` changes the first of `facts`."""
 
     id: str
     kind: ReviewKind
@@ -77,6 +76,9 @@ class ReviewQueue(Struct, frozen=True, kw_only=True):
         str | None, Meta(description="Pass it as `before` for older facts. Null if all facts were examined.")
     ] = None
     may_decide: Annotated[bool, Meta(description="False if the caller's decisions are only proposals.")] = False
+    latest_decision: Annotated[
+        str | None, Meta(description="The caller's latest decision that is not undone, for `review_undo`.")
+    ] = None
     notes: list[str] = []
 
 
@@ -88,7 +90,7 @@ class ListReview(Request[ReviewQueue], frozen=True, kw_only=True):
     kinds: Annotated[list[ReviewKind], Meta(description="Only items of these kinds.", max_length=8)] = []
     limit: Annotated[int, Meta(description="How many items to list.", ge=1, le=REVIEW_ITEMS_MAX)] = 50
     offset: Annotated[int, Meta(description="How many items to skip.", ge=0, le=1_000_000)] = 0
-    before: Annotated[str, Meta(description="`older` of an earlier answer.", max_length=64)] | None = None
+    before: Annotated[str, Meta(description="`older` of an earlier answer.", max_length=200)] | None = None
 
 
 class ItemOutcome(Struct, frozen=True, kw_only=True):
@@ -109,10 +111,20 @@ class ReviewOutcome(Struct, frozen=True, kw_only=True):
     notes: list[str] = []
 
 
+ItemIds = Annotated[list[ItemId], Meta(description="Ids of items.", min_length=1, max_length=REVIEW_ITEMS_MAX)]
+
+
+class ProposeReview(Request[ReviewOutcome], frozen=True, kw_only=True):
+    """Suggest one action for items of the queue."""
+
+    items: ItemIds
+    action: Annotated[ActionName, Meta(description="One of the items' `actions`, other than `edit`.")]
+
+
 class DecideReview(Request[ReviewOutcome], frozen=True, kw_only=True):
     """Apply one action to items of the queue."""
 
-    items: Annotated[list[ItemId], Meta(description="Ids of items.", min_length=1, max_length=REVIEW_ITEMS_MAX)]
+    items: ItemIds
     action: Annotated[ActionName, Meta(description="One of the items' `actions`.")]
     text: Annotated[fields.Content, Meta(description="The new text, for `edit`.")] | None = None
 
@@ -133,3 +145,13 @@ class UndoReview(Request[ReviewOutcome], frozen=True, kw_only=True):
         list[ItemId],
         Meta(description="The `undo` values of decisions. Default: the latest decision.", max_length=REVIEW_ITEMS_MAX),
     ] = []
+
+
+def join_outcomes(results: list[ReviewOutcome]) -> ReviewOutcome:
+    """The results of several requests as one."""
+    return ReviewOutcome(
+        ok=all(result.ok for result in results),
+        outcomes=[outcome for result in results for outcome in result.outcomes],
+        proposed=any(result.proposed for result in results),
+        notes=list(dict.fromkeys(note for result in results for note in result.notes)),
+    )

@@ -1,0 +1,109 @@
+"""A person who knows the story's labels, and reviews the month with the keys of `cortex review`."""
+
+from collections import Counter
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from cortex import times
+from cortex.bench.month.processes import SimulatedUser
+from cortex.bench.month.story import Story, StoryStore, has_marker
+from cortex.cli.review import page
+from cortex.cli.review.session import DIGITS, ReviewSession
+from cortex.cli.terminal import Screen
+from cortex.errors import Unavailable
+from cortex.ids import short
+from cortex.memory.model import Fact
+from cortex.ops.operation import Request
+from cortex.ops.review.model import DecideReview, ListReview, ReviewItem, ReviewOutcome, ReviewQueue
+
+# The window decides how many items a page has, and so how far a bulk key reaches.
+TERMINAL_COLUMNS, TERMINAL_LINES = 100, 40
+KEYSTROKES_MAX = 2_000
+
+
+class SimulatedReviewer:
+    """Judges each item by what its screen shows, and decides a page with as few keys as it can."""
+
+    def __init__(self, user: SimulatedUser, repository: Path, story: Story, labels: Mapping[str, StoryStore]) -> None:
+        self._user, self._repository, self._story, self._labels = user, repository, story, labels
+        self._latest = story.find_latest_versions()
+        self._kept: set[tuple[str | None, int | None]] = set()
+
+    def review_month(self) -> tuple[int, int]:
+        """Empty the queue. Returns the number of items, and of keystrokes including the `q` at the end."""
+        screen = Screen(TERMINAL_COLUMNS, color=False, now=times.parse(times.canonical(self._user.read_clock())))
+        session = ReviewSession(
+            self._call, ListReview(), lambda _: None, lambda items: page.count_fitting(items, screen, TERMINAL_LINES)
+        )
+        session.load_page()
+        keystrokes = 1
+        while session.page:
+            for key in plan_keys([self._choose_key(item) for item in session.page]):
+                session.press(key)
+                keystrokes += 1
+            if session.failures or keystrokes > KEYSTROKES_MAX:
+                raise Unavailable(f"the review failed: {'; '.join(session.failures) or 'the queue does not end'}")
+        return session.decided, keystrokes
+
+    def _call(self, request: Request[Any]) -> ReviewQueue | ReviewOutcome:
+        if isinstance(request, DecideReview):
+            return msgspec.json.decode(self._run(*request.items, "--decide", request.action), type=ReviewOutcome)
+        assert isinstance(request, ListReview), "the reviewer undoes nothing"
+        return msgspec.json.decode(
+            self._run(f"--limit={request.limit}", f"--offset={request.offset}"), type=ReviewQueue
+        )
+
+    def _run(self, *arguments: str) -> str:
+        return self._user.run(["review", "--json", *arguments], self._repository, {})
+
+    def _choose_key(self, item: ReviewItem) -> str:
+        facts = [shown.fact for shown in item.facts]
+        if item.kind == "update":
+            wanted = {"replace" if all(self._supersedes(facts[-1], old) for old in facts[:-1]) else "both"}
+        elif item.kind == "duplicates":
+            wanted = {"merge" if len(set(map(self._read_statement, facts))) == 1 else "keep"}
+        elif item.kind == "changed" or self._is_worth_keeping(facts[0]):
+            wanted = {"keep", "accept", "confirm", "true"}
+        else:
+            wanted = {"retract", "discard", "false"}
+        return next(action.key for action in item.actions if action.name in wanted)
+
+    def _read_statement(self, fact: Fact) -> tuple[str | None, int | None]:
+        """The subject and version of a stored fact by its label, and of captured text by the questions' strings."""
+        if (label := self._labels.get(short(fact.id))) is not None:
+            return label.subject, label.version
+        for question in self._story.questions:
+            if has_marker(fact.content, question.right):
+                return question.subject, self._latest[question.subject]
+            if has_marker(fact.content, question.outdated):
+                return question.subject, 0
+        return fact.id, None
+
+    def _supersedes(self, newer: Fact, older: Fact) -> bool:
+        (subject, version), (old_subject, old_version) = self._read_statement(newer), self._read_statement(older)
+        return subject is not None and subject == old_subject and (old_version or 0) <= (version or 0)
+
+    def _is_worth_keeping(self, fact: Fact) -> bool:
+        """False for status, junk, an outdated version, and a statement that was kept in other words already."""
+        statement = subject, version = self._read_statement(fact)
+        is_repeat = short(fact.id) in self._labels and statement in self._kept
+        if short(fact.id) in self._labels:
+            self._kept.add(statement)
+        return subject is not None and version == self._latest.get(subject) and not is_repeat
+
+
+def plan_keys(wanted: list[str]) -> list[str]:
+    """The fewest keys that give each item of a page its key: the exceptions one by one, then the rest in bulk."""
+
+    def plan(bulk: str) -> list[str]:
+        keys, current = [], 0
+        for position, key in enumerate(wanted):
+            if key != bulk:
+                keys += [key] if position == current else [DIGITS[position], key]
+                current = position + 1
+        return [*keys, bulk.upper()]
+
+    return min([wanted, *map(plan, Counter(wanted))], key=len)

@@ -1,0 +1,121 @@
+"""`cortex review`: the queue at a terminal, as a list, or decided by a script."""
+
+import sys
+from typing import TYPE_CHECKING, Any, cast
+
+import click
+
+from cortex.cli import terminal
+from cortex.cli.click_classes import CommandLine, globals_of
+from cortex.cli.load_settings import load
+from cortex.errors import Conflict, Invalid
+from cortex.plurals import counted
+
+if TYPE_CHECKING:
+    from cortex.ops.review.model import ListReview, ReviewOutcome
+    from cortex.settings import Settings
+
+_KINDS = "disputed, update, stale, changed, unconfirmed, duplicates, junk or new"
+
+
+@click.command(cls=CommandLine, remote=True)
+@click.argument("items", nargs=-1, metavar="[ITEM...]")
+@click.option("--kind", "kinds", multiple=True, metavar="KIND", help=f"Only {_KINDS}. May be repeated.")
+@click.option("--all-projects", is_flag=True, help="Review every project.")
+@click.option("--decide", "action", metavar="ACTION", help="Apply an action to the ITEMs, or to all items of a --kind.")
+@click.option("--text", help="The new text for `--decide edit`.")
+@click.option("--yes", is_flag=True, help="Confirm a decision for all items of a --kind.")
+@click.option("--undo", is_flag=True, help="Take back your latest decision, or those whose `undo` values are given.")
+@click.option("--limit", type=int, metavar="N", help="List at most N items instead of asking.  [default: 50]")
+@click.option("--offset", type=int, metavar="N", help="Skip the first N items of the list.")
+@click.option("--before", metavar="CURSOR", help="Examine older facts; a list prints the cursor.")
+@click.pass_context
+def review(
+    ctx: click.Context,
+    items: tuple[str, ...],
+    action: str | None,
+    text: str | None,
+    *,
+    yes: bool,
+    undo: bool,
+    **rest: Any,
+) -> int:
+    """Review updates, duplicates, stale facts and junk, with one key for each decision.
+
+    The most harmful items come first. Every decision can be undone, and keeping a fact is your vote for it. Without a
+    terminal, or with --json, the command lists the items, and a script decides them:
+
+    \b
+      cortex review --json
+      cortex review update-8c1d4f3a9c2e-5b07e1 --decide replace
+      cortex review --kind junk --decide retract --yes
+    """  # noqa: D301 - click needs the backspace character
+    # Imported here, so that the help starts fast.
+    from cortex.cli.run import call_operation, follow_project, print_result
+    from cortex.ops.invoke import decode
+    from cortex.ops.review import deciding, listing, undoing
+
+    given = globals_of(ctx)
+    selection = {name: value for name, value in rest.items() if value not in (None, (), False)}
+    _check_options(items, action, selection, has_text=text is not None, undo=undo)
+    settings = load(given).settings
+    if undo:
+        return print_result(call_operation(settings, decode(undoing.undo, {"decisions": items})), as_json=given.json)
+    if items:
+        decision = decode(deciding.decide, {"items": items, "action": action, "text": text})
+        return print_result(call_operation(settings, decision), as_json=given.json)
+    request = cast("ListReview", decode(listing.list_queue, selection))
+    follow_project(settings)
+    if action is not None:
+        outcome = _decide_kinds(settings, request, action, yes=yes)
+        return print_result(outcome, as_json=given.json)
+    if given.json or "limit" in selection or not (terminal.is_interactive() and terminal.is_terminal(sys.stdout)):
+        return print_result(call_operation(settings, request), as_json=given.json)
+    from cortex.cli.review.sitting import review_at_terminal
+
+    return review_at_terminal(settings, request)
+
+
+def _check_options(
+    items: tuple[str, ...], action: str | None, selection: dict[str, Any], *, has_text: bool, undo: bool
+) -> None:
+    if undo and (action is not None or has_text or selection):
+        raise Invalid("--undo takes no other option", "run `cortex review --undo` alone")
+    if items and not undo and action is None:
+        raise Invalid("no action is given for the items", "add --decide ACTION")
+    if items and selection:
+        raise Invalid("both items and a selection are given", "name items, or select them with --kind")
+    if has_text and not items:
+        raise Invalid("--text needs an item", "run `cortex review ITEM --decide edit --text TEXT`")
+    if action is not None and not items and (set(selection) - {"all_projects", "before"}) != {"kinds"}:
+        raise Invalid("no items are chosen", "name items, or pass --kind without --limit and --offset")
+
+
+def _decide_kinds(settings: "Settings", request: "ListReview", action: str, *, yes: bool) -> "ReviewOutcome":
+    """Decide the items of some kinds that wait now. Those that come up as a result are left for the next review."""
+    from msgspec import structs
+
+    from cortex.cli.run import call_operation
+    from cortex.ops.invoke import decode
+    from cortex.ops.review import deciding
+    from cortex.ops.review.actions import ACTIONS
+    from cortex.ops.review.model import REVIEW_ITEMS_MAX, join_outcomes
+
+    for kind in request.kinds:
+        if action not in (names := [one.name for one in ACTIONS[kind] if not one.needs_text]):
+            raise Invalid(
+                f"cannot apply {action[:40]!r} to all items of the kind {kind!r}", f"use {' or '.join(names)}"
+            )
+    pages: list[list[str]] = []
+    while not pages or len(pages[-1]) == REVIEW_ITEMS_MAX:
+        page = structs.replace(request, limit=REVIEW_ITEMS_MAX, offset=len(pages) * REVIEW_ITEMS_MAX)
+        queue = call_operation(settings, page)
+        pages.append([item.id for item in queue.items])
+    count = counted(sum(map(len, pages)), "item")
+    if pages[0] and not yes and not (terminal.is_interactive() and terminal.confirm(f"Apply `{action}` to {count}?")):
+        raise Conflict(f"nothing was decided: this would apply `{action}` to {count}", "add --yes to do it")
+    decisions = (decode(deciding.decide, {"items": ids, "action": action}) for ids in pages if ids)
+    outcome = join_outcomes([call_operation(settings, decision) for decision in decisions])
+    notes = [] if pages[0] else ["No item of that kind waits."]
+    notes += [f"Older facts were not examined: add --before={queue.older}"] if queue.older else []
+    return structs.replace(outcome, notes=[*outcome.notes, *notes])

@@ -1,0 +1,91 @@
+"""Items of the review queue as lines: each with its facts and its evidence."""
+
+from collections.abc import Iterator
+from itertools import zip_longest
+
+from cortex.cli import terminal
+from cortex.cli.terminal import Screen
+from cortex.ids import short
+from cortex.memory.recall.fact_lines import age
+from cortex.ops.review.model import ReviewFact, ReviewItem, ReviewOutcome, ReviewQueue
+from cortex.plurals import counted
+
+# Limits of the short form, in which a page has several items.
+FACT_LINES_MAX = 5
+DIFF_LINES_MAX = 12
+# From this width on, an older and a newer fact are side by side.
+COLUMNS_WIDTH_MIN = 76
+_PIPE_WIDTH = 1 << 20
+_GAP = " │ "
+
+
+def format_item(item: ReviewItem, screen: Screen, width: int, *, in_full: bool = False) -> list[str]:
+    """The facts and the evidence of an item, within `width` columns."""
+    roles = {one.role for one in item.facts}
+    if roles in ({"older", "newer"}, {"before", "now"}) and (screen.width or 0) >= COLUMNS_WIDTH_MIN:
+        half = (width - len(_GAP)) // 2
+        sides = [[one for one in item.facts if (one.role in ("newer", "now")) == is_new] for is_new in (False, True)]
+        left, right = ([line for one in side for line in _format_fact(one, screen, half, in_full)] for side in sides)
+        pairs = zip_longest(left, right, fillvalue="")
+        lines = [f"{one}{' ' * (half - terminal.cells(one))}{_GAP}{other}".rstrip() for one, other in pairs]
+    else:
+        lines = [line for one in item.facts for line in _format_fact(one, screen, width, in_full)]
+    for remark in _list_remarks(item):
+        lines += terminal.wrap(terminal.one_line(remark), width)
+    diff = [line for anchor in item.facts[0].fact.anchors if anchor.diff for line in terminal.block(anchor.diff, "| ")]
+    fitted = ["".join(text for text, _ in terminal.cut([(line, False)], width)) for line in diff]
+    return lines + (diff if in_full else _shorten(fitted, DIFF_LINES_MAX))
+
+
+def _format_fact(shown: ReviewFact, screen: Screen, width: int, in_full: bool) -> list[str]:
+    """The text, then its id, author and age."""
+    fact = shown.fact
+    label = "" if shown.role == "fact" else f"{shown.role}: "
+    text = terminal.wrap(label + terminal.one_line(fact.content), width)
+    flags = {"private": shown.private, "pinned": fact.pinned, fact.verdict: fact.verdict != "none"}
+    details = [short(fact.id), fact.project, fact.actor, age(fact.valid_from, screen.now)]
+    about = terminal.one_line(", ".join([*details, *(name for name, is_set in flags.items() if is_set)]))
+    lines = text if in_full else _shorten(text, FACT_LINES_MAX)
+    if terminal.cells(joined := f"{lines[-1]}  ({about})") <= width:
+        return [*lines[:-1], joined]
+    return lines + terminal.wrap(f"({about})", width)
+
+
+def _list_remarks(item: ReviewItem) -> Iterator[str]:
+    if item.why:
+        yield item.why
+    if (objection := item.facts[0].fact.objection) is not None:
+        yield f"{objection.name_voters(objection.agent)}: “{objection.reason}”"
+    if item.proposal is not None:
+        label = next(action.label for action in item.actions if action.name == item.proposal.action)
+        yield f"{item.proposal.agent} proposes: {label}"
+
+
+def _shorten(lines: list[str], most: int) -> list[str]:
+    return lines if len(lines) <= most else [*lines[: most - 1], f"… {len(lines) - most + 1} more lines (Space)"]
+
+
+def format_queue(queue: ReviewQueue, screen: Screen) -> Iterator[str]:
+    """The queue for somebody who is not asked: each item with its id and its actions."""
+    titles = {group.kind: f"{group.title} ({group.count})" for group in queue.groups}
+    for item in queue.items:
+        if item.kind in titles:
+            yield titles.pop(item.kind)
+        yield f"  {item.id}  {' | '.join(action.name for action in item.actions)}"
+        yield from (
+            f"    {line}" for line in format_item(item, screen, (screen.width or _PIPE_WIDTH) - 4, in_full=True)
+        )
+    if not queue.waiting:
+        yield "Nothing waits for review."
+    else:
+        yield f"Listed {len(queue.items)} of {counted(queue.waiting, 'item')}. To decide: `cortex review`"
+    if queue.older is not None:
+        yield f"For older facts add --before={terminal.one_line(queue.older)}"
+    yield from map(terminal.one_line, queue.notes)
+
+
+def format_outcome(result: ReviewOutcome, _screen: Screen) -> Iterator[str]:
+    """A line for each item, then the notes."""
+    for outcome in result.outcomes:
+        yield terminal.one_line(f"{outcome.item} failed: {outcome.summary}" if outcome.error else outcome.summary)
+    yield from map(terminal.one_line, result.notes)

@@ -1,0 +1,68 @@
+"""Drawing a page of the review on the screen."""
+
+from cortex.cli import terminal
+from cortex.cli.output.review import format_item
+from cortex.cli.review.session import DIGITS, ReviewSession
+from cortex.cli.terminal import Screen
+from cortex.ops.review.model import ReviewItem
+
+# The heading, the keys, two lines of messages, and the empty lines between them.
+_FRAME_LINES = 7
+_MARGIN = 4
+_WIDTH_MIN = 20
+
+HELP = (
+    "A letter decides the marked item. Its capital decides all open items of the page.",
+    "",
+    "1-9, 0, arrows  mark another item",
+    "Enter           accept the agent's proposal",
+    "Space           show the marked item in full",
+    "s, S            skip the item or the page until the next review",
+    "u               undo the last decision",
+    "q               quit; your decisions are saved already",
+    "",
+    "Keeping, confirming, editing or pinning a fact is also your vote for it.",
+)
+
+
+def count_fitting(items: list[ReviewItem], screen: Screen, height: int) -> int:
+    """How many of the items fit on the screen. A bulk key must not reach an item that the user cannot see."""
+    used = _FRAME_LINES
+    for count, item in enumerate(items):
+        used += len(format_item(item, screen, _measure_width(screen)))
+        if used > height:
+            return max(count, 1)
+    return len(items)
+
+
+def draw_page(session: ReviewSession, screen: Screen) -> list[str]:
+    """The heading, the items, the last messages and the keys."""
+    width, queue = _measure_width(screen), session.queue
+    if not session.page:
+        return _wrap([*session.messages, "", "You have reached the end. u undo · q quit"], width)
+    current = session.page[session.current]
+    group = next(group for group in queue.groups if group.kind == current.kind)
+    heading = f"{group.title}: {group.count}  ({queue.waiting}{'+' if queue.older else ''} in all)"
+    lines = [screen.line([(heading, True)]), ""]
+    for position, item in enumerate(session.page):
+        is_current = position == session.current
+        result = None if is_current else session.results.get(position)
+        body = format_item(item, screen, width) if result is None else [terminal.one_line(result)]
+        margins = [f"{'>' if is_current else ' '}{DIGITS[position]}  ", *[" " * _MARGIN] * (len(body) - 1)]
+        lines += [screen.line([(margin + line, is_current)]) for margin, line in zip(margins, body, strict=True)]
+    keys = [f"{action.key} {action.label}" for action in current.actions] + ["Enter accept"] * bool(current.proposal)
+    footer = [" · ".join(keys), "Shift: whole page · 1-0 mark · s skip · u undo · q quit · ? help"]
+    return [*lines, "", *_wrap([*session.messages, *queue.notes, *footer], width + _MARGIN)]
+
+
+def draw_item(item: ReviewItem, screen: Screen) -> list[str]:
+    """One item with all of its text."""
+    return format_item(item, screen, _measure_width(screen), in_full=True)
+
+
+def _measure_width(screen: Screen) -> int:
+    return max(_WIDTH_MIN, (screen.width or 0) - _MARGIN)
+
+
+def _wrap(texts: list[str], width: int) -> list[str]:
+    return [line for text in texts for line in terminal.wrap(terminal.one_line(text), width) or [""]]

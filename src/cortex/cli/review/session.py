@@ -1,0 +1,151 @@
+"""One sitting: the page of items, the current one, and what each key does."""
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Any
+
+from msgspec import structs
+
+from cortex.cli.review.keyboard import DOWN, ENTER, UP
+from cortex.errors import CortexError
+from cortex.ops.operation import Request
+from cortex.ops.review.model import (
+    REVIEW_ITEMS_MAX,
+    REVIEW_PAGE_ITEMS,
+    ActionName,
+    DecideReview,
+    ListReview,
+    ReviewItem,
+    ReviewOutcome,
+    ReviewQueue,
+    UndoReview,
+)
+from cortex.plurals import counted
+
+DIGITS = "1234567890"
+SKIPPED = "Skipped."
+
+
+@dataclass
+class ReviewSession:
+    """`call` runs a request, `edit` asks for a new text, and `fit` says how many items fit on the screen.
+
+    `results` has a summary for each item of the page that needs no further key. An empty page is the end.
+    """
+
+    call: Callable[[Request[Any]], Any]
+    request: ListReview
+    edit: Callable[[str], str | None]
+    fit: Callable[[list[ReviewItem]], int]
+    queue: ReviewQueue = field(init=False)
+    page: list[ReviewItem] = field(default_factory=list)
+    current: int = 0
+    results: dict[int, str] = field(default_factory=dict)
+    messages: list[str] = field(default_factory=list)
+    decided: int = 0
+    failures: list[str] = field(default_factory=list)
+    _passed: set[str] = field(default_factory=set)
+    _undoable: list[dict[str, str]] = field(default_factory=list)
+
+    def load_page(self) -> None:
+        """Show the next items of one kind. Older facts come up once the newer ones are done."""
+        request = structs.replace(self.request, limit=min(REVIEW_ITEMS_MAX, len(self._passed) + REVIEW_PAGE_ITEMS))
+        while True:
+            self.queue = self.call(request)
+            items = [item for item in self.queue.items if item.id not in self._passed]
+            if not items and len(self.queue.items) == request.limit:
+                request = structs.replace(request, offset=request.offset + request.limit)
+            elif not items and self.queue.older is not None:
+                self.request = structs.replace(self.request, before=self.queue.older, offset=0)
+                request = structs.replace(request, before=self.queue.older, offset=0)
+            else:
+                break
+        same = [item for item in items if item.kind == items[0].kind][:REVIEW_PAGE_ITEMS]
+        self.page, self.current, self.results = same[: self.fit(same)], 0, {}
+
+    def press(self, key: str) -> None:
+        """Carry out one key. A capital letter applies to all open items of the page."""
+        self.messages = []
+        if key == "u":
+            self._undo()
+        elif self.page and key in (UP, DOWN, *DIGITS):
+            self._select(key)
+        elif self.page:
+            self._act(key, self.page[self.current])
+
+    def _act(self, key: str, item: ReviewItem) -> None:
+        targets = self._list_open() if key.isupper() else [self.current]
+        if key in ("s", "S"):
+            self._finish(dict.fromkeys(targets, SKIPPED))
+        elif key == ENTER and item.proposal is not None:
+            self._decide([self.current], item.proposal.action)
+        elif action := next((one for one in item.actions if one.key == key.lower()), None):
+            if not action.needs_text:
+                self._decide(targets, action.name)
+            elif (text := self.edit(item.facts[0].fact.content)) is not None:
+                self._decide([self.current], action.name, text)
+        else:
+            self.messages = ["That key does nothing here. Press ? for help."]
+
+    def _list_open(self) -> list[int]:
+        return [position for position in range(len(self.page)) if position not in self.results]
+
+    def _select(self, key: str) -> None:
+        selectable = [one for one in range(len(self.page)) if self.results.get(one, SKIPPED) == SKIPPED]
+        if key in (UP, DOWN):
+            self.current = selectable[(selectable.index(self.current) + (1 if key == DOWN else -1)) % len(selectable)]
+        elif DIGITS.index(key) in selectable:
+            self.current = DIGITS.index(key)
+        else:
+            self.messages = [f"There is no open item {key} on this page."]
+
+    def _decide(self, targets: list[int], action: ActionName, text: str | None = None) -> None:
+        positions = {self.page[position].id: position for position in targets}
+        result = self._try(DecideReview(items=[*positions], action=action, text=text))
+        if result is None:
+            return
+        if undoable := {outcome.undo: outcome.item for outcome in result.outcomes if outcome.undo}:
+            self._undoable.append(undoable)
+        done = [outcome for outcome in result.outcomes if outcome.error is None]
+        self.decided += len(done)
+        if done:
+            self.messages.insert(0, done[0].summary if len(done) == 1 else f"Decided {counted(len(done), 'item')}.")
+        # After a refused text the item stays, so that it can be edited again.
+        closed = [outcome for outcome in result.outcomes if outcome.error is None or text is None]
+        self._finish({positions[outcome.item]: outcome.summary for outcome in closed})
+
+    def _undo(self) -> None:
+        if not self._undoable:
+            self.messages = ["Nothing to undo in this sitting. `cortex review --undo` takes back earlier decisions."]
+            return
+        result = self._try(UndoReview(decisions=[*self._undoable[-1]]))
+        if result is None:
+            return
+        items = self._undoable.pop()
+        done = [outcome.summary for outcome in result.outcomes if outcome.error is None]
+        self.decided -= len(done)
+        self.messages[:0] = done if len(done) <= 1 else [f"Undid {counted(len(done), 'decision')}."]
+        self._passed -= set(items.values())
+        self.load_page()
+        self.current = next((position for position, item in enumerate(self.page) if item.id in items.values()), 0)
+
+    def _try(self, request: DecideReview | UndoReview) -> ReviewOutcome | None:
+        """The outcome, with its failures and notes among the messages. None if the whole request failed."""
+        try:
+            result: ReviewOutcome = self.call(request)
+        except CortexError as error:
+            self.messages = ["; ".join(filter(None, (f"Failed: {error.message}", error.hint)))]
+            self.failures += self.messages
+            return None
+        failed = list(dict.fromkeys(f"Failed: {outcome.summary}" for outcome in result.outcomes if outcome.error))
+        self.messages = [*failed, *result.notes]
+        self.failures += [] if result.ok else failed or result.notes
+        return result
+
+    def _finish(self, results: dict[int, str]) -> None:
+        self.results |= results
+        self._passed.update(self.page[position].id for position in results)
+        if waiting := self._list_open():
+            self.current = next((position for position in waiting if position >= self.current), waiting[0])
+        else:
+            self.load_page()

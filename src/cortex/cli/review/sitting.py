@@ -1,0 +1,78 @@
+"""The loop of a review at a terminal."""
+
+import os
+import shutil
+from typing import Any
+
+from cortex.cli import exit_codes, terminal
+from cortex.cli.review import keyboard, page
+from cortex.cli.review.session import ReviewSession
+from cortex.cli.run import call_operation
+from cortex.ops.operation import Request
+from cortex.ops.review.model import ListReview, ReviewItem
+from cortex.plurals import counted
+from cortex.settings import Settings
+
+_OTHER_SCREEN, _USUAL_SCREEN, _CLEAR = b"\x1b[?1049h", b"\x1b[?1049l", b"\x1b[H\x1b[2J"
+
+
+def review_at_terminal(settings: Settings, request: ListReview) -> int:
+    """Ask for a key for each item until the user quits. Returns the exit code."""
+
+    def call(one: Request[Any]) -> Any:
+        return call_operation(settings, one)
+
+    def fit(items: list[ReviewItem]) -> int:
+        return page.count_fitting(items, terminal.screen(), shutil.get_terminal_size().lines)
+
+    session = ReviewSession(call, request, keyboard.edit_text, fit)
+    session.load_page()
+    if not session.page:
+        terminal.say(["Nothing waits for review.", *map(terminal.one_line, session.queue.notes)])
+        return exit_codes.DONE
+    if not session.queue.may_decide:
+        session.messages = ["You may only propose: a person with the admin's rights has to confirm."]
+    _emit_control(_OTHER_SCREEN)
+    try:
+        with keyboard.switch_line_mode(by_line=False):
+            _read_keys(session)
+    finally:
+        _emit_control(_USUAL_SCREEN)
+        verb = "Decided" if session.queue.may_decide else "Proposed an action for"
+        terminal.say([f"{verb} {counted(session.decided, 'item')}."])
+        terminal.note(map(terminal.one_line, dict.fromkeys(session.failures)))
+    return exit_codes.REFUSED if session.failures else exit_codes.DONE
+
+
+def _read_keys(session: ReviewSession) -> None:
+    while True:
+        _show(page.draw_page(session, terminal.screen()))
+        key = keyboard.read_key()
+        if key.lower() == keyboard.QUIT or (key == keyboard.ENTER and not session.page):
+            return
+        if key == "?":
+            _show([*page.HELP, "", "Press any key."])
+            keyboard.read_key()
+        elif key == " " and session.page:
+            _show_long(page.draw_item(session.page[session.current], terminal.screen()))
+        else:
+            session.press(key)
+
+
+def _show_long(lines: list[str]) -> None:
+    step = max(1, shutil.get_terminal_size().lines - 3)
+    for start in range(0, len(lines), step):
+        _show([*lines[start : start + step], "", "Space: more · other keys: back"])
+        if keyboard.read_key() != " ":
+            return
+
+
+def _show(lines: list[str]) -> None:
+    _emit_control(_CLEAR)
+    terminal.say(lines)
+
+
+def _emit_control(sequence: bytes) -> None:
+    """On a terminal that knows no control sequences, one page follows the other."""
+    if os.environ.get("TERM") != "dumb" and (os.name != "nt" or "WT_SESSION" in os.environ):
+        terminal.emit(sequence)

@@ -1,0 +1,87 @@
+"""Decisions and proposals as marks in the ledger.
+
+A mark's subject is its kind, the last 12 digits of the fact's id, and 12 digits for the topic.
+"""
+
+import hashlib
+from collections import defaultdict
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+import msgspec
+
+from cortex.db.connect import Tx, value
+from cortex.ids import dashed
+from cortex.ledger.mark_entries import DECISION, is_of_kind_sql
+from cortex.memory import marks
+
+if TYPE_CHECKING:
+    from cortex.ledger.chain import LogAppender
+
+ENDING_DIGITS = 12
+# Topics. That of a dismissed link is the ending of the earlier fact's id, on the later fact.
+REVIEWED, KEPT_REPEAT = f"{1:012x}", f"{2:012x}"
+
+_STATE = slice(24, 32)
+_OF_FACTS = (
+    "SELECT j.key, m.subject, max(m.digest), m.actor FROM json_each(?) AS j CROSS JOIN transactions AS m"
+    f" ON m.subject > j.value AND m.subject < j.value || '.' WHERE {marks.COUNTS} GROUP BY j.key, m.subject"
+)
+_EARLIER_STATE = (
+    f"SELECT m.digest FROM transactions AS m WHERE m.subject = ? AND {marks.COUNTS}"
+    " ORDER BY m.digest DESC LIMIT 1 OFFSET 1"
+)
+
+
+class TopicMark(NamedTuple):
+    """The value of a mark, and who set it."""
+
+    state: int
+    actor: str
+
+
+def name_subject(kind: str, fact_id: str, topic: str = "") -> str:
+    """The subject of a mark. Without a topic, the prefix of all of a fact's marks of this kind."""
+    return dashed(f"{kind}{fact_id[-ENDING_DIGITS:]}{topic[-ENDING_DIGITS:]}")
+
+
+def stamp_revision(salt: bytes, valid_until: str | None) -> int:
+    """The value of REVIEWED. It survives an undo and renumbering by sync, and says nothing about the text."""
+    return int.from_bytes(hashlib.sha256(b"cortex-review/v1" + salt + (valid_until or "").encode()).digest()[:6]) | 1
+
+
+def read_marks(tx: Tx, kind: str, fact_ids: Iterable[str]) -> dict[str, dict[str, TopicMark]]:
+    """The marks of one kind that these facts have, by fact and topic."""
+    by_fact: dict[str, dict[str, TopicMark]] = defaultdict(dict)
+    if value(tx, f"SELECT 1 FROM transactions AS m WHERE {is_of_kind_sql(kind)} LIMIT 1") is None:
+        return by_fact
+    ids = list(fact_ids)
+    prefixes = msgspec.json.encode([name_subject(kind, fact_id) for fact_id in ids]).decode()
+    rows: Any = tx.execute(_OF_FACTS, (prefixes,))
+    for position, subject, digest, actor in rows:
+        if state := read_state(digest):
+            by_fact[ids[position]][subject[-ENDING_DIGITS:]] = TopicMark(state, actor)
+    return by_fact
+
+
+def read_state(digest: object) -> int:
+    """The value in a mark's digest."""
+    return int.from_bytes(digest[_STATE]) if isinstance(digest, bytes) else 0
+
+
+def write_topic(tx: Tx, log: "LogAppender", kind: str, fact: tuple[str, str], topic: str, state: int) -> None:
+    """Set a mark of a fact, which is given as its id and project. 0 removes the mark."""
+    marks.write_subject(tx, log, name_subject(kind, fact[0], topic), *fact, state)
+
+
+def read_earlier_state(tx: Tx, fact_id: str, topic: str) -> int:
+    """The value that a decision's mark had before its last change."""
+    return read_state(value(tx, _EARLIER_STATE, (name_subject(DECISION, fact_id, topic),)))
+
+
+def is_dismissed_sql(earlier: str, later: str) -> str:
+    """SQL: whether a person decided that both facts of a link hold. The arguments are expressions for their ids."""
+    parts = (f"substr({later}, {start}, 4)" for start in (25, 29, 33))
+    subject = " || '-' || ".join((f"'{DECISION}'", *parts, f"substr({earlier}, 25)"))
+    latest = f"SELECT max(m.digest) FROM transactions AS m WHERE m.subject = {subject} AND {marks.COUNTS}"
+    return f"ifnull(substr(({latest}), 25) > zeroblob(8), 0)"

@@ -1,0 +1,178 @@
+"""Reading the little that the queue needs to know about many facts."""
+
+import heapq
+from collections.abc import Iterable, Sequence
+from typing import Any, NamedTuple
+
+import msgspec
+
+from cortex.db.connect import Tx, value
+from cortex.errors import Invalid
+from cortex.ledger.mark_entries import DECISION
+from cortex.memory import captured, kept_sessions, lookup, pins, projects
+from cortex.memory.anchors.stored import META_KEY
+from cortex.memory.replacements import REPLACED_BY
+from cortex.memory.review import decisions
+from cortex.memory.review.decisions import TopicMark
+from cortex.memory.time_view import TimeView
+from cortex.memory.updates.reading import WORDINGS_MAX, Source
+
+# How many revisions of each file the queue examines at once. This keeps its cost the same in a memory of any size.
+REVIEW_REVISIONS_MAX = 5_000
+DISPUTED_MAX = 1_000
+_TEXT_CHARS = 400
+
+_OBJECTED = (
+    "SELECT fact FROM vote_tally WHERE counted_con > 0 AND resolved >= 0 UNION"
+    " SELECT fact FROM hub_verdict WHERE resolved >= 0"
+    " AND (objection IS NOT NULL OR verdict IN ('disputed', 'contested'))"
+)
+_COLUMNS = (
+    f"r.fact_id, r.id, r.number, r.fingerprint, r.salt, p.name, substr(r.content, 1, {_TEXT_CHARS}), r.type, r.key,"
+    f" r.tags, r.recorded_at, r.valid_from, r.valid_until, r.log, r.idx, {pins.IS_PINNED},"
+    f" {captured.IS_CANDIDATE},"
+    f" r.thread IS NOT NULL OR {kept_sessions.KEPT} OR r.type = 'pattern',"
+    f""" instr(r.meta, '"{META_KEY}"') > 0, iif(r.valid_until IS NULL, NULL, r.meta ->> '$."{REPLACED_BY}"'),"""
+    " (SELECT trait FROM revision_trait WHERE revision_id = r.id),"
+    " (SELECT group_id FROM fact_repeat WHERE fact_id = r.fact_id)"
+)
+_BY_ROW = "json_each(:wanted) AS j CROSS JOIN revision AS r ON r.id = j.value"
+_BY_FACT = (
+    "json_each(:wanted) AS j CROSS JOIN revision AS r INDEXED BY sqlite_autoindex_revision_2 ON r.fact_id = j.value"
+)
+_GROUP = f"SELECT fact_id FROM fact_repeat WHERE group_id = ? ORDER BY since DESC LIMIT {WORDINGS_MAX}"
+
+
+class FactRow(NamedTuple):
+    """The current revision of a fact. `file` is the position of its source.
+
+    `is_generated` is true of dialogue turns, sections of documents, episodes and patterns.
+    """
+
+    file: int
+    holds: bool
+    id: str
+    row_id: int
+    revision: int
+    fingerprint: int
+    salt: bytes
+    project: str
+    text: str
+    type: str
+    key: str | None
+    tags: str
+    recorded_at: str
+    valid_from: str
+    valid_until: str | None
+    log: int
+    idx: int
+    is_pinned: bool
+    is_candidate: bool
+    is_generated: bool
+    is_anchored: bool
+    successor: str | None
+    trait: int | None
+    group: str | None
+
+    @property
+    def order(self) -> tuple[str, int]:
+        """The sort key of "later"."""
+        return self.valid_from, self.row_id
+
+    def has_tag(self, tag: str) -> bool:
+        """Whether it has a tag that needs no escaping in JSON."""
+        return f'"{tag}"' in self.tags
+
+
+class RowReader:
+    """Reads rows and their decisions from the files of one snapshot, each at most once."""
+
+    def __init__(self, sources: Sequence[Source], now: str) -> None:
+        self.sources, self.now = sources, now
+        self._rows: dict[str, FactRow | None] = {}
+        self._decided: dict[tuple[int, str], dict[str, TopicMark]] = {}
+        self._groups: dict[tuple[int, str], list[str]] = {}
+
+    def read_window(self, file: int, before: str | None, size: int) -> tuple[list[FactRow], str | None]:
+        """The facts among a file's newest revisions, and the revision at which older ones go on."""
+        tx, filters = self.sources[file]
+        past = 1 << 62 if before is None else value(tx, "SELECT id FROM revision WHERE rev = ?", (before,))
+        if past is None:
+            raise Invalid(f"cannot continue before {before!r}: that revision does not exist", "list the queue again")
+        numbers = projects.find_numbers(tx, filters.projects, filters.reach)
+        newest = "SELECT id FROM revision WHERE id < ? {} ORDER BY id DESC LIMIT ?"
+        queries = (
+            [newest.format("")] if numbers is None else [newest.format(f"AND project_id = {n:d}") for n in numbers]
+        )
+        lists: list[Any] = [tx.execute(query, (past, size + 1)).fetchall() for query in queries]
+        row_ids = heapq.nlargest(size + 1, (row_id for rows in lists for (row_id,) in rows))
+        last = value(tx, "SELECT rev FROM revision WHERE id = ?", (row_ids[-2],)) if len(row_ids) > size else None
+        return self._read(file, _BY_ROW, row_ids[:size]), None if last is None else str(last)
+
+    def read_objected(self) -> list[FactRow]:
+        """The facts, of any age, that somebody has voted against."""
+        rows: list[FactRow] = []
+        for file, (tx, _) in enumerate(self.sources):
+            fact_ids = [str(fact_id) for (fact_id,) in tx.execute(_OBJECTED)]
+            rows += self._read(file, _BY_FACT, fact_ids[::-1], DISPUTED_MAX)
+        return rows
+
+    def load(self, fact_ids: Iterable[str]) -> None:
+        """Read these facts in one query for each file."""
+        missing = {fact_id for fact_id in fact_ids if fact_id not in self._rows}
+        for file in range(len(self.sources)):
+            if missing:
+                missing -= {row.id for row in self._read(file, _BY_FACT, sorted(missing))}
+        self._rows |= dict.fromkeys(missing)
+
+    def get(self, fact_id: str) -> FactRow | None:
+        """A fact that is neither retracted nor out of reach."""
+        self.load([fact_id])
+        return self._rows[fact_id]
+
+    def list_members(self, file: int, group: str) -> list[str]:
+        """The ids of all wordings of a statement, the latest first."""
+        if (file, group) not in self._groups:
+            self._groups[file, group] = [str(one) for (one,) in self.sources[file].tx.execute(_GROUP, (group,))]
+            self.load(self._groups[file, group])
+        return self._groups[file, group]
+
+    def list_group(self, file: int, group: str) -> list[FactRow]:
+        """The wordings of a statement that hold, the latest first."""
+        return [row for one in self.list_members(file, group) if (row := self._rows[one]) and row.holds]
+
+    def read_decided(self, file: int, fact_id: str) -> dict[str, TopicMark]:
+        """The decisions that a file has about a fact, by topic."""
+        if (file, fact_id) not in self._decided:
+            self._load_decided(file, [fact_id])
+        return self._decided[file, fact_id]
+
+    def is_reviewed(self, row: FactRow) -> bool:
+        """Whether a person has looked at a fact as it is now."""
+        mark = self.read_decided(row.file, row.id).get(decisions.REVIEWED)
+        return mark is not None and mark.state == decisions.stamp_revision(row.salt, row.valid_until)
+
+    def _read(self, file: int, source: str, wanted: Sequence[int | str], limit: int = -1) -> list[FactRow]:
+        tx, filters = self.sources[file]
+        narrow, given = filters.condition()
+        not_false, _ = lookup.Filters(projects=None, hide_false=True).condition()
+        valid, bindings = TimeView(self.now).condition()
+        records: Any = tx.execute(
+            f"SELECT {valid} AND {not_false}, {_COLUMNS} FROM {source} CROSS JOIN project AS p ON p.id = r.project_id"
+            f" WHERE r.retired_at IS NULL AND {narrow} LIMIT {limit:d}",
+            {**given, **bindings, "wanted": msgspec.json.encode(wanted).decode()},
+        )
+        rows = [FactRow(file, *record) for record in records]
+        self._rows |= {row.id: row for row in rows}
+        self._load_decided(file, [row.id for row in rows])
+        return rows
+
+    def _load_decided(self, file: int, fact_ids: list[str]) -> None:
+        by_fact = decisions.read_marks(self.sources[file].tx, DECISION, fact_ids)
+        self._decided |= {(file, fact_id): by_fact.get(fact_id, {}) for fact_id in fact_ids}
+
+
+def select_latest_revisions(tx: Tx, fact_id: str, limit: int) -> list[Any]:
+    """Number, author, fingerprint, salt and end of a fact's latest revisions, the latest first."""
+    query = "SELECT number, actor, fingerprint, salt, valid_until FROM revision WHERE fact_id = ? ORDER BY number DESC"
+    return tx.execute(f"{query} LIMIT ?", (fact_id, limit)).fetchall()

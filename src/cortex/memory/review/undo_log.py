@@ -1,0 +1,74 @@
+"""The steps that each decision took, so that any process can undo it.
+
+Each step is a mark in the file of its fact. Its subject has the decision's time, the item's number and the step's.
+"""
+
+from collections.abc import Iterator
+from enum import IntEnum
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from cortex.db.connect import Tx, value
+from cortex.ids import dashed, plain
+from cortex.ledger.mark_entries import UNDO_STEP, is_of_kind_sql
+from cortex.memory import marks
+from cortex.memory.project_access import ProjectAccess
+from cortex.memory.review.decisions import read_state
+
+if TYPE_CHECKING:
+    from cortex.ledger.chain import LogAppender
+
+# A decision's name is its time in milliseconds and four random digits. An item adds four digits, and a step four more.
+TIME_DIGITS, DECISION_DIGITS, ITEM_DIGITS = 12, 16, 20
+
+_ARGUMENT_BITS = 56
+_STEPS = (
+    "SELECT m.subject, max(m.digest), m.actor FROM transactions AS m WHERE m.subject >= ?1 AND m.subject < ?1 || 'g'"
+    f" AND {marks.COUNTS} GROUP BY m.subject ORDER BY m.subject DESC"
+)
+_PROJECT = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?"
+
+
+class StepKind(IntEnum):
+    """What was done to a fact. The numbers are stored."""
+
+    MARKED = 1  # the argument is the topic
+    REVISED = 2  # the argument is the earlier revision's number, and the last 32 bits of the new one's stamp
+    RETRACTED = 3  # the argument is 1 if it was pinned
+    PINNED = 4
+    VOTED = 5  # the argument is the earlier vote plus 1
+    RESOLVED = 6  # the argument is the earlier truth plus 1
+
+
+class ReviewStep(NamedTuple):
+    """One change to one fact. `name` begins with the name of its decision."""
+
+    name: str
+    kind: StepKind
+    fact_id: str
+    project: str
+    argument: int = 0
+
+
+def write_step(tx: Tx, log: "LogAppender", step: ReviewStep, *, is_undone: bool = False) -> None:
+    """Record a step, or that it was undone."""
+    state = 0 if is_undone else step.kind << _ARGUMENT_BITS | step.argument
+    marks.write_subject(tx, log, dashed(UNDO_STEP + step.name), step.fact_id, step.project, state)
+
+
+def read_steps(tx: Tx, reach: ProjectAccess, name: str = "", actor: str | None = None) -> Iterator[ReviewStep]:
+    """The steps that begin with `name` and were not undone, the latest first."""
+    rows: Any = tx.execute(_STEPS, (dashed(UNDO_STEP + name),))
+    for subject, digest, by in rows:
+        kind, argument = divmod(read_state(digest), 1 << _ARGUMENT_BITS)
+        if kind not in list(StepKind) or actor not in (None, by):
+            continue
+        fact_id = marks.read_fact_id(digest)
+        project = value(tx, _PROJECT, (fact_id,))
+        if isinstance(project, str) and reach.includes(project):
+            yield ReviewStep(plain(subject)[len(UNDO_STEP) :], StepKind(kind), fact_id, project, argument)
+
+
+def read_last_time_ms(tx: Tx) -> int:
+    """The time of the latest decision; 0 without one."""
+    last = value(tx, f"SELECT max(m.subject) FROM transactions AS m WHERE {is_of_kind_sql(UNDO_STEP)}")
+    return int(plain(last)[len(UNDO_STEP) :][:TIME_DIGITS], 16) if isinstance(last, str) else 0

@@ -1,0 +1,93 @@
+"""The cases that compare facts: probable updates, and duplicates."""
+
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+import msgspec
+
+from cortex.db.connect import value
+from cortex.memory import lookup, replacements
+from cortex.memory.review.cases import ReviewCase
+from cortex.memory.review.decisions import ENDING_DIGITS, KEPT_REPEAT
+from cortex.memory.review.rows import FactRow, RowReader
+from cortex.memory.updates.reading import CHAIN_STEPS_MAX, REPLACED_SCORE, STATUS
+from cortex.settings.project_detection import USER
+
+# How many wordings one decision ends. The others come up next.
+CASE_FACTS_MAX = 20
+
+_LINKS = (
+    "SELECT l.score, l.earlier, l.later FROM json_each(?) AS j CROSS JOIN fact_link AS l ON l.later = j.value"
+    " WHERE NOT l.repeats"
+)
+
+
+def find_updates(reader: RowReader, rows: Sequence[FactRow]) -> Iterator[ReviewCase]:
+    """A case for each undecided link to one of these facts, the likeliest first."""
+    # Links belong to the first wording of a statement, which may have been retracted as a duplicate.
+    wordings = (one for row in rows if row.group for one in reader.list_members(row.file, row.group))
+    wanted = msgspec.json.encode({*wordings, *(row.id for row in rows)}).decode()
+    links: list[Any] = [
+        (*link, file) for file, source in enumerate(reader.sources) for link in source.tx.execute(_LINKS, (wanted,))
+    ]
+    reader.load(earlier for _, earlier, _, _ in links)
+    for score, earlier, later, file in sorted(links, reverse=True):
+        newer = _find_current(reader, later)
+        if newer is None or newer.trait == STATUS or newer.type == "episode":
+            continue
+        older = [row for row in list_wordings(reader, earlier) if _may_replace(newer, row)][:CASE_FACTS_MAX]
+        dismissed = {*reader.read_decided(file, later), *reader.read_decided(file, newer.id)}
+        if older and dismissed.isdisjoint(one[-ENDING_DIGITS:] for one in (earlier, *(row.id for row in older))):
+            why = "Another wording of the older fact was replaced." if score >= REPLACED_SCORE else ""
+            # Without the newer fact's own version: another decision on the same page may replace it.
+            version = [row.fingerprint for row in older], (reader.get(later) or newer).fingerprint
+            yield ReviewCase("update", file, later, (*older, newer), why, version, earlier[-ENDING_DIGITS:])
+
+
+def find_duplicates(reader: RowReader, rows: Sequence[FactRow]) -> Iterator[ReviewCase]:
+    """A case for each statement with several wordings, unless a person chose to keep them all."""
+    for file, group in dict.fromkeys((row.file, row.group) for row in rows if row.group and row.holds):
+        members = [row for row in reader.list_group(file, group) if not row.is_generated and row.trait != STATUS]
+        # Across projects, a wording may be the only one that its project has.
+        own = [row.project for row in members if row.project != USER][:1]
+        members = [row for row in members if row.project in (USER, *own)]
+        if len(members) > 1 and any(KEPT_REPEAT not in reader.read_decided(file, row.id) for row in members):
+            kept = max(members, key=lambda row: _weigh_wording(reader, row))
+            facts = (kept, *[row for row in members if row is not kept][: CASE_FACTS_MAX - 1])
+            version = [(row.id, row.fingerprint) for row in facts]
+            yield ReviewCase("duplicates", file, kept.id, facts, "", version, KEPT_REPEAT)
+
+
+def _weigh_wording(reader: RowReader, row: FactRow) -> tuple[object, ...]:
+    score = lookup.get_revision(reader.sources[row.file].tx, row.row_id).consensus_score
+    return row.project == USER, score, row.is_pinned, row.key is not None, row.is_anchored, row.order
+
+
+def _may_replace(newer: FactRow, older: FactRow) -> bool:
+    """An episode is history, so nothing replaces it."""
+    is_same = older.id == newer.id or (older.group is not None and older.group == newer.group)
+    shares_project = older.project == newer.project or USER in (older.project, newer.project)
+    return not is_same and shares_project and older.type != "episode" and older.valid_from <= newer.valid_from
+
+
+def list_wordings(reader: RowReader, fact_id: str) -> list[FactRow]:
+    """The facts that hold and say what this one says, even if it was retracted."""
+    row = reader.get(fact_id)
+    if row is not None and row.group is None:
+        return [row] if row.holds else []
+    for file, (tx, _) in enumerate(reader.sources):
+        if (group := value(tx, "SELECT group_id FROM fact_repeat WHERE fact_id = ?", (fact_id,))) is not None:
+            return reader.list_group(file, str(group))
+    return []
+
+
+def _find_current(reader: RowReader, fact_id: str) -> FactRow | None:
+    """The fact itself if it holds, else its successor or another wording of it."""
+    for _ in range(CHAIN_STEPS_MAX):
+        row = reader.get(fact_id)
+        if row is not None and row.holds:
+            return row
+        if row is None or row.successor in (None, replacements.PRIVATE):
+            return next(iter(list_wordings(reader, fact_id)), None)
+        fact_id = str(row.successor)
+    return None

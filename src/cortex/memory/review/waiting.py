@@ -1,0 +1,150 @@
+"""Finding what waits for review. Hooks import this, so it needs no model and no code memory."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
+
+from cortex import times
+from cortex.memory import captured, import_marks, lookup
+from cortex.memory.checks import junk
+from cortex.memory.recall import fading
+from cortex.memory.review import decisions, undo_log, updates
+from cortex.memory.review.cases import KINDS, ReviewCase, make_case
+from cortex.memory.review.rows import REVIEW_REVISIONS_MAX, FactRow, RowReader, select_latest_revisions
+from cortex.memory.search import near_duplicates
+from cortex.memory.time_view import TimeView
+from cortex.memory.updates.reading import BOILERPLATE, MAYBE_STATUS, STATUS
+
+# From this many items on, `status` and the start hook mention the queue.
+MENTION_FROM_ITEMS = 5
+# An undecided fact is new for this long, or since the last review if that is longer ago.
+NEW_DAYS = 45
+_HISTORY_MAX = 20
+_WHY_TRAIT = {
+    STATUS: "It reports how a task stood.",
+    MAYBE_STATUS: "It seems to report how a task stood.",
+    BOILERPLATE: "Many facts have the same form.",
+}
+# A cursor has a part for each file. `_DONE` stands for a file without older revisions.
+_SEPARATOR, _DONE = "~", "-"
+
+
+class WaitingCases(NamedTuple):
+    """The cases, the facts whose code has yet to be compared, and the cursor for older facts."""
+
+    cases: list[ReviewCase]
+    anchored: list[FactRow]
+    older: str | None
+
+
+def scan_files(
+    reader: RowReader, reviewer: str, before: str | None = None, size: int = REVIEW_REVISIONS_MAX
+) -> WaitingCases:
+    """The cases among the newest revisions of each file, and at first the disputed facts of any age."""
+    rows: list[FactRow] = []
+    cursors = []
+    for file in range(len(reader.sources)):
+        part = None if before is None else [*before.split(_SEPARATOR), _DONE][file]
+        window, cursor = ([], None) if part == _DONE else reader.read_window(file, part, size)
+        rows += window
+        cursors.append(cursor or _DONE)
+    rows.sort(key=lambda row: row.recorded_at, reverse=True)
+    cases = [
+        *find_disputed(reader, reader.read_objected() if before is None else []),
+        *find_cases(reader, rows, reviewer),
+    ]
+    older = None if set(cursors) == {_DONE} else _SEPARATOR.join(cursors)
+    return WaitingCases(cases, [row for row in rows if may_be_stale(row)], older)
+
+
+def find_cases(reader: RowReader, rows: Sequence[FactRow], reviewer: str) -> Iterator[ReviewCase]:
+    """All cases about these facts but the disputed and the stale ones. A fact can be in several."""
+    yield from updates.find_updates(reader, rows)
+    yield from updates.find_duplicates(reader, rows)
+    view = TimeView(reader.now)
+    new_since, tasks_fade = fading.subtract_days(view, NEW_DAYS), fading.subtract_days(view, fading.TASK_DAYS)
+    if last_ms := max(undo_log.read_last_time_ms(source.tx) for source in reader.sources):
+        age_seconds = times.micros(reader.now) / 1e6 - last_ms / 1e3
+        new_since = min(new_since, times.later(reader.now, seconds=-max(0.0, age_seconds)))
+    undecided = (row for row in rows if not row.is_generated and not reader.is_reviewed(row))
+    for row in undecided:
+        is_recent = row.recorded_at >= new_since
+        changed = _find_change(reader, row, reviewer) if is_recent and row.revision > 1 else None
+        if case := changed or _classify_fact(reader, row, tasks_fade, is_recent=is_recent):
+            yield case
+
+
+def _classify_fact(reader: RowReader, row: FactRow, tasks_fade: str, *, is_recent: bool) -> ReviewCase | None:
+    if row.is_candidate:
+        return make_case("unconfirmed", row, "You wrote this in a prompt. Agents see it once you accept it.")
+    if not row.holds:
+        return None
+    if row.has_tag(captured.LESSON_TAG):
+        return make_case("unconfirmed", row, "An agent found this. Others see it as unconfirmed.")
+    if why := _explain_junk(row, tasks_fade):
+        return make_case("junk", row, why)
+    is_new = is_recent and not import_marks.is_import_entry(reader.sources[row.file].tx, row.log, row.idx)
+    return make_case("new", row, "") if is_new else None
+
+
+def find_disputed(reader: RowReader, rows: Iterable[FactRow]) -> Iterator[ReviewCase]:
+    """A case for each of these facts that has an objection or a bad verdict that no person has settled."""
+    for row in rows:
+        fact = lookup.get_revision(reader.sources[row.file].tx, row.row_id) if row.holds else None
+        if fact is not None and not fact.resolved and fact.verdict in ("disputed", "contested"):
+            yield make_case("disputed", row, f"By the votes it is {fact.verdict}.")
+        elif fact is not None and fact.objection is not None:
+            yield make_case("disputed", row, "It has an objection.")
+
+
+def may_be_stale(row: FactRow) -> bool:
+    """Whether a fact cites code, and would be corrected here rather than in a document."""
+    return bool(row.holds and row.is_anchored and not row.is_generated)
+
+
+def arrange_cases(cases: Iterable[ReviewCase]) -> list[ReviewCase]:
+    """The most harmful first. A fact waits in one case at a time, since that decision may settle the others."""
+    taken: set[str] = set()
+    arranged = []
+    for case in sorted(cases, key=lambda case: KINDS.index(case.kind)):
+        # The newer fact of an update stays as it is.
+        affected = {row.id for row in (case.rows[:-1] if case.kind == "update" else case.rows)}
+        if taken.isdisjoint(affected):
+            taken |= affected
+            arranged.append(case)
+    return arranged
+
+
+def _find_change(reader: RowReader, row: FactRow, reviewer: str) -> ReviewCase | None:
+    """The case of a text or an end that somebody else changed since the last review."""
+    if any(row.has_tag(captured.memory_tag(client)) for client in captured.FOLLOWED_CLIENTS):
+        return None  # it follows its file
+    reviewed = reader.read_decided(row.file, row.id).get(decisions.REVIEWED)
+    history = select_latest_revisions(reader.sources[row.file].tx, row.id, _HISTORY_MAX)
+    stamps = [decisions.stamp_revision(salt, until) for *_, salt, until in history]
+    # An undo repeats an earlier revision. The change is that of the first one like it.
+    first = max(place for place, stamp in enumerate(stamps) if stamp == stamps[0])
+    actor = history[first][1]
+    if actor == reviewer:
+        return None
+    for place in range(first + 1, len(history)):
+        number, by, fingerprint, _, until = history[place]
+        if by != actor or place == len(history) - 1 or (reviewed and reviewed.state == stamps[place]):
+            if until != row.valid_until and not row.holds:
+                return make_case("changed", row, f"{actor} {'replaced' if row.successor else 'ended'} it.", number)
+            is_changed = (fingerprint, until) != (row.fingerprint, row.valid_until)
+            return make_case("changed", row, f"{actor} changed it.", number) if is_changed else None
+    return None
+
+
+def _explain_junk(row: FactRow, tasks_fade: str) -> str | None:
+    if row.is_pinned:
+        return None
+    if row.trait is not None:
+        return _WHY_TRAIT.get(row.trait)
+    if row.type == "task" and row.key is None and row.valid_from <= tasks_fade:
+        return f"The task is more than {fading.TASK_DAYS} days old."
+    if row.type in ("episode", "task"):
+        return None
+    text = row.text.strip()
+    why = junk.why_junk(text, [*near_duplicates.tokens(text)], near_duplicates.words(text), named=row.key is not None)
+    return why and f"{why.capitalize()}."

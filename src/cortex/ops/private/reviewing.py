@@ -1,0 +1,89 @@
+"""The review on a client of a node, which joins the node's queue with that of the private file."""
+
+from collections import Counter
+from contextlib import suppress
+
+from msgspec import structs
+
+from cortex.errors import NotFound
+from cortex.memory.review.cases import KINDS
+from cortex.ops.private.files import BothFiles
+from cortex.ops.review.actions import TITLES
+from cortex.ops.review.listing import parse_item_id
+from cortex.ops.review.model import (
+    DecideReview,
+    ListReview,
+    ProposeReview,
+    ReviewGroup,
+    ReviewOutcome,
+    ReviewQueue,
+    UndoReview,
+    join_outcomes,
+)
+
+# A cursor has the node's and the private file's. An empty one stands for a side without older facts.
+_SEPARATOR = "|"
+
+
+async def route_review(
+    both: BothFiles, request: ListReview | DecideReview | ProposeReview | UndoReview
+) -> ReviewQueue | ReviewOutcome:
+    """Run a request of the review on the node, on the private file, or on both."""
+    if isinstance(request, ListReview):
+        return await _list_queue(both, request)
+    return await (_undo(both, request) if isinstance(request, UndoReview) else _decide(both, request))
+
+
+async def _list_queue(both: BothFiles, request: ListReview) -> ReviewQueue:
+    """Both queues as one. Within a kind, the node's items come first."""
+    cursors = (None, None) if request.before is None else request.before.partition(_SEPARATOR)[::2]
+    asked = [
+        (run, structs.replace(request, before=cursor))
+        for run, cursor in zip((both.shared, both.private), cursors, strict=True)
+    ]
+    counted: list[ReviewQueue | None] = [
+        None if one.before == "" else await run(structs.replace(one, offset=0, limit=1)) for run, one in asked
+    ]
+    parts = sorted(
+        (KINDS.index(group.kind), side, group) for side, one in enumerate(counted) if one for group in one.groups
+    )
+    items, skip, totals = [], request.offset, Counter[str]()
+    for _, side, group in parts:
+        totals[group.kind] += group.count
+        if request.kinds and group.kind not in request.kinds:
+            continue
+        if skip < group.count and len(items) < request.limit:
+            run, one = asked[side]
+            page = structs.replace(one, kinds=[group.kind], offset=skip, limit=request.limit - len(items))
+            items += (await run(page)).items
+        skip = max(0, skip - group.count)
+    queues = [one for one in counted if one]
+    older = [(one and one.older) or "" for one in counted]
+    return ReviewQueue(
+        items=items,
+        waiting=totals.total(),
+        groups=[ReviewGroup(kind=kind, title=TITLES[kind], count=totals[kind]) for kind in KINDS if totals[kind]],
+        older=_SEPARATOR.join(older) if any(older) else None,
+        may_decide=all(one.may_decide for one in queues),
+        latest_decision=max(filter(None, (one.latest_decision for one in queues)), default=None),
+        notes=[note for one in queues for note in one.notes],
+    )
+
+
+async def _decide(both: BothFiles, request: DecideReview | ProposeReview) -> ReviewOutcome:
+    """Send each item to the file of its fact."""
+    own = [one for one in request.items if await both.find_private(parse_item_id(one)[1])]
+    parts = (both.private, own), (both.shared, [one for one in request.items if one not in own])
+    return join_outcomes([await run(structs.replace(request, items=items)) for run, items in parts if items])
+
+
+async def _undo(both: BothFiles, request: UndoReview) -> ReviewOutcome:
+    """Undo each decision in the file that has it."""
+    names = request.decisions or [*filter(None, [(await _list_queue(both, ListReview(limit=1))).latest_decision])]
+    results = []
+    for name in names:
+        with suppress(NotFound):
+            results.append(await both.private(UndoReview(decisions=[name])))
+            continue
+        results.append(await both.shared(UndoReview(decisions=[name])))
+    return join_outcomes(results or [await both.private(request)])

@@ -1,0 +1,46 @@
+"""The heading and the actions of each kind of item. The keys s, u, q and the digits belong to the screens."""
+
+from typing import get_args
+
+from cortex.memory.review.cases import ReviewKind
+from cortex.ops.review.model import ActionName, ReviewAction
+
+# A proposal stores an action as its position here plus 1, so new actions go last.
+ACTION_NAMES: tuple[ActionName, ...] = get_args(ActionName)
+
+TITLES: dict[ReviewKind, str] = {
+    "disputed": "Disputed facts",
+    "update": "Probable updates",
+    "stale": "Facts whose code changed",
+    "changed": "Changed by an agent",
+    "unconfirmed": "Unconfirmed rules and lessons",
+    "duplicates": "Duplicates",
+    "junk": "Junk and old tasks",
+    "new": "New facts",
+}
+
+_KEEP = ReviewAction(name="keep", key="k", label="keep")
+_EDIT = ReviewAction(name="edit", key="e", label="edit", needs_text=True)
+_PIN = ReviewAction(name="pin", key="p", label="pin")
+_RETRACT = ReviewAction(name="retract", key="r", label="retract")
+
+ACTIONS: dict[ReviewKind, list[ReviewAction]] = {
+    "disputed": [ReviewAction(name="true", key="t", label="true"), ReviewAction(name="false", key="f", label="false")],
+    "update": [
+        ReviewAction(name="replace", key="r", label="new replaces old"),
+        ReviewAction(name="both", key="b", label="both hold"),
+    ],
+    "stale": [ReviewAction(name="confirm", key="t", label="still true"), _EDIT, _RETRACT],
+    "changed": [_KEEP, ReviewAction(name="revert", key="v", label="revert")],
+    "unconfirmed": [
+        ReviewAction(name="accept", key="a", label="accept"),
+        _EDIT,
+        ReviewAction(name="discard", key="d", label="discard"),
+    ],
+    "duplicates": [
+        ReviewAction(name="merge", key="o", label="keep one"),
+        ReviewAction(name="keep", key="k", label="keep all"),
+    ],
+    "junk": [_RETRACT, _KEEP, _PIN],
+    "new": [_KEEP, _EDIT, _PIN, _RETRACT],
+}

@@ -1,0 +1,181 @@
+"""Carrying out one action on one case, through the operations that check permissions and revisions."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+
+from cortex.db.connect import Tx
+from cortex.ids import short
+from cortex.ledger.mark_entries import DECISION
+from cortex.memory import captured, lookup
+from cortex.memory.model import Fact, WrittenFact
+from cortex.memory.review import decisions
+from cortex.memory.review.cases import ReviewCase
+from cortex.memory.review.rows import FactRow
+from cortex.memory.review.undo_log import ReviewStep, StepKind
+from cortex.ops.catalog import BY_REQUEST
+from cortex.ops.context import Context
+from cortex.ops.facts import replacing
+from cortex.ops.facts.pin import PinFact
+from cortex.ops.facts.write import RetractFact, ReviseFact
+from cortex.ops.invoke import invoke
+from cortex.ops.operation import Request
+from cortex.ops.review.commands import NewMark, RevisionRepeated
+from cortex.ops.review.files import ReviewFiles
+from cortex.ops.review.model import ActionName
+from cortex.ops.votes.resolve import ResolveFact
+
+STAMP_BITS = 32
+# The actions that give a fact a new revision, each with the verb of its summary.
+REVISING = {"confirm": "Confirmed", "accept": "Accepted", "edit": "Edited"}
+_UNCONFIRMED_TAGS = (captured.LESSON_TAG, captured.CANDIDATE_TAG)
+
+
+async def call_operation(ctx: Context, request: Request[Any]) -> Any:
+    """Run a request as the caller."""
+    return await invoke(ctx, BY_REQUEST[type(request)], request)
+
+
+def read_stamp(tx: Tx, fact_id: str) -> int:
+    """The stamp of a fact's newest revision."""
+    fact = lookup.current(tx, fact_id)
+    return decisions.stamp_revision(replacing.read_salt(tx, fact), fact.valid_until)
+
+
+def list_endorsed(case: ReviewCase, action: ActionName) -> Sequence[FactRow]:
+    """The facts that an action says are true."""
+    if action == "keep":
+        return [row for row in case.rows if row.holds]
+    return case.rows[:1] if action in ("merge", "pin", *REVISING) else ()
+
+
+@dataclass
+class CaseChanges:
+    """The steps taken for one case, and the marks to write, each with its file. `name` begins the steps' names."""
+
+    files: ReviewFiles
+    case: ReviewCase
+    name: str
+    steps: list[tuple[int, ReviewStep]] = field(default_factory=list)
+    marks: list[tuple[int, NewMark]] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+
+    async def apply(self, action: ActionName, text: str | None) -> str:
+        """Change the facts, and return a summary. Votes and marks are written for all cases together."""
+        case, first = self.case, self.case.rows[0]
+        if action in ("true", "false"):
+            return await self._resolve(first, is_true=action == "true")
+        if case.kind == "update":
+            return await self._replace(case.rows[:-1], case.rows[-1]) if action == "replace" else self._dismiss_link()
+        if action in ("retract", "discard"):
+            await self._retract(first)
+            return f"Retracted {short(first.id)}."
+        if action in ("keep", "pin"):
+            return await self._keep(case.rows, pin=action == "pin")
+        if action in REVISING:
+            await self._revise(first, text)
+            return f"{REVISING[action]} {short(first.id)}."
+        return await (self._merge(first, case.rows[1:]) if action == "merge" else self._revert(first))
+
+    def add_step(self, row: FactRow, kind: StepKind, argument: int = 0) -> None:
+        """Note a change for undo."""
+        self._add_step(row.file, kind, row.id, row.project, argument)
+
+    async def _resolve(self, row: FactRow, *, is_true: bool) -> str:
+        before = await self._read(row)
+        resolution = await self._call(ResolveFact(id=row.id, truth=is_true, revision=row.revision))
+        self.add_step(row, StepKind.RESOLVED, 1 + before.resolved * (1 if before.verdict == "verified" else -1))
+        await self._mark_reviewed(row)
+        return f"Resolved {short(row.id)} as {resolution.truth}."
+
+    async def _replace(self, older: Sequence[FactRow], newer: FactRow) -> str:
+        # An earlier item of the same request may have ended one of them.
+        holding = [row for row in older if (await self._read(row)).valid_until == row.valid_until]
+        if holding:
+            written: WrittenFact = await self._call(ReviseFact(id=newer.id, replaces=[row.id for row in holding]))
+            if written.pinned and not newer.is_pinned:
+                self.add_step(newer, StepKind.PINNED)
+        for row in holding:
+            await self._note_revision(row)
+        return f"{short(newer.id)} replaces {', '.join(short(row.id) for row in older)}."
+
+    def _dismiss_link(self) -> str:
+        older, newer = self.case.rows[0], self.case.rows[-1]
+        self._mark(self.case.file, self.case.subject, newer.project, self.case.topic)
+        return f"Both {short(older.id)} and {short(newer.id)} hold."
+
+    async def _merge(self, kept: FactRow, repeats: Sequence[FactRow]) -> str:
+        await self._keep([kept], pin=any(row.is_pinned for row in repeats))
+        for row in repeats:
+            await self._retract(row)
+        return f"Kept {short(kept.id)} and retracted {', '.join(short(row.id) for row in repeats)}."
+
+    async def _keep(self, rows: Sequence[FactRow], *, pin: bool) -> str:
+        for row in rows:
+            if pin and (await self._call(PinFact(id=row.id))).changed:
+                self.add_step(row, StepKind.PINNED)
+            if len(rows) > 1:
+                self._mark(row.file, row.id, row.project, decisions.KEPT_REPEAT)
+            self._mark(row.file, row.id, row.project, decisions.REVIEWED, _stamp(row))
+        names = ", ".join(short(row.id) for row in rows)
+        if self.case.kind == "changed":
+            return f"Kept the change to {names}."
+        is_faded = self.case.kind == "junk" and not pin and (rows[0].trait is not None or rows[0].type == "task")
+        return f"{'Pinned' if pin else 'Kept'} {names}." + " Briefings show it only if you pin it." * is_faded
+
+    async def _retract(self, row: FactRow) -> None:
+        await self._call(RetractFact(id=row.id, if_revision=row.revision))
+        self.add_step(row, StepKind.RETRACTED, int(row.is_pinned))
+
+    async def _revert(self, row: FactRow) -> str:
+        ctx = self.files.contexts[row.file]
+        await ctx.journal.commit(
+            RevisionRepeated(
+                actor=ctx.caller.actor, at=ctx.now(), fact_id=row.id, number=self.case.base, if_revision=row.revision
+            )
+        )
+        await self._note_revision(row)
+        await self._mark_reviewed(row)
+        return f"Reverted {short(row.id)} to revision {self.case.base}."
+
+    async def _revise(self, row: FactRow, text: str | None) -> None:
+        changes: dict[str, Any] = {"content": text, "confirm": self.case.kind == "stale" and text is None}
+        if self.case.kind == "unconfirmed":
+            tags = [tag for tag in (await self._read(row)).tags if tag not in _UNCONFIRMED_TAGS]
+            changes |= {"tags": tags, "confidence": "stated"}
+            if row.is_candidate:
+                changes |= {"tags": [*tags, captured.RULE_TAG], "clear": ["valid_until"]}
+        written: WrittenFact = await self._call(ReviseFact(id=row.id, if_revision=row.revision, **changes))
+        if written.revision != row.revision:
+            await self._note_revision(row)
+        await self._mark_reviewed(row)
+
+    async def _note_revision(self, before: FactRow) -> None:
+        stamp = await self._read_stamp(before)
+        self.add_step(before, StepKind.REVISED, before.revision << STAMP_BITS | stamp % (1 << STAMP_BITS))
+
+    async def _mark_reviewed(self, row: FactRow) -> None:
+        self._mark(row.file, row.id, row.project, decisions.REVIEWED, await self._read_stamp(row))
+
+    def _mark(self, file: int, fact_id: str, project: str, topic: str, state: int = 1) -> None:
+        self.marks.append((file, NewMark(DECISION, fact_id, project, topic, state)))
+        self._add_step(file, StepKind.MARKED, fact_id, project, int(topic, 16))
+
+    def _add_step(self, file: int, kind: StepKind, fact_id: str, project: str, argument: int) -> None:
+        self.steps.append((file, ReviewStep(f"{self.name}{len(self.steps):04x}", kind, fact_id, project, argument)))
+
+    async def _call(self, request: Request[Any]) -> Any:
+        response = await call_operation(self.files.ctx, request)
+        self.notes += response.notes
+        return response
+
+    async def _read(self, row: FactRow) -> Fact:
+        return await self.files.contexts[row.file].database.read(partial(lookup.current, fact_id=row.id))
+
+    async def _read_stamp(self, row: FactRow) -> int:
+        return await self.files.contexts[row.file].database.read(partial(read_stamp, fact_id=row.id))
+
+
+def _stamp(row: FactRow) -> int:
+    return decisions.stamp_revision(row.salt, row.valid_until)

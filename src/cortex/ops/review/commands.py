@@ -1,0 +1,78 @@
+"""The changes that only the review makes: its marks, and putting a fact back as it was."""
+
+from typing import ClassVar, NamedTuple
+
+from cortex.db.connect import Tx
+from cortex.errors import Forbidden
+from cortex.ledger.chain import LogAppender
+from cortex.memory import change_versions, lookup, marks
+from cortex.memory.changes import facts
+from cortex.memory.model import Fact, RevisionContent
+from cortex.memory.project_access import EVERYWHERE
+from cortex.memory.review import decisions, undo_log
+from cortex.memory.review.undo_log import ReviewStep
+from cortex.memory.updates.reading import REPLACED_SCORE
+from cortex.ops import fields
+from cortex.ops.facts import replacing
+from cortex.ops.journal import Command
+from cortex.ops.operation import Order
+
+
+class NewMark(NamedTuple):
+    """A decision or proposal to write."""
+
+    kind: str
+    fact_id: str
+    project: str
+    topic: str
+    state: int
+
+
+class ReviewRecorded(Command[None], frozen=True, kw_only=True, tag="review_recorded"):
+    """Marks, and the steps that a decision took or that were undone."""
+
+    order: ClassVar[Order] = "gossip"
+
+    marks: tuple[NewMark, ...] = ()
+    steps: tuple[ReviewStep, ...] = ()
+    is_undo: bool = False
+
+    def apply(self, tx: Tx, log: LogAppender) -> None:
+        refuse_unvouched(tx, log.actor)
+        for mark in self.marks:
+            decisions.write_topic(tx, log, mark.kind, (mark.fact_id, mark.project), mark.topic, mark.state)
+        for step in self.steps:
+            undo_log.write_step(tx, log, step, is_undone=self.is_undo)
+        # A dismissed link changes what searches and briefings show.
+        change_versions.mark_changed(tx, {mark.project for mark in self.marks})
+
+
+class RevisionRepeated(Command[Fact], frozen=True, kw_only=True, tag="revision_repeated"):
+    """An earlier revision recorded again. It has its old salt, so its author and votes come back too."""
+
+    order: ClassVar[Order] = "gossip"
+
+    fact_id: str
+    number: int
+    if_revision: int
+
+    def apply(self, tx: Tx, log: LogAppender) -> Fact:
+        earlier = lookup.history(tx, lookup.resolve(tx, self.fact_id, EVERYWHERE))[self.number - 1]
+        facts.revise(tx, log, copy_revision(earlier, replacing.read_salt(tx, earlier)), self.if_revision)
+        # The link that a replacement made certain is a guess again.
+        tx.execute(f"UPDATE fact_link SET score = 0 WHERE earlier = ? AND score >= {REPLACED_SCORE}", (self.fact_id,))
+        return lookup.current(tx, self.fact_id)
+
+
+def copy_revision(fact: Fact, salt: bytes) -> RevisionContent:
+    """A revision's fields, ready to be written."""
+    return RevisionContent(id=fact.id, project=fact.project, salt=salt, dated=True, **fields.as_stored(fact))
+
+
+def refuse_unvouched(tx: Tx, actor: str) -> None:
+    """Raise Forbidden for an agent whose marks would not count."""
+    if not marks.may_mark(tx, actor):
+        raise Forbidden(
+            f"cannot review as {actor!r}: nobody vouches for that agent",
+            "ask an admin to trust it with `cortex agent trust`",
+        )

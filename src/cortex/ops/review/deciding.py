@@ -1,0 +1,174 @@
+"""A person's decisions, and an agent's proposals."""
+
+from collections.abc import Sequence
+from functools import partial
+
+from cortex import times
+from cortex.errors import Conflict, CortexError, Forbidden, Invalid, Locked
+from cortex.ledger.mark_entries import PROPOSAL
+from cortex.memory.review import undo_log
+from cortex.memory.review.cases import ReviewCase
+from cortex.memory.review.undo_log import StepKind
+from cortex.ops.context import Context
+from cortex.ops.operation import Tool, operation
+from cortex.ops.review import listing
+from cortex.ops.review.actions import ACTION_NAMES, ACTIONS
+from cortex.ops.review.changes import REVISING, CaseChanges, list_endorsed
+from cortex.ops.review.commands import NewMark, ReviewRecorded, refuse_unvouched
+from cortex.ops.review.files import ReviewFiles, open_files
+from cortex.ops.review.model import ActionName, DecideReview, ItemOutcome, ProposeReview, ReviewOutcome
+from cortex.ops.votes.person import cast_person_votes, is_person
+
+
+@operation(
+    "review.decide",
+    effect="write",
+    order="gossip",
+    file="needed",
+    method="review_decide",
+    positional=("items", "action"),
+    http=("POST /v1/review/decisions",),
+    confined=True,
+    slow=True,
+    example={"items": ["new-8c1d4f3a9c2e-5b07e1"], "action": "keep"},
+)
+async def decide(ctx: Context, request: DecideReview) -> ReviewOutcome:
+    """Apply one action to items of the review queue. Keeping or confirming a fact is also the person's vote for it.
+
+    This needs the owner of the file or an API key with the scope `admin`. For any other caller it is only a proposal.
+    """
+    if not is_person(ctx):
+        return await _propose(ctx, request.items, request.action)
+    files = await open_files(ctx)
+    await ctx.database.read(partial(refuse_unvouched, actor=ctx.caller.actor))
+    cases, outcomes = await _select_cases(files, request.items, request.action)
+    name = await _name_decision(files)
+    # Of a chain of updates the oldest goes first, while its successor still holds.
+    ordered = sorted(cases, key=lambda item_id: cases[item_id].rows[-1].order)
+    changes = {item_id: CaseChanges(files, cases[item_id], f"{name}{n:04x}") for n, item_id in enumerate(ordered)}
+    notes: list[str] = []
+    # A vote counts for one revision, so it follows a change. Otherwise it goes first, in case that the key is locked.
+    has_voted = request.action in REVISING or await _vote(ctx, [*changes.values()], request.action, notes)
+    try:
+        for item_id, change in changes.items():
+            outcomes[item_id] = await _apply(item_id, change, request)
+        if request.action in REVISING:
+            done = [change for item_id, change in changes.items() if outcomes[item_id].error is None]
+            has_voted = await _vote(ctx, done, request.action, notes)
+    finally:
+        await _record(files, [*changes.values()])
+    notes += [note for change in changes.values() for note in change.notes]
+    listed = [outcomes[item_id] for item_id in dict.fromkeys(request.items)]
+    ok = has_voted and not any(outcome.error for outcome in listed)
+    return ReviewOutcome(ok=ok, outcomes=listed, notes=list(dict.fromkeys(notes)))
+
+
+@operation(
+    "review.propose",
+    effect="write",
+    order="gossip",
+    file="needed",
+    method="review_propose",
+    positional=("items", "action"),
+    mcp=Tool("all", title="Propose a review decision", idempotent=True),
+    http=("POST /v1/review/proposals",),
+    confined=True,
+    growing=True,
+    example={"items": ["junk-8c1d4f3a9c2e-5b07e1"], "action": "retract"},
+)
+async def propose(ctx: Context, request: ProposeReview) -> ReviewOutcome:
+    """Suggest an action for items of the review queue. No fact changes until a person confirms it."""
+    return await _propose(ctx, request.items, request.action)
+
+
+async def _propose(ctx: Context, item_ids: Sequence[str], action: ActionName) -> ReviewOutcome:
+    if action == "edit":
+        raise Invalid("cannot propose an edit", "revise the fact instead; the change then appears in the review")
+    files = await open_files(ctx)
+    cases, outcomes = await _select_cases(files, item_ids, action)
+    state = ACTION_NAMES.index(action) + 1
+    for file, own in enumerate(files.contexts):
+        marks = tuple(
+            NewMark(PROPOSAL, case.subject, case.rows[-1].project, listing.name_proposal_topic(case), state)
+            for case in cases.values()
+            if case.file == file
+        )
+        if marks:
+            await own.journal.commit(ReviewRecorded(actor=ctx.caller.actor, at=ctx.now(), marks=marks))
+    summary = f"Proposed `{action}`. A person has to confirm it in the review."
+    listed = [
+        outcomes.get(item_id) or ItemOutcome(item=item_id, summary=summary) for item_id in dict.fromkeys(item_ids)
+    ]
+    return ReviewOutcome(ok=not outcomes, outcomes=listed, proposed=True)
+
+
+async def _select_cases(
+    files: ReviewFiles, item_ids: Sequence[str], action: ActionName
+) -> tuple[dict[str, ReviewCase], dict[str, ItemOutcome]]:
+    """The cases that can take the action, and the failure of each other item."""
+    waiting = await listing.find_named_cases(files, item_ids)
+    cases, failures = {}, {}
+    for item_id in item_ids:
+        case = waiting.get(item_id.strip())
+        if case is None:
+            gone = Conflict(
+                "the item is not waiting: it was decided, or one of its facts changed", "list the queue again"
+            )
+            failures[item_id] = describe_failure(item_id, gone)
+        elif action not in (names := [one.name for one in ACTIONS[case.kind]]):
+            wrong = Invalid(f"the action {action!r} does not apply to this item", f"use {' or '.join(names)}")
+            failures[item_id] = describe_failure(item_id, wrong)
+        else:
+            cases[item_id] = case
+    return cases, failures
+
+
+def describe_failure(item_id: str, error: CortexError, undo: str | None = None) -> ItemOutcome:
+    """The outcome of an item that failed."""
+    summary = "; ".join(filter(None, (error.message, error.hint)))
+    return ItemOutcome(item=item_id, summary=summary, error=error.kind, undo=undo)
+
+
+async def _name_decision(files: ReviewFiles) -> str:
+    """A name that sorts after all earlier ones, even if the clock went back."""
+    last_ms = max([await ctx.database.read(undo_log.read_last_time_ms) for ctx in files.contexts])
+    at_ms = min(max(times.micros(files.ctx.now()) // 1000, last_ms + 1), 16**undo_log.TIME_DIGITS - 1)
+    return f"{at_ms:012x}{files.ctx.new_salt()[:2].hex()}"
+
+
+async def _apply(item_id: str, change: CaseChanges, request: DecideReview) -> ItemOutcome:
+    try:
+        summary = await change.apply(request.action, request.text)
+    except CortexError as error:
+        if isinstance(error, Locked) and request.action in ("true", "false"):
+            raise  # nothing has changed, so the command line can ask for the passphrase and start again
+        return describe_failure(item_id, error, change.name if change.steps else None)
+    return ItemOutcome(item=item_id, summary=summary, undo=change.name if change.steps else None)
+
+
+async def _vote(ctx: Context, changes: Sequence[CaseChanges], action: ActionName, notes: list[str]) -> bool:
+    """Vote for the shared facts that the action endorses. Returns false if that failed."""
+    endorsed = {
+        row.id: (change, row)
+        for change in changes
+        for row in list_endorsed(change.case, action)
+        if not change.files.is_private(row.file)
+    }
+    try:
+        previous = await cast_person_votes(ctx, dict.fromkeys(endorsed, 1), notes=notes) if endorsed else {}
+    except CortexError as error:
+        if isinstance(error, Locked) and action not in REVISING:
+            raise
+        notes.append(f"The decision stands, but your vote was not cast: {error.message}.")
+        # A member of a team may review without being trusted to vote.
+        return isinstance(error, Forbidden)
+    for fact_id, (change, row) in endorsed.items():
+        change.add_step(row, StepKind.VOTED, previous[fact_id] + 1)
+    return True
+
+
+async def _record(files: ReviewFiles, changes: Sequence[CaseChanges]) -> None:
+    for file, ctx in enumerate(files.contexts):
+        marks = tuple(mark for change in changes for own, mark in change.marks if own == file)
+        if steps := tuple(step for change in changes for own, step in change.steps if own == file):
+            await ctx.journal.commit(ReviewRecorded(actor=ctx.caller.actor, at=ctx.now(), marks=marks, steps=steps))

@@ -1,0 +1,178 @@
+"""Listing the queue, and finding the cases that item ids name."""
+
+import re
+from collections import Counter
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+
+from cortex.errors import Invalid, NotFound
+from cortex.ledger.mark_entries import PROPOSAL
+from cortex.memory import lookup
+from cortex.memory.anchors import stored
+from cortex.memory.model import Fact
+from cortex.memory.review import decisions, undo_log, updates, waiting
+from cortex.memory.review.cases import KINDS, ReviewCase, make_case
+from cortex.memory.review.rows import FactRow, RowReader
+from cortex.ops import fields
+from cortex.ops.anchors.reading import check_facts
+from cortex.ops.context import Context
+from cortex.ops.operation import Tool, operation
+from cortex.ops.review.actions import ACTION_NAMES, ACTIONS, TITLES
+from cortex.ops.review.files import ReviewFiles, open_files
+from cortex.ops.review.model import ListReview, ReviewFact, ReviewGroup, ReviewItem, ReviewProposal, ReviewQueue
+from cortex.ops.votes.person import is_person
+from cortex.plurals import counted
+
+_ITEM_ID = re.compile(rf"({'|'.join(KINDS)})-([0-9a-f]{{12}})-[0-9a-f]{{6}}")
+
+
+@operation(
+    "review.list",
+    effect="read",
+    order="local",
+    method="review",
+    positional=(),
+    mcp=Tool("all", title="List what waits for review"),
+    http=("GET /v1/review",),
+    confined=True,
+)
+async def list_queue(ctx: Context, request: ListReview) -> ReviewQueue:
+    """List what a person should look at, the most harmful first: disputes, updates, stale facts, duplicates, junk.
+
+    Each item has its facts and the actions that decide it. Nothing is changed.
+    """
+    files = await open_files(ctx)
+    projects = fields.search_projects(ctx, request.project, every=request.all_projects)
+
+    def scan(reader: RowReader) -> tuple[waiting.WaitingCases, list[tuple[FactRow, Fact]]]:
+        scanned = waiting.scan_files(reader, ctx.caller.actor, request.before)
+        return scanned, [(row, _read_fact(reader, row)) for row in scanned.anchored]
+
+    scanned, anchored = await files.read(projects, scan)
+    stale, states, notes = await _find_stale(ctx, anchored)
+    cases = waiting.arrange_cases([*scanned.cases, *stale])
+    counts = Counter(case.kind for case in cases)
+    page = [case for case in cases if not request.kinds or case.kind in request.kinds][request.offset :][
+        : request.limit
+    ]
+
+    def read_page(reader: RowReader) -> tuple[list[ReviewItem], str | None]:
+        # Another process may have forgotten a fact since the scan.
+        held = [case for case in page if all(reader.get(row.id) == row for row in case.rows)]
+        return [_make_item(files, reader, case, states) for case in held], find_latest_decision(reader, ctx)
+
+    items, latest = await files.read(projects, read_page)
+    return ReviewQueue(
+        items=items,
+        waiting=len(cases),
+        groups=[ReviewGroup(kind=kind, title=TITLES[kind], count=counts[kind]) for kind in KINDS if counts[kind]],
+        older=scanned.older,
+        may_decide=is_person(ctx),
+        latest_decision=latest,
+        notes=notes,
+    )
+
+
+def find_latest_decision(reader: RowReader, ctx: Context) -> str | None:
+    """The name of the caller's latest decision that is not undone."""
+    latest = (next(undo_log.read_steps(tx, ctx.reach, actor=ctx.caller.actor), None) for tx, _ in reader.sources)
+    return max((step.name[: undo_log.DECISION_DIGITS] for step in latest if step), default=None)
+
+
+async def find_named_cases(files: ReviewFiles, item_ids: Sequence[str]) -> dict[str, ReviewCase]:
+    """The cases that still wait, by id. Raises Invalid for what is not the id of an item."""
+    ctx = files.ctx
+    named = [parse_item_id(item_id) for item_id in item_ids]
+
+    def read(reader: RowReader) -> tuple[list[ReviewCase], list[tuple[FactRow, Fact]]]:
+        subjects = [(kind, fact_id) for kind, ending in named for fact_id in _resolve_ending(reader, ctx, ending)]
+        rows = [row for _, fact_id in subjects if (row := reader.get(fact_id))]
+        rows += [
+            row for kind, fact_id in subjects if kind == "update" for row in updates.list_wordings(reader, fact_id)
+        ]
+        cases = [*waiting.find_disputed(reader, rows), *waiting.find_cases(reader, rows, ctx.caller.actor)]
+        stale = [row for row in rows if ("stale", row.id) in subjects and waiting.may_be_stale(row)]
+        return cases, [(row, _read_fact(reader, row)) for row in stale]
+
+    cases, anchored = await files.read(None, read)
+    stale, _, _ = await _find_stale(ctx, anchored)
+    return {case.id: case for case in (*cases, *stale)}
+
+
+def parse_item_id(item_id: str) -> tuple[str, str]:
+    """The kind of an item, and the ending of its fact's id."""
+    match = _ITEM_ID.fullmatch(item_id.strip())
+    if match is None:
+        raise Invalid(f"{item_id[:60]!r} is not the id of a review item", "`cortex review --json` lists the ids")
+    return match[1], match[2]
+
+
+def _resolve_ending(reader: RowReader, ctx: Context, ending: str) -> list[str]:
+    fact_ids = []
+    for tx, _ in reader.sources:
+        with suppress(NotFound):  # it is in the other file, or forgotten
+            fact_ids.append(lookup.resolve(tx, ending, ctx.reach))
+    return fact_ids
+
+
+async def _find_stale(
+    ctx: Context, anchored: list[tuple[FactRow, Fact]]
+) -> tuple[list[ReviewCase], stored.AnchorStates, list[str]]:
+    """The cases of the facts whose code changed, the anchors' states, and a note if some could not be compared."""
+    states = await check_facts(ctx, [fact for _, fact in anchored])
+    cases, reasons = [], []
+    for row, fact in anchored:
+        anchors = stored.attach_states(fact, states).anchors
+        if outdated := [anchor for anchor in anchors if anchor.is_outdated]:
+            case = make_case("stale", row, f"Its code changed: {'; '.join(one.describe() for one in outdated)}.")
+            cases.append(case._replace(version=(case.version, [(one.address, one.diff) for one in outdated])))
+        else:
+            reasons += [anchor.reason for anchor in anchors if anchor.state == "unchecked"][:1]
+    return cases, states, [f"Cannot check the code of {counted(len(reasons), 'fact')}: {one}." for one in reasons[:1]]
+
+
+def _read_fact(reader: RowReader, row: FactRow) -> Fact:
+    return lookup.get_revision(reader.sources[row.file].tx, row.row_id)
+
+
+def _make_item(files: ReviewFiles, reader: RowReader, case: ReviewCase, states: stored.AnchorStates) -> ReviewItem:
+    def describe(role: str, row: FactRow, fact: Fact | None = None) -> ReviewFact:
+        shown = stored.attach_states(fact or _read_fact(reader, row), states)
+        return ReviewFact(role=role, fact=shown, private=files.is_private(row.file))
+
+    first, last = case.rows[0], case.rows[-1]
+    if case.kind == "update":
+        facts = [*map(partial(describe, "older"), case.rows[:-1]), describe("newer", last)]
+    elif case.kind == "duplicates":
+        facts = [describe("kept", first), *map(partial(describe, "repeat"), case.rows[1:])]
+    elif case.kind != "changed":
+        facts = [describe("fact", first)]
+    elif first.holds:
+        before = lookup.history(reader.sources[first.file].tx, first.id)[case.base - 1]
+        facts = [describe("now", first), describe("before", first, before)]
+    else:
+        successor = reader.get(first.successor) if first.successor else None
+        facts = [describe("ended", first), *([describe("replaced by", successor)] if successor else [])]
+    return ReviewItem(
+        id=case.id,
+        kind=case.kind,
+        why=case.why,
+        facts=facts,
+        actions=ACTIONS[case.kind],
+        proposal=_read_proposal(reader, case),
+    )
+
+
+def name_proposal_topic(case: ReviewCase) -> str:
+    """A proposal is for one version of one item."""
+    return f"{KINDS.index(case.kind):06x}{case.check}"
+
+
+def _read_proposal(reader: RowReader, case: ReviewCase) -> ReviewProposal | None:
+    marks = decisions.read_marks(reader.sources[case.file].tx, PROPOSAL, [case.subject])
+    mark = marks[case.subject].get(name_proposal_topic(case))
+    action = ACTION_NAMES[mark.state - 1] if mark and mark.state <= len(ACTION_NAMES) else None
+    if mark is None or action is None or all(one.name != action or one.needs_text for one in ACTIONS[case.kind]):
+        return None
+    return ReviewProposal(agent=mark.actor, action=action)

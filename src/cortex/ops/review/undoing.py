@@ -1,0 +1,146 @@
+"""Taking decisions back, step by step in reverse."""
+
+import re
+from contextlib import suppress
+from functools import partial
+from itertools import groupby
+
+from msgspec import structs
+
+from cortex.errors import Conflict, CortexError, Forbidden, Invalid, Locked, NotFound
+from cortex.ids import short
+from cortex.ledger.mark_entries import DECISION
+from cortex.memory import lookup
+from cortex.memory.model import Fact
+from cortex.memory.review import decisions, undo_log
+from cortex.memory.review.rows import RowReader
+from cortex.memory.review.undo_log import DECISION_DIGITS, ITEM_DIGITS, ReviewStep, StepKind
+from cortex.ops.context import Context
+from cortex.ops.facts.commands import FactsStored
+from cortex.ops.facts.pin import PinFact, UnpinFact
+from cortex.ops.operation import operation
+from cortex.ops.review import listing
+from cortex.ops.review.changes import STAMP_BITS, call_operation, read_stamp
+from cortex.ops.review.commands import NewMark, ReviewRecorded, RevisionRepeated, copy_revision
+from cortex.ops.review.deciding import describe_failure
+from cortex.ops.review.files import ReviewFiles, open_files
+from cortex.ops.review.model import ItemOutcome, ReviewOutcome, UndoReview
+from cortex.ops.votes.last_resolution import TRUTHS
+from cortex.ops.votes.person import cast_person_votes, is_person
+from cortex.ops.votes.resolve import ResolveFact
+
+_NAME = re.compile(rf"[0-9a-f]{{{DECISION_DIGITS}}}|[0-9a-f]{{{ITEM_DIGITS}}}")
+
+
+@operation(
+    "review.undo",
+    effect="write",
+    order="gossip",
+    file="needed",
+    method="review_undo",
+    positional=("decisions",),
+    http=("POST /v1/review/undo",),
+    scope="admin",
+    confined=True,
+    slow=True,
+)
+async def undo(ctx: Context, request: UndoReview) -> ReviewOutcome:
+    """Take review decisions back, by default the caller's latest one. Their items return to the queue.
+
+    A retracted fact comes back under a new id and without its votes.
+    """
+    if not is_person(ctx):
+        raise Forbidden("only a person can undo a decision", "use the command line, `cortex ui` or an admin API key")
+    if wrong := [name for name in request.decisions if not _NAME.fullmatch(name)]:
+        raise Invalid(f"{wrong[0][:60]!r} does not name a decision", "pass the `undo` value of one, or nothing")
+    files = await open_files(ctx)
+    steps, missing = await files.read(None, partial(_read_steps, ctx=ctx, names=request.decisions))
+    if not steps:
+        raise NotFound("there is no decision to undo", "it may have been undone already")
+    outcomes = [describe_failure(name, NotFound("there is no such decision to undo", "")) for name in missing]
+    for name, of_item in groupby(steps, key=lambda pair: pair[1].name[:ITEM_DIGITS]):
+        outcomes.append(await _undo_item(files, name, list(of_item)))
+    return ReviewOutcome(ok=not any(outcome.error for outcome in outcomes), outcomes=outcomes)
+
+
+def _read_steps(reader: RowReader, ctx: Context, names: list[str]) -> tuple[list[tuple[int, ReviewStep]], list[str]]:
+    """The steps with their files, the latest first, and the names without any."""
+    names = names or [*filter(None, [listing.find_latest_decision(reader, ctx)])]
+    steps = {
+        (file, step)
+        for name in names
+        for file, (tx, _) in enumerate(reader.sources)
+        for step in undo_log.read_steps(tx, ctx.reach, name)
+    }
+    known = {step.name[:digits] for _, step in steps for digits in (DECISION_DIGITS, ITEM_DIGITS)}
+    return sorted(steps, key=lambda pair: pair[1].name, reverse=True), [name for name in names if name not in known]
+
+
+async def _undo_item(files: ReviewFiles, name: str, steps: list[tuple[int, ReviewStep]]) -> ItemOutcome:
+    """A step that can never be undone is closed too, so that it does not block the decisions before it."""
+    notes: list[str] = []
+    failure: CortexError | None = None
+    closed: list[tuple[int, ReviewStep, NewMark | None]] = []
+    try:
+        for file, step in steps:
+            mark = None
+            try:
+                mark = await _undo_step(files, files.contexts[file], step, notes)
+            except (Conflict, NotFound) as error:
+                failure = failure or error
+            closed.append((file, step, mark))
+    except Locked:
+        raise
+    except CortexError as error:
+        failure = error
+    finally:
+        for file, ctx in enumerate(files.contexts):
+            if own := [(step, mark) for of, step, mark in closed if of == file]:
+                marks, done = tuple(mark for _, mark in own if mark), tuple(step for step, _ in own)
+                command = ReviewRecorded(actor=ctx.caller.actor, at=ctx.now(), marks=marks, steps=done, is_undo=True)
+                await ctx.journal.commit(command)
+    if failure is not None:
+        return describe_failure(name, failure)
+    facts = ", ".join(dict.fromkeys(short(step.fact_id) for _, step in reversed(steps)))
+    return ItemOutcome(item=name, summary=" ".join([f"Undid the decision about {facts}.", *notes]))
+
+
+async def _undo_step(files: ReviewFiles, ctx: Context, step: ReviewStep, notes: list[str]) -> NewMark | None:
+    """Reverse a step on the file of `ctx`. A mark is returned instead, to be written with the others."""
+    if step.kind == StepKind.MARKED:
+        topic = f"{step.argument:012x}"
+        state = await ctx.database.read(partial(decisions.read_earlier_state, fact_id=step.fact_id, topic=topic))
+        return NewMark(DECISION, step.fact_id, step.project, topic, state)
+    fact = await ctx.database.read(lambda tx: lookup.current(tx, lookup.resolve(tx, step.fact_id, ctx.reach)))
+    if step.kind == StepKind.RETRACTED:
+        copy_id = await _store_again(ctx, fact)
+        if step.argument:
+            await call_operation(files.ctx, PinFact(id=copy_id))
+        notes.append(f"{short(fact.id)} is back as {short(copy_id)}.")
+    elif step.kind == StepKind.REVISED:
+        number, stamp = divmod(step.argument, 1 << STAMP_BITS)
+        if stamp != await ctx.database.read(partial(read_stamp, fact_id=fact.id)) % (1 << STAMP_BITS):
+            raise Conflict(f"cannot undo: fact {short(fact.id)} was changed since", "`cortex history` shows how")
+        actor = ctx.caller.actor
+        await ctx.journal.commit(
+            RevisionRepeated(actor=actor, at=ctx.now(), fact_id=fact.id, number=number, if_revision=fact.revision)
+        )
+    elif step.kind == StepKind.PINNED:
+        await call_operation(files.ctx, UnpinFact(id=fact.id))
+    elif step.kind == StepKind.VOTED:
+        await cast_person_votes(ctx, {fact.id: step.argument - 1})
+    else:
+        await call_operation(files.ctx, ResolveFact(id=fact.id, truth=TRUTHS.get(step.argument - 1, "open")))
+    return None
+
+
+async def _store_again(ctx: Context, fact: Fact) -> str:
+    """Store a copy of a retracted fact. Earlier versions would take a revision after a retraction for tampering."""
+    copy = structs.replace(copy_revision(fact, ctx.new_salt()), id=ctx.new_id())
+    command = FactsStored(actor=fact.actor, at=ctx.now(), facts=(copy,))
+    stored = None
+    with suppress(Forbidden):  # the API key may not write in the author's name
+        ctx.caller.grant.check_agent(fact.actor)
+        stored = await ctx.journal.commit(command)
+    stored = stored or await ctx.journal.commit(structs.replace(command, actor=ctx.caller.actor))
+    return stored[0].id
