@@ -2,73 +2,65 @@
 
 import asyncio
 import io
+import json
 import os
-import random
-import re
 import shutil
 import subprocess
 import sys
 import tempfile
-import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 import apsw
-import httpx2
 from PIL import Image
 from playwright.sync_api import Page, sync_playwright
 
 from code_demonstration import UNIT, furnish_workspace, stop_worker
 from cortex import settings
 from cortex.app import open_app
-from cortex.ops.node.api_keys import CreateKey
-from demonstration import furnish
+from demonstration import PROJECT, furnish
 
 IMAGES = Path(__file__).parent.parent / "docs" / "images"
 BYTES_MAX = 150_000
-BUSY_SECONDS = 40
+CORTEX = [sys.executable, "-m", "cortex"]
 
 
-async def make_memory(home: Path) -> tuple[str, dict[str, str]]:
-    """A furnished memory in `home`. Returns an API key, and the ids of facts by their texts."""
+async def make_memory(home: Path) -> dict[str, str]:
+    """A furnished memory in `home`. Returns the ids of facts by their texts."""
     loaded = settings.load(flags={"embedder_kind": "none"}, environ={"HOME": str(home)}, cwd=home)
     app = open_app(loaded, face="python")
     try:
-        facts = await furnish(app)
-        return (await app.call(CreateKey(name="lena", scopes=["admin"]))).secret, facts
+        return await furnish(app)
     finally:
         await asyncio.to_thread(app.close)
 
 
+def make_environment(home: Path) -> dict[str, str]:
+    own = {"CORTEX_EMBEDDER_KIND": "none", "CORTEX_LOG_LEVEL": "error", "CORTEX_PROJECT": PROJECT}
+    return {"PATH": os.environ["PATH"], "HOME": str(home), "CORTEX_AGENT": "lena", **own}
+
+
+def connect_clients(home: Path) -> None:
+    """Install three clients and start a session in two, so that the overview has clients to show."""
+    run = partial(subprocess.run, env=make_environment(home), cwd=home, check=True, stdout=subprocess.DEVNULL)
+    run([*CORTEX, "install", "--client=claude-code", "--client=codex", "--client=cursor"], stdin=subprocess.DEVNULL)
+    for client in ("codex", "claude-code"):
+        event = {"cwd": str(home), "session_id": client, "source": "startup", "transcript_path": ""}
+        run([*CORTEX, "hook", client, "SessionStart"], input=json.dumps(event).encode())
+
+
 @contextmanager
-def serving(home: Path) -> Iterator[str]:
-    """A node of that memory. Yields its URL."""
-    environment = {**os.environ, "HOME": str(home), "CORTEX_EMBEDDER_KIND": "none", "CORTEX_LOG_LEVEL": "error"}
-    command = [sys.executable, "-m", "cortex", "serve", "--port", "0"]
-    with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, cwd=home) as node:
-        assert node.stdout is not None
-        found = re.search(rb"http://[\w.:]+", node.stdout.readline())
-        assert found is not None
+def serve_dashboard(home: Path) -> Iterator[str]:
+    """Run `cortex ui` on that memory. Yields its link."""
+    command = [*CORTEX, "ui", "--no-open"]
+    with subprocess.Popen(command, env=make_environment(home), stdout=subprocess.PIPE, cwd=home, text=True) as server:
+        assert server.stdout is not None
         try:
-            yield found[0].decode()
+            yield server.stdout.readline().strip()
         finally:
-            node.terminate()
-
-
-def keep_busy(url: str, key: str, ended: threading.Event) -> None:
-    """Agents at work, so that the charts have something to show."""
-    headers = {"authorization": f"Bearer {key}", "cortex-agent": "ops-agent"}
-    with httpx2.Client(base_url=url, headers=headers) as agent:
-        number = 4100
-        while not ended.wait(random.random() / 20):
-            words = random.choice(["invoices", "refunds", "postgresql", "deployments", "stripe"])
-            agent.get("/v1/search", params={"query": words, "all_projects": "true"}).raise_for_status()
-            if random.random() < 0.04:
-                number += 1
-                text = f"Build {number} of Harbor Web passed in {random.randint(3, 9)} minutes."
-                fact = {"content": text, "type": "episode", "project": "harbor/ops", "tags": ["build"]}
-                agent.post("/v1/facts", json=fact).raise_for_status()
+            server.terminate()
 
 
 def save(page: Page, name: str) -> None:
@@ -115,21 +107,14 @@ def take_code_pages(page: Page, url: str) -> None:
 def main() -> None:
     home = Path(tempfile.mkdtemp())
     IMAGES.mkdir(exist_ok=True)
-    key, facts = asyncio.run(make_memory(home))
-    with serving(home) as url, sync_playwright() as started:
-        ended = threading.Event()
-        agents = threading.Thread(target=keep_busy, args=(url, key, ended))
-        agents.start()
+    facts = asyncio.run(make_memory(home))
+    connect_clients(home)
+    with serve_dashboard(home) as link, sync_playwright() as started:
         browser = started.chromium.launch(executable_path=shutil.which("chromium"), args=["--no-sandbox"])
         page = browser.new_page(viewport={"width": 1160, "height": 760})
-        page.goto(f"{url}/login")
-        page.get_by_label("API key").fill(key)
-        page.keyboard.press("Enter")
-        page.wait_for_url(f"{url}/")
-        page.wait_for_timeout(1000 * BUSY_SECONDS)
+        page.goto(link)
+        url = page.url.removesuffix("/")
         take(page, url, facts)
-        ended.set()
-        agents.join()
         try:
             furnish_workspace(home)
             take_code_pages(page, url)

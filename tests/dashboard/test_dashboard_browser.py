@@ -3,7 +3,7 @@
 import re
 import shutil
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import apsw
@@ -111,10 +111,34 @@ def expect(what: Any) -> Any:
 def test_every_page_is_reached_from_the_menu(opened_page: Reader) -> None:
     page = opened_page.page
 
-    for name in ("Search", "Graph", "Agents", "Ledger", "Cluster", "Conflicts", "Keys", "Overview"):
+    for name in ("Review", "Facts", "Search", "Activity", "Graph", "Agents", "Ledger", "Server", "Overview"):
         page.get_by_role("navigation").get_by_role("link", name=name).click()
 
         expect(page.get_by_role("navigation").locator("[aria-current=page]")).to_have_text(name)
+
+
+def test_pages_that_are_not_in_use_are_reached_from_the_server_page(opened_page: Reader) -> None:
+    page = opened_page.page
+
+    for name in ("Keys", "Cluster", "Conflicts"):
+        opened_page.go("/server")
+        page.get_by_role("main").get_by_role("link", name=name).click()
+
+        expect(page.get_by_role("navigation").locator("[aria-current=page]")).to_have_text(name)
+
+
+def test_a_read_only_key_sees_markup_on_the_overview_as_text(opened_page: Reader) -> None:
+    node, page = opened_page.node, opened_page.page
+    node.store("Banners use <img src=x onerror=alert(1)> tags", type="decision")
+    reading = replace(node, key=node.ask("POST", "/v1/keys", name="reader", scopes=["read"])["secret"])
+    page.context.clear_cookies()
+
+    Reader(page, reading).enter()
+
+    for panel in ("#recent", "#briefing"):
+        expect(page.locator(panel)).to_contain_text("img src=x onerror=alert(1)")
+    expect(page.locator("main img")).to_have_count(0)
+    expect(page.get_by_role("link", name="Keys")).to_have_count(0)
 
 
 def test_signing_out_leads_to_the_entrance_and_back_is_no_way_in(opened_page: Reader) -> None:
@@ -132,7 +156,7 @@ def test_signing_out_leads_to_the_entrance_and_back_is_no_way_in(opened_page: Re
 def test_the_overview_shows_what_was_stored_since(opened_page: Reader) -> None:
     opened_page.node.store("Parcels to Malta take nine days")
 
-    expect(opened_page.page.get_by_text("Parcels to Malta take nine days")).to_be_visible(timeout=15_000)
+    expect(opened_page.page.locator("#recent").get_by_text("Parcels to Malta take nine days")).to_be_visible()
 
 
 def test_a_slider_leads_back_to_what_was_true_then(opened_page: Reader) -> None:
@@ -212,6 +236,7 @@ def test_every_page_fits_a_phone_and_names_what_can_be_used(opened_page: Reader)
         "/graph",
         "/agents",
         "/ledger",
+        "/server",
         "/cluster",
         "/conflicts",
         "/keys",

@@ -51,6 +51,7 @@ def test_a_device_shows_its_hub_and_not_the_key(memory: Memory, visitor: Visitor
     with running(tmp_path / "hub") as hub:
         memory.call(r.SetHub(url=hub.url, key=hub.key))
     memory.store("Written on the train")
+    assert 'href="/cluster"' in visitor.get("/").text
 
     page = visitor.get("/cluster").text
 

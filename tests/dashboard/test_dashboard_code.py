@@ -51,6 +51,13 @@ def start_conflict(shop: Repository, memory: Memory, ending: str = "2") -> None:
     shop.write({"shop/pay.py": PAY.replace("1", "3")})
 
 
+def test_the_next_briefing_marks_a_fact_whose_code_changed(shop: Repository, visitor: Visitor) -> None:
+    visitor.memory.call(r.StoreFact(content="A charge adds a fee of 1", at=["shop/pay.py:charge"]))
+    shop.write({"shop/pay.py": PAY.replace("1", "3")})
+
+    assert "stale" in visitor.get("/").text.partition('id="briefing"')[2].partition("</pre>")[0]
+
+
 def test_every_link_leads_to_a_page_on_which_code_stays_text(shop: Repository, visitor: Visitor) -> None:
     start_conflict(shop, visitor.memory, f"2  # {MARKUP}")
     odd_files = {"C#/a & 100%.py": f"def f():\n    '{MARKUP}'\n    f()\n", "empty.py": "", "broken.py": "def ("}

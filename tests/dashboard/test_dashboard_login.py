@@ -14,7 +14,7 @@ from cortex.ops.node.database_file import InitNode
 from cortex.ops.votes.ballots import CastVote
 from opened import Memory
 
-PAGES = ("/", "/search", "/graph", "/code", "/agents", "/ledger", "/cluster", "/conflicts", "/keys")
+PAGES = ("/", "/search", "/graph", "/code", "/agents", "/ledger", "/server", "/cluster", "/conflicts", "/keys")
 
 
 @pytest.mark.parametrize("page", PAGES)
@@ -105,13 +105,13 @@ def test_a_key_to_some_projects_shows_nothing_of_the_others(memory: Memory) -> N
     memory.call(CastVote(id=shown.id, vote=1, agent="auditor"))
     visitor = Visitor(memory).enter(projects=["shop*"])
 
-    pages = ["/", "/search", "/search?q=salaries", "/graph", "/agents", "/ledger", f"/facts/{shown.id}"]
+    pages = ["/", "/search", "/search?q=salaries", "/graph", "/agents", "/ledger", "/server", f"/facts/{shown.id}"]
     texts = {page: visitor.get(page).text for page in pages}
 
     assert "Parcels to Malta" in texts["/"]
     for page, text in texts.items():
         assert not re.search(r"[Ss]alaries are|office|Ann Lee|#pay", text), page
-    assert "a second" not in texts["/"]
+    assert "a second" not in texts["/server"]
     assert 404 == visitor.get(f"/facts/{hidden.id}").status_code
     assert 404 == visitor.get(f"/facts/{hidden.id}/proof.json").status_code
     assert 403 == visitor.post("/ledger/verify").status_code

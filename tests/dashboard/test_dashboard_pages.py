@@ -91,6 +91,7 @@ ELEMENTS = {
     "br",
     "progress",
     "datalist",
+    "textarea",
 }
 
 
@@ -125,13 +126,14 @@ def pages(memory: Memory, facts: list[StoredFact]) -> list[str]:
     from cortex.dashboard.rendering import link
 
     return [
-        "/", "/search", "/graph", "/agents", "/agents/auditor", "/ledger", "/cluster", "/conflicts", "/keys", "/login", "/nowhere",
+        "/", "/search", "/graph", "/agents", "/agents/auditor", "/ledger", "/server", "/cluster", "/conflicts", "/keys", "/login", "/nowhere",
         *(link("facts", fact.id) for fact in facts),
         *(link("graph", project=fact.project, entity=f"A {fact.project[1:]}") for fact in facts),
         *(link(name, **{field: text}) for text in HOSTILE for name, field in
-          (("search", "q"), ("search", "project"), ("search", "as_of"), ("search", "type"), ("graph", "entity"),
+          (("", "project"), ("search", "q"), ("search", "project"), ("search", "as_of"), ("search", "type"), ("graph", "entity"),
            ("login", "next"))),
         *(link("facts", text) for text in HOSTILE),
+        *(link("facts", **{field: text}) for text in HOSTILE for field in ("project", "agent", "type", "since", "done")),
         *(link("agents", text) for text in HOSTILE),
         *(link(text) for text in HOSTILE),
     ]  # fmt: skip

@@ -1,5 +1,7 @@
 """A preview of the briefing that the start hook gives to a new agent session. Nothing is recorded as told."""
 
+from msgspec import structs
+
 from cortex import limits
 from cortex.dashboard.request import PageRequest
 from cortex.memory.anchors import stored
@@ -9,12 +11,14 @@ from cortex.memory.recall.arranging import Arrangement
 from cortex.memory.recall.briefings import Briefing, build_briefing
 from cortex.ops.anchors.reading import check_facts, load_code_jobs
 from cortex.ops.search.hook_facts import SelectHookFacts
+from cortex.quoting import escape_tags
 
 
 async def preview_briefing(request: PageRequest, project: str) -> Briefing:
     """Build it by the hook's steps. Only a hook knows its client, and leaves out what that reads from its own files."""
     ctx = request.context
     budget = min(ctx.settings.recall_tokens, limits.HOOK_RECALL_TOKENS)
+    await ctx.semantic_index.link_before_read(embeds=False)
     found = await request.lately(SelectHookFacts(project=project, max_tokens=budget))
     anchored, anchors = HookFacts(facts=[]), BriefingAnchors()
     if ctx.code.has_workspaces(ctx.settings):
@@ -22,7 +26,7 @@ async def preview_briefing(request: PageRequest, project: str) -> Briefing:
     if records := stored.collect_records(anchored.facts):
         anchors.nearby = choose_nearby(anchored.facts, await load_code_jobs(ctx).select_nearby(records))
     anchors.states = await check_facts(ctx, [*anchors.nearby, *found.facts])
-    return build_briefing(
+    briefing = build_briefing(
         anchors.attach_states(anchors.add_nearby(found.facts, frozenset(found.unvouched))),
         max_tokens=budget,
         now=ctx.now(),
@@ -33,3 +37,4 @@ async def preview_briefing(request: PageRequest, project: str) -> Briefing:
         ),
         unread=found.unread,
     )
+    return structs.replace(briefing, text=escape_tags(briefing.text))

@@ -10,9 +10,11 @@ from cortex.dashboard import rendering
 from cortex.dashboard.next_briefing import preview_briefing
 from cortex.dashboard.request import PageRequest
 from cortex.errors import CortexError, Internal
+from cortex.ops.activity.model import ListActivity
 from cortex.ops.facts.projects import ListProjects, ProjectSummary
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.node.health import ReadHealth
+from cortex.ops.review.model import ListReview
 from cortex.settings.project_detection import USER
 
 logger = logging.getLogger("cortex.dashboard")
@@ -36,8 +38,8 @@ async def show(request: PageRequest) -> Response:
         project=project,
         recent=(await request.call(ListFacts(all_projects=True, limit=RECENT_FACTS))).facts,
         briefing=await _read_panel(preview_briefing(request, project)) if projects else None,
-        queue=None,
-        activity=None,
+        queue=await _read_panel(request.lately(ListReview(all_projects=True, limit=1))) if projects else None,
+        activity=await _read_panel(request.lately(ListActivity(limit=1))),
     )
 
 

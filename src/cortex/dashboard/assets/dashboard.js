@@ -3,6 +3,9 @@
 
 // Says that nobody did anything: the session ends as if the page had not asked.
 const UNASKED = { headers: { "cortex-refresh": "1" } };
+const STOP_CHECK_MS = 30_000;
+// Only the pages of `cortex ui` have it.
+const stoppedNotice = document.getElementById("stopped");
 
 /** Change `old` into `fresh` where they differ, so that nothing flickers and what has the focus keeps it. */
 function settle(old, fresh) {
@@ -65,6 +68,7 @@ async function keepLive() {
     if (parts.length === 0) return;
     wait = Math.max(wait, Math.min(...parts.map((part) => Number(part.dataset.live))));
     await new Promise((done) => setTimeout(done, wait));
+    if (stoppedNotice && !stoppedNotice.hidden) return; // another program may have the port by now
     if (document.hidden) continue;
     try {
       await renew(location.href, "[data-live]", UNASKED);
@@ -73,6 +77,19 @@ async function keepLive() {
       wait = Math.min(30_000, 2 * wait); // the node is away, or has enough of us: ask less and less often
     }
   }
+}
+
+/** Say how to get back in once `cortex ui` has stopped. The browser's own error page would not. */
+function watchForStop() {
+  const answers = () => fetch("/assets/mark.svg", { method: "HEAD", cache: "no-store" }).catch(() => false);
+  const check = async () => {
+    if (document.hidden || !stoppedNotice.hidden || (await answers())) return;
+    // A request also fails when the reader follows a link, or when the network changes.
+    await new Promise((done) => setTimeout(done, 500));
+    stoppedNotice.hidden = Boolean(await answers());
+  };
+  setInterval(check, STOP_CHECK_MS);
+  window.addEventListener("focus", check);
 }
 
 /** Answer a form while it is filled in. */
@@ -130,7 +147,7 @@ document.addEventListener("submit", (event) => {
 for (const field of document.querySelectorAll("[data-submit]")) {
   field.addEventListener("change", () => field.form.requestSubmit());
 }
-document.querySelector("nav [aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" });
+if (stoppedNotice) watchForStop();
 const picture = document.querySelector("[data-graph]");
 if (picture) (await import(picture.dataset.graph)).draw(picture);
 keepLive();
