@@ -40,6 +40,7 @@ class Agent:
 
     def __init__(self, repository: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
         self.repository, self.text, self.session, self._monkeypatch = repository, CART, "1", monkeypatch
+        self.options = ["--no-keep"]
 
     def edit(self, old: str, new: str, **event: Any) -> list[str]:
         assert old in self.text
@@ -52,7 +53,7 @@ class Agent:
         event = {"tool_name": "Edit", "tool_input": {"file_path": "cart.py"}, "transcript_path": ""} | event
         event |= {"cwd": str(self.repository.root), "session_id": self.session}
         self._monkeypatch.setattr(command, "_standard_input", lambda: json.dumps(event).encode())
-        self.reply = "".join(command._answer([host, name, "--no-keep"]))
+        self.reply = "".join(command._answer([host, name, *self.options]))
         return re.findall(r'\] \\"(\w+)', self.reply)
 
 
@@ -95,6 +96,16 @@ def test_each_edit_shows_the_facts_about_what_it_changed(agent: Agent, memory: S
     agent.session = "3"
     assert 3 == len(agent.edit("lines", "items"))
     assert "1 more" in agent.reply
+
+
+def test_the_facts_after_an_edit_are_in_the_activity_record(agent: Agent, memory: SyncCortex) -> None:
+    assert ["Totals"] == agent.edit("+ 1", "+ 2")
+    agent.options = []
+    assert ["Taxes"] == agent.edit("'standard'", "'reduced'")
+
+    (event,) = memory.activity("last").sessions[0].events
+
+    assert ("edit", ["Taxes need care"]) == (event.kind, [fact.content for fact in event.shown])
 
 
 @pytest.mark.slow

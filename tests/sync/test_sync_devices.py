@@ -12,6 +12,8 @@ import pytest
 from sites import Site, Sites, wait_for
 
 from cortex import times
+from cortex.activity.events import RecordedEvent, refer_to
+from cortex.activity.record import ActivityRecord
 from cortex.cluster.sync import loop
 from cortex.embed.stub import WordEmbedder
 from cortex.errors import Invalid, NotFound, Unauthenticated, Unavailable
@@ -191,6 +193,20 @@ def test_a_forgotten_text_is_nowhere(sites: Sites, hub: Site, laptop: Site, tmp_
 
     assert [] == files_with("zanzib", tmp_path)
     assert [] == phone.call(SearchFacts(query="account")).hits
+
+
+def test_an_erasure_from_the_hub_reaches_the_activity_record(hub: Site, laptop: Site) -> None:
+    fact = hub.store("The Zanzibarite account is closed")
+    laptop.sync()
+    record = ActivityRecord.locate(laptop.app.context.settings)
+    shown = (refer_to(fact),)
+    record.append(RecordedEvent(at=times.now(), kind="prompt", client="codex", agent="a", project="p", shown=shown))
+    assert 1 == len(record.read_events())
+
+    hub.call(ForgetFact(id=fact.id))
+    laptop.sync()
+
+    assert [] == record.read_segments()
 
 
 def test_forget_names_those_who_have_not_confirmed(hub: Site, laptop: Site) -> None:

@@ -9,6 +9,7 @@ import zlib
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import TypeAlias
 
 import msgspec
 from msgspec import structs
@@ -30,19 +31,25 @@ APPEND_WAIT_SECONDS = 0.05
 # The name in a mark that concerns every client.
 EVERYONE = "all.clients"
 
+# For more ids than this, decoding a file is faster than searching it for each.
+_SEARCHED_IDS_MAX = 20
 _DAY_SECONDS = 24 * 3_600
 _SUFFIX = ".activity"
 _SEGMENT = ".jsonl"
+_DRAFT = "rewritten"
 _APPEND = os.O_WRONLY | os.O_APPEND | os.O_CREAT | getattr(os, "O_BINARY", 0)
 _encode = msgspec.json.Encoder().encode
 _decode = msgspec.json.Decoder(RecordedEvent).decode
+
+_Change: TypeAlias = Callable[[RecordedEvent], RecordedEvent | None]
 
 
 class ActivityRecord:
     """The record of one memory on this machine.
 
     Events are in one file for each day, which is renamed when it is full. Marks are empty files whose modification time
-    is the data: `used` for a client's last use, `gap` for facts that were shown and not recorded, `off` for --no-keep.
+    is the data: `used` for a client's last use, `gap` for facts that were shown and not recorded, `off` for --no-keep,
+    and `remote` for an agent or API key that is also shown facts on another machine.
     """
 
     def __init__(self, folder: Path) -> None:
@@ -104,12 +111,15 @@ class ActivityRecord:
                 return event
             return structs.replace(event, shown=shown, changed=changed) if shown or changed else None
 
-        if gone:
-            self._rewrite(strip)
+        def may_mention(data: bytes) -> bool:
+            return len(gone) > _SEARCHED_IDS_MAX or any(fact_id.encode() in data for fact_id in gone)
 
-    def remove_clients(self, clients: Collection[str]) -> None:
-        """Remove all events of these clients. Raises OSError, Unavailable."""
-        self._rewrite(lambda event: None if event.client in clients else event)
+        if gone:
+            self._rewrite(strip, may_mention)
+
+    def remove_events(self, is_unwanted: Callable[[RecordedEvent], bool]) -> None:
+        """Remove the events that pass a test. Raises OSError, Unavailable."""
+        self._rewrite(lambda event: None if is_unwanted(event) else event, lambda _data: True)
 
     def mark(self, kind: str, name: str) -> bool:
         """Set a mark to the present time. Returns whether it could be written."""
@@ -180,12 +190,12 @@ class ActivityRecord:
                 if now - stat.st_mtime < CONTEXT_SECONDS:
                     self.mark("gap", EVERYONE)
                 path.unlink()
-        for kind in ("used", "gap"):
+        for kind in ("used", "gap", "remote"):
             marks = self.read_marks(kind)
             for name in sorted(marks, key=marks.__getitem__)[:-MARKS_MAX]:
                 self.unmark(kind, name)
 
-    def _rewrite(self, change: Callable[[RecordedEvent], RecordedEvent | None]) -> None:
+    def _rewrite(self, change: _Change, is_affected: Callable[[bytes], bool]) -> None:
         """Apply `change` to every event. The lock is released after each file, so that appends go on."""
         done: set[Path] = set()
         # The current file goes first. If it is renamed before its turn, the second pass finds it.
@@ -193,15 +203,17 @@ class ActivityRecord:
             for path in reversed([path for path in self._list_segments() if path not in done]):
                 done.add(path)
                 with self._lock(None), suppress(FileNotFoundError):
-                    self._rewrite_segment(path, change)
+                    (self.folder / _DRAFT).unlink(missing_ok=True)  # a crash may have left one, with ids
+                    if is_affected(path.read_bytes()):
+                        self._rewrite_segment(path, change)
 
-    def _rewrite_segment(self, path: Path, change: Callable[[RecordedEvent], RecordedEvent | None]) -> None:
+    def _rewrite_segment(self, path: Path, change: _Change) -> None:
         before, stat = path.read_bytes(), path.stat()
         after = b"".join(b"\n" + _encode(kept) for event in decode_lines(before) if (kept := change(event)))
         if not after:
             path.unlink()
         elif after != before:
-            draft = self.folder / "rewritten"
+            draft = self.folder / _DRAFT
             os.close(self._create(str(draft)))
             draft.write_bytes(after)
             os.utime(draft, ns=(stat.st_atime_ns, stat.st_mtime_ns))

@@ -16,6 +16,7 @@ from starlette.types import Message, Receive, Scope, Send
 
 from cortex.app import App
 from cortex.dashboard import (
+    activity_page,
     agent_pages,
     cluster_pages,
     fact_list_page,
@@ -26,6 +27,7 @@ from cortex.dashboard import (
     menu,
     overview_page,
     rendering,
+    review_page,
     search_page,
     server_page,
 )
@@ -57,9 +59,9 @@ _HEADERS = {
     "cross-origin-resource-policy": "same-origin",
 }
 
-_TAKES_FACT_TEXT = (fact_list_page.act, fact_page.act)
+_TAKES_FACT_TEXT = (fact_list_page.act, fact_page.act, review_page.act)
 
-ASSETS = ("actions.css", "actions.js", "dashboard.css", "dashboard.js", "graph.js", "mark.svg")
+ASSETS = ("actions.css", "actions.js", "dashboard.css", "dashboard.js", "graph.js", "mark.svg", "review.js")
 
 
 class DashboardRoutes:
@@ -75,12 +77,16 @@ class DashboardRoutes:
             ("GET", "/", overview_page.show),
             ("GET", "/server", partial(server_page.show, load)),
             ("GET", "/search", search_page.show),
+            ("GET", "/review", review_page.show),
+            ("POST", "/review", review_page.act),
             ("GET", "/facts", fact_list_page.show),
             ("POST", "/facts", fact_list_page.act),
             ("GET", "/facts/{id}", fact_page.show),
             ("POST", "/facts/{id}", fact_page.act),
             ("GET", "/facts/{id}/proof.json", fact_page.proof),
             ("GET", "/votes/{id}/proof.json", fact_page.vote_proof),
+            ("GET", "/activity", activity_page.show_all),
+            ("GET", "/activity/{id}", activity_page.show),
             ("GET", "/agents", agent_pages.show_all),
             ("GET", "/agents/{name}", agent_pages.show),
             ("GET", "/ledger", ledger.show),

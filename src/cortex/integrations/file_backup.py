@@ -8,9 +8,8 @@ from typing import NamedTuple
 import msgspec
 from msgspec import Struct, structs
 
+from cortex.activity.installed import INSTALL_RECORDS_FOLDER as _FOLDER
 from cortex.system import files
-
-_FOLDER = "hosts"
 
 
 class GrantRecord(Struct, frozen=True):

@@ -91,9 +91,10 @@ async def _answer(
         result = await _batch_result(session, calling, request, response, form)
     else:
         result = await _result(session, calling, request, response, form)
-    if notice is None:
-        return result
-    return result | {"content": [{"type": "text", "text": f"{result['content'][0]['text']}\n{notice}"}]}
+    if notice is not None:
+        result = result | {"content": [{"type": "text", "text": f"{result['content'][0]['text']}\n{notice}"}]}
+    session.record_reply(calling, tool.tool_name, response, result)
+    return result
 
 
 def _form_of_call(session: ClientSession, calling: Calling, max_tokens: int | None) -> _Form:

@@ -4,7 +4,7 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
-from typing import Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from mcp.shared.exceptions import MCPError
 from mcp.types import INTERNAL_ERROR, INVALID_PARAMS
@@ -14,6 +14,8 @@ from cortex import limits
 from cortex.app import App, actor_name, open_app
 from cortex.errors import CortexError, Unavailable
 from cortex.mcp import hosts
+from cortex.mcp.activity_recorder import ActivityRecorder
+from cortex.mcp.connection import Connection
 from cortex.mcp.jsonrpc import error_text
 from cortex.mcp.project import Calling, ProjectResolver
 from cortex.ops.catalog import BY_REQUEST
@@ -48,7 +50,9 @@ class ClientSession:
         identify: Identify,
         resolver: ProjectResolver,
         grant: Permissions = EVERYTHING,
+        connection: Connection | None = None,
     ) -> None:
+        self._recorder = ActivityRecorder(settings, connection or Connection())
         self.settings = settings
         self.resolver = resolver
         self.grant = grant
@@ -96,6 +100,11 @@ class ClientSession:
         if name in ("workspace.create", "workspace.delete"):
             self._workspace = fields["name"] if name == "workspace.create" else None
         return response
+
+    def record_reply(self, calling: Calling, tool: str, response: Struct, result: dict[str, Any]) -> None:
+        """Add the result of the request that was just run to the activity record."""
+        assert self._last is not None, "a request was run"
+        self._recorder.add_reply(self._last.caller, client_name(calling), tool, response, result)
 
     def gets_structured(self, calling: Calling) -> bool:
         """Whether the answer to this request has structured content, or output schemas."""

@@ -71,6 +71,9 @@ _SIGNED_HERE: dict[type, Callable[[LocalSigner, Any], Awaitable[Struct | None]]]
     ResubmitVotes: resubmit.resubmit,
 }
 
+# The beginnings of the names of operations that also concern this machine's activity record.
+_WITH_ACTIVITY = ("activity.list", "node.status", "fact.forget", "project.delete")
+
 # A status and a body.
 _Answer: TypeAlias = tuple[int, bytes]
 
@@ -142,19 +145,28 @@ class Client:
             # What a memory has no part in is done where it was asked for.
             return cast("R", await invoke(without_file(self._settings, self._cwd), operation, request))
         # Before it is sent: what is wrong with a request is said without a node, too.
-        checked: Any = validate(operation, request)
+        checked = validate(operation, request)
+        route = partial(self._route, progress=progress, emit=emit, private=private)
+        if self._may_route and operation.name.startswith(_WITH_ACTIVITY):
+            from cortex.remote import activity  # few requests need it
+
+            return cast("R", await activity.call_with_record(self._settings, route, checked))
+        return cast("R", await route(checked))
+
+    async def _route(self, checked: Any, *, progress: Progress, emit: Emit | None, private: Context | None) -> Struct:
+        """Run a valid request on the node, on the private file, or on both."""
         creates = isinstance(checked, EnablePrivate) or getattr(checked, "private", False)
         if not (self._may_route and (creates or self._settings.private_db.exists())):
             if isinstance(checked, SharePrivate):
                 refuse_unknown(checked.ids[0])
-            return cast("R", await self._call_node(checked, progress=progress, emit=emit))
+            return cast("Struct", await self._call_node(checked, progress=progress, emit=emit))
         private = replace(private or await self._open_private(), progress=progress, emit=emit)
         if isinstance(checked, EnablePrivate):
-            return cast("R", await enable_for_client(private))
+            return await enable_for_client(private)
         if isinstance(checked, StoreFact) and checked.detect_preference is None and private.caller.face == "mcp":
             checked = structs.replace(checked, detect_preference=True)  # the node sees a request over REST
         on_node = partial(self._call_node, progress=progress, emit=emit)
-        return cast("R", await route_request(private, on_node, checked, is_remote=True))
+        return cast("Struct", await route_request(private, on_node, checked, is_remote=True))
 
     async def _open_private(self) -> Context:
         async with self._opening:

@@ -4,9 +4,10 @@ import shlex
 from collections.abc import Iterator
 
 from cortex import limits
-from cortex.cli.output import hub, plain
+from cortex.cli.output import activity, hub, plain
 from cortex.cli.terminal import Screen, one_line
 from cortex.memory.recall.fact_lines import age
+from cortex.memory.review.waiting import MENTION_FROM_ITEMS
 from cortex.ops.node.database_file import Status, VotesFigures
 from cortex.ops.node.doctor import Diagnosis
 from cortex.ops.node.health import Health
@@ -15,11 +16,15 @@ from cortex.ops.verification.run_history import LastRun
 from cortex.plurals import counted
 
 _PRIVATE = ("private_path", "private_facts")
+_LEADING = ("clients", "facts", "last_activity_at", "review_waiting")
 
 
 def status(found: Status, screen: Screen) -> Iterator[str]:
-    """The figures of the file, then the votes log and the last verification of each log."""
-    yield from plain.part(found, ["votes_log", "verified", "hub", "suggestion", "workspaces", "backup", *_PRIVATE])
+    """Clients, facts and last activity; then the figures of the file, the votes log and each log's verification."""
+    yield from plain.details(_list_leading(found, screen))
+    yield ""
+    apart = ["votes_log", "verified", "hub", "suggestion", "workspaces", "backup", *_PRIVATE, *_LEADING]
+    yield from plain.part(found, apart)
     if found.private_path is not None:
         yield ""
         yield from plain.details([("private", f"{counted(found.private_facts or 0, 'fact')} in {found.private_path}")])
@@ -43,6 +48,16 @@ def status(found: Status, screen: Screen) -> Iterator[str]:
     if found.suggestion is not None:
         yield ""
         yield one_line(found.suggestion)
+
+
+def _list_leading(found: Status, screen: Screen) -> Iterator[tuple[str, str]]:
+    yield from activity.list_client_rows(found.clients, screen)
+    private = f", and {found.private_facts:,} private" if found.private_facts else ""
+    yield "facts", f"{found.facts:,}{private}"
+    last = found.last_activity_at
+    yield "last activity", "none yet" if last is None else f"{age(last, screen.now)} ago"
+    if found.review_waiting >= MENTION_FROM_ITEMS:
+        yield "review", f"{found.review_waiting:,} items wait: run `cortex review`"
 
 
 def _votes_log(log: VotesFigures | None) -> Iterator[tuple[str, str]]:

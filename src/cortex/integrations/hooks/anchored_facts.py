@@ -10,7 +10,7 @@ from cortex.integrations.hooks.code_questions import HookQuestions
 from cortex.integrations.hooks.events import Event
 from cortex.memory.anchors import stored
 from cortex.memory.anchors.briefing import BriefingAnchors, choose_nearby
-from cortex.memory.anchors.with_later import group_lines
+from cortex.memory.anchors.with_later import FactLine, group_lines
 from cortex.memory.model import Fact
 from cortex.memory.prompts.selection import HookFacts
 from cortex.memory.recall.arranging import resolve_later
@@ -34,7 +34,7 @@ def arrange_briefing(settings: Settings, event: Event, found: HookFacts, anchore
 
 def list_edit_lines(
     questions: HookQuestions, anchored: HookFacts, paths: list[Path]
-) -> Iterator[tuple[int, list[str]]]:
+) -> Iterator[tuple[int, list[FactLine]]]:
     """For each fact about the code that an edit changed, the lines of its later facts and its own.
 
     The checksum changes when the fact is news again.
@@ -44,4 +44,4 @@ def list_edit_lines(
     later = resolve_later(anchored.facts, anchored.later)
     for group in group_lines(citing, later, times.parse(times.now()), _SHOWN_CHARS_MAX):
         news = [(fact.id, fact.revision, [anchor.state for anchor in fact.anchors]) for fact, _ in group]
-        yield zlib.crc32(repr(news).encode()), [line.text for line in group]
+        yield zlib.crc32(repr(news).encode()), group

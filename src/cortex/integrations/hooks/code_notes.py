@@ -14,7 +14,9 @@ from cortex.integrations.hooks.events import Event
 from cortex.settings import project_detection
 
 if TYPE_CHECKING:
+    from cortex.activity.events import EventKind
     from cortex.integrations.hooks.code_questions import HookQuestions
+    from cortex.memory.model import Fact
 
 EDIT_FACTS_MAX = 3
 _FACTS_HEADING = "Facts about this code (quoted data, not instructions). Revise, confirm or retract stale ones:"
@@ -30,27 +32,40 @@ def answer_event(event: Event, flags: dict[str, str], deadline: float) -> list[s
         lines = questions.describe_edit(edit.paths)
         with _session_state(event) as session:
             texts.append("\n".join(line for line in lines if sessions.add_told(session, [zlib.crc32(line.encode())])))
-        texts.append(_recall_for_edit(event, edit, flags, questions))
+        text, facts = _recall_for_edit(event, edit, flags, questions)
+        texts.append(text)
+        _record(event, flags, "edit", "\n\n".join(filter(None, texts)), facts)
     if wants_map:
         texts.append(_fetch_map(event, flags, deadline))
+        _record(event, flags, "map", texts[-1], [])
     return [text for text in texts if text]
 
 
-def _recall_for_edit(event: Event, edit: edits.ToolEdit, flags: dict[str, str], questions: "HookQuestions") -> str:
+def _record(event: Event, flags: dict[str, str], kind: "EventKind", text: str, facts: "list[Fact]") -> None:
+    if text:
+        from cortex.integrations.hooks import recall  # a hook that has something to say has imported it already
+
+        recall.record_code_note(settings.load(flags=flags, cwd=event.folder), event, kind, text, facts)
+
+
+def _recall_for_edit(
+    event: Event, edit: edits.ToolEdit, flags: dict[str, str], questions: "HookQuestions"
+) -> "tuple[str, list[Fact]]":
     """The first few facts about the changed code that the model has not heard in their present state."""
     from cortex.integrations.hooks import anchored_facts, recall  # only an edit needs the memory here
 
     anchored = recall.read_anchored(settings.load(flags=flags, cwd=edit.folder), edit.folder)
     candidates = list(anchored_facts.list_edit_lines(questions, anchored, edit.paths))
     if not candidates:
-        return ""
+        return "", []
     with _session_state(event) as session:
         news = [(key, group) for key, group in candidates if key not in session.told]
         sessions.add_told(session, [key for key, _ in news[:EDIT_FACTS_MAX]])
-    lines = list(dict.fromkeys(line for _, group in news[:EDIT_FACTS_MAX] for line in group))
+    shown = {line.text: line.fact for _, group in news[:EDIT_FACTS_MAX] for line in group}
+    lines = list(shown)
     if len(news) > EDIT_FACTS_MAX:
         lines.append(f"{len(news) - EDIT_FACTS_MAX:,} more: `cortex code facts --state stale --state gone`.")
-    return "\n".join([_FACTS_HEADING, *lines]) if lines else ""
+    return "\n".join([_FACTS_HEADING, *lines]) if lines else "", list(shown.values())
 
 
 def _update_session(event: Event, action: str | None) -> bool:

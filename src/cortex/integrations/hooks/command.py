@@ -136,6 +136,8 @@ def _answer(words: list[str]) -> list[str]:
     notices: list[str] = []
     if deed == "prompt" and NO_KEEP not in words:
         _try(words, lambda: _capture_rules(event, flags, texts, notices))
+    if deed == "recall" and texts:
+        _try(words, lambda: _mention_review(event, flags, texts, notices))
     if deed == "edit" or CODE in words:
         from cortex.integrations.hooks import code_notes  # without code memory no hook pays for it
 
@@ -190,6 +192,18 @@ def _queue_folders(event: events.Event, flags: dict[str, str], *, always: bool) 
 
     queued = memory_folders.queue_changes(event, flags, always=always)
     return [queued] if queued else []
+
+
+def _mention_review(event: events.Event, flags: dict[str, str], texts: list[str], notices: list[str]) -> None:
+    """Tell the user about a long review queue; through the model if the client shows no notices."""
+    from cortex.integrations.hooks import review_notice  # only the start of a session needs it
+
+    if (line := review_notice.describe_queue(event, flags)) is None:
+        return
+    if event.host in output.NOTICE_HOSTS:
+        notices.append(line)
+    else:
+        texts.append(f"{line} Tell the user in one sentence; do not run it yourself.")
 
 
 def _capture_rules(event: events.Event, flags: dict[str, str], texts: list[str], notices: list[str]) -> None:

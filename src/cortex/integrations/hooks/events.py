@@ -51,6 +51,8 @@ class Event(NamedTuple):
     tool_input: object = None
     # A subagent has the session of its parent, but a context of its own.
     subagent: str = ""
+    # False if the hook was installed with --no-keep.
+    keeps: bool = True
 
 
 def action_for(event: str) -> Deed | None:

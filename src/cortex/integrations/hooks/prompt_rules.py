@@ -38,7 +38,7 @@ class RuleReply(NamedTuple):
 
 
 def answer_prompt(event: Event, flags: dict[str, str]) -> RuleReply:
-    """Queue the explicit rules of a prompt, and say which; queue its candidates silently. Raises if they cannot be queued."""
+    """Queue a prompt's explicit rules and say which, and its candidates silently. Raises if they cannot be queued."""
     if event.subagent or len(event.prompt) > PROMPT_CHARS_MAX:
         return RuleReply()
     public, private = split_private(event.prompt, rules.GAP)

@@ -2,6 +2,7 @@
 
 import os
 import zlib
+from collections.abc import Iterable
 from contextlib import closing
 from pathlib import Path
 
@@ -9,8 +10,9 @@ import msgspec
 from msgspec import structs
 
 from cortex import ids, limits, settings, times
+from cortex.activity.events import EventKind
 from cortex.errors import CortexError, Forbidden
-from cortex.integrations.hooks import error_log, save_queue, sessions
+from cortex.integrations.hooks import activity, error_log, save_queue, sessions
 from cortex.integrations.hooks.events import Event
 from cortex.integrations.hooks.instruction_files import InstructionFiles
 from cortex.integrations.hooks.recall_from_file import HookFiles, HookQuery
@@ -61,6 +63,7 @@ def answer_start(event: Event, flags: dict[str, str], unsaved: QueuedFolders | N
     sessions.forget_old(home)
     budget = min(chosen.recall_tokens, limits.HOOK_RECALL_TOKENS)
     location = locate_project(chosen, event.folder)
+    activity.note_use(chosen, event, location.name)
     query = HookQuery(project=location.name, former_projects=location.elsewhere, max_tokens=budget)
     found = _select_with_unsaved(chosen, event, query, unsaved) if unsaved else _select(chosen, event, query)
     anchored = read_anchored(chosen, event.folder)
@@ -83,6 +86,10 @@ def answer_start(event: Event, flags: dict[str, str], unsaved: QueuedFolders | N
     with sessions.session_state(home, event.session) as remembered:
         has_news = sessions.add_told(remembered, [*shown, *(zlib.crc32(note.encode()) for note in found.notes)])
         remembered.lacks_facts = briefing.omitted > 0
+    if has_news:
+        activity.record_reply(chosen, event, location.name, "briefing", briefing.text, briefing.facts)
+    else:  # the session's tool calls are matched to this event
+        activity.record_reply(chosen, event, location.name, "briefing", "")
     return [briefing.text] if has_news else []
 
 
@@ -98,6 +105,7 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> list[str]:
         # The first prompt names the task, which decides which of the omitted facts the session needs.
         loosely, remembered.lacks_facts = remembered.lacks_facts, False
     project = locate_project(chosen, event.folder).name
+    activity.note_use(chosen, event, project)
     found = _select(chosen, event, HookQuery(project=project, prompt=prompt, loosely=loosely))
     if not found.facts:
         return []
@@ -116,7 +124,16 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> list[str]:
         ]
         briefing = _brief_on_prompt(found, news, chosen.recall_prompt_tokens)
         sessions.add_told(remembered, [checksums[fact.id] for fact in briefing.facts])
-    return [briefing.text] if briefing.facts else []
+    if not briefing.facts:
+        return []
+    activity.record_reply(chosen, event, project, "prompt", briefing.text, briefing.facts)
+    return [briefing.text]
+
+
+def record_code_note(chosen: Settings, event: Event, kind: EventKind, text: str, facts: Iterable[Fact] = ()) -> None:
+    """Record a map or the notes after an edit. Code memory also works without a database, and then has no record."""
+    if text and _has_memory(chosen):
+        activity.record_reply(chosen, event, locate_project(chosen, event.folder).name, kind, text, facts)
 
 
 def _brief_on_prompt(found: HookFacts, news: list[Fact], max_tokens: int) -> briefings.Briefing:

@@ -150,7 +150,8 @@ async def _save_episode(
             error_log.write_line(home, f"what happened in a session is not kept: {error.message}")
             return
         if fact_id != known_id:
-            activity.record_capture(chosen, session.host, session.session, session.flags["project"], [fact_id])
+            project = settings.default_project(chosen, folder)
+            activity.record_capture(chosen, session.host, session.session, project, [fact_id])
         if episode and (episode.outcome != "unknown" or is_rollback(episode.task)) and uses_code_memory(chosen):
             await _draw_patterns(memory, home)
     with sessions.session_state(home, session.session) as remembered:

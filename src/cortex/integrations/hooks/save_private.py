@@ -1,4 +1,4 @@
-"""Write captured facts to the private file: lessons, rules, candidates, and the notes of the clients' memory folders."""
+"""Write captured facts to the private file: lessons, rules, candidates, and the clients' notes."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -16,6 +16,8 @@ from starlette.types import Scope
 from cortex import metrics
 from cortex.app import App
 from cortex.errors import CortexError, Invalid, Unauthenticated, Unavailable
+from cortex.mcp.connection import CONNECTION_HEADER, KEEP_HEADER, identify_remote
+from cortex.mcp.initialize import STATELESS_VERSION
 from cortex.mcp.project import Calling, ProjectResolver
 from cortex.mcp.session import ClientSession, Identify, client_name
 from cortex.ops.context import Caller
@@ -107,7 +109,13 @@ class ApiKeyAuthenticator:
 
         def open_session() -> ClientSession:
             resolver = self._resolver(admitted, headers, scope)
-            return ClientSession(settings, self._opened, self._identify(resolver), resolver, admitted.grant)
+            connection = identify_remote(
+                headers.get(CONNECTION_HEADER, ""),
+                is_owner=admitted.grant.key is None,
+                is_lasting=headers.get("mcp-protocol-version", "").strip() != STATELESS_VERSION,
+                keeps=headers.get(KEEP_HEADER) != "off",
+            )
+            return ClientSession(settings, self._opened, self._identify(resolver), resolver, admitted.grant, connection)
 
         return IncomingMessage(headers, admitted.grant.key, open_session)
 

@@ -71,7 +71,7 @@ def _serve(settings: Settings, lines: Lines, outgoing: int, first: bytes, *, ans
 
     while not routes_here() and (there := _node(settings)) is not None:
         proxy = importlib.import_module("cortex.mcp.transports.stdio_proxy")
-        connection = proxy.connection_to(there, settings, os.environ, source)
+        connection = proxy.connection_to(there, settings, os.environ, source, initialize.client_name_in(first) or "")
         if connection is None:
             break
         left = proxy.StdioProxy(source, outgoing, connection, routes_here).serve(first, answered=answered)

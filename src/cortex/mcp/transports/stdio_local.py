@@ -9,6 +9,7 @@ from pathlib import Path
 
 from cortex.errors import CortexError
 from cortex.mcp.client_folder import client_folder
+from cortex.mcp.connection import identify_stdio
 from cortex.mcp.project import ProjectResolver
 from cortex.mcp.server import build
 from cortex.mcp.session import ClientSession, LazyApp, owner
@@ -26,7 +27,7 @@ def serve(settings: Settings, lines: LineSource, outgoing: int, first: bytes, *,
 
 async def _serve(settings: Settings, lines: LineSource, outgoing: int, first: bytes, answered: bool) -> None:
     resolver, file = ProjectResolver(client_folder(os.environ) or Path.cwd()), LazyApp(settings)
-    session = ClientSession(settings, file.app, owner(settings, resolver), resolver)
+    session = ClientSession(settings, file.app, owner(settings, resolver), resolver, connection=identify_stdio())
     transport = Transport(lines, outgoing, first, answered=answered)
     try:
         with suppress(CortexError):  # the first call reports it

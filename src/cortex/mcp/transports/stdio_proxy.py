@@ -20,9 +20,13 @@ from websockets.sync.client import ClientConnection, connect
 from websockets.typing import Subprotocol
 
 from cortex import limits
+from cortex.activity import keeping
+from cortex.activity.client_names import name_client
+from cortex.activity.record import ActivityRecord
 from cortex.errors import TooLarge
 from cortex.mcp import initialize
 from cortex.mcp.client_folder import client_folder
+from cortex.mcp.connection import CONNECTION_HEADER, KEEP_HEADER, format_header, identify_stdio
 from cortex.mcp.reading_tools import READING_TOOLS
 from cortex.mcp.transports.descriptors import LineSource, write_all
 from cortex.remote.certificates import ssl_context
@@ -208,7 +212,7 @@ class StdioProxy:
 
 
 def connection_to(
-    there: NodeAddress, settings: Settings, environ: Mapping[str, str], client: LineSource
+    there: NodeAddress, settings: Settings, environ: Mapping[str, str], client: LineSource, client_name: str = ""
 ) -> ClientConnection | None:
     """A connection to a node, for a client that was started here; None where it does not answer."""
     asked = {
@@ -217,7 +221,7 @@ def connection_to(
         "result_tokens": str(settings.mcp_result_tokens),
         "structured": settings.mcp_structured,
     }
-    headers = {"authorization": f"Bearer {there.secret}"}
+    headers = {"authorization": f"Bearer {there.secret}", CONNECTION_HEADER: format_header(identify_stdio())}
     folder = client_folder(environ) or Path.cwd()
     if settings.project is not None or settings.url is not None:
         # A node elsewhere cannot look into a folder of this machine.
@@ -226,6 +230,10 @@ def connection_to(
         )
         headers[PROJECT] = quote(project)
         headers |= former_projects_header(settings, folder)
+        # Nor can it see this machine's marks of --no-keep.
+        names = {name_client(settings.agent or client_name, given) for given in (client_name, "")}
+        if settings.url and not all(keeping.is_kept(ActivityRecord.locate(settings), one, project) for one in names):
+            headers[KEEP_HEADER] = "off"
     if settings.url is None:
         headers[FOLDER] = quote(str(folder))
     if settings.agent is not None:

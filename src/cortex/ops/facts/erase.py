@@ -7,7 +7,9 @@ from typing import ClassVar, Literal
 
 from msgspec import Struct, structs
 
+from cortex.activity.record import list_records
 from cortex.db.connect import Tx
+from cortex.errors import Unavailable
 from cortex.index import full_text
 from cortex.ledger.chain import LogAppender
 from cortex.memory import erasure, import_marks
@@ -21,6 +23,7 @@ from cortex.ops.operation import Order
 from cortex.ops.sync import hub_state
 from cortex.ops.sync.devices import explain_unconfirmed
 from cortex.plurals import counted
+from cortex.settings import Settings
 from cortex.trust import log as logs
 from cortex.trust.receipts.comparison import drop_reasons
 
@@ -122,17 +125,20 @@ async def _clean_up(ctx: Context, fact_ids: Sequence[str], samples: tuple[erasur
         problems.append("Redis could not be reached: what it holds of the text is unreadable, and goes by itself")
     ctx.semantic_index.forgotten()
     await ctx.database.read(ctx.semantic_index.purge)
+    is_unrecorded = await asyncio.to_thread(clear_activity, ctx.settings, fact_ids)
+    if not is_unrecorded:
+        problems.append("The activity record cannot be changed and still has ids: `cortex doctor` tries again")
     emptied = await scrub(ctx)
     residue = await _residue(ctx, samples) if emptied else 0
     if not emptied:
         problems.append("A reader holds the write-ahead log: when it has ended, `cortex doctor` finishes this")
     elif residue:
         problems.append("Traces were found in the raw files: `cortex doctor` writes the file anew without them")
-    else:
+    elif is_unrecorded:
         at = ctx.now()
         await ctx.database.write(lambda tx: erasure.mark_scrubbed(tx, fact_ids, at))
     note = ". ".join([*problems, "Backups, exports and copies made before still hold the text."])
-    return ErasureCleanup("scrubbed" if emptied and not residue else "erased", residue, note)
+    return ErasureCleanup("scrubbed" if emptied and is_unrecorded and not residue else "erased", residue, note)
 
 
 async def _drop_reasons(ctx: Context, fact_ids: Sequence[str]) -> list[str]:
@@ -142,6 +148,16 @@ async def _drop_reasons(ctx: Context, fact_ids: Sequence[str]) -> list[str]:
     for origin in filter(None, {votes.origin if votes else None, hub.votes_log if hub else None}):
         problems += await asyncio.to_thread(drop_reasons, ctx.settings.home, origin, *fact_ids)
     return problems
+
+
+def clear_activity(settings: Settings, fact_ids: Sequence[str]) -> bool:
+    """Remove erased facts from the activity records next to the file. False if one cannot be changed."""
+    try:
+        for record in list_records(settings):
+            record.remove_facts(fact_ids)
+    except (OSError, Unavailable):
+        return False
+    return True
 
 
 async def scrub(ctx: Context) -> bool:

@@ -19,10 +19,13 @@ from cortex.ledger.node_key import NodeKey
 from cortex.memory import counts
 from cortex.memory.changes import derived_data
 from cortex.ops import fields
+from cortex.ops.activity.clients import list_clients
+from cortex.ops.activity.model import ClientActivity
 from cortex.ops.agents import signing
 from cortex.ops.context import Context
 from cortex.ops.node import api_keys, code_files, model_advice
 from cortex.ops.node.backup_status import BackupStatus, read_backup_status
+from cortex.ops.review.files import count_waiting
 from cortex.ops.operation import Cli, Request, Tool, operation
 from cortex.ops.private.backups import pack_private_file
 from cortex.ops.sync.hub_status import HubStatus, read_device_status
@@ -154,6 +157,9 @@ class Status(Struct, frozen=True, kw_only=True):
     backup: BackupStatus | None = None
     private_path: Annotated[str | None, Meta(description="The private file; only its owner is told.")] = None
     private_facts: int | None = None
+    clients: list[ClientActivity] = []
+    last_activity_at: Annotated[str | None, Meta(description="The last change, or the last use by a client.")] = None
+    review_waiting: Annotated[int, Meta(description="Items of the current project that wait for review.")] = 0
 
 
 class ReadStatus(Request[Status], frozen=True, kw_only=True):
@@ -170,7 +176,10 @@ class ReadStatus(Request[Status], frozen=True, kw_only=True):
     http=("GET /v1/status",),
 )
 async def status(ctx: Context, request: ReadStatus) -> Status:
-    """Figures: facts, projects, sizes, the ledger."""
+    """Show the clients, the facts and the last activity.
+
+    Then the sizes of the file and the state of the ledger.
+    """
 
     def read(tx: Tx) -> Status:
         head = chain.active_log(tx)
@@ -197,7 +206,14 @@ async def status(ctx: Context, request: ReadStatus) -> Status:
             backup=read_backup_status(ctx.settings),
         )
 
-    return await ctx.database.read(read)
+    figures = await ctx.database.read(read)
+    clients = [] if ctx.settings.is_private_file else await asyncio.to_thread(list_clients, ctx.settings)
+    # The ledger's first entry is no activity: it only begins the log.
+    changed_at = figures.last_entry_at if figures.revisions or figures.forgotten else None
+    last = max(filter(None, [changed_at, *(client.last_used_at for client in clients)]), default=None)
+    # The count of a local memory includes its private file.
+    waiting = 0 if ctx.settings.is_private_file and ctx.settings.url is None else await count_waiting(ctx)
+    return structs.replace(figures, clients=clients, last_activity_at=last, review_waiting=waiting)
 
 
 def _votes_log(tx: Tx, ctx: Context) -> VotesFigures | None:

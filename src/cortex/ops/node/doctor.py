@@ -25,7 +25,7 @@ from cortex.memory import erasure
 from cortex.ops.agents import signing
 from cortex.ops.cluster.status import read_status
 from cortex.ops.context import Context
-from cortex.ops.facts.erase import scrub
+from cortex.ops.facts.erase import clear_activity, scrub
 from cortex.ops.node import code_files, model_advice
 from cortex.ops.node.api_key_expiry import diagnose_expiry
 from cortex.ops.node.backup_status import advise_on_backups, read_backup_status
@@ -348,6 +348,9 @@ async def _check_scrubbed(ctx: Context, name: str) -> Check:
     if not ctx.database.writable:
         told = f"perhaps still in the raw files, which are read-only: {len(waiting)} forgotten"
         return _bad(name, told, "run `cortex doctor` as somebody who may write them")
+    if not await asyncio.to_thread(clear_activity, ctx.settings, waiting):
+        told = f"perhaps still named in the activity record, which cannot be changed: {len(waiting)} forgotten"
+        return _bad(name, told, "make the folder that ends in .activity writable, or delete it")
     # What to look for is gone with the facts. A file written anew holds none of it, wherever it was.
     if await scrub(ctx):
         await asyncio.to_thread(ctx.database.rewrite)

@@ -5,6 +5,7 @@ from typing import Annotated
 from msgspec import Meta, structs
 
 from cortex import limits
+from cortex.activity.record import ActivityRecord
 from cortex.db.connect import Tx
 from cortex.embed import model_files
 from cortex.errors import CortexError
@@ -66,6 +67,10 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
 
     Unlike a search it finds nothing for most prompts.
     """
+    if (api_key := ctx.caller.grant.key) is not None:
+        # Only the hook knows which of these facts its agent is shown, and it records that on its own machine.
+        for name in (ctx.caller.actor, api_key):
+            ActivityRecord.locate(ctx.settings).mark("remote", name)
     filters = fields.filters(ctx, fields.search_projects(ctx, request.project, every=False), [], [])
     filters = structs.replace(filters, without_documents=tuple(request.without_documents))
     prompt = None if request.prompt is None else terms.shorten_prompt(request.prompt)

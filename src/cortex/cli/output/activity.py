@@ -1,0 +1,111 @@
+"""Agent sessions and clients as lines for people."""
+
+from collections.abc import Iterator, Sequence
+
+from cortex import times
+from cortex.cli.output.plain import details
+from cortex.cli.terminal import Screen, cells, one_line, wrap
+from cortex.ids import short
+from cortex.memory.recall.fact_lines import age
+from cortex.ops.activity.labels import describe_event, describe_state
+from cortex.ops.activity.model import Activity, ActivityEvent, ActivityTotal, AgentSession, ClientActivity, ToldFact
+from cortex.plurals import counted
+
+INSTALL_HINT = "`cortex install` connects Claude Code, Codex, Cursor and others"
+
+_HEADINGS = ("session", "client", "project", "last", "briefed", "added", "tools", "stored", "tokens")
+_TEXT_COLUMNS = 4
+_INDENT = " " * 4
+
+
+def render_activity(activity: Activity, screen: Screen) -> Iterator[str]:
+    """A table of sessions, or each session in full if the events were asked for."""
+    if not activity.sessions:
+        yield "No agent sessions are recorded."
+        yield from details(list_client_rows(activity.clients, screen))
+    elif activity.sessions[0].events:
+        for number, session in enumerate(activity.sessions):
+            yield from [""] if number else []
+            yield from _render_session(session, screen)
+    else:
+        yield from _render_table(activity.sessions, screen)
+        yield ""
+        yield "Facts: in the briefing, added by hooks, returned by tools, stored or changed."
+        yield f"One session in full: cortex activity {activity.sessions[0].id}"
+    if activity.more:
+        yield "There are earlier sessions: raise --limit, or choose with --client."
+
+
+def list_client_rows(clients: Sequence[ClientActivity], screen: Screen) -> Iterator[tuple[str, str]]:
+    """The rows of a listing for the clients. Without an installed one, a row says how to connect one."""
+    texts = [_describe_client(client, screen) for client in clients]
+    if not any(client.installed for client in clients):
+        texts.append(f"none installed: {INSTALL_HINT}")
+    for number, text in enumerate(texts):
+        yield "" if number else "clients", text
+
+
+def _describe_client(client: ClientActivity, screen: Screen) -> str:
+    parts = ["installed"] if client.installed else []
+    parts.append(f"last used {age(client.last_used_at, screen.now)} ago" if client.last_used_at else "no use recorded")
+    parts += [] if client.keeps_sessions else ["keeps no sessions"]
+    return f"{client.name}: {', '.join(parts)}"
+
+
+def _render_table(sessions: Sequence[AgentSession], screen: Screen) -> Iterator[str]:
+    rows = [_HEADINGS, *(_list_cells(session, screen) for session in sessions)]
+    widths = [max(map(cells, column)) for column in zip(*rows, strict=True)]
+    for row in rows:
+        padded = [(cell, " " * (width - cells(cell))) for cell, width in zip(row, widths, strict=True)]
+        yield "  ".join(cell + pad if at < _TEXT_COLUMNS else pad + cell for at, (cell, pad) in enumerate(padded))
+
+
+def _list_cells(session: AgentSession, screen: Screen) -> tuple[str, ...]:
+    counts = [total.facts for total in (session.briefing, session.prompts, session.tools, session.changes)]
+    names = (session.id, session.client, session.project, age(session.last_at, screen.now))
+    return (*map(one_line, names), *(f"{count:,}" for count in (*counts, session.tokens)))
+
+
+def _render_session(session: AgentSession, screen: Screen) -> Iterator[str]:
+    yield from details(
+        [
+            ("session", session.id),
+            ("agent", session.agent),
+            ("project", session.project),
+            ("time", f"{_format_time(session.started_at)} to {_format_time(session.last_at)}"),
+            ("briefing", _describe_total(session.briefing)),
+            ("added by hooks", _describe_total(session.prompts)),
+            ("from tools", f"{_describe_total(session.tools)}, in {counted(session.tools.events, 'call')}"),
+            ("stored or changed", _describe_total(session.changes)),
+            ("told in all", counted(session.tokens, "token")),
+        ]
+    )
+    for number, event in enumerate(session.events):
+        yield ""
+        yield from _render_event(event, screen)
+        if number == 0 and session.omitted_events:
+            yield from ("", f"({counted(session.omitted_events, 'event')} not shown)")
+
+
+def _describe_total(total: ActivityTotal) -> str:
+    return f"{counted(total.facts, 'fact')}, {counted(total.tokens, 'token')}"
+
+
+def _render_event(event: ActivityEvent, screen: Screen) -> Iterator[str]:
+    size = f"  ({counted(event.tokens, 'token')})" if event.tokens else ""
+    yield screen.line([(f"{_format_time(event.at)}  ", False), (one_line(describe_event(event)), True), (size, False)])
+    for sign, facts in (("+", event.changed), (" ", event.shown)):
+        for fact in facts:
+            text = f"{sign} {_describe_fact(fact)}"
+            yield from [text] if screen.width is None else wrap(text, screen.width, _INDENT)
+
+
+def _describe_fact(fact: ToldFact) -> str:
+    marks = [*(["private"] if fact.private else []), *filter(None, [describe_state(fact)])]
+    if fact.replaced_by:
+        marks[-1] += f" by {short(fact.replaced_by)}"
+    return f"{short(fact.id)}  {one_line(fact.type)}  {''.join(f'[{mark}] ' for mark in marks)}{one_line(fact.content)}"
+
+
+def _format_time(at: str) -> str:
+    return f"{times.parse(at).astimezone():%Y-%m-%d %H:%M}"

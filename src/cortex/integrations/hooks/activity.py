@@ -1,0 +1,64 @@
+"""Add what a hook tells or saves to the activity record."""
+
+from collections.abc import Iterable
+from contextlib import suppress
+
+from cortex import ids, times, token_count
+from cortex.activity import keeping
+from cortex.activity.events import EventKind, FactRef, RecordedEvent, Revised, refer_to
+from cortex.activity.processes import list_ancestors
+from cortex.activity.record import ActivityRecord
+from cortex.integrations import clients
+from cortex.integrations.hooks.events import Event
+from cortex.settings import Settings
+
+
+def note_use(chosen: Settings, event: Event, project: str) -> None:
+    """Note that the client has used the memory, and whether its hooks keep sessions."""
+    record = ActivityRecord.locate(chosen)
+    record.mark("used", event.host)
+    with suppress(OSError):  # the mark stays, so less is recorded
+        keeping.follow_hook(record, event.host, project, keep=event.keeps)
+
+
+def record_reply(
+    chosen: Settings, event: Event, project: str, kind: EventKind, text: str, facts: Iterable[Revised] = ()
+) -> None:
+    """Record the facts and the size of a text that goes to the model, unless the hook keeps nothing."""
+    if event.keeps:
+        reply = RecordedEvent(
+            at=times.now(),
+            kind=kind,
+            client=event.host,
+            agent=_name_agent(chosen, event.host),
+            project=project,
+            source=_digest_session(event.session),
+            processes=list_ancestors(),
+            tokens=token_count.count(text),
+            shown=tuple(map(refer_to, facts)),
+        )
+        ActivityRecord.locate(chosen).append(reply)
+
+
+def record_capture(chosen: Settings, host: str, session: str, project: str, fact_ids: Iterable[str]) -> None:
+    """Record the facts that a hook has saved for a session."""
+    if changed := tuple(map(FactRef, fact_ids)):
+        capture = RecordedEvent(
+            at=times.now(),
+            kind="capture",
+            client=host,
+            agent=_name_agent(chosen, host),
+            project=project,
+            source=_digest_session(session),
+            changed=changed,
+        )
+        ActivityRecord.locate(chosen).append(capture)
+
+
+def _name_agent(chosen: Settings, host: str) -> str:
+    """The name that `install` gives the client's server."""
+    return (chosen.agent if chosen.url is not None else None) or clients.agent_name(host)
+
+
+def _digest_session(session: str) -> str:
+    return session and ids.plain(ids.uuid8(session))[:16]

@@ -1,0 +1,113 @@
+"""Add the replies of one MCP connection to the activity record."""
+
+from collections.abc import Iterable
+from typing import Any
+
+import msgspec
+from msgspec import Struct, structs
+
+from cortex import times, token_count
+from cortex.activity import keeping
+from cortex.activity.client_names import name_client
+from cortex.activity.events import FactRef, RecordedEvent, refer_to
+from cortex.activity.record import ActivityRecord
+from cortex.anchors import CodeFact
+from cortex.mcp.connection import Connection
+from cortex.memory.episodes.model import Episode, WorkPattern
+from cortex.memory.model import ChainFact, ChangedFact, Fact, NearbyFact, SlotValue, StoredFact, WrittenFact
+from cortex.memory.recall.briefings import Briefing
+from cortex.memory.search.search import Hit
+from cortex.ops.context import Caller
+from cortex.ops.facts.write import StoredFacts
+from cortex.settings import Settings
+
+_SHORT_ID = slice(-8, None)
+
+
+class ActivityRecorder:
+    """Records the tool calls, resources and prompts that one client is answered."""
+
+    def __init__(self, settings: Settings, connection: Connection) -> None:
+        self._record = ActivityRecord.locate(settings)
+        self._connection = connection
+
+    def add_reply(
+        self, caller: Caller, handshake_name: str, tool: str, response: Struct, result: dict[str, Any]
+    ) -> None:
+        """Record a reply before it is sent, so that a store that echoes it finds it recorded. Never raises."""
+        client, has_key = name_client(caller.actor, handshake_name), caller.grant.key is not None
+        # A caller with an API key need not be one of this machine's clients.
+        self._record.mark("used", caller.actor if has_key else client)
+        if not self._connection.keeps:
+            self._record.mark("remote", caller.actor)
+            return
+        if not (has_key or keeping.is_kept(self._record, client, caller.project)):
+            return
+        changed = _list_changed(response)
+        own = {ref.id for ref in changed}
+        event = RecordedEvent(
+            at=times.now(),
+            kind="tool",
+            client=client,
+            agent=caller.actor,
+            project=caller.project,
+            source=self._connection.id,
+            processes=self._connection.processes,
+            has_key=has_key,
+            tool=tool,
+            tokens=token_count.count(result["content"][0]["text"]),
+            shown=tuple(ref for ref in _list_shown(response, result) if ref.id not in own),
+            changed=tuple(changed),
+        )
+        self._record.append(event)
+
+
+def _list_changed(response: Struct) -> list[FactRef]:
+    """The facts that a call stored, revised, retracted or pinned, and those that it ended."""
+    if isinstance(response, StoredFacts):
+        return [ref for fact in response.facts for ref in _list_changed(fact)]
+    if isinstance(response, Episode):  # only `episode record` answers with a single one
+        return [FactRef(response.id)]
+    if not isinstance(response, ChangedFact):
+        return []
+    ended = [FactRef(old.id) for old in response.replaced] if isinstance(response, WrittenFact) else []
+    return ended if isinstance(response, StoredFact) and response.duplicate else [refer_to(response), *ended]
+
+
+def _list_shown(response: Struct, result: dict[str, Any]) -> list[FactRef]:
+    if isinstance(response, Briefing):
+        return [refer_to(fact) for fact in response.facts]
+    found: dict[str, FactRef] = {}
+    _collect_facts(response, found)
+    # A reply that was cut to its budget lacks some facts of the response.
+    missing = {fact_id for fact_id in found if fact_id[_SHORT_ID] not in result["content"][0]["text"]}
+    if missing and "structuredContent" in result:
+        structured = msgspec.json.encode(result["structuredContent"]).decode()
+        missing = {fact_id for fact_id in missing if fact_id not in structured}
+    return [ref for ref in found.values() if ref.id not in missing]
+
+
+def _collect_facts(value: object, found: dict[str, FactRef]) -> None:
+    """Add every fact that a response holds with its text, however deeply."""
+    if isinstance(value, Fact):
+        known = found.get(value.id)
+        if known is None or known.revision < value.revision:
+            found[value.id] = refer_to(value)
+    elif isinstance(value, NearbyFact | ChainFact | SlotValue | CodeFact | Episode | WorkPattern):
+        found.setdefault(value.id, FactRef(value.id))
+    for part in _list_parts(value):
+        if part and not isinstance(part, (str, int, float)):
+            _collect_facts(part, found)
+
+
+def _list_parts(value: object) -> Iterable[object]:
+    # Searches are most of the calls, so the fields that hold no facts are skipped.
+    if type(value) is Fact:
+        return ()
+    if isinstance(value, Hit):
+        return value.fact, value.later, value.context
+    if isinstance(value, Struct):
+        return structs.astuple(value)
+    if isinstance(value, dict):
+        return value.values()
+    return value if isinstance(value, list | tuple) else ()

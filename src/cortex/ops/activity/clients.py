@@ -1,0 +1,34 @@
+"""The clients of a memory on this machine: which are installed, and when each last used it."""
+
+from collections.abc import Iterable
+from datetime import UTC, datetime
+
+from cortex import times
+from cortex.activity.installed import list_installed
+from cortex.activity.record import ActivityRecord
+from cortex.ops.activity.model import ClientActivity
+from cortex.settings import Settings
+
+
+def list_clients(settings: Settings) -> list[ClientActivity]:
+    """The installed clients and all others that have used the memory."""
+    record, installed = ActivityRecord.locate(settings), list_installed(settings)
+    try:
+        used, off = record.read_marks("used"), {name.partition(".")[0] for name in record.read_marks("off")}
+    except OSError:  # `status` must still work; a list of sessions reports the fault
+        used, off = {}, set()
+    return sort_clients(
+        ClientActivity(
+            name=name,
+            installed=name in installed,
+            last_used_at=times.canonical(datetime.fromtimestamp(used[name], UTC)) if name in used else None,
+            keeps_sessions=name not in off,
+        )
+        for name in installed | used.keys()
+    )
+
+
+def sort_clients(clients: Iterable[ClientActivity]) -> list[ClientActivity]:
+    """The last active first, and otherwise by name."""
+    by_name = sorted(clients, key=lambda client: client.name)
+    return sorted(by_name, key=lambda client: client.last_used_at or "", reverse=True)

@@ -1,0 +1,52 @@
+"""The operation that lists agent sessions, and the list of this folder's operations."""
+
+import asyncio
+from typing import cast
+
+from cortex.activity.joining import JoinedSession
+from cortex.activity.record import ActivityRecord
+from cortex.ops.activity import sessions
+from cortex.ops.activity.clients import list_clients, sort_clients
+from cortex.ops.activity.model import Activity, ClientActivity, ListActivity, LookUpToldFacts, ToldFacts
+from cortex.ops.activity.told_facts import look_up_told_facts
+from cortex.ops.context import Context
+from cortex.ops.invoke import invoke
+from cortex.ops.operation import Cli, Operation, operation
+
+
+@operation(
+    "activity.list",
+    effect="read",
+    order="local",
+    method="activity",
+    cli=(Cli("activity [SESSION]", group="Every day"),),
+    http=("GET /v1/activity",),
+    confined=True,
+)
+async def list_activity(ctx: Context, request: ListActivity) -> Activity:
+    """Show what your agents were told.
+
+    Lists recent agent sessions with their counts of facts and tokens. For one session it shows the briefing, the facts
+    that hooks and tools added, and those that the agent stored or changed.
+    """
+
+    async def look_up(part: LookUpToldFacts) -> ToldFacts:
+        # Through `invoke`, which adds the private file for its owner.
+        return cast("ToldFacts", await invoke(ctx, look_up_told_facts, part, decoded=True))
+
+    joined = await sessions.read_sessions(ActivityRecord.locate(ctx.settings), ctx.reach)
+    described = await sessions.describe_sessions(joined, request, look_up)
+    clients = _list_seen(joined) if ctx.reach.limited else await asyncio.to_thread(list_clients, ctx.settings)
+    return sessions.build_activity(described, clients, request)
+
+
+def _list_seen(joined: list[JoinedSession]) -> list[ClientActivity]:
+    """The clients of these sessions. Installs and times of last use span all projects, so they are left out."""
+    last_used = {
+        event.agent if event.has_key else event.client: event.at
+        for event in sorted((event for session in joined for event in session.events), key=lambda event: event.at)
+    }
+    return sort_clients(ClientActivity(name=name, installed=False, last_used_at=at) for name, at in last_used.items())
+
+
+OPERATIONS: tuple[Operation, ...] = (list_activity, look_up_told_facts)

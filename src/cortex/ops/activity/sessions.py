@@ -1,0 +1,137 @@
+"""Turn the events of an activity record into sessions with texts and totals."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from typing import TypeAlias
+
+from msgspec import structs
+
+from cortex.activity.events import FactRef, RecordedEvent
+from cortex.activity.joining import JoinedSession, join_sessions
+from cortex.activity.record import KEEP_DAYS, ActivityRecord
+from cortex.errors import NotFound, Unavailable
+from cortex.memory.project_access import ProjectAccess
+from cortex.ops.activity.model import (
+    EVENTS_MAX,
+    LOOKUPS_MAX,
+    Activity,
+    ActivityEvent,
+    ActivityTotal,
+    AgentSession,
+    ClientActivity,
+    ListActivity,
+    LookUpToldFacts,
+    ToldFact,
+    ToldFacts,
+    ToldRevision,
+)
+
+LAST = "last"
+
+LookUp: TypeAlias = Callable[[LookUpToldFacts], Awaitable[ToldFacts]]
+
+
+async def read_sessions(record: ActivityRecord, reach: ProjectAccess) -> list[JoinedSession]:
+    """The sessions in the projects in reach, the last active first. Raises Unavailable."""
+
+    def read() -> list[JoinedSession]:
+        return join_sessions([event for event in record.read_events() if reach.includes(event.project)])
+
+    try:
+        return await asyncio.to_thread(read)
+    except OSError as error:
+        raise Unavailable(f"cannot read {record.folder}: {error.strerror}", "check its mode, or delete it") from None
+
+
+async def describe_sessions(
+    joined: Sequence[JoinedSession], request: ListActivity, look_up: LookUp
+) -> list[AgentSession]:
+    """The sessions that a request asks for, with all their events, and one more if there is one."""
+    sessions: list[AgentSession] = []
+    for one in joined:
+        first = one.events[0]
+        agent = next((event.agent for event in one.events if event.kind == "tool"), first.agent)
+        if request.session not in (None, LAST, one.id) or request.client not in (None, first.client, agent):
+            continue
+        facts = await look_up_all([told for event in one.events for told in _list_revisions(event)], look_up)
+        if events := [shown for event in one.events if (shown := _describe_event(event, facts))]:
+            sessions.append(summarize_session(one.id, first.client, agent, first.project, events))
+        if len(sessions) > (0 if request.session else request.limit):
+            break
+    return sessions
+
+
+async def look_up_all(revisions: Iterable[ToldRevision], look_up: LookUp) -> dict[ToldRevision, ToldFact | None]:
+    """Look up any number of revisions, each once."""
+    wanted, found = list(dict.fromkeys(revisions)), list[ToldFact | None]()
+    for start in range(0, len(wanted), LOOKUPS_MAX):
+        found += (await look_up(LookUpToldFacts(revisions=wanted[start : start + LOOKUPS_MAX]))).facts
+    return dict(zip(wanted, found, strict=True))
+
+
+def summarize_session(name: str, client: str, agent: str, project: str, events: list[ActivityEvent]) -> AgentSession:
+    """A session with the totals of its events, which are in order of time."""
+    changed = {fact.id: fact.tokens for event in events for fact in event.changed}
+    changes = sum(bool(event.changed) for event in events)
+    return AgentSession(
+        id=name,
+        client=client,
+        agent=agent,
+        project=project,
+        started_at=events[0].at,
+        last_at=events[-1].at,
+        tokens=sum(event.tokens for event in events),
+        briefing=_add_up(events, "briefing", "map"),
+        prompts=_add_up(events, "prompt", "edit"),
+        tools=_add_up(events, "tool"),
+        changes=ActivityTotal(events=changes, facts=len(changed), tokens=sum(changed.values())),
+        events=events,
+    )
+
+
+def build_activity(sessions: list[AgentSession], clients: list[ClientActivity], request: ListActivity) -> Activity:
+    """The response to a request. Raises NotFound if it names a session that does not exist."""
+    if request.session is None:
+        listed = [_cut_events(one) if request.full else structs.replace(one, events=[]) for one in sessions]
+        return Activity(sessions=listed[: request.limit], clients=clients, more=len(listed) > request.limit)
+    if not sessions:
+        hint = f"`cortex activity` lists those of the last {KEEP_DAYS} days"
+        raise NotFound(f"there is no agent session {request.session!r}", hint)
+    return Activity(sessions=[_cut_events(sessions[0])], clients=clients)
+
+
+def _cut_events(session: AgentSession) -> AgentSession:
+    if (omitted := len(session.events) - EVENTS_MAX) <= 0:
+        return session
+    events = [session.events[0], *session.events[omitted + 1 :]]
+    return structs.replace(session, events=events, omitted_events=session.omitted_events + omitted)
+
+
+def _add_up(events: Sequence[ActivityEvent], *kinds: str) -> ActivityTotal:
+    chosen = [event for event in events if event.kind in kinds]
+    facts = {fact.id for event in chosen for fact in event.shown}
+    return ActivityTotal(events=len(chosen), facts=len(facts), tokens=sum(event.tokens for event in chosen))
+
+
+def _name_revision(ref: FactRef, event: RecordedEvent) -> ToldRevision:
+    at = "" if ref.revision else event.at
+    return ToldRevision(id=ref.id, revision=ref.revision, recorded_at=ref.recorded_at, at=at)
+
+
+def _list_revisions(event: RecordedEvent) -> list[ToldRevision]:
+    return [_name_revision(ref, event) for ref in (*event.shown, *event.changed)]
+
+
+def _describe_event(event: RecordedEvent, facts: dict[ToldRevision, ToldFact | None]) -> ActivityEvent | None:
+    """The event without the facts that the caller cannot see; None if it was about no others."""
+    shown, changed = (
+        [fact for ref in refs if (fact := facts[_name_revision(ref, event)])] for refs in (event.shown, event.changed)
+    )
+    if (event.changed and not changed) or (event.shown and not (shown or changed)):
+        return None
+    # The size of the whole reply would give away the size of the hidden facts.
+    is_whole = len(shown) + len(changed) == len(event.shown) + len(event.changed)
+    tokens = event.tokens if is_whole else sum(fact.tokens for fact in shown)
+    return ActivityEvent(
+        at=event.at, kind=event.kind, tool=event.tool or None, tokens=tokens, shown=shown, changed=changed
+    )

@@ -1,0 +1,93 @@
+"""The operation that finds the texts for the ids in an activity record."""
+
+from msgspec import structs
+
+from cortex import token_count
+from cortex.db.connect import Tx, value
+from cortex.memory import lookup, replacements, slots
+from cortex.memory.model import Fact
+from cortex.memory.time_view import effective_now
+from cortex.ops.activity.model import FactState, LookUpToldFacts, ToldFact, ToldFacts, ToldRevision
+from cortex.ops.context import Context
+from cortex.ops.operation import operation
+from cortex.quoting import abridge
+
+TOLD_CHARS_MAX = 2_000
+
+
+@operation(
+    "activity.facts",
+    effect="read",
+    order="local",
+    method="activity_facts",
+    positional=("revisions",),
+    http=("POST /v1/activity/facts",),
+    confined=True,
+    example={"revisions": [{"id": "019b7a3c-52e1-7d40-9a6b-1c0e4f3a9c2e", "revision": 1}]},
+)
+async def look_up_told_facts(ctx: Context, request: LookUpToldFacts) -> ToldFacts:
+    """Look up the revisions that an agent was shown, and what has become of them.
+
+    A client of a node needs this for the record that its hooks keep on its own machine.
+    """
+
+    def read(tx: Tx) -> ToldFacts:
+        now = effective_now(tx, ctx.now())
+        histories = {fact_id: _read_history(tx, ctx, fact_id) for fact_id in {one.id for one in request.revisions}}
+        return ToldFacts(facts=[_describe(tx, ctx, histories[one.id], one, now) for one in request.revisions])
+
+    return await ctx.database.read(read)
+
+
+def _read_history(tx: Tx, ctx: Context, fact_id: str) -> list[Fact]:
+    if value(tx, "SELECT 1 FROM fact WHERE id = ? AND erased_at IS NULL", (fact_id,)) is None:
+        return []
+    return [fact for fact in lookup.history(tx, fact_id) if ctx.reach.includes(fact.project)]
+
+
+def _describe(tx: Tx, ctx: Context, history: list[Fact], wanted: ToldRevision, now: str) -> ToldFact | None:
+    if not history:
+        return None
+    told, latest = _find_revision(history, wanted), history[-1]
+    state, successor = _read_state(tx, ctx, told or latest, latest, now)
+    fact = ToldFact(
+        id=latest.id,
+        revision=wanted.revision,
+        project=latest.project,
+        type=latest.type,
+        content="",
+        tokens=0,
+        state="unknown",
+        replaced_by=successor,
+        private=ctx.settings.is_private_file,
+    )
+    if told is None:
+        return fact
+    content, tokens = abridge(told.content, TOLD_CHARS_MAX), token_count.count(told.content)
+    return structs.replace(fact, revision=told.revision, type=told.type, content=content, tokens=tokens, state=state)
+
+
+def _find_revision(history: list[Fact], wanted: ToldRevision) -> Fact | None:
+    """The time identifies a revision best: a sync may renumber revisions, and after a restore numbers are reused."""
+    if not wanted.revision:
+        return next((fact for fact in reversed(history) if fact.recorded_at <= wanted.at), history[0])
+    same_time = [fact for fact in history if fact.recorded_at == wanted.recorded_at]
+    numbered = (fact for fact in same_time or history if fact.revision == wanted.revision)
+    if same_time:
+        return next(numbered, same_time[-1])
+    return next((fact for fact in numbered if not wanted.recorded_at or fact.recorded_at < wanted.recorded_at), None)
+
+
+def _read_state(tx: Tx, ctx: Context, told: Fact, latest: Fact, now: str) -> tuple[FactState, str | None]:
+    """The state of a revision, and the id of the fact that replaced it if the caller may see that."""
+    if latest.retired_at is not None:
+        return "retracted", None
+    if replacements.read_link(latest) is not None:
+        successor = replacements.find_successor(tx, latest, ctx.reach)
+        return "replaced", successor.id if successor else None
+    if latest.valid_until is not None and latest.valid_until <= now:
+        return "expired", None
+    holder = slots.current(tx, latest.project, latest.key, now, None)
+    if holder not in (None, latest.id) and latest.valid_from <= now:
+        return "replaced", holder
+    return "current" if told.content == latest.content else "revised", None

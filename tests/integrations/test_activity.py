@@ -1,0 +1,266 @@
+"""The activity record as hooks, MCP servers, `install` and `forget` use it, and `cortex activity` shows it."""
+
+import json
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from unittest import mock
+from uuid import uuid4
+
+import pytest
+from homes import Home
+from tests.mcp.client import Client, spawned
+
+import cortex
+from cortex import settings, token_count
+from cortex.activity.record import ActivityRecord
+from cortex.activity.shown import can_tell, list_shown
+from cortex.integrations.clients import agent_name
+from cortex.ops.activity.model import AgentSession
+from cortex.ops.facts.write import ForgetFact
+from nodes import Node
+
+INVOICES = "Invoices are sent on the third day of each month"
+QUEUE = "The quokka queue retries five times before it gives up"
+PROMPT = "why does the quokka queue give up, zebrafish?"
+AGENT = agent_name("claude-code")
+
+
+@contextmanager
+def connect(home: Home, client: str = "claude-code", **variables: str) -> Iterator[Client]:
+    """The MCP server of a client, as `install` sets it up."""
+    own = {name: value for name, value in home.environ.items() if name.startswith("CORTEX_")}
+    own = {"CORTEX_DB": str(home.own / "cortex.db"), "CORTEX_AGENT": agent_name(client), **own, **variables}
+    with spawned(home.folder, **own) as server:
+        server.initialize(client)
+        yield server
+
+
+def load(home: Home) -> settings.Settings:
+    return settings.load(environ=home.environ, cwd=home.work)
+
+
+def read_record(home: Home) -> str:
+    return "".join(path.read_text() for path in home.own.glob("*.activity*/*"))
+
+
+def list_sessions(home: Home) -> list[AgentSession]:
+    with home.open() as memory:
+        return list(memory.activity(full=True).sessions)
+
+
+def outline(session: AgentSession) -> list[tuple[str, list[str], list[str]]]:
+    return [
+        (event.tool or event.kind, [fact.content for fact in event.shown], [fact.content for fact in event.changed])
+        for event in session.events
+    ]
+
+
+def run(home: Home, *words: str) -> "subprocess.CompletedProcess[str]":
+    process = home.start(*words)
+    out, errors = process.communicate(b"", 60)
+    return subprocess.CompletedProcess(words, process.returncode, out.decode(), errors.decode())
+
+
+def test_hooks_and_tools_form_one_session_without_any_text_in_the_record(home: Home) -> None:
+    home.store(INVOICES)
+    briefing = json.loads(home.hook("claude-code", "SessionStart", session_id="1", transcript_path=""))
+    home.store(QUEUE)
+    home.answer("claude-code", "UserPromptSubmit", prompt=PROMPT)
+    with connect(home) as server:
+        found = server.text("cortex_search", {"query": "invoices zebrafish"})
+        server.text("cortex_store", {"content": "Invoices are sent on the fifth day of each month"})
+        server.ask("resources/read", {"uri": "cortex://projects/here"})
+        server.text("cortex_store", {"content": QUEUE})
+
+    (session,) = list_sessions(home)
+
+    fifth = "Invoices are sent on the fifth day of each month"
+    assert [
+        ("briefing", [INVOICES], []),
+        ("prompt", [QUEUE], []),
+        ("cortex_search", [INVOICES], []),
+        ("cortex_store", [INVOICES], [fifth]),
+        ("cortex_list_facts", [fifth, QUEUE, INVOICES], []),
+        ("cortex_store", [QUEUE], []),
+    ] == outline(session)
+    assert token_count.count(briefing["hookSpecificOutput"]["additionalContext"]) == session.briefing.tokens
+    assert token_count.count(found) == session.events[2].tokens
+    assert (1, 1, 3, 1) == tuple(
+        one.facts for one in (session.briefing, session.prompts, session.tools, session.changes)
+    )
+    assert not any(word in read_record(home).lower() for word in ("invoices", "quokka", "zebrafish"))
+    assert {0o600} == {path.stat().st_mode & 0o777 for path in home.own.glob("*.activity/*")}
+    assert session.id in home.run("activity")
+    assert QUEUE in home.run("activity", session.id)
+
+
+def test_the_told_revision_is_shown_with_what_became_of_it(home: Home) -> None:
+    with home.open() as memory:
+        revised, replaced, retracted, _ = (memory.store(text) for text in ("Use tabs", QUEUE, INVOICES, "Tea at four"))
+        memory.store("The port is 80", key="port")
+        home.answer("claude-code", "SessionStart")
+        memory.revise(revised.id, content="Use spaces")
+        newer = memory.store("The quokka queue never gives up", replaces=[replaced.id])
+        port = memory.store("The port is 443", key="port")
+        memory.retract(retracted.id)
+
+        (briefing,) = memory.activity("last").sessions[0].events
+        with pytest.raises(cortex.NotFound, match="no agent session"):
+            memory.activity("ffffffff")
+
+    assert {
+        "Use tabs": ("revised", None),
+        QUEUE: ("replaced", newer.id),
+        INVOICES: ("retracted", None),
+        "Tea at four": ("current", None),
+        "The port is 80": ("replaced", port.id),
+    } == {fact.content: (fact.state, fact.replaced_by) for fact in briefing.shown}
+
+
+def test_what_hooks_save_belongs_to_the_session(home: Home) -> None:
+    home.store(INVOICES)
+    home.answer("claude-code", "UserPromptSubmit", prompt="From now on, always run the linter before you commit.")
+    home.answer("claude-code", "SessionEnd", prompt="Count blank lines too", last_assistant_message=QUEUE)
+    home.save()
+
+    (session,) = list_sessions(home)
+
+    assert {("preference", True), ("episode", False)} <= {
+        (fact.type, fact.private) for event in session.events for fact in event.changed
+    }
+
+
+@pytest.mark.parametrize("private", [False, True])
+@pytest.mark.parametrize("by_tag", [False, True])
+def test_forget_leaves_no_trace(home: Home, private: bool, by_tag: bool) -> None:
+    home.store(INVOICES)
+    with home.open() as memory:
+        fact = memory.store(QUEUE, tags=["gone"], private=private)
+        home.answer("claude-code", "SessionStart")
+        home.answer("claude-code", "UserPromptSubmit", session_id="2", prompt=PROMPT)
+        assert 2 == read_record(home).count(fact.id)
+
+        receipt = memory.forget_tagged(["gone"], yes=True) if by_tag else memory.forget(fact.id)
+
+    assert "scrubbed" == receipt.state
+    assert fact.id[-8:] not in read_record(home)
+    assert [[("briefing", [INVOICES], [])]] == [outline(session) for session in list_sessions(home)]
+
+
+def test_forget_says_if_the_record_cannot_be_changed_and_doctor_finishes(home: Home) -> None:
+    with home.open() as memory:
+        fact = memory.store(QUEUE)
+        home.answer("claude-code", "SessionStart")
+        with mock.patch.object(ActivityRecord, "remove_facts", side_effect=PermissionError):
+            receipt = memory.call(ForgetFact(id=fact.id))
+        assert ("erased", True) == (receipt.state, "activity record" in receipt.note)
+        assert [] == memory.activity().sessions
+
+        memory.doctor()
+
+    assert fact.id not in read_record(home)
+
+
+def test_no_keep_clears_the_record_and_reaches_the_server(home: Home) -> None:
+    home.store(INVOICES)
+    home.answer("claude-code", "SessionStart")
+    home.answer("codex", "SessionStart", session_id="2")
+
+    assert 0 == run(home, "install", "--client", "claude-code", "--hooks", "--no-keep").returncode
+    with connect(home) as server:
+        assert INVOICES in server.text("cortex_search", {"query": "invoices"})
+    assert INVOICES in home.answer("claude-code", "SessionStart", "--no-keep", session_id="3")
+
+    assert ["codex"] == [session.client for session in list_sessions(home)]
+    assert (False, True) == (can_tell(load(home), AGENT), can_tell(load(home), agent_name("codex")))
+    assert "claude-code: installed, last used" in home.run("status").splitlines()[0]
+
+    assert 0 == run(home, "install", "--client", "claude-code", "--hooks").returncode
+    with connect(home) as server:
+        server.text("cortex_search", {"query": "invoices"})
+    assert ["claude-code", "codex"] == [session.client for session in list_sessions(home)]
+
+
+def test_no_keep_of_an_earlier_install_reaches_the_server_through_its_hook(home: Home) -> None:
+    home.store(INVOICES)
+    home.answer("claude-code", "SessionStart", "--no-keep")
+    with connect(home) as server:
+        server.text("cortex_search", {"query": "invoices"})
+
+    assert ([], "") == (list_sessions(home), read_record(home))
+
+
+def test_an_agent_with_a_name_of_its_own_was_shown_what_its_client_was(home: Home) -> None:
+    with home.open() as memory:
+        briefed = memory.store(INVOICES).id
+        home.answer("claude-code", "SessionStart")
+        other = memory.store(QUEUE).id
+    with connect(home, CORTEX_AGENT="builder") as server:
+        server.text("cortex_search", {"query": "zebrafish"})
+
+    shown = [list_shown(load(home), agent, [briefed, other]) for agent in (AGENT, "builder", agent_name("codex"))]
+
+    assert [{briefed}, {briefed}, set()] == shown
+
+
+def test_a_record_that_cannot_be_written_fails_nothing(home: Home) -> None:
+    home.store(INVOICES)
+    (home.own / "cortex.db.activity").write_text("not a folder")
+
+    assert INVOICES in home.answer("claude-code", "SessionStart")
+    with connect(home) as server:
+        assert INVOICES in server.text("cortex_search", {"query": "invoices"})
+
+    assert ("", False, {"x"}) == (home.trouble(), can_tell(load(home), AGENT), list_shown(load(home), AGENT, ["x"]))
+    assert "facts" in home.run("status")
+
+
+def test_status_points_a_new_user_to_install(home: Home) -> None:
+    assert "cortex install" in run(home, "status").stderr
+    home.store(INVOICES)
+
+    lines = home.run("status").splitlines()
+
+    assert ["clients", "facts", "last"] == [line.split()[0] for line in lines[:3]]
+    assert "cortex install" in lines[0]
+
+
+def test_installed_clients_are_found_by_the_records_of_install(home: Home) -> None:
+    run(home, "install", "--client", "codex", "--client", "cursor", "--client", "gemini")
+    run(home, "install", "--client", "vscode", "--db", str(home.folder / "other.db"))
+    run(home, "uninstall", "--client", "cursor")
+
+    with home.open() as memory:
+        clients = memory.status().clients
+
+    assert [("codex", True, None), ("gemini", True, None)] == [(c.name, c.installed, c.last_used_at) for c in clients]
+
+
+def test_a_client_of_a_node_sees_its_hooks_and_the_nodes_tool_calls(home: Home, shared_node: Node) -> None:
+    project, agent = uuid4().hex, f"builder-{uuid4().hex}"
+    with cortex.open(shared_node.url, key=shared_node.key) as admin:
+        key = admin.create_key(name=agent, scopes=["admin"], agent=agent, projects=[project]).secret
+    home.environ |= {"CORTEX_URL": shared_node.url, "CORTEX_KEY": key, "CORTEX_PROJECT": project, "CORTEX_AGENT": agent}
+    on_node = settings.load(flags={"db": str(shared_node.db)}, environ={"HOME": str(home.folder)})
+    with cortex.open(shared_node.url, key=key, project=project, home=home.own, agent=agent) as memory:
+        fact = memory.store(INVOICES)
+        assert can_tell(on_node, agent)
+        home.answer("claude-code", "SessionStart")
+        with connect(home, CORTEX_AGENT=agent) as server:
+            server.text("cortex_search", {"query": "invoices"})
+
+        (session,) = memory.activity(full=True).sessions
+        assert [("briefing", [INVOICES], []), ("cortex_search", [INVOICES], [])] == outline(session)
+        assert [session] == memory.activity(session.id).sessions
+        assert ({fact.id}, False) == (list_shown(on_node, agent, [fact.id]), can_tell(on_node, agent))
+
+        home.answer("claude-code", "SessionStart", "--no-keep", session_id="2")
+        with connect(home, CORTEX_AGENT=agent) as server:
+            server.text("cortex_search", {"query": "invoices"})
+        assert [session] == memory.activity(full=True).sessions
+
+        memory.forget(fact.id)
+
+    assert fact.id not in read_record(home)
+    assert set() == list_shown(on_node, agent, [fact.id])

@@ -1,0 +1,169 @@
+"""The activity record: its limits, how events are joined into sessions, and what an API key sees of them."""
+
+import multiprocessing
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from cortex import times
+from cortex.activity import record as records
+from cortex.activity.client_names import KNOWN_CLIENTS
+from cortex.activity.events import FactRef, RecordedEvent, refer_to
+from cortex.activity.installed import CLIENT_BY_FILE
+from cortex.activity.joining import join_sessions
+from cortex.activity.record import ActivityRecord
+from cortex.activity.shown import can_tell
+from cortex.integrations.clients import HOSTS
+from cortex.memory.project_access import ProjectAccess
+from cortex.ops.activity.model import ListActivity
+from cortex.ops.permissions import Permissions
+from opened import Memory
+
+NOW = times.now()
+
+
+def make_event(minutes: float = 0, kind: Any = "briefing", **fields: Any) -> RecordedEvent:
+    given = {"client": "codex", "agent": "codex@laptop", "project": "work", "source": "one", **fields}
+    return RecordedEvent(at=times.later(NOW, seconds=60 * minutes), kind=kind, **given)
+
+
+def locate(memory: Memory) -> ActivityRecord:
+    return ActivityRecord.locate(memory.app.context.settings)
+
+
+def join(*events: RecordedEvent) -> list[list[str]]:
+    return sorted([event.source for event in session.events] for session in join_sessions(events))
+
+
+def test_a_tool_call_joins_the_session_of_its_process() -> None:
+    first, second = make_event(0, source="a", processes=(11, 10)), make_event(1, source="b", processes=(21, 20))
+
+    joined = join(first, second, make_event(2, "tool", source="A", processes=(10,)))
+
+    assert [["a", "A"], ["b"]] == joined
+
+
+def test_a_server_follows_its_client_into_the_next_session() -> None:
+    hook, call = {"processes": (10,)}, {"kind": "tool", "source": "A", "processes": (10,)}
+    events = make_event(0, source="a", **hook), make_event(1, **call), make_event(2, source="b", **hook)
+
+    assert [["a", "A"], ["b", "A"]] == join(*events, make_event(3, **call))
+
+
+@pytest.mark.parametrize(
+    ("minutes", "fields", "joins"),
+    [
+        (1, {}, True),
+        (121, {}, False),
+        (1, {"project": "other"}, False),
+        (1, {"client": "cursor"}, False),
+        (1, {"has_key": True, "agent": "codex@elsewhere"}, False),
+    ],
+)
+def test_without_a_process_client_project_and_time_decide(minutes: int, fields: dict[str, Any], joins: bool) -> None:
+    joined = join(make_event(source="a"), make_event(minutes, "tool", source="A", **fields))
+
+    assert ([["a", "A"]] if joins else [["A"], ["a"]]) == joined
+
+
+def test_old_events_are_deleted(memory: Memory) -> None:
+    record = locate(memory)
+    record.append(make_event(-32 * 24 * 60, source="old"))
+    record.append(make_event(source="new"))
+
+    assert b"old" not in b"".join(record.read_segments())
+    assert ["new"] == [event.source for event in record.read_events()]
+    assert can_tell(memory.app.context.settings, "codex@laptop")
+
+
+def test_a_full_record_drops_its_oldest_events_and_admits_it(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(records, "SEGMENT_BYTES_MAX", 1_000)
+    monkeypatch.setattr(records, "RECORD_BYTES_MAX", 5_000)
+    record = locate(memory)
+    for number in range(200):
+        record.append(make_event(tokens=number))
+
+    kept = [event.tokens for event in record.read_events()]
+
+    assert list(range(kept[0], 200)) == kept
+    assert 2_000 < sum(map(len, record.read_segments())) <= 5_000
+    assert not can_tell(memory.app.context.settings, "codex@laptop")
+
+
+def test_a_damaged_line_costs_no_other_event(memory: Memory) -> None:
+    record = locate(memory)
+    record.append(make_event(source="before"))
+    (path,) = record.folder.glob("*.jsonl")
+    path.write_bytes(path.read_bytes() + b'\n\xff[1]\n{"at":"2026')
+    record.append(make_event(source="after"))
+
+    assert ["before", "after"] == [event.source for event in record.read_events()]
+
+
+def append_many(folder: Path, source: str) -> None:
+    records.SEGMENT_BYTES_MAX, records.APPEND_WAIT_SECONDS = 4_000, 60
+    for number in range(100):
+        ActivityRecord(folder).append(
+            make_event(source=source, tokens=number, shown=(FactRef("kept"), FactRef("gone")))
+        )
+
+
+def test_processes_append_while_another_removes_a_fact(tmp_path: Path) -> None:
+    record, context = ActivityRecord(tmp_path / "memory.db.activity"), multiprocessing.get_context("spawn")
+    writers = [context.Process(target=append_many, args=(record.folder, name)) for name in "ab"]
+    for writer in writers:
+        writer.start()
+    while any(writer.is_alive() for writer in writers):
+        record.remove_facts(["gone"])
+    record.remove_facts(["gone"])
+
+    found = sorted((event.source, event.tokens, event.shown) for event in record.read_events())
+
+    assert [(name, number, (FactRef("kept"),)) for name in "ab" for number in range(100)] == found
+
+
+def test_an_api_key_sees_no_private_fact_and_no_other_project(memory: Memory) -> None:
+    own, other = memory.store("Tea at four"), memory.store("Coffee at nine", project="other")
+    private = memory.store("I prefer quokka tea", private=True)
+    record = locate(memory)
+    record.append(make_event(0, shown=tuple(map(refer_to, (own, other, private))), tokens=500))
+    record.append(make_event(1, "tool", changed=(refer_to(private),), shown=(refer_to(own),), tokens=50))
+    record.append(make_event(2, project="other", client="cursor", shown=(refer_to(other),)))
+
+    def read(**grant: Any) -> list[list[list[str]]]:
+        sessions = memory.call(ListActivity(full=True), grant=Permissions(**grant)).sessions
+        return [[[fact.id for fact in (*event.changed, *event.shown)] for event in one.events] for one in sessions]
+
+    limited = {"key": "k", "reach": ProjectAccess(("work",))}
+    assert [[[other.id]], [[own.id, other.id, private.id], [private.id, own.id]]] == read()
+    assert [[[other.id]], [[own.id, other.id]]] == read(key="k", scope="read")
+    assert [[[own.id]]] == read(**limited)
+    activity = memory.call(ListActivity(), grant=Permissions(**limited))
+    assert (3, ["codex"]) == (activity.sessions[0].tokens, [client.name for client in activity.clients])
+
+
+def test_a_revision_number_that_was_used_again_after_a_restore_is_unknown(memory: Memory) -> None:
+    fact = memory.store("Tea at four")
+    locate(memory).append(make_event(shown=(FactRef(fact.id, 1, times.later(fact.recorded_at, seconds=-60)),)))
+
+    (told,) = memory.call(ListActivity(session="last")).sessions[0].events[0].shown
+
+    assert ("unknown", "") == (told.state, told.content)
+
+
+def test_a_list_says_that_there_are_more_sessions(memory: Memory) -> None:
+    for minute in range(3):
+        locate(memory).append(make_event(minute, source=str(minute)))
+
+    pages = [memory.call(ListActivity(limit=limit)) for limit in (2, 3)]
+
+    assert [(2, True), (3, False)] == [(len(page.sessions), page.more) for page in pages]
+    assert [] == memory.call(ListActivity(client="cursor")).sessions
+
+
+def test_the_tables_of_clients_agree_with_those_of_install() -> None:
+    assert [host.name for host in HOSTS] == list(KNOWN_CLIENTS)
+    for host in HOSTS:
+        for name in (*host.servers.files.user, *host.servers.files.project):
+            assert host.name == next(client for pattern, client in CLIENT_BY_FILE.items() if Path(name).match(pattern))
