@@ -5,6 +5,7 @@ A wrong vote is worse than a missing one, so every doubt ends in no vote.
 
 import asyncio
 from collections.abc import Collection, Sequence
+from functools import partial
 from typing import Any
 
 from msgspec import structs
@@ -84,7 +85,7 @@ async def _confirm(ctx: Context, stored: StoredFact) -> StoredFact:
 
 async def _find_unseen_wordings(ctx: Context, stored: StoredFact) -> list[Fact]:
     """The earlier facts that say the same, the oldest first. Empty if the caller may have seen any wording."""
-    same = await _select_same(ctx, stored, [*stored.similar_to, *(fact.id for fact in stored.nearest)])
+    same = await _select_same(ctx, stored, _list_candidates(stored))
     if stored.duplicate:
         same.append(stored)
     wordings = await _list_wordings(ctx, stored, same) if same else None
@@ -120,27 +121,39 @@ def _is_statement(fact: Fact) -> bool:
     return not (is_event or is_captured or ranks.is_unconfirmed(fact) or ranks.find_document(fact))
 
 
+def _list_candidates(stored: StoredFact) -> list[str]:
+    """The ids of the neighbours that may say the same. Most stores have none, and so read nothing more."""
+    new, has_cosines = Wording(stored.content), stored.compared_by == "meaning"
+    different = set()
+    for fact in stored.nearest:
+        if not fact.content.endswith("…"):  # otherwise the answer has only its beginning
+            old = Wording(fact.content)
+            if new.numbers != old.numbers or not _is_same(new, old, 1.0 if has_cosines else None, are_preferences=True):
+                different.add(fact.id)
+    return [each for each in (*stored.similar_to, *(fact.id for fact in stored.nearest)) if each not in different]
+
+
 async def _select_same(ctx: Context, stored: StoredFact, fact_ids: Collection[str]) -> list[Fact]:
     """Those of the facts that are current and surely say what `stored` says."""
+    if not fact_ids:
+        return []
     others = await ctx.database.read(lambda tx: _read_comparable(tx, stored, fact_ids, ctx.now()))
     new, embedder = Wording(stored.content), ctx.semantic_index.embedder
     # Only the English model's cosines tell paraphrases.
     has_cosines = stored.compared_by == "meaning" and embedder.name == model_files.ENGLISH.version
     same = []
     for fact in others:
-        old, are_preferences = Wording(fact.content), stored.type == fact.type == "preference"
-        if wording.is_repeat(new, old, None, are_preferences=are_preferences):
-            same.append(fact)
-        # Most neighbours fail even with the highest cosine, and then need no vector.
-        elif (
-            has_cosines
-            and not _is_narrower(new, old)
-            and wording.is_repeat(new, old, 1.0, are_preferences=are_preferences)
-        ):
+        cosine = None
+        if has_cosines:
             cosine = float(await embedder.query(stored.content) @ await embedder.query(fact.content))
-            if wording.is_repeat(new, old, cosine, are_preferences=are_preferences):
-                same.append(fact)
+        if _is_same(new, Wording(fact.content), cosine, are_preferences=stored.type == fact.type == "preference"):
+            same.append(fact)
     return same
+
+
+def _is_same(new: Wording, old: Wording, cosine: float | None, *, are_preferences: bool) -> bool:
+    is_repeat = partial(wording.is_repeat, new, old, are_preferences=are_preferences)
+    return is_repeat(None) or (cosine is not None and not _is_narrower(new, old) and is_repeat(cosine))
 
 
 def _is_narrower(new: Wording, old: Wording) -> bool:

@@ -10,6 +10,7 @@ from cortex.ops.agents.persons import is_person
 from cortex.ops.context import Context
 from cortex.ops.votes import ballots, client_agents
 from cortex.ops.votes.held_votes import read_held_votes
+from cortex.ops.votes.quiet_month import confirm_evident_time
 from cortex.ops.votes.vote_checker import NewVote
 
 __all__ = ["cast_person_votes", "is_person"]
@@ -28,6 +29,7 @@ async def cast_person_votes(
         raise Forbidden("only a person can cast this vote", "use the command line, `cortex ui` or an admin API key")
     if wrong := [vote for vote in votes.values() if vote not in {1, -1, 0}]:
         raise Invalid(f"invalid vote {wrong[0]!r}", "pass 1, -1 or 0")
+    await confirm_evident_time(ctx)
     previous = await _read_previous(ctx, votes)
     # Withdrawing no vote is skipped. A repeated vote is cast again, since the earlier one may have had no weight.
     changes: dict[str, Any] = {fact: vote for fact, vote in votes.items() if vote or previous.get(fact) != 0}

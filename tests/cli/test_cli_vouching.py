@@ -1,0 +1,53 @@
+"""`cortex install` vouches for a client, and a vote at a terminal makes the person trusted."""
+
+from pathlib import Path
+
+import pytest
+from tests.cli.argv import drive, run
+
+from cortex.cli import terminal
+from cortex.integrations.clients import agent_name
+
+CODEX = agent_name("codex")
+INSTALL = ["install", "--client", "codex", "--json"]
+
+
+def levels() -> dict[str, str]:
+    return {agent["name"]: agent["level"] for agent in run(["agent", "list", "--json"]).body["agents"]}
+
+
+def test_only_a_vote_at_a_terminal_makes_trusted(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("CORTEX_AGENT", "ana")
+    fact = run(["store", "Backups run at night", "--json"]).body["id"]
+    assert run(["vote", fact, "+1", "--json"]).body["level"] == "untrusted"
+    monkeypatch.setattr(terminal, "is_interactive", lambda: True)
+    code, out, err = drive(["vote", fact, "+1"])
+    assert (code, levels()) == (0, {"ana": "trusted"})
+    assert b"you (ana) hold the admin key, so you are now trusted" in out + err
+
+
+@pytest.mark.parametrize("scope", ["user", "project"])
+def test_install_raises_a_client_that_voted_before_but_not_a_lowered_one(scope: str) -> None:
+    install = [*INSTALL, "--scope", scope]
+    run(["vote", run(["store", "Backups run at night", "--json"]).body["id"], "+1", "--agent", CODEX, "--json"])
+    assert (run([*install, "--dry-run"]).body["trust"], levels()) == (None, {CODEX: "untrusted"})
+    assert run(install).body["trust"] == "standard"
+    run(["agent", "trust", CODEX, "untrusted", "--json"])
+    assert (run(install).body["trust"], levels()) == ("untrusted", {CODEX: "untrusted"})
+
+
+def test_review_vouches_for_a_client_installed_without_the_admin_key(home: Path) -> None:
+    run(["store", "Backups run at night", "--json"])
+    run(["vote-ledger", "init", "--json"])
+    keys = home / ".cortex" / "admin"
+    away = keys.rename(home / "away")
+    assert run(INSTALL).body["trust"] == "untrusted"
+    code, out, err = drive(INSTALL[:-1])
+    assert (code, b"their votes do not count" in out, b"could not vouch" in err) == (0, True, True)
+
+    away.rename(keys)
+    run(["store", "The office is closed on Fridays", "--json"])
+    item = run(["review", "--json"]).body["items"][0]["id"]
+    decided = run(["review", item, "--decide", "keep", "--json"])
+    assert f"{CODEX}, which you installed, now votes as a standard agent" in decided.body["notes"]
+    assert levels()[CODEX] == "standard"

@@ -1,0 +1,59 @@
+"""A person's votes and automatic votes on a device, and an MCP server that calls a node under a person's name."""
+
+import asyncio
+from contextlib import closing
+from dataclasses import replace
+
+from msgspec import structs
+from sites import Site
+
+from cortex.integrations.clients import agent_name
+from cortex.ops.facts.write import StoreFact
+from cortex.ops.votes.ballots import CastVote, CountedVote
+from cortex.ops.votes.fact_votes import ReadVotes
+from cortex.ops.votes.person import cast_person_votes
+from cortex.remote.client import Client
+from cortex.remote.private_app import NodeApp
+from cortex.settings.value_types import Secret
+
+
+def votes(hub: Site, fact_id: str) -> dict[str, int]:
+    return {vote.agent: vote.vote for vote in hub.call(ReadVotes(id=fact_id)).votes}
+
+
+def test_device_sends_a_persons_votes_to_the_hub(hub: Site, laptop: Site) -> None:
+    fact = laptop.store("Backups run at night").id
+    assert asyncio.run(cast_person_votes(laptop.app.context, {fact: 1})) == {fact: 0}
+    assert asyncio.run(cast_person_votes(laptop.app.context, {fact: -1})) == {fact: 1}
+    hub.online = False
+    asyncio.run(cast_person_votes(laptop.app.context, {fact: 0}))
+    assert votes(hub, fact) == {"laptop": -1}
+    hub.online = True
+    laptop.sync()
+    assert (votes(hub, fact), laptop.column("SELECT id FROM vote_ledger")) == ({"laptop": 0}, [])
+
+
+def test_device_sends_automatic_votes_to_the_hub(hub: Site, laptop: Site) -> None:
+    own, agents = laptop.app.context, [agent_name("claude-code"), agent_name("codex")]
+    for agent in agents:
+        context = replace(own, caller=replace(own.caller, face="mcp", actor=agent))
+        fact = asyncio.run(laptop.app.call(StoreFact(content="Backups run at night"), context=context))
+    assert votes(hub, fact.id) == dict.fromkeys(agents, 1)
+
+
+def test_mcp_server_with_an_admin_api_key_is_not_the_person(hub: Site, laptop: Site) -> None:
+    fact = hub.store("Backups run at night").id
+    asyncio.run(cast_person_votes(hub.app.context, {fact: 1}))
+    remote = structs.replace(laptop.settings, url=hub.url, key=Secret(hub.make_key(scopes=["admin"])), agent="hub")
+
+    async def vote_both_ways() -> list[CountedVote]:
+        async with Client(remote, face="cli") as person:
+            with closing(NodeApp(remote)) as server:
+                counted = [await caller.call(CastVote(id=fact, vote=1)) for caller in (person, server)]
+                await server._clients["work"].close()  # a real server keeps its connection until it exits
+                return counted
+
+    assert [(vote.agent, vote.level) for vote in asyncio.run(vote_both_ways())] == [
+        ("hub", "trusted"),
+        ("hub-agent", "untrusted"),
+    ]
