@@ -89,9 +89,8 @@ class SimulatedReviewer:
     def _is_worth_keeping(self, fact: Fact) -> bool:
         """False for status, junk, an outdated version, and a statement that was kept in other words already."""
         statement = subject, version = self._read_statement(fact)
-        is_repeat = short(fact.id) in self._labels and statement in self._kept
-        if short(fact.id) in self._labels:
-            self._kept.add(statement)
+        is_repeat = statement in self._kept
+        self._kept.add(statement)
         return subject is not None and version == self._latest.get(subject) and not is_repeat
 
 

@@ -160,7 +160,11 @@ def review_story(folder: Path, before: list[JudgedQuestion]) -> ReviewScore:
         return sum(any(one.subject in line.outdated for line in one.lines) for one in questions)
 
     def count_repeats(questions: list[JudgedQuestion]) -> int:
-        return max(sum(line.place == "start" and line.noise == "repeat" for line in one.lines) for one in questions)
+        # The episode of the last session may mention a fact, but it is not a second statement of it.
+        briefings = ([one for one in question.lines if one.place == "start"] for question in questions)
+        return max(
+            sum(one.noise == "repeat" and not one.text.startswith("Session in ") for one in b) for b in briefings
+        )
 
     return ReviewScore(
         items=items,

@@ -5,6 +5,9 @@ import msgspec
 from cortex.integrations.hooks.events import Event, action_for
 from cortex.quoting import escape_tags
 
+# The clients that show a hook's notice to the user.
+NOTICE_HOSTS = frozenset({"claude-code", "gemini", "vscode"})
+
 
 def format_reply(event: Event, text: str, notice: str = "") -> str:
     """Format a reply that passes `text` to the model, at the start of a session, with a prompt or after a tool.
@@ -18,7 +21,7 @@ def format_reply(event: Event, text: str, notice: str = "") -> str:
         proceed = {"continue": True} if action_for(event.name) == "prompt" else {}
         return _json({**proceed, "additional_context": text})
     reply: dict[str, object] = {"hookSpecificOutput": {"hookEventName": event.name, "additionalContext": text}}
-    if notice and event.host in {"claude-code", "gemini", "vscode"}:
+    if notice and event.host in NOTICE_HOSTS:
         reply["systemMessage"] = notice
     if event.host == "vscode":
         reply["additionalContext"] = text  # it has two kinds of agents, and each reads one of these

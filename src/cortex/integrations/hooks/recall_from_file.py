@@ -1,7 +1,7 @@
 """Facts for a hook, read from the files on one connection each, since the client waits."""
 
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
 import apsw
@@ -111,6 +111,23 @@ class HookFiles:
             if query.anchored:
                 return selection.link_anchored(sources, now, found)
             return selection.add_later(sources, now, found, query.prompt)
+
+    @contextmanager
+    def read_sources(self, query: HookQuery) -> Iterator[tuple[list[Source], str] | None]:
+        """The local files and the time that counts as now. None without a file, or with one that is not migrated."""
+        hides_user, paths = self.keeps_user(), [self._settings.private_db] * self.has_private()
+        if self._settings.url is None and stat_or_none(self._settings.db) is not None:
+            paths.insert(0, self._settings.db)
+        with ExitStack() as stack:
+            opened = {path: stack.enter_context(self._read(path)) for path in paths}
+            if not opened or not all(tx.table_exists("main", "fact_link") for tx in opened.values()):
+                yield None
+                return
+            sources = [
+                Source(tx, _make_filters(query, None, hides_user=hides_user and path == self._settings.db))
+                for path, tx in opened.items()
+            ]
+            yield sources, max(effective_now(tx, times.now()) for tx in opened.values())
 
     @contextmanager
     def _read(self, path: Path) -> Iterator[Tx]:

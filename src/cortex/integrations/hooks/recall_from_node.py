@@ -19,7 +19,7 @@ from cortex.system import http_post
 
 # After this the hook reads the file itself.
 LOCAL_NODE_SECONDS = 1.0
-# Facts about code only add to what a hook says, and must leave time for the rest.
+# Facts about code and the review queue only add to what a hook says, and must leave time for the rest.
 ANCHORED_SECONDS = 0.4
 
 
@@ -43,8 +43,21 @@ def select_facts(settings: Settings, query: HookQuery, local: NodeAddress | None
     )
 
 
+class _ReviewQuery(msgspec.Struct):
+    limit: int = 1
+
+
+class _ReviewCount(msgspec.Struct):
+    waiting: int
+
+
+def count_review(settings: Settings, project: str) -> int:
+    """How many items wait for review on the node that the settings name."""
+    return msgspec.json.decode(_post(settings, None, project, "review", _ReviewQuery()), type=_ReviewCount).waiting
+
+
 def _choose_seconds(local: NodeAddress | None, body: object) -> float:
-    if isinstance(body, HookQuery) and body.anchored:
+    if isinstance(body, _ReviewQuery) or (isinstance(body, HookQuery) and body.anchored):
         return ANCHORED_SECONDS
     return limits.HOOK_SECONDS if local is None else LOCAL_NODE_SECONDS
 

@@ -16,7 +16,7 @@ from msgspec import Struct
 
 from cortex import limits
 from cortex.db.connect import Bindings, Tx, integer, value
-from cortex.memory import kept_sessions, lookup, pins, projects
+from cortex.memory import kept_sessions, lookup, pins, projects, replacements
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
 from cortex.memory.prompts import outcomes
@@ -64,6 +64,11 @@ _USUAL_FACT_TERMS = 12
 # Of a revision aliased `r`: whether it is an episode, and an id that it shares with its repeats.
 _EPISODE = f"(r.type = '{kept_sessions.TYPE}' AND r.thread IS NULL)"
 _STATEMENT = "ifnull((SELECT group_id FROM fact_repeat WHERE fact_id = r.fact_id), r.fact_id)"
+_IS_REPLACED = (
+    "r.retired_at IS NULL AND r.valid_until <= :as_of"
+    f""" AND typeof(r.meta ->> '$."{replacements.REPLACED_BY}"') = 'text' AND NOT {_EPISODE}"""
+)
+_NEWEST_ROW = "SELECT id FROM revision WHERE fact_id = ? ORDER BY number DESC LIMIT 1"
 
 
 class PromptMatch(Struct, frozen=True):
@@ -87,6 +92,8 @@ class WordMatcher:
 
     def __init__(self, tx: Tx, prompt: str, filters: Filters, view: TimeView) -> None:
         self._tx, self._filters, self._view = tx, filters, view
+        visible, bindings = view.condition()
+        self._matchable = f"({visible} OR {_IS_REPLACED})", bindings
         self._reader = TermReader(tx, prompt)
         self._sentences = [each for each in self._reader.read_prompt() if not all(t.everyday for t in each.terms)]
         self._numbers = projects.find_numbers(tx, filters.projects, filters.reach) if self._sentences else ()
@@ -102,7 +109,11 @@ class WordMatcher:
             score, passage = max((self._score(text, candidates), text) for text in split_passages(fact.content))
             matches.append(PromptMatch(fact, passage, score))
         self._fact_count = candidates.size
-        return sorted((match for match in matches if match.score >= score_min), key=lambda match: -match.score)
+        best = sorted((match for match in matches if match.score >= score_min), key=lambda match: -match.score)
+        current: dict[str, PromptMatch] = {}
+        for match in filter(None, map(self._follow_replacement, best)):
+            current.setdefault(match.fact.id, match)
+        return list(current.values())
 
     def match_outcomes(self, most: int) -> list[PromptMatch]:
         """The best episodes that reach the threshold, each with the turn that matches. Call `match_facts` first."""
@@ -117,6 +128,15 @@ class WordMatcher:
         scored = [(*max((score_turn(turn), turn) for turn in outcomes.split_turns(f)), f) for f in candidates.facts]
         best = heapq.nlargest(most, (each for each in scored if each[0] >= least), key=lambda each: each[0])
         return [PromptMatch(fact, outcomes.format_turn(turn, self._reader, asked), score) for score, turn, fact in best]
+
+    def _follow_replacement(self, match: PromptMatch) -> PromptMatch | None:
+        """A replaced fact stands for its successor, which may name the subject in other words or not at all."""
+        if replacements.read_link(match.fact) is None or str(match.fact.valid_until) > str(self._view.as_of):
+            return match
+        chain = replacements.read_later(self._tx, match.fact, self._filters.reach)
+        rows = [integer(self._tx, _NEWEST_ROW, (later.id,)) for later in chain[-1:]]
+        successor = next(iter(read_facts(self._tx, rows, self._filters, self._view)), None)
+        return successor and PromptMatch(successor, next(split_passages(successor.content)), match.score)
 
     def _score(self, text: str, candidates: _Candidates) -> float:
         chances = math.log(candidates.size + _PRIOR_FACTS)
@@ -137,7 +157,7 @@ class WordMatcher:
         ranked = _rank_rows(self._sentences, rows, weights)
         facts = []
         room = CANDIDATE_CHARS_MAX
-        for fact in read_facts(self._tx, _choose_rows(self._tx, ranked, self._filters, self._view, kind, most)):
+        for fact in read_facts(self._tx, _choose_rows(self._tx, ranked, self._filters, self._matchable, kind, most)):
             if len(fact.content) <= max(room, PASSAGE_CHARS):
                 facts.append(fact)
                 room -= len(fact.content)
@@ -145,7 +165,7 @@ class WordMatcher:
 
     def _read_statements(self, kind: str) -> dict[int, str | None]:
         """The current rows of a kind, each with an id that its repeats share; None for status and boilerplate."""
-        visible, bindings = self._view.condition()
+        visible, bindings = self._matchable
         within = f"r.project_id IN ({', '.join(map(str, self._numbers or ()))})"
         rows: Any = self._tx.execute(
             f"SELECT r.id, iif({reading.LASTING}, {_STATEMENT}, NULL) FROM revision AS r"
@@ -221,10 +241,12 @@ def _rank_rows(sentences: list[TermGroup], rows: dict[str, list[int]], weights: 
     return list(dict.fromkeys(row for _, row in heapq.nlargest(RANKED_ROWS_MAX, reversed(best))))
 
 
-def _choose_rows(tx: Tx, rows: list[int], filters: Filters, view: TimeView, kind: str, most: int) -> list[int]:
+def _choose_rows(
+    tx: Tx, rows: list[int], filters: Filters, condition: tuple[str, dict[str, Any]], kind: str, most: int
+) -> list[int]:
     """The first `most` lasting statements among these rows that pass the filters, and a few other rows."""
     narrow, given = filters.condition()
-    visible, bindings = view.condition()
+    visible, bindings = condition
     found: Any = tx.execute(
         f"SELECT r.id, {_STATEMENT}, {reading.LASTING} OR {pins.IS_PINNED} FROM json_each(:rows) AS ranked"
         " CROSS JOIN revision AS r ON r.id = ranked.value CROSS JOIN project AS p ON p.id = r.project_id"
@@ -245,7 +267,7 @@ def _choose_rows(tx: Tx, rows: list[int], filters: Filters, view: TimeView, kind
 def read_facts(tx: Tx, rows: list[int], filters: Filters | None = None, view: TimeView | None = None) -> list[Fact]:
     """The facts of these rows, long texts cut. With `filters` and `view`, the first CANDIDATES_MAX that pass them."""
     if filters is not None and view is not None:
-        rows = _choose_rows(tx, rows, filters, view, "1", CANDIDATES_MAX)[:CANDIDATES_MAX]
+        rows = _choose_rows(tx, rows, filters, view.condition(), "1", CANDIDATES_MAX)[:CANDIDATES_MAX]
     found: Any = tx.execute(
         f"SELECT {lookup.columns(limits.RECALL_FACT_CHARS)} FROM json_each(?) AS ranked"
         " CROSS JOIN revision AS r ON r.id = ranked.value CROSS JOIN project AS p ON p.id = r.project_id",

@@ -10,15 +10,16 @@ from cortex.memory import lookup, replacements
 from cortex.memory.review.cases import ReviewCase
 from cortex.memory.review.decisions import ENDING_DIGITS, KEPT_REPEAT
 from cortex.memory.review.rows import FactRow, RowReader
-from cortex.memory.updates.reading import CHAIN_STEPS_MAX, REPLACED_SCORE, STATUS
+from cortex.memory.updates.reading import BRIEFING_SCORE_MIN, CHAIN_STEPS_MAX, REPLACED_SCORE, STATUS
 from cortex.settings.project_detection import USER
 
 # How many wordings one decision ends. The others come up next.
 CASE_FACTS_MAX = 20
 
+# Only the links that briefings follow: nearly all of the weaker ones are false.
 _LINKS = (
     "SELECT l.score, l.earlier, l.later FROM json_each(?) AS j CROSS JOIN fact_link AS l ON l.later = j.value"
-    " WHERE NOT l.repeats"
+    f" WHERE NOT l.repeats AND l.score >= {BRIEFING_SCORE_MIN}"
 )
 
 

@@ -12,7 +12,7 @@ from cortex.memory.review.cases import KINDS, ReviewCase, make_case
 from cortex.memory.review.rows import REVIEW_REVISIONS_MAX, FactRow, RowReader, select_latest_revisions
 from cortex.memory.search import near_duplicates
 from cortex.memory.time_view import TimeView
-from cortex.memory.updates.reading import BOILERPLATE, MAYBE_STATUS, STATUS
+from cortex.memory.updates.reading import BOILERPLATE, MAYBE_STATUS, STATUS, Source
 
 # From this many items on, `status` and the start hook mention the queue.
 MENTION_FROM_ITEMS = 5
@@ -54,6 +54,11 @@ def scan_files(
     ]
     older = None if set(cursors) == {_DONE} else _SEPARATOR.join(cursors)
     return WaitingCases(cases, [row for row in rows if may_be_stale(row)], older)
+
+
+def count_cases(sources: Sequence[Source], now: str, *, reviewer: str, size: int = REVIEW_REVISIONS_MAX) -> int:
+    """How many items wait. Stale facts are not among them, since comparing code would take too long."""
+    return len(arrange_cases(scan_files(RowReader(sources, now), reviewer, size=size).cases))
 
 
 def find_cases(reader: RowReader, rows: Sequence[FactRow], reviewer: str) -> Iterator[ReviewCase]:

@@ -25,9 +25,9 @@ from cortex.ops.agents import signing
 from cortex.ops.context import Context
 from cortex.ops.node import api_keys, code_files, model_advice
 from cortex.ops.node.backup_status import BackupStatus, read_backup_status
-from cortex.ops.review.files import count_waiting
 from cortex.ops.operation import Cli, Request, Tool, operation
 from cortex.ops.private.backups import pack_private_file
+from cortex.ops.review.files import count_waiting
 from cortex.ops.sync.hub_status import HubStatus, read_device_status
 from cortex.ops.verification import run_history
 from cortex.ops.verification.run_history import LastRun
@@ -211,8 +211,7 @@ async def status(ctx: Context, request: ReadStatus) -> Status:
     # The ledger's first entry is no activity: it only begins the log.
     changed_at = figures.last_entry_at if figures.revisions or figures.forgotten else None
     last = max(filter(None, [changed_at, *(client.last_used_at for client in clients)]), default=None)
-    # The count of a local memory includes its private file.
-    waiting = 0 if ctx.settings.is_private_file and ctx.settings.url is None else await count_waiting(ctx)
+    waiting = await count_waiting(ctx)
     return structs.replace(figures, clients=clients, last_activity_at=last, review_waiting=waiting)
 
 

@@ -96,7 +96,11 @@ async def _read_status(both: BothFiles, request: Any) -> Any:
     facts = private.facts - sum((await both.ctx.database.read(captured.count_candidates)).values())
     shared = await both.shared(request)
     last = max(filter(None, (private.last_activity_at, shared.last_activity_at)), default=None)
-    return structs.replace(shared, private_path=private.path, private_facts=facts, last_activity_at=last)
+    # The review of a local memory has counted both files.
+    waiting = shared.review_waiting + private.review_waiting * both.is_remote
+    return structs.replace(
+        shared, private_path=private.path, private_facts=facts, last_activity_at=last, review_waiting=waiting
+    )
 
 
 async def _look_up_told(both: BothFiles, request: Any) -> Any:

@@ -24,6 +24,7 @@ from cortex.ops.operation import Request
 from cortex.ops.review.commands import NewMark, RevisionRepeated
 from cortex.ops.review.files import ReviewFiles
 from cortex.ops.review.model import ActionName
+from cortex.ops.votes.quiet_month import confirm_evident_time
 from cortex.ops.votes.resolve import ResolveFact
 
 STAMP_BITS = 32
@@ -84,6 +85,7 @@ class CaseChanges:
 
     async def _resolve(self, row: FactRow, *, is_true: bool) -> str:
         before = await self._read(row)
+        await confirm_evident_time(self.files.ctx)
         resolution = await self._call(ResolveFact(id=row.id, truth=is_true, revision=row.revision))
         self.add_step(row, StepKind.RESOLVED, 1 + before.resolved * (1 if before.verdict == "verified" else -1))
         await self._mark_reviewed(row)

@@ -159,7 +159,7 @@ async def _vote(ctx: Context, changes: Sequence[CaseChanges], action: ActionName
     except CortexError as error:
         if isinstance(error, Locked) and action not in REVISING:
             raise
-        notes.append(f"The decision stands, but your vote was not cast: {error.message}.")
+        notes.append("; ".join(filter(None, (f"The decision stands without your vote: {error.message}", error.hint))))
         # A member of a team may review without being trusted to vote.
         return isinstance(error, Forbidden)
     for fact_id, (change, row) in endorsed.items():

@@ -6,9 +6,11 @@ from typing import TypeVar
 
 from cortex.db.connect import Tx
 from cortex.memory.lookup import Filters
+from cortex.memory.review import waiting
 from cortex.memory.review.rows import RowReader
 from cortex.memory.time_view import effective_now
 from cortex.memory.updates.reading import Source
+from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.search.later_facts import read_both_files
 
@@ -28,7 +30,7 @@ class ReviewFiles:
 
     def is_private(self, file: int) -> bool:
         """Whether a file is the private one. On a client of a node, that is the only file."""
-        return file > 0 or self.ctx.database.path == self.ctx.settings.private_db
+        return self.contexts[file].settings.is_private_file
 
     async def read(self, projects: tuple[str, ...] | None, read: Callable[[RowReader], T]) -> T:
         """Call `read` on one snapshot of the files, limited to these projects and the caller's reach."""
@@ -43,6 +45,15 @@ class ReviewFiles:
 
         await ctx.semantic_index.link_before_read(embeds=False)
         return await ctx.database.read(read_one)
+
+
+async def count_waiting(ctx: Context) -> int:
+    """How many items of the caller's project wait for review, stale facts aside."""
+
+    def count(reader: RowReader) -> int:
+        return waiting.count_cases(reader.sources, reader.now, reviewer=ctx.caller.actor)
+
+    return await (await open_files(ctx)).read(fields.search_projects(ctx, None, every=False), count)
 
 
 async def open_files(ctx: Context) -> ReviewFiles:

@@ -34,7 +34,7 @@ _ITEM_ID = re.compile(rf"({'|'.join(KINDS)})-([0-9a-f]{{12}})-[0-9a-f]{{6}}")
     method="review",
     positional=(),
     mcp=Tool("all", title="List what waits for review"),
-    http=("GET /v1/review",),
+    http=("GET /v1/review", "POST /v1/review"),
     confined=True,
 )
 async def list_queue(ctx: Context, request: ListReview) -> ReviewQueue:
