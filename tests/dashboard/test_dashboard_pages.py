@@ -92,6 +92,7 @@ ELEMENTS = {
     "progress",
     "datalist",
     "textarea",
+    "kbd",
 }
 
 
@@ -133,6 +134,7 @@ def pages(memory: Memory, facts: list[StoredFact]) -> list[str]:
           (("", "project"), ("search", "q"), ("search", "project"), ("search", "as_of"), ("search", "type"), ("graph", "entity"),
            ("login", "next"))),
         *(link("facts", text) for text in HOSTILE),
+        "/facts", "/review", "/review?kind=changed", *(link("review", project=fact.project) for fact in facts),
         *(link("facts", **{field: text}) for text in HOSTILE for field in ("project", "agent", "type", "since", "done")),
         *(link("agents", text) for text in HOSTILE),
         *(link(text) for text in HOSTILE),

@@ -109,7 +109,8 @@ async def _act_on_selection(request: PageRequest) -> Response:
     facts, failures = await _read_selected(request, selected)
     if facts and name in _NEEDS_CONFIRMATION and "confirmed" not in request.form:
         return _ask_to_confirm(request, facts, failures)
-    done, notes = 0, []
+    done = 0
+    notes: list[str] = []
     if is_bulk_removal and facts:
         done, notes = await _remove_many(request, name, facts)
         facts = []

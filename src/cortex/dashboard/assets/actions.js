@@ -50,7 +50,7 @@ document.addEventListener("keydown", (event) => {
 const RESEND_MS = 3000;
 let sent = { form: null, at: 0 };
 addEventListener("submit", (event) => {
-  if (event.defaultPrevented || event.target.method !== "post") return;
+  if (event.defaultPrevented || (event.submitter?.formMethod || event.target.method) !== "post") return;
   if (event.target === sent.form && event.timeStamp - sent.at < RESEND_MS) event.preventDefault();
   else sent = { form: event.target, at: event.timeStamp };
 });
