@@ -4,8 +4,8 @@ The log has no field for "this agent is a person". The `trust` event that Cortex
 the name, so every copy of the log can tell with one lookup.
 """
 
-from collections.abc import Iterable
-from dataclasses import dataclass
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Any
 
@@ -47,6 +47,37 @@ def is_person_name(tx: Tx, name: str) -> bool:
     return log is not None and _find_mark(tx, log.origin, name)[1]
 
 
+def is_by_hand(ctx: Context) -> bool:
+    """Whether a person votes at a terminal or in the dashboard."""
+    return (ctx.caller.at_terminal or ctx.caller.face == "dashboard") and is_person(ctx)
+
+
+async def find_stand_ins(
+    ctx: Context, names: Sequence[str], ballots: Sequence[Signed | None], key: EventSigner | None
+) -> dict[str, str]:
+    """The name to vote under instead, for each person whose name is used by a caller that is no person."""
+    if is_person(ctx):
+        return {}
+
+    def select(tx: Tx) -> list[str]:
+        return [name for name in dict.fromkeys(names) if is_person_name(tx, name)]
+
+    found = ctx.database.try_read_now(select) if len(names) == 1 else None
+    found = await ctx.database.read(select) if found is None else found
+    stand_ins = {}
+    for name, ballot in zip(names, ballots, strict=True):
+        if name not in found:
+            continue
+        if key is not None or (ballot is not None and ctx.caller.for_model):
+            raise Forbidden(
+                f"an agent cannot sign with the key of {name}, a person", "set CORTEX_AGENT to another name"
+            )
+        if ballot is None:  # anybody may hand in a ballot that the person signed
+            stand_ins[name] = _name_stand_in(name)
+            replace(ctx.caller.grant, agent=None).check_agent(stand_ins[name])
+    return stand_ins
+
+
 def refuse_person_names(tx: Tx, log: Log, names: Iterable[str]) -> None:
     """Raise Unavailable if one of the names became a person's after the caller's votes were prepared."""
     for name in names:
@@ -54,7 +85,7 @@ def refuse_person_names(tx: Tx, log: Log, names: Iterable[str]) -> None:
             raise Unavailable(f"{name} has just become a person's name", "vote again", retry_after_ms=100)
 
 
-def name_stand_in(person: str) -> str:
+def _name_stand_in(person: str) -> str:
     """The name under which agents vote if they run under a person's name."""
     return person[: limits.AGENT_CHARS_MAX - len(_STAND_IN_SUFFIX)] + _STAND_IN_SUFFIX
 

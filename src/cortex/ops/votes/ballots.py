@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -11,7 +10,7 @@ from msgspec import Meta, Struct
 
 from cortex import limits
 from cortex.db.connect import Tx
-from cortex.errors import Corrupt, CortexError, Forbidden, Invalid, KeyNotValid, NotFound
+from cortex.errors import Corrupt, CortexError, Invalid, KeyNotValid, NotFound
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.agents import key_rotation, persons, registration_notes
 from cortex.ops.context import Context
@@ -199,12 +198,12 @@ async def _ordered(
     ballots = [ballot_of(vote) for vote in votes]
     at, made = ctx.now(), [(vote.vote_id or ctx.new_id(), ctx.new_salt() if vote.reason else b"") for vote in votes]
     names = name_voters(ctx, votes, ballots, key)
-    stand_ins = await _find_stand_ins(ctx, names, ballots, key)
+    stand_ins = await persons.find_stand_ins(ctx, names, ballots, key)
     names = [stand_ins.get(name, name) if ballot is None else name for name, ballot in zip(names, ballots, strict=True)]
     own = [name for name, ballot in zip(names, ballots, strict=True) if ballot is None]
     held = await keys_for(ctx, own, key)
     promotion = None
-    if (needs_trust or _is_by_hand(ctx)) and ctx.caller.actor in own and any(vote.vote for vote in votes):
+    if (needs_trust or persons.is_by_hand(ctx)) and ctx.caller.actor in own and any(vote.vote for vote in votes):
         promotion = await persons.plan_promotion(ctx, required=needs_trust)
     kept: list[DecidedVote] = []
     leaves: list[bytes] = []
@@ -249,37 +248,6 @@ async def _ordered(
         with key_rotation.no_other_key(own):
             counted = await _commit(ctx, decide, kept)
     return [await _promised(ctx, *vote) for vote in zip(counted, kept, leaves, strict=True)], registered
-
-
-def _is_by_hand(ctx: Context) -> bool:
-    """Whether a person votes at a terminal or in the dashboard."""
-    return (ctx.caller.at_terminal or ctx.caller.face == "dashboard") and persons.is_person(ctx)
-
-
-async def _find_stand_ins(
-    ctx: Context, names: Sequence[str], ballots: Sequence[Signed | None], key: EventSigner | None
-) -> dict[str, str]:
-    """The name to vote under instead, for each person whose name is used by a caller that is no person."""
-    if persons.is_person(ctx):
-        return {}
-
-    def select(tx: Tx) -> list[str]:
-        return [name for name in dict.fromkeys(names) if persons.is_person_name(tx, name)]
-
-    found = ctx.database.try_read_now(select) if len(names) == 1 else None
-    found = await ctx.database.read(select) if found is None else found
-    stand_ins = {}
-    for name, ballot in zip(names, ballots, strict=True):
-        if name not in found:
-            continue
-        if key is not None or (ballot is not None and ctx.caller.for_model):
-            raise Forbidden(
-                f"an agent cannot sign with the key of {name}, a person", "set CORTEX_AGENT to another name"
-            )
-        if ballot is None:  # anybody may hand in a ballot that the person signed
-            stand_ins[name] = persons.name_stand_in(name)
-            replace(ctx.caller.grant, agent=None).check_agent(stand_ins[name])
-    return stand_ins
 
 
 async def _commit(
