@@ -33,6 +33,7 @@ from cortex.ops import journal as local_journal
 from cortex.ops.idempotency import IdempotentRequests
 from cortex.ops.permissions import EVERYTHING
 from cortex.ops.votes import ballots
+from cortex.ops.votes.person import cast_person_votes
 from cortex.progress import silent
 from cortex.serving.authentication import Authenticator
 from cortex.serving.observe.access_log import AccessLog
@@ -395,3 +396,18 @@ def test_the_client_reports_etcds_own_error_and_refuses_what_is_no_endpoint(clus
     for url in ("etcd:2379", "ftp://etcd", "http://etcd:port", "http://me:word@etcd", "http://etcd/v3"):
         with pytest.raises(Invalid):
             EtcdClient([url])
+
+
+def test_a_person_is_trusted_once_and_known_to_every_member(cluster: Members) -> None:
+    nodes = cluster.form()
+
+    async def review_everywhere() -> None:
+        await asyncio.gather(*(cast_person_votes(node.app.context, {cluster.fact: 1}) for node in nodes))
+
+    cluster.run(review_everywhere())
+    own = nodes[1].app.context
+    model = replace(own, caller=replace(own.caller, face="mcp"))
+    vote = cluster.run(nodes[1].app.call(r.CastVote(id=cluster.fact, vote=-1), context=model))
+
+    assert ("me-agent", 4) == (vote.agent, cluster.count_agreed_votes())
+    assert [("trusted",)] == nodes[2].sql("SELECT event ->> '$.trust' FROM vote_ledger WHERE kind = 'trust'")
