@@ -24,6 +24,7 @@ from demonstration import PROJECT, furnish
 
 IMAGES = Path(__file__).parent.parent / "docs" / "images"
 BYTES_MAX = 150_000
+WIDTH, HEIGHT, OVERVIEW_HEIGHT = 1160, 760, 1000
 CORTEX = [sys.executable, "-m", "cortex"]
 
 
@@ -75,7 +76,11 @@ def save(page: Page, name: str) -> None:
 
 def take(page: Page, url: str, facts: dict[str, str]) -> None:
     """Every picture. The last one is of a memory that somebody edited."""
+    page.set_viewport_size({"width": WIDTH, "height": OVERVIEW_HEIGHT})
     save(page, "dashboard-overview")
+    page.set_viewport_size({"width": WIDTH, "height": HEIGHT})
+    page.goto(f"{url}/review")
+    save(page, "dashboard-review")
     page.goto(f"{url}/search")
     page.get_by_role("searchbox").fill("when do invoices go out")
     page.get_by_role("slider", name="What was true on").fill(
@@ -111,7 +116,7 @@ def main() -> None:
     connect_clients(home)
     with serve_dashboard(home) as link, sync_playwright() as started:
         browser = started.chromium.launch(executable_path=shutil.which("chromium"), args=["--no-sandbox"])
-        page = browser.new_page(viewport={"width": 1160, "height": 760})
+        page = browser.new_page()
         page.goto(link)
         url = page.url.removesuffix("/")
         take(page, url, facts)

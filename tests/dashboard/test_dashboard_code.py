@@ -23,7 +23,7 @@ MARKUP = "</textarea><blink>\u202e"
 @pytest.fixture
 def memory(opening: Callable[..., Memory], tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Memory:
     monkeypatch.chdir(tmp_path)
-    return opening(code_worker="off", embedder_kind="none")
+    return opening(code_worker="off", code_deadline_ms=60_000, embedder_kind="none")
 
 
 @pytest.fixture
@@ -54,6 +54,7 @@ def start_conflict(shop: Repository, memory: Memory, ending: str = "2") -> None:
 def test_the_next_briefing_marks_a_fact_whose_code_changed(shop: Repository, visitor: Visitor) -> None:
     visitor.memory.call(r.StoreFact(content="A charge adds a fee of 1", at=["shop/pay.py:charge"]))
     shop.write({"shop/pay.py": PAY.replace("1", "3")})
+    read_page(visitor, "/code/shop/file?path=shop/pay.py")  # a briefing does not wait for the index
 
     assert "stale" in visitor.get("/").text.partition('id="briefing"')[2].partition("</pre>")[0]
 

@@ -46,7 +46,8 @@ def test_the_next_briefing_is_the_start_hooks_text_and_is_not_recorded(tmp_path:
         page = browser.get(dashboard.link).text
     with home.open() as memory:
         activity = memory.activity()
-    told = home.answer("codex", "SessionStart", source="startup")
+    # The weekly reminder to review is a paragraph of its own.
+    told = home.answer("codex", "SessionStart", source="startup").partition("\n\n")[0]
 
     assert told.strip() == Elements(re.findall(r"<pre.*?</pre>", page, re.DOTALL)[0]).text.strip()
     assert "ana-dev" in told
