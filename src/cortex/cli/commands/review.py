@@ -32,6 +32,7 @@ _KINDS = "disputed, update, stale, changed, unconfirmed, duplicates, junk or new
 @click.pass_context
 def review(
     ctx: click.Context,
+    /,
     items: tuple[str, ...],
     action: str | None,
     text: str | None,

@@ -136,7 +136,7 @@ def _answer(words: list[str]) -> list[str]:
     notices: list[str] = []
     if deed == "prompt" and NO_KEEP not in words:
         _try(words, lambda: _capture_rules(event, flags, texts, notices))
-    if deed == "recall" and texts:
+    if deed == "recall":
         _try(words, lambda: _mention_review(event, flags, texts, notices))
     if deed == "edit" or CODE in words:
         from cortex.integrations.hooks import code_notes  # without code memory no hook pays for it
@@ -144,7 +144,7 @@ def _answer(words: list[str]) -> list[str]:
         _try(words, lambda: texts.extend(code_notes.answer_event(event, flags, deadline)))
     # Afterwards, so that the new process does not compete with the answer.
     _try(words, lambda: hub_sync.start_for_event(flags, event.folder, always=deed not in {"prompt", "turn", "edit"}))
-    return [output.format_reply(event, "\n\n".join(texts), "".join(notices))] if texts else []
+    return [output.format_reply(event, "\n\n".join(texts), "".join(notices))] if texts or notices else []
 
 
 def _read_event(plain: list[str], read_input: Callable[[], bytes]) -> events.Event:

@@ -25,17 +25,18 @@ def describe_queue(event: Event, flags: dict[str, str]) -> str | None:
     """The line, if enough items wait and it was not shown this week."""
     try:
         chosen = settings.load(flags=flags, cwd=event.folder)
-        path = folders.make_folder(settings.home(), "review") / ids.uuid8(chosen.url or str(chosen.db))
-    except (Forbidden, OSError):  # without a place to remember it, every session would show it
+    except Forbidden:  # the briefing has said why
         return None
+    path = settings.home() / "hooks" / "review" / ids.uuid8(chosen.url or str(chosen.db))
     if 0 < _read_due(path) - time.time() <= MENTION_SECONDS:
         return None
     count = _count_waiting(chosen, locate_project(chosen, event.folder).name)
     is_long = count >= waiting.MENTION_FROM_ITEMS
     if is_long or chosen.url is not None:
         try:
+            folders.make_folder(settings.home(), "review")
             path.write_text(str(time.time() + (MENTION_SECONDS if is_long else NODE_ASKED_SECONDS)), encoding="ascii")
-        except OSError:
+        except OSError:  # without a place to remember it, every session would show it
             return None
     return f"Cortex: {count} items wait for `cortex review`." if is_long else None
 

@@ -136,7 +136,9 @@ class WordMatcher:
         chain = replacements.read_later(self._tx, match.fact, self._filters.reach)
         rows = [integer(self._tx, _NEWEST_ROW, (later.id,)) for later in chain[-1:]]
         successor = next(iter(read_facts(self._tx, rows, self._filters, self._view)), None)
-        return successor and PromptMatch(successor, next(split_passages(successor.content)), match.score)
+        if successor is None:
+            return None
+        return PromptMatch(successor, next(split_passages(successor.content)), match.score)
 
     def _score(self, text: str, candidates: _Candidates) -> float:
         chances = math.log(candidates.size + _PRIOR_FACTS)

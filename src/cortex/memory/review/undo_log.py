@@ -22,7 +22,7 @@ TIME_DIGITS, DECISION_DIGITS, ITEM_DIGITS = 12, 16, 20
 
 _ARGUMENT_BITS = 56
 _STEPS = (
-    "SELECT m.subject, max(m.digest), m.actor FROM transactions AS m WHERE m.subject >= ?1 AND m.subject < ?1 || 'g'"
+    "SELECT m.subject, max(m.digest), m.actor, m.project FROM transactions AS m WHERE m.subject >= ?1 AND m.subject < ?1 || 'g'"
     f" AND {marks.COUNTS} GROUP BY m.subject ORDER BY m.subject DESC"
 )
 _PROJECT = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?"
@@ -58,12 +58,13 @@ def write_step(tx: Tx, log: "LogAppender", step: ReviewStep, *, is_undone: bool 
 def read_steps(tx: Tx, reach: ProjectAccess, name: str = "", actor: str | None = None) -> Iterator[ReviewStep]:
     """The steps that begin with `name` and were not undone, the latest first."""
     rows: Any = tx.execute(_STEPS, (dashed(UNDO_STEP + name),))
-    for subject, digest, by in rows:
+    for subject, digest, by, marked_in in rows:
         kind, argument = divmod(read_state(digest), 1 << _ARGUMENT_BITS)
         if kind not in list(StepKind) or actor not in (None, by):
             continue
         fact_id = marks.read_fact_id(digest)
-        project = value(tx, _PROJECT, (fact_id,))
+        # The private file also has the marks of links to shared facts.
+        project = value(tx, _PROJECT, (fact_id,)) or marked_in
         if isinstance(project, str) and reach.includes(project):
             yield ReviewStep(plain(subject)[len(UNDO_STEP) :], StepKind(kind), fact_id, project, argument)
 

@@ -15,6 +15,7 @@ from cortex.ops.review.model import (
     ListReview,
     ProposeReview,
     ReviewGroup,
+    ReviewItem,
     ReviewOutcome,
     ReviewQueue,
     UndoReview,
@@ -47,7 +48,8 @@ async def _list_queue(both: BothFiles, request: ListReview) -> ReviewQueue:
     parts = sorted(
         (KINDS.index(group.kind), side, group) for side, one in enumerate(counted) if one for group in one.groups
     )
-    items, skip, totals = [], request.offset, Counter[str]()
+    items: list[ReviewItem] = []
+    skip, totals = request.offset, Counter[str]()
     for _, side, group in parts:
         totals[group.kind] += group.count
         if request.kinds and group.kind not in request.kinds:

@@ -36,7 +36,9 @@ class ReviewFiles:
         """Call `read` on one snapshot of the files, limited to these projects and the caller's reach."""
         ctx, filters = self.ctx, Filters(projects=projects, reach=self.ctx.reach)
         if len(self.contexts) > 1:
-            both = await read_both_files(self.contexts[1], filters, lambda *given: [read(RowReader(*given))])
+            both: list[T] | None = await read_both_files(
+                self.contexts[1], filters, lambda sources, now: [read(RowReader(sources, now))]
+            )
             assert both is not None, "the private file of a local memory knows the shared one"
             return both[0]
 

@@ -138,9 +138,7 @@ async def _store_again(ctx: Context, fact: Fact) -> str:
     """Store a copy of a retracted fact. Earlier versions would take a revision after a retraction for tampering."""
     copy = structs.replace(copy_revision(fact, ctx.new_salt()), id=ctx.new_id())
     command = FactsStored(actor=fact.actor, at=ctx.now(), facts=(copy,))
-    stored = None
     with suppress(Forbidden):  # the API key may not write in the author's name
         ctx.caller.grant.check_agent(fact.actor)
-        stored = await ctx.journal.commit(command)
-    stored = stored or await ctx.journal.commit(structs.replace(command, actor=ctx.caller.actor))
-    return stored[0].id
+        return (await ctx.journal.commit(command))[0].id
+    return (await ctx.journal.commit(structs.replace(command, actor=ctx.caller.actor)))[0].id

@@ -1,0 +1,199 @@
+"""`cortex review` at a real terminal, in a script, on a client of a node, and in `status` and the start hook."""
+
+import json
+import os
+import select
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+from tests.cli.argv import drive
+
+import cortex
+from cortex.bench.month.reviewer import plan_keys
+from nodes import running
+from repositories import Repository
+
+OLD = "The nightly backup runs on Tuesday from the Frankfurt host"
+NEW = "The nightly backup moved to Thursday"
+JUNK = ("Next step: wire up the router", "212 passed", "Thanks, looks good")
+CLEAR = "\x1b[H\x1b[2J"
+PAGE_END = ("? help", "q quit\r\n", "Press any key.", "other keys: back")
+
+
+def run(*words: str, code: int = 0) -> str:
+    result, out, err = drive(list(words))
+    assert result == code, out + err
+    return (out + err).decode()
+
+
+def fill(*texts: str) -> None:
+    run("store-batch", json.dumps([{"content": text, "valid_from": f"{9 - n}h"} for n, text in enumerate(texts)]))
+
+
+def list_items(*options: str) -> list[dict]:
+    return json.loads(drive(["review", "--json", *options])[1])["items"]
+
+
+def list_current() -> set[str]:
+    facts = json.loads(drive(["list", "--json"])[1])["facts"]
+    return {fact["content"] for fact in facts if fact["valid_until"] is None}
+
+
+class Sitting:
+    """`cortex review` behind a pseudo-terminal."""
+
+    def __init__(self, terminal: int, process: subprocess.Popen) -> None:
+        self.terminal, self.process = terminal, process
+
+    def press(self, keys: str, until: tuple[str, ...] = PAGE_END, screens: int = 1) -> str:
+        """Type, and return the screen that follows."""
+        os.write(self.terminal, keys.encode())
+        shown = ""
+        while shown.count(CLEAR) < screens or not any(end in shown.rpartition(CLEAR)[2] for end in until):
+            assert select.select([self.terminal], [], [], 60)[0], shown
+            shown += os.read(self.terminal, 65_536).decode(errors="replace")
+        return shown.rpartition(CLEAR)[2]
+
+
+@contextmanager
+def sit(columns: int = 80, lines: int = 24) -> Iterator[Sitting]:
+    pty = pytest.importorskip("pty")
+    ours, theirs = pty.openpty()
+    env = {**os.environ, "COLUMNS": str(columns), "LINES": str(lines), "TERM": "xterm", "NO_COLOR": "1"}
+    command = [sys.executable, "-m", "cortex", "review"]
+    with subprocess.Popen(command, stdin=theirs, stdout=theirs, stderr=theirs, env=env) as process:
+        try:
+            yield Sitting(ours, process)
+        finally:
+            process.kill()
+            os.close(ours)
+            os.close(theirs)
+
+
+def test_keys_decide_undo_and_edit() -> None:
+    fill(OLD, NEW, *JUNK, "Invoices are \x1b[31m numbered per customer")
+    with sit() as sitting:
+        first = sitting.press("")
+        assert "Probable updates: 1" in first
+        assert any("older: The nightly" in line and "│ newer: The nightly" in line for line in first.splitlines())
+        assert "Junk and old tasks: 3" in sitting.press("r")
+        assert "Undid the decision" in sitting.press("u")
+        assert OLD in list_current()
+        assert "Its capital decides" in sitting.press("?")
+        # Typed ahead: leave the help, replace, keep the second junk, retract the rest of the page.
+        page = sitting.press("xr2kR", screens=5)
+        assert "New facts: 2" in page
+        assert "\\x1b[31m" in page
+        assert "does nothing" in sitting.press("z")
+        sitting.press("\x1b[B")
+        sitting.press("e", until=("Thursday",), screens=0)
+        assert "Edited" in sitting.press(" evening\n")
+        assert "reached the end" in sitting.press("s")
+        assert "Decided 5 items." in sitting.press("q", until=("Decided",), screens=0)
+        assert sitting.process.wait(60) == 0
+    assert list_current() == {f"{NEW} evening", JUNK[1], "Invoices are \x1b[31m numbered per customer"}
+    assert [item["kind"] for item in list_items()] == ["new"]
+
+
+def test_bulk_key_reaches_only_what_is_on_the_screen() -> None:
+    fill(*(f"{count} passed" for count in range(100, 108)))
+    with sit(columns=40, lines=20) as sitting:
+        page = sitting.press("")
+        assert len(page.splitlines()) <= 20
+        assert max(map(len, page.splitlines())) <= 40
+        sitting.press("R")
+    assert 0 < len(list_current()) == 8 - page.count(" passed")
+
+
+def test_script_lists_decides_and_undoes() -> None:
+    fill(OLD, NEW, *JUNK)
+    update = list_items("--kind", "update")[0]
+    assert f"{update['id']}  replace | both" in run("review")
+    assert "replaces" in run("review", update["id"], "--decide", "replace")
+    assert "not waiting" in run("review", update["id"], "--decide", "both", code=1)
+    assert "add --yes" in run("review", "--kind", "junk", "--decide", "retract", code=1)
+    run("review", "--kind", "junk", "--decide", "retract", "--yes")
+    assert list_current() == {NEW}
+    assert run("review", "--undo").count("is back as") == 3
+    run("review", "--undo")
+    assert list_current() == {OLD, NEW, *JUNK}
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        ("--decide", "retract", "--yes"),
+        ("--kind", "junk", "--limit", "1", "--decide", "retract", "--yes"),
+        ("--kind", "junk", "--decide", "merge", "--yes"),
+        ("--kind", "rubbish"),
+        ("junk-0123456789ab-012345",),
+        ("--undo", "--decide", "keep"),
+        ("--before", "nonsense"),
+    ],
+)
+def test_unclear_command_changes_nothing(words: tuple[str, ...]) -> None:
+    fill(*JUNK)
+    run("review", *words, code=2)
+    assert list_current() == set(JUNK)
+
+
+def test_status_and_hook_mention_five_items_and_the_hook_once_a_week(home: Path, process) -> None:
+    def start(client: str, session: str) -> str:
+        event = {"session_id": session, "cwd": str(Path.cwd()), "source": "startup", "transcript_path": "none.jsonl"}
+        return process("hook", client, "SessionStart", input=json.dumps(event).encode()).stdout.decode()
+
+    fill(*JUNK, OLD)
+    assert "review" not in run("status") + start("claude-code", "one")
+    fill("Invoices are numbered per customer")
+    assert "5 items wait" in run("status")
+    assert json.loads(start("claude-code", "two"))["systemMessage"] == "Cortex: 5 items wait for `cortex review`."
+    assert "review" not in start("codex", "three")
+    [due] = (home / ".cortex" / "hooks" / "review").iterdir()
+    due.write_text(str(float(due.read_text()) - 7 * 86_400))
+    assert "5 items wait" in start("codex", "four")
+
+
+def test_stale_fact_comes_with_its_diff(repository: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
+    source = "def charge(card):\n    return gateway.submit(card, retries=3)\n"
+    options = {"project": "shop", "code_worker": "off", "embedder_kind": "none", "code_deadline_ms": 120_000}
+    monkeypatch.chdir(repository.write({"billing.py": source}).commit().root)
+    with cortex.open(repository.home.settings.db, **options) as memory:
+        memory.store("Payments are retried", at=["billing.py:charge"])
+        repository.write({"billing.py": source.replace("3", "5")})
+        [item] = memory.review().items
+        assert (item.kind, "retries=5" in item.facts[0].fact.anchors[0].diff) == ("stale", True)
+        repository.write({"billing.py": source.replace("3", "7")})
+        assert not memory.review_decide([item.id], "confirm").ok
+        assert memory.review_decide([memory.review().items[0].id], "confirm").ok
+        assert (memory.review().items, memory.list_facts()[0].consensus_score > 1) == ([], True)
+        assert memory.review_undo().ok
+        assert [item.kind for item in memory.review().items] == ["stale"]
+
+
+def test_client_of_a_node_reviews_its_private_facts_too(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with running(home) as node:
+        monkeypatch.setenv("CORTEX_URL", node.url)
+        monkeypatch.setenv("CORTEX_KEY", node.key)
+        fill(OLD, NEW, *JUNK[:2])
+        run("store", "--private", JUNK[2])
+        items = list_items()
+        assert [(item["kind"], item["facts"][0]["private"]) for item in items[:4]] == [
+            ("update", False), ("junk", False), ("junk", False), ("junk", True),
+        ]  # fmt: skip
+        assert list_items("--offset", "2", "--limit", "2") == items[2:4]
+        assert "5 items wait" in run("status")
+        run("review", items[3]["id"], "--decide", "retract")
+        run("review", items[0]["id"], "--decide", "replace")
+        assert list_current() == {NEW, *JUNK[:2]}
+        run("review", "--undo")
+        run("review", "--undo")
+        assert list_current() == {OLD, NEW, *JUNK}
+
+
+@pytest.mark.parametrize(("wanted", "keys"), [("rrrr", "R"), ("bbrb", "3rB"), ("rbbb", "rB"), ("rb", "rb")])
+def test_benchmark_plans_the_fewest_keys(wanted: str, keys: str) -> None:
+    assert "".join(plan_keys(list(wanted))) == keys

@@ -1,0 +1,355 @@
+"""The review queue: what waits, what each action does, undo, and who may decide."""
+
+import pytest
+
+from cortex import times
+from cortex.errors import Forbidden, Invalid, NotFound
+from cortex.memory import captured
+from cortex.memory.project_access import ProjectAccess
+from cortex.memory.review import waiting
+from cortex.ops.permissions import Permissions
+from cortex.ops.review.model import ReviewItem, ReviewOutcome
+from cortex.requests import (
+    AddAgent,
+    CastVote,
+    DecideReview,
+    ForgetFact,
+    ListFacts,
+    ListReview,
+    ProposeReview,
+    ReadStatus,
+    ReadVotes,
+    Recall,
+    ReviseFact,
+    SearchFacts,
+    SelectHookFacts,
+    ShowFact,
+    StoreFact,
+    UndoReview,
+    VerifyLedger,
+    VerifyVotes,
+)
+from opened import Memory
+
+OLD = "The nightly backup runs on Tuesday from the Frankfurt host"
+MIDDLE = "The nightly backup moved to Thursday"
+NEW = "The nightly backup moved to Saturday evening"
+PLAIN = "Invoices are numbered per customer"
+STATUS = "Next step: wire up the router"
+WRITE_KEY = Permissions(scope="write", key="k1")
+
+
+@pytest.fixture
+def recent(memory: Memory) -> Memory:
+    """The private file has the real clock, so the shared one must be near it."""
+    memory.clock.set(times.later(times.now(), seconds=-86_400))
+    return memory
+
+
+def store(memory: Memory, text: str, actor: str = "codex", **fields) -> str:
+    memory.clock.advance(hours=1)
+    return memory.call(StoreFact(content=text, **fields), actor=actor).id
+
+
+def queue(memory: Memory, *kinds: str, **caller) -> list[ReviewItem]:
+    return memory.call(ListReview(kinds=list(kinds)), **caller).items
+
+
+def texts(item: ReviewItem) -> list[str]:
+    return [shown.fact.content for shown in item.facts]
+
+
+def decide(memory: Memory, kind: str, action: str, text: str | None = None) -> ReviewOutcome:
+    """Decide all items of a kind."""
+    memory.clock.advance(minutes=1)
+    result = memory.call(DecideReview(items=[item.id for item in queue(memory, kind)], action=action, text=text))
+    assert result.ok, result
+    return result
+
+
+def undo(memory: Memory) -> None:
+    memory.clock.advance(minutes=1)
+    result = memory.call(UndoReview())
+    assert result.ok, result
+    assert memory.call(VerifyLedger()).ok
+
+
+def current(memory: Memory) -> set[str]:
+    return {fact.content for fact in memory.call(ListFacts(as_of=times.later(memory.clock.at, seconds=1))).facts}
+
+
+def votes(memory: Memory, fact_id: str) -> dict[str, int]:
+    return {vote.agent: vote.vote for vote in memory.call(ReadVotes(id=fact_id)).votes if vote.vote}
+
+
+def test_most_harmful_first_and_each_fact_once(recent: Memory) -> None:
+    memory = recent
+    for text in (OLD, MIDDLE, STATUS, "Tests run in Docker images", "Note: Tests run in Docker images"):
+        store(memory, text)
+    memory.call(CastVote(id=store(memory, PLAIN), vote=-1, reason="per year, says the contract", agent="auditor"))
+    store(memory, "The root cause was a stale lock file", tags=[captured.LESSON_TAG], private=True)
+    listed = memory.call(ListReview())
+    assert [item.kind for item in listed.items] == ["disputed", "update", "unconfirmed", "duplicates", "junk", "new"]
+    assert [texts(listed.items[1]), texts(listed.items[-1])] == [[OLD, MIDDLE], [MIDDLE]]
+    assert listed.items[0].facts[0].fact.objection.reason == "per year, says the contract"
+    assert listed.items[2].facts[0].private
+    assert listed.waiting == memory.call(ReadStatus()).review_waiting == 6
+    assert memory.call(ListReview(offset=4, limit=1)).items == listed.items[4:5]
+    for item in listed.items:
+        keys = [action.key for action in item.actions]
+        assert len(set(keys) - set("suq")) == len(keys)
+
+
+def test_replace_ends_every_wording_and_undo_brings_them_back(memory: Memory) -> None:
+    old = store(memory, OLD)
+    store(memory, f"Note: {OLD}")
+    new = store(memory, MIDDLE)
+    decide(memory, "update", "replace")
+    assert current(memory) == {MIDDLE}
+    assert [one.id for one in memory.call(ShowFact(id=old)).replaced_by] == [new]
+    assert [texts(item) for item in queue(memory)] == [[MIDDLE]]
+    undo(memory)
+    assert current(memory) == {OLD, f"Note: {OLD}", MIDDLE}
+    assert memory.call(ShowFact(id=old)).actor == "codex"
+    assert [item.kind for item in queue(memory)] == ["update", "new"]
+
+
+def test_prompt_in_the_words_of_a_replaced_fact_gets_its_successor(memory: Memory) -> None:
+    store(memory, OLD)
+    store(memory, MIDDLE)
+    decide(memory, "update", "replace")
+    memory.clock.advance(minutes=1)
+    shown = memory.call(SelectHookFacts(prompt="What does the Frankfurt host do on Tuesday?")).facts
+    assert [fact.content for fact in shown] == [MIDDLE]
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_chain_of_updates_can_be_decided_in_any_order(memory: Memory, order: int) -> None:
+    for text in (OLD, MIDDLE, NEW):
+        store(memory, text)
+    items = queue(memory, "update")
+    assert len(items) == 2
+    for item in items[::order]:
+        memory.clock.advance(minutes=1)
+        assert memory.call(DecideReview(items=[item.id], action="replace")).ok
+    assert current(memory) == {NEW}
+
+
+def test_dismissed_link_is_gone_from_queue_and_search(memory: Memory) -> None:
+    store(memory, OLD)
+    store(memory, MIDDLE)
+
+    def later() -> list[str]:
+        return [fact.content for fact in memory.call(SearchFacts(query="Frankfurt", mode="text")).hits[0].later]
+
+    assert later() == [MIDDLE]
+    decide(memory, "update", "both")
+    store(memory, f"Note: {OLD}")
+    assert queue(memory, "update") == []
+    assert MIDDLE not in later()
+    undo(memory)
+    assert MIDDLE in later()
+
+
+def test_keep_is_a_trusted_vote_and_undo_withdraws_it(memory: Memory) -> None:
+    fact = store(memory, PLAIN)
+    assert any("trusted" in note for note in decide(memory, "new", "keep").notes)
+    [vote] = memory.call(ReadVotes(id=fact)).votes
+    assert (vote.agent, vote.vote, vote.weight > 2) == ("tester", 1, True)
+    assert queue(memory) == []
+    undo(memory)
+    assert votes(memory, fact) == {}
+    assert len(queue(memory, "new")) == 1
+    assert memory.call(VerifyVotes()).ok
+    with pytest.raises(NotFound, match="no decision to undo"):
+        memory.call(UndoReview())
+
+
+def test_edit_and_pin_and_their_undo(memory: Memory) -> None:
+    fact = store(memory, PLAIN)
+    decide(memory, "new", "edit", "Invoices are numbered per year")
+    assert (current(memory), votes(memory, fact), queue(memory)) == (
+        {"Invoices are numbered per year"},
+        {"tester": 1},
+        [],
+    )
+    undo(memory)
+    assert (current(memory), memory.call(ShowFact(id=fact)).actor) == ({PLAIN}, "codex")
+    decide(memory, "new", "pin")
+    assert memory.call(ShowFact(id=fact)).pinned
+    undo(memory)
+    assert not memory.call(ShowFact(id=fact)).pinned
+
+
+def test_bulk_retraction_is_undone_as_a_whole(memory: Memory) -> None:
+    junk = {STATUS, "Thanks, looks good", "212 passed"}
+    for text in junk:
+        store(memory, text)
+    store(memory, "Write the onboarding guide for new vets", type="task")
+    assert {texts(item)[0] for item in queue(memory, "junk")} == junk
+    memory.clock.advance(days=15)
+    before = {(fact.content, fact.actor, fact.valid_from) for fact in memory.call(ListFacts()).facts}
+    assert len(decide(memory, "junk", "retract").outcomes) == 4
+    assert current(memory) == set()
+    undo(memory)
+    assert {(fact.content, fact.actor, fact.valid_from) for fact in memory.call(ListFacts()).facts} == before
+
+
+def test_duplicates_keep_the_wording_with_votes(memory: Memory) -> None:
+    first = store(memory, PLAIN)
+    memory.call(AddAgent(name="auditor"))
+    memory.call(CastVote(id=first, vote=1, agent="auditor"))
+    store(memory, f"Note: {PLAIN}")
+    decide(memory, "duplicates", "keep")
+    assert (len(current(memory)), queue(memory)) == (2, [])
+    undo(memory)
+    decide(memory, "duplicates", "merge")
+    assert (current(memory), votes(memory, first), queue(memory)) == ({PLAIN}, {"auditor": 1, "tester": 1}, [])
+
+
+@pytest.mark.parametrize(("action", "verdict"), [("true", "verified"), ("false", "disputed")])
+def test_dispute_is_resolved(memory: Memory, action: str, verdict: str) -> None:
+    fact = store(memory, PLAIN)
+    memory.call(CastVote(id=fact, vote=-1, reason="per year", agent="auditor"))
+    decide(memory, "disputed", action)
+    shown = memory.call(ShowFact(id=fact))
+    assert (shown.verdict, shown.resolved, queue(memory)) == (verdict, True, [])
+    undo(memory)
+    assert [item.kind for item in queue(memory)] == ["disputed"]
+
+
+def test_agents_changes_come_up_and_can_be_reverted(memory: Memory) -> None:
+    fact = store(memory, PLAIN)
+    decide(memory, "new", "keep")
+    for text in ("Invoices have no numbers", "Invoices are never numbered"):
+        memory.call(ReviseFact(id=fact, content=text), actor="gemini")
+    [item] = queue(memory)
+    assert (item.kind, item.why, texts(item)) == (
+        "changed",
+        "gemini changed it.",
+        ["Invoices are never numbered", PLAIN],
+    )
+    decide(memory, "changed", "revert")
+    assert (current(memory), votes(memory, fact), queue(memory)) == ({PLAIN}, {"tester": 1}, [])
+    store(memory, "Receipts replace all billing documents", replaces=[fact])
+    [item] = queue(memory, "changed")
+    assert [shown.role for shown in item.facts] == ["ended", "replaced by"]
+    decide(memory, "changed", "revert")
+    assert PLAIN in current(memory)
+    undo(memory)
+    assert PLAIN not in current(memory)
+    decide(memory, "changed", "keep")
+    assert queue(memory, "changed") == []
+
+
+def test_candidate_is_recalled_only_once_accepted(memory: Memory) -> None:
+    rule, start = "Always run the linter before a commit", memory.clock.at
+    fields = {"valid_from": start, "valid_until": times.later(start, seconds=1e-6), "private": True}
+    fact = store(memory, rule, type="preference", tags=[captured.CANDIDATE_TAG], **fields)
+    assert rule not in memory.call(Recall()).text
+    decide(memory, "unconfirmed", "accept")
+    assert rule in memory.call(Recall()).text
+    assert (memory.call(ShowFact(id=fact)).tags, queue(memory)) == ([captured.RULE_TAG], [])
+    undo(memory)
+    assert rule not in memory.call(Recall()).text
+    decide(memory, "unconfirmed", "discard")
+    assert queue(memory) == []
+
+
+def test_update_across_the_private_and_the_shared_file(recent: Memory) -> None:
+    memory = recent
+    store(memory, OLD, private=True, valid_from=memory.clock.at)
+    store(memory, MIDDLE)
+    assert queue(memory, "update", grant=Permissions(key="k1")) == []
+    decide(memory, "update", "both")
+    assert queue(memory, "update") == []
+    undo(memory)
+    decide(memory, "update", "replace")
+    assert current(memory) == {MIDDLE}
+    undo(memory)
+    assert current(memory) == {OLD, MIDDLE}
+
+
+@pytest.mark.parametrize("caller", [{"face": "mcp"}, {"grant": WRITE_KEY, "face": "rest"}])
+def test_agents_only_propose(memory: Memory, caller: dict) -> None:
+    store(memory, STATUS)
+    listed = memory.call(ListReview(), actor="helper", **caller)
+    assert not listed.may_decide
+    for request in (DecideReview, ProposeReview):
+        result = memory.call(request(items=[listed.items[0].id], action="retract"), actor="helper", **caller)
+        assert (result.ok, result.proposed, current(memory)) == (True, True, {STATUS})
+    [item] = queue(memory)
+    assert (item.proposal.agent, item.proposal.action) == ("helper", "retract")
+    decide(memory, "junk", "retract")
+    with pytest.raises(Forbidden):
+        memory.call(UndoReview(), actor="helper", **caller)
+
+
+def test_key_sees_and_decides_only_within_its_reach(memory: Memory) -> None:
+    store(memory, STATUS, project="secret")
+    [item] = memory.call(ListReview(all_projects=True)).items
+    limited = Permissions(reach=ProjectAccess(("work",)), key="k1")
+    assert memory.call(ListReview(all_projects=True), grant=limited).waiting == 0
+    assert not memory.call(DecideReview(items=[item.id], action="retract"), grant=limited).ok
+    [outcome] = memory.call(DecideReview(items=[item.id], action="retract")).outcomes
+    with pytest.raises(NotFound):
+        memory.call(UndoReview(decisions=[outcome.undo]), grant=limited)
+
+
+def test_outdated_item_fails_and_the_others_are_decided(memory: Memory) -> None:
+    changed = store(memory, PLAIN)
+    store(memory, "Deploys need a green build on main")
+    items = [item.id for item in queue(memory)]
+    memory.call(ReviseFact(id=changed, content="Invoices are numbered per year"))
+    result = memory.call(DecideReview(items=items, action="retract"))
+    assert (result.ok, [outcome.error for outcome in result.outcomes]) == (False, [None, "conflict"])
+    assert current(memory) == {"Invoices are numbered per year"}
+    [wrong] = memory.call(DecideReview(items=[queue(memory)[0].id], action="merge")).outcomes
+    assert (wrong.error, "keep or edit" in wrong.summary) == ("invalid", True)
+    with pytest.raises(Invalid, match="not the id of a review item"):
+        memory.call(DecideReview(items=[changed], action="keep"))
+
+
+def test_undo_keeps_a_later_change_and_a_forgotten_fact_stays_gone(memory: Memory) -> None:
+    first = store(memory, PLAIN)
+    decide(memory, "new", "edit", "Invoices are numbered per year")
+    junk = store(memory, STATUS)
+    decide(memory, "junk", "retract")
+    memory.call(ForgetFact(id=junk))
+    memory.call(ReviseFact(id=first, content="Invoices are numbered per month"), actor="codex")
+    assert [memory.call(UndoReview()).outcomes[0].error for _ in range(2)] == ["not_found", "conflict"]
+    assert current(memory) == {"Invoices are numbered per month"}
+    assert memory.call(ListReview()).latest_decision is None
+
+
+def test_facts_are_new_since_the_last_review(memory: Memory) -> None:
+    store(memory, "Deploys need a green build on main")
+    memory.clock.advance(days=waiting.NEW_DAYS + 1)
+    store(memory, STATUS)
+    decide(memory, "junk", "retract")
+    store(memory, PLAIN)
+    memory.clock.advance(days=waiting.NEW_DAYS + 1)
+    assert [texts(item) for item in queue(memory)] == [[PLAIN]]
+
+
+def test_older_facts_follow_by_a_cursor(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(waiting.scan_files, "__defaults__", (None, 2))
+    stored = [f"{count} passed" for count in range(100, 105)]
+    for text in stored:
+        store(memory, text, private=text == stored[0])
+    seen, before = [], None
+    for _ in range(2):
+        listed = memory.call(ListReview(before=before))
+        seen, before = [*seen, *(texts(item)[0] for item in listed.items)], listed.older
+    assert (sorted(seen), before) == (stored, None)
+
+
+@pytest.mark.parametrize(("pause_days", "is_cast"), [(20, True), (40, False)])
+def test_vote_after_a_quiet_month_needs_evidence_of_the_time(memory: Memory, pause_days: int, is_cast: bool) -> None:
+    memory.call(AddAgent(name="auditor"))
+    for text in ("Deploys need a green build on main", PLAIN):
+        memory.clock.advance(days=pause_days)
+        fact = store(memory, text)
+    result = memory.call(DecideReview(items=[queue(memory)[0].id], action="keep"))
+    assert (result.ok, bool(votes(memory, fact))) == (is_cast, is_cast)
+    assert is_cast or "confirm-clock" in result.notes[0]
