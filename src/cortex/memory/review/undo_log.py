@@ -22,7 +22,8 @@ TIME_DIGITS, DECISION_DIGITS, ITEM_DIGITS = 12, 16, 20
 
 _ARGUMENT_BITS = 56
 _STEPS = (
-    "SELECT m.subject, max(m.digest), m.actor, m.project FROM transactions AS m WHERE m.subject >= ?1 AND m.subject < ?1 || 'g'"
+    "SELECT m.subject, max(m.digest), m.actor, m.project FROM transactions AS m"
+    " WHERE m.subject >= ?1 AND m.subject < ?1 || 'g'"
     f" AND {marks.COUNTS} GROUP BY m.subject ORDER BY m.subject DESC"
 )
 _PROJECT = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?"
