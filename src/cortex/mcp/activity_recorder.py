@@ -1,7 +1,7 @@
 """Add the replies of one MCP connection to the activity record."""
 
 from collections.abc import Iterable
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 from msgspec import Struct, structs
@@ -24,6 +24,36 @@ from cortex.settings import Settings
 _SHORT_ID = slice(-8, None)
 
 
+class _Summary(NamedTuple):
+    tokens: int
+    shown: tuple[FactRef, ...]
+    changed: tuple[FactRef, ...]
+
+
+class _RecentSummaries:
+    """The summaries of this second's results. A busy node sends the same cached result many times."""
+
+    def __init__(self) -> None:
+        self._second = ""
+        self._summaries: dict[tuple[int, int], _Summary] = {}
+
+    def summarize(self, response: Struct, result: dict[str, Any], second: str) -> _Summary:
+        if second != self._second:
+            self._second, self._summaries = second, {}
+        # The key holds no text, which may be forgotten meanwhile.
+        text = result["content"][0]["text"]
+        key = id(result), hash(text)
+        if (summary := self._summaries.get(key)) is None:
+            changed = _list_changed(response)
+            own = {ref.id for ref in changed}
+            shown = tuple(ref for ref in _list_shown(response, result) if ref.id not in own)
+            summary = self._summaries[key] = _Summary(token_count.count(text), shown, tuple(changed))
+        return summary
+
+
+_recent = _RecentSummaries()
+
+
 class ActivityRecorder:
     """Records the tool calls, resources and prompts that one client is answered."""
 
@@ -43,10 +73,10 @@ class ActivityRecorder:
             return
         if not (has_key or keeping.is_kept(self._record, client, caller.project)):
             return
-        changed = _list_changed(response)
-        own = {ref.id for ref in changed}
+        at = times.now()
+        summary = _recent.summarize(response, result, second=at[: len("2026-03-01T09:00:00")])
         event = RecordedEvent(
-            at=times.now(),
+            at=at,
             kind="tool",
             client=client,
             agent=caller.actor,
@@ -55,9 +85,9 @@ class ActivityRecorder:
             processes=self._connection.processes,
             has_key=has_key,
             tool=tool,
-            tokens=token_count.count(result["content"][0]["text"]),
-            shown=tuple(ref for ref in _list_shown(response, result) if ref.id not in own),
-            changed=tuple(changed),
+            tokens=summary.tokens,
+            shown=summary.shown,
+            changed=summary.changed,
         )
         self._record.append(event)
 
