@@ -1,5 +1,7 @@
 """The names by which marks (`memory/marks.py`) are known in a ledger and in an export."""
 
+import hashlib
+
 ENTRY_KIND = "import"
 # How the subject of a mark begins. The id of a real import is a UUIDv7, which begins with a time instead.
 PREFIX = "fffffc"
@@ -8,6 +10,17 @@ PIN = f"{PREFIX}01"
 DECISION, PROPOSAL, UNDO_STEP = f"{PREFIX}02", f"{PREFIX}03", f"{PREFIX}04"
 # The key of `meta` by which an export says that a fact is pinned. In a stored fact it means nothing.
 PIN_EXPORT_KEY = "cortex.pinned"
+# The same for the review's decisions about a fact (`carried_decisions.py`).
+REVIEW_EXPORT_KEY = "cortex.review"
+
+ENDING_DIGITS = 12
+# The topics of decisions. That of a dismissed link is the ending of the earlier fact's id, on the later fact.
+REVIEWED, KEPT_REPEAT = f"{1:012x}", f"{2:012x}"
+
+
+def stamp_revision(salt: bytes, valid_until: str | None) -> int:
+    """The value of REVIEWED. It survives an undo and renumbering by sync, and says nothing about the text."""
+    return int.from_bytes(hashlib.sha256(b"cortex-review/v1" + salt + (valid_until or "").encode()).digest()[:6]) | 1
 
 
 def select_marked_sql(mark: str, counts: str = "1") -> str:

@@ -15,7 +15,8 @@ from cortex.importers.items import Entry, ReadOptions, Skip
 from cortex.importers.memories import sqlite_tables
 from cortex.importers.records import exported_facts, record_items
 from cortex.importers.records.json_records import Record
-from cortex.ledger import mark_entries
+from cortex.ledger import carried_decisions, mark_entries
+from cortex.ledger.carried_decisions import FactDecisions
 from cortex.ledger.fact_fields import FACT_FIELDS
 
 _COPIED = (*FACT_FIELDS, "recorded_at", "retired_at", "actor")
@@ -42,29 +43,35 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
 
 def _read_revisions(connection: apsw.Connection) -> Iterator[Record | Skip]:
     projects = dict(sqlite_tables.read_pairs(connection, "project", "id", "name"))
-    pinned = _read_pinned(connection)
+    pinned, decisions = _read_marks(connection)
     for record in sqlite_tables.read_table(connection, "revision", _HISTORY_ORDER):
         if isinstance(record, Skip):
             yield record
             continue
         row = record.value
         own = {"id": row["fact_id"], "project": projects.get(str(row["project_id"]))}
-        if row["fact_id"] in pinned and row["retired_at"] is None:
-            row = row | {"meta": _add_pin(row["meta"])}
+        if row["retired_at"] is None:
+            decided = decisions.get(str(row["fact_id"])[-mark_entries.ENDING_DIGITS :])
+            row = row | {"meta": _add_marks(row["meta"], decided, is_pinned=row["fact_id"] in pinned)}
         yield Record(_name_fact(row["fact_id"]), own | {name: row[name] for name in _COPIED})
 
 
-def _read_pinned(connection: apsw.Connection) -> set[object]:
+def _read_marks(connection: apsw.Connection) -> tuple[set[object], dict[str, FactDecisions]]:
+    """The ids of the pinned facts, and the review's decisions."""
     if not {"subject", "kind", "digest"} <= sqlite_tables.read_schema(connection).get("transactions", set()):
-        return set()
-    return {fact_id for (fact_id,) in connection.execute(mark_entries.select_marked_sql(mark_entries.PIN))}
+        return set(), {}
+    pinned = connection.execute(mark_entries.select_marked_sql(mark_entries.PIN))
+    return {fact_id for (fact_id,) in pinned}, carried_decisions.read_decisions(connection)
 
 
-def _add_pin(meta: Any) -> Any:
+def _add_marks(meta: Any, decided: FactDecisions | None, *, is_pinned: bool) -> Any:
+    if decided is None and not is_pinned and mark_entries.REVIEW_EXPORT_KEY not in str(meta):
+        return meta
     try:
-        return msgspec.json.decode(meta or "{}", type=dict[str, Any]) | {mark_entries.PIN_EXPORT_KEY: True}
+        stored = msgspec.json.decode(meta or "{}", type=dict[str, Any])
     except (msgspec.DecodeError, TypeError):
         return meta  # it is reported when the record is read
+    return carried_decisions.add_to_meta(stored | {mark_entries.PIN_EXPORT_KEY: True} if is_pinned else stored, decided)
 
 
 def _name_fact(fact_id: object) -> str:

@@ -19,7 +19,7 @@ from cortex.importers import files
 from cortex.importers.items import Entry, Item, Passage, ReadOptions, Skip, check_item, place_name
 from cortex.importers.notes.properties import FACT_TYPES
 from cortex.ledger.fact_fields import FACT_FIELDS, fields_with
-from cortex.ledger.mark_entries import PIN_EXPORT_KEY
+from cortex.ledger.mark_entries import PIN_EXPORT_KEY, REVIEW_EXPORT_KEY
 
 FORMAT = "cortex-markdown"
 # A file is filled up to a megabyte, and its last fact may have another one that needs escapes throughout.
@@ -44,7 +44,7 @@ _BLOCK_START = re.compile(
 )
 _FRAGILE_IN_JSON = re.compile(r"[<>\x7f-\x9f\u2028\u2029\ufeff]")
 _REFERENCE = re.compile(r"&#(\d{1,5});")
-_UNCOMPARED = frozenset({"imported", PIN_EXPORT_KEY})
+_UNCOMPARED = frozenset({"imported", PIN_EXPORT_KEY, REVIEW_EXPORT_KEY})
 _DEFAULTS = {"type": "knowledge", "confidence": "stated"}
 
 
@@ -71,7 +71,7 @@ class ExportedFile(Struct, frozen=True):
 
 
 def checksums(fact: object) -> tuple[str, ...]:
-    """A checksum for each of the FIELD_GROUPS of a fact or an item. Its origin and its pin do not count."""
+    """A checksum for each of the FIELD_GROUPS of a fact or an item. Its origin and its marks do not count."""
     values = {name: getattr(fact, name) for name in FACT_FIELDS}
     values["meta"] = {name: value for name, value in (values["meta"] or {}).items() if name not in _UNCOMPARED}
     encoded = (msgspec.json.encode([values[name] for name in group], order="sorted") for group in FIELD_GROUPS)

@@ -3,7 +3,6 @@
 A mark's subject is its kind, the last 12 digits of the fact's id, and 12 digits for the topic.
 """
 
-import hashlib
 from collections import defaultdict
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -13,14 +12,14 @@ import msgspec
 from cortex.db.connect import Tx, value
 from cortex.ids import dashed
 from cortex.ledger.mark_entries import DECISION, is_of_kind_sql
+from cortex.ledger.mark_entries import ENDING_DIGITS as ENDING_DIGITS  # noqa: PLC0414 - importers need these too
+from cortex.ledger.mark_entries import KEPT_REPEAT as KEPT_REPEAT  # noqa: PLC0414
+from cortex.ledger.mark_entries import REVIEWED as REVIEWED  # noqa: PLC0414
+from cortex.ledger.mark_entries import stamp_revision as stamp_revision  # noqa: PLC0414
 from cortex.memory import marks
 
 if TYPE_CHECKING:
     from cortex.ledger.chain import LogAppender
-
-ENDING_DIGITS = 12
-# Topics. That of a dismissed link is the ending of the earlier fact's id, on the later fact.
-REVIEWED, KEPT_REPEAT = f"{1:012x}", f"{2:012x}"
 
 _STATE = slice(24, 32)
 _OF_FACTS = (
@@ -43,11 +42,6 @@ class TopicMark(NamedTuple):
 def name_subject(kind: str, fact_id: str, topic: str = "") -> str:
     """The subject of a mark. Without a topic, the prefix of all of a fact's marks of this kind."""
     return dashed(f"{kind}{fact_id[-ENDING_DIGITS:]}{topic[-ENDING_DIGITS:]}")
-
-
-def stamp_revision(salt: bytes, valid_until: str | None) -> int:
-    """The value of REVIEWED. It survives an undo and renumbering by sync, and says nothing about the text."""
-    return int.from_bytes(hashlib.sha256(b"cortex-review/v1" + salt + (valid_until or "").encode()).digest()[:6]) | 1
 
 
 def read_marks(tx: Tx, kind: str, fact_ids: Iterable[str]) -> dict[str, dict[str, TopicMark]]:

@@ -11,7 +11,7 @@ from cortex.db.connect import Tx
 from cortex.errors import Invalid, RevisionConflict, TooLarge, Unavailable
 from cortex.ids import plain
 from cortex.ledger.fact_fields import FACT_FIELDS, fields_with
-from cortex.ledger.mark_entries import PIN_EXPORT_KEY
+from cortex.ledger.mark_entries import PIN_EXPORT_KEY, REVIEW_EXPORT_KEY
 from cortex.memory import lookup, slots
 from cortex.memory.model import (
     ChangedFact,
@@ -78,6 +78,8 @@ class NewFact(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
         fields.meta_text(self.meta)
         if self.meta and PIN_EXPORT_KEY in self.meta:
             raise Invalid(f"the meta key {PIN_EXPORT_KEY!r} is reserved", "pin the fact with `cortex pin ID`")
+        if self.meta and REVIEW_EXPORT_KEY in self.meta:
+            raise Invalid(f"the meta key {REVIEW_EXPORT_KEY!r} is reserved", "decide on facts with `cortex review`")
 
 
 class StoreFact(NewFact, Request[StoredFact], frozen=True, kw_only=True, forbid_unknown_fields=True):

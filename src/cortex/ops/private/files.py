@@ -27,6 +27,8 @@ class BothFiles:
     ctx: Context
     keeps_user: bool
     is_remote: bool
+    # The context of the shared file, unless that is on a node.
+    shared_ctx: Context | None = None
 
     def is_private_project(self, given: str | None) -> bool:
         """Whether the whole project lives in the private file. None is the caller's project."""

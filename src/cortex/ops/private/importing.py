@@ -14,6 +14,7 @@ from cortex.ops.private import marks, moving
 from cortex.ops.transfer.import_decisions import UserDecisions
 from cortex.ops.transfer.import_file import import_file
 from cortex.ops.transfer.import_request import FileImported, ImportFiles
+from cortex.ops.transfer.import_reviews import ImportedReviews
 from cortex.ops.transfer.import_task import ImportTask
 from cortex.settings.project_detection import USER
 
@@ -55,9 +56,10 @@ class FileRouter:
 
     def __init__(self, ctx: Context, project: str, request: ImportFiles) -> None:
         self._ctx, self._project, self._request = ctx, project, request
+        self.reviews = ImportedReviews()
         # What the files of an import share, for the shared file and for the private one.
-        self._state: list[tuple[dict[str, dict[str, str]], UserDecisions]] = [
-            ({}, UserDecisions(ctx.node_key, ctx.caller.actor)) for _ in range(2)
+        self._state: list[tuple[dict[str, dict[str, str]], UserDecisions, ImportedReviews]] = [
+            ({}, UserDecisions(ctx.node_key, ctx.caller.actor), self.reviews) for _ in range(2)
         ]
 
     async def import_file(self, source: SourceFile) -> FileImported:

@@ -10,14 +10,17 @@ from cortex.db.connect import Tx, value
 from cortex.ledger import chain
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.exchange.messages import LogRange, SyncMessage
+from cortex.ledger.mark_entries import ENDING_DIGITS
 from cortex.memory import change_versions, lookup, pins, private_facts
 from cortex.memory.changes import bulk_erase, bulk_insert, facts
 from cortex.memory.model import Fact, RevisionContent
+from cortex.memory.review import exporting
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts.erase import ERASE_BATCH_FACTS, scrub_erased
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order
+from cortex.ops.review.carrying import DecidedFact, PlacedFact, carry_decisions
 from cortex.settings.project_detection import USER
 
 _USER_FACTS = (
@@ -106,12 +109,24 @@ async def move_facts(ctx: Context, fact_ids: Collection[str], *, keep: Collectio
         histories = await ctx.database.read(partial(_read_histories, fact_ids=left))
         if steps := list_steps(histories, ctx.caller.actor, ctx.new_salt):
             await private.journal.commit(FactsCopied(actor=steps[0].actor, at=steps[0].at, steps=steps))
+        await _copy_decisions(ctx, await ctx.private.open(ctx), histories)
         leaving, left = [one for one in histories if one not in keep], []
         for start in range(0, len(leaving), ERASE_BATCH_FACTS):
             batch = {one: histories[one] for one in leaving[start : start + ERASE_BATCH_FACTS]}
             left += await ctx.journal.commit(CopiedFactsErased(actor=ctx.caller.actor, at=ctx.now(), histories=batch))
     if len(fact_ids) > len(keep):
         await scrub_erased(ctx)
+
+
+async def _copy_decisions(ctx: Context, private: Context, histories: dict[str, list[Fact]]) -> None:
+    decisions = await ctx.database.read(exporting.read_all_decisions)
+    copies = [
+        DecidedFact(PlacedFact(1, fact.id, USER), decided, fact.content, fact.valid_until)
+        for history in histories.values()
+        for fact in history
+        if fact.retired_at is None and (decided := decisions.get(fact.id[-ENDING_DIGITS:]))
+    ]
+    await carry_decisions((ctx, private), copies)
 
 
 def _read_histories(tx: Tx, fact_ids: list[str]) -> dict[str, list[Fact]]:

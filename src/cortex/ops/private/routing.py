@@ -30,11 +30,13 @@ async def route_locally(
         return await run(ctx, operation, request)
     private = await ctx.private.open(ctx)
     shared = replace(ctx, hides_user=True) if await _read_keeps_user(private) else ctx
-    return await route_request(private, lambda part: run(shared, BY_REQUEST[type(part)], part), request)
+    return await route_request(private, lambda part: run(shared, BY_REQUEST[type(part)], part), request, local=shared)
 
 
-async def route_request(private: Context, shared: Run, request: Any, *, is_remote: bool = False) -> Any:
-    """Run a validated request on the private file, by `shared`, or both."""
+async def route_request(
+    private: Context, shared: Run, request: Any, *, is_remote: bool = False, local: Context | None = None
+) -> Any:
+    """Run a validated request on the private file, by `shared`, or both. `local` is the shared file's context."""
     route = ROUTES.get(BY_REQUEST[type(request)].name)
     if route is None:
         return await shared(request)
@@ -44,7 +46,8 @@ async def route_request(private: Context, shared: Run, request: Any, *, is_remot
     async def run_privately(part: Any) -> Any:
         return await BY_REQUEST[type(part)].run(private, part)
 
-    return await route(BothFiles(shared, run_privately, private, await _read_keeps_user(private), is_remote), request)
+    both = BothFiles(shared, run_privately, private, await _read_keeps_user(private), is_remote, local)
+    return await route(both, request)
 
 
 async def _read_keeps_user(private: Context) -> bool:

@@ -8,14 +8,18 @@ from msgspec import Meta, Struct
 from cortex.errors import Conflict, CortexError, Forbidden, NotFound
 from cortex.ids import short
 from cortex.ledger.fact_fields import FACT_FIELDS
+from cortex.ledger.mark_entries import ENDING_DIGITS
 from cortex.memory import captured, lookup, replacements, slots
 from cortex.memory.model import Fact
+from cortex.memory.review import exporting
 from cortex.ops import fields
+from cortex.ops.agents.persons import is_person
 from cortex.ops.context import Context
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.write import ForgetFact, StoreFact
 from cortex.ops.operation import Cli, Request, operation
 from cortex.ops.private.files import BothFiles
+from cortex.ops.review.carrying import DecidedFact, PlacedFact, carry_decisions
 
 SHARE_FACTS_MAX = 100
 # A path on this machine, and links that mean something only in the private file.
@@ -80,6 +84,7 @@ async def share_facts(both: BothFiles, request: SharePrivate) -> SharedFacts:
             stored = await both.shared(_make_store(fact))
             if fact.pinned:
                 await both.shared(PinFact(id=stored.id))
+            await _keep_decisions(both, fact, stored.id)
             await _keep_tie(both, fact, stored.id)
             await both.private(ForgetFact(id=fact.id))
         except CortexError as error:
@@ -88,6 +93,15 @@ async def share_facts(both: BothFiles, request: SharePrivate) -> SharedFacts:
             raise
         shared.append(SharedFact(id=stored.id, private_id=fact.id, project=fact.project, content=fact.content))
     return SharedFacts(facts=shared)
+
+
+async def _keep_decisions(both: BothFiles, fact: Fact, shared_id: str) -> None:
+    """Carry the review's decisions over. On a node the fact is new to the people who review there."""
+    if both.shared_ctx is None or not is_person(both.shared_ctx):
+        return
+    if decided := (await both.ctx.database.read(exporting.read_all_decisions)).get(fact.id[-ENDING_DIGITS:]):
+        copy = DecidedFact(PlacedFact(0, shared_id, fact.project), decided, fact.content, fact.valid_until)
+        await carry_decisions((both.shared_ctx, both.ctx), [copy])
 
 
 async def _keep_tie(both: BothFiles, fact: Fact, shared_id: str) -> None:

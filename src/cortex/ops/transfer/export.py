@@ -1,6 +1,7 @@
 """Facts as JSON lines, as CSV or as a folder of Markdown: what `import` reads back."""
 
 from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
@@ -10,8 +11,9 @@ from msgspec import Meta, Struct
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
 from cortex.importers.records import exported_facts
-from cortex.memory import lookup, pins
+from cortex.memory import lookup
 from cortex.memory.model import Fact
+from cortex.memory.review import exporting
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, operation
@@ -133,13 +135,14 @@ def _write_facts(
     condition, bindings = narrow.condition()
     current = _IS_LAST_REVISION if request.history else "r.retired_at IS NULL"
     retired = RetiredRevisions(tx, narrow) if request.nests_retired() else None
+    mark = partial(exporting.mark_for_export, decisions=exporting.read_all_decisions(tx))
     # By `rev`, not as they arrived on this node: among equal dates that order decides which value a slot has.
     rows: Any = tx.execute(
         f"SELECT r.id, r.fact_id {lookup.FROM} WHERE {condition} AND {current} ORDER BY r.rev", bindings
     )
     for count, (row_id, fact_id) in enumerate(rows, start=1):
         revisions = lookup.history(tx, fact_id) if request.history else [lookup.get_revision(tx, row_id)]
-        for revision in sorted(map(pins.mark_for_export, revisions), key=lambda one: one.retired_at is None):
+        for revision in sorted(map(mark, revisions), key=lambda one: one.retired_at is None):
             write(_encode_row(revision) if as_csv else _encode_line(revision, retired))
         yield count
 

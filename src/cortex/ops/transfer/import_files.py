@@ -9,6 +9,7 @@ from typing import cast
 from msgspec import structs
 
 from cortex.db.connect import Tx, value
+from cortex.errors import CortexError
 from cortex.importers import document_names
 from cortex.importers.sources.collect import SourceFile
 from cortex.memory import projects
@@ -76,6 +77,12 @@ class _LocalTarget:
             reports.append(await router.import_file(source))
             if len(sources) > 1:
                 show(len(reports), len(sources), "files")
+        try:
+            if not self._request.dry_run:
+                await router.reviews.write(ctx)
+        except CortexError as error:
+            failure = f"cannot import the review decisions: {error}"
+            reports[-1] = structs.replace(reports[-1], error=reports[-1].error or failure)
         return reports
 
     async def find_names(self, names: Sequence[str]) -> set[str]:

@@ -14,7 +14,7 @@ from cortex.importers.items import Entry, Item, Notice, Passage, Skip
 from cortex.importers.notes.exported import ExportedItem
 from cortex.importers.sources.collect import SourceFile
 from cortex.ledger.fact_fields import FACT_FIELDS
-from cortex.ledger.mark_entries import PIN_EXPORT_KEY
+from cortex.ledger.mark_entries import PIN_EXPORT_KEY, REVIEW_EXPORT_KEY
 from cortex.memory import import_marks
 from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.model import RevisionContent
@@ -25,8 +25,11 @@ from cortex.ops.transfer import restore
 from cortex.ops.transfer.import_cortex4_votes import VotesImport
 from cortex.ops.transfer.import_decisions import UserDecisions
 from cortex.ops.transfer.import_request import FileImported, ImportFiles, Skipped
+from cortex.ops.transfer.import_reviews import ImportedReviews
 from cortex.sensitive import credentials
 from cortex.settings.project_detection import USER
+
+_EXPORT_KEYS = frozenset({PIN_EXPORT_KEY, REVIEW_EXPORT_KEY})
 
 
 class ImportTask:
@@ -40,6 +43,7 @@ class ImportTask:
         request: ImportFiles,
         copies: dict[str, dict[str, str]],
         decisions: UserDecisions,
+        reviews: ImportedReviews,
     ) -> None:
         self.ctx, self.project, self.request = ctx, project, request
         self.path, self.name, self.format = Path(source.path), source.name, source.format or ""
@@ -47,7 +51,7 @@ class ImportTask:
         self.ended = self.personal = self.resumed_at = 0
         self.projects: set[str] = set()
         # By project, the facts from other memories by their ids there. The files of an import share it.
-        self.copies, self.decisions = copies, decisions
+        self.copies, self.decisions, self.reviews = copies, decisions, reviews
         # The SHA-256 of the file, once a run has begun. It is never stored.
         self.file_digest = b""
         self.skips: list[Skipped] = []
@@ -68,14 +72,20 @@ class ImportTask:
             self._notices[text if len(self._notices) < limits.IMPORT_SKIPS_SHOWN else "and further notes"] = None
 
     def count_remarks(self, entries: Iterable[Entry]) -> Iterator[Item | Skip]:
-        """Count passages and keep notices. Yields the other entries."""
+        """Count passages, and keep notices and review decisions. Yields the other entries."""
         for entry in entries:
             if isinstance(entry, Passage):
                 self.passages += 1
             elif isinstance(entry, Notice):
                 self.notice(entry.text)
             else:
+                if isinstance(entry, Item) and entry.meta and REVIEW_EXPORT_KEY in entry.meta:
+                    self._collect_review(entry)
                 yield entry
+
+    def _collect_review(self, item: Item) -> None:
+        if notice := self.reviews.collect(self.ctx, item, self.choose_project(item)):
+            self.notice(notice)
 
     def accept(self, entry: Entry, now: str) -> RevisionContent | None:
         """The fact that an entry becomes. Without one, the entry is counted as skipped."""
@@ -113,12 +123,12 @@ class ImportTask:
 
     def decide(self, item: Item, now: str) -> RevisionContent:
         """Settle the fact of an item. Raises CortexError for one that cannot be stored."""
-        if not item.meta or PIN_EXPORT_KEY not in item.meta:
+        if not item.meta or _EXPORT_KEYS.isdisjoint(item.meta):
             return self._decide(item, now)
-        meta = {name: given for name, given in item.meta.items() if name != PIN_EXPORT_KEY}
+        meta = {name: given for name, given in item.meta.items() if name not in _EXPORT_KEYS}
         is_exported = item.origin is not None or isinstance(item, ExportedItem)
         new = self._decide(structs.replace(item, meta=meta or None), now)
-        return structs.replace(new, pinned=is_exported and item.meta[PIN_EXPORT_KEY] is True)
+        return structs.replace(new, pinned=is_exported and item.meta.get(PIN_EXPORT_KEY) is True)
 
     def _decide(self, item: Item, now: str) -> RevisionContent:
         project = self.choose_project(item)

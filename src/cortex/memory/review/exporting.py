@@ -1,0 +1,24 @@
+"""The marks of facts as an export carries them."""
+
+from msgspec import structs
+
+from cortex.db.connect import Tx
+from cortex.ledger import carried_decisions
+from cortex.ledger.carried_decisions import FactDecisions
+from cortex.ledger.mark_entries import ENDING_DIGITS, REVIEW_EXPORT_KEY
+from cortex.memory import marks, pins
+from cortex.memory.model import Fact
+
+
+def read_all_decisions(tx: Tx) -> dict[str, FactDecisions]:
+    """The decisions that count in a file, by the ending of the fact's id."""
+    return carried_decisions.read_decisions(tx, marks.COUNTS)
+
+
+def mark_for_export(fact: Fact, decisions: dict[str, FactDecisions]) -> Fact:
+    """The revision with its pin and its review decisions in `meta`."""
+    fact = pins.mark_for_export(fact)
+    decided = decisions.get(fact.id[-ENDING_DIGITS:]) if fact.retired_at is None else None
+    if decided is None and REVIEW_EXPORT_KEY not in (fact.meta or ()):
+        return fact
+    return structs.replace(fact, meta=carried_decisions.add_to_meta(fact.meta, decided))
