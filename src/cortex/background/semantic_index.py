@@ -273,7 +273,6 @@ class SemanticIndex:
 
     async def extract(self, reach: ProjectAccess = EVERYWHERE) -> int:
         """Find the entities of what is pending, some seconds at most. Returns how much in `reach` is pending still."""
-        await backlog.renew_outdated_graph(self._database)
         until = time.monotonic() + EXTRACT_BEFORE_READ_SECONDS
         while time.monotonic() < until and await backlog.extract_entities(self._database):
             pass

@@ -16,6 +16,7 @@ from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory import change_order, fact_numbers, kept_sessions, pins
 from cortex.memory.model import Fact, NearbyFact, Objection
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
+from cortex.memory.staleness import Staleness
 from cortex.memory.tally_sql import SAME_STATEMENT, select_tally
 from cortex.memory.time_view import TimeView
 from cortex.memory.unvouched import APART, unvouched_sql
@@ -55,10 +56,6 @@ _AUTHOR = (
     " ORDER BY same.number LIMIT 1))"
 )
 _BY_AGENT = f"instr(lower({_AUTHOR}) || '@', lower(:only_agent) || '@') = 1"
-_STALE = (
-    "(r.fact_id IN (SELECT value FROM json_each(:outdated_ids))"
-    f" OR (r.recorded_at <= :recorded_by AND r.number = 1 AND {STANDING} IS NULL))"
-)
 COLUMNS = f"r.fact_id, p.name, {SAID}, r.recorded_at, r.retired_at, r.number, {_AUTHOR}, {pins.IS_PINNED}, {_VOTES}"
 
 
@@ -199,13 +196,6 @@ def facts_keyed_below(tx: Tx, project: str, prefix: str, view: TimeView) -> list
     return [fact_of_row(row) for row in rows]
 
 
-class Staleness(msgspec.Struct, frozen=True):
-    """The facts whose cited code changed, and those recorded by a time that nobody has revised or voted on."""
-
-    outdated_ids: frozenset[str]
-    recorded_by: str
-
-
 class Filters(msgspec.Struct, frozen=True, kw_only=True):
     """What narrows lists and searches. `projects` None means all that are in `reach`.
 
@@ -258,7 +248,7 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
             parts.append(f"{_VERDICT} IN ({_named('verdict', self.verdicts, bindings)})")
         if self.pinned:
             parts.append(f"r.fact_id IN ({pins.PINNED_IDS})")
-        parts += [*self._history_tests(bindings), *self._exclusions(bindings)]
+        parts += [*self._exclusions(bindings), *([self.stale.condition(bindings)] if self.stale else [])]
         tests = {"key": "r.key =", "thread": "r.thread =", "since": "r.valid_from >=", "until": "r.valid_from <="}
         for name, test in tests.items():
             if (wanted := getattr(self, name)) is not None:
@@ -266,16 +256,10 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
                 bindings[f"only_{name}"] = wanted
         return " AND ".join(parts) or "1", bindings
 
-    def _history_tests(self, bindings: dict[str, Any]) -> Iterator[str]:
+    def _exclusions(self, bindings: dict[str, Any]) -> Iterator[str]:
         if self.agent is not None:
             bindings["only_agent"] = self.agent
             yield _BY_AGENT
-        if self.stale is not None:
-            bindings["outdated_ids"] = msgspec.json.encode(self.stale.outdated_ids).decode()
-            bindings["recorded_by"] = self.stale.recorded_by
-            yield _STALE
-
-    def _exclusions(self, bindings: dict[str, Any]) -> Iterator[str]:
         if self.vouched:
             yield f"NOT {APART}"
         if self.hide_false:

@@ -290,5 +290,6 @@ def _found(tx: Tx, project: str, name: str, seen: TimeView) -> int:
 async def _looked_through(ctx: Context) -> int:
     """Look through what is pending, for a few seconds at most. Returns how many facts are pending still."""
     if ctx.database.writable:
+        await backlog.renew_outdated_graph(ctx.database)
         return await ctx.semantic_index.extract(ctx.reach)
     return await ctx.database.read(lambda tx: backlog.count_unread(tx, ctx.reach))

@@ -26,7 +26,6 @@ from cortex.ops.anchors.reading import attach_anchors, attach_to_all
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.facts.authors import FactChange, list_changes
-from cortex.ops.facts.stale import find_stale
 from cortex.ops.operation import Cli, Request, Tool, operation
 from cortex.ops.search import later_facts
 from cortex.ops.votes.fact_votes import ShownVote, to_shown_vote
@@ -210,7 +209,7 @@ def _resolve_or_name_eraser(tx: Tx, ctx: Context, name: str) -> str:
         raise NotFound(f"{error.message} by {author}", f"`cortex ledger history {fact_id}` lists its changes") from None
 
 
-class FactPage(Struct, frozen=True, kw_only=True, omit_defaults=True):
+class FactPage(Struct, frozen=True, kw_only=True):
     """A page of facts, the last changed first. `next` is the cursor of the following page, null on the last."""
 
     facts: list[Fact]
@@ -304,7 +303,12 @@ async def list_facts(ctx: Context, request: ListFacts) -> FactPage:
         seen = TimeView(as_of=None if request.every else at.as_of, known_at=at.known_at, before=end if place else None)
         return at, narrow.dated(at.since, at.until), seen
 
-    stale = await find_stale(ctx, *(await ctx.database.read(locate))[1:]) if request.stale else None
+    stale = None
+    if request.stale:
+        from cortex.ops.facts.stale import find_stale  # loads the audit's rules, which other reads do not need
+
+        _, filters, view = await ctx.database.read(locate)
+        stale = await find_stale(ctx, filters, view)
 
     def read(tx: Tx) -> FactPage:
         at, dated, seen = locate(tx)

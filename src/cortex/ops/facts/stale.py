@@ -8,8 +8,9 @@ from cortex import times
 from cortex.importers import document_names
 from cortex.memory.anchors import stored
 from cortex.memory.checks import audit_rules
-from cortex.memory.lookup import Filters, Staleness
+from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
+from cortex.memory.staleness import Staleness
 from cortex.memory.time_view import TimeView
 from cortex.ops import refuse_secrets
 from cortex.ops.anchors.reading import attach_to_all

@@ -1,0 +1,22 @@
+"""SQL for the facts that may be stale."""
+
+from typing import Any
+
+import msgspec
+
+from cortex.memory.tally_sql import select_tally
+
+
+class Staleness(msgspec.Struct, frozen=True):
+    """The facts whose cited code changed, and those recorded by a time that nobody has revised or voted on."""
+
+    outdated_ids: frozenset[str]
+    recorded_by: str
+
+    def condition(self, bindings: dict[str, Any]) -> str:
+        """SQL over a revision aliased `r`. Adds its values to `bindings`."""
+        bindings |= {"outdated_ids": msgspec.json.encode(self.outdated_ids).decode(), "recorded_by": self.recorded_by}
+        return (
+            "(r.fact_id IN (SELECT value FROM json_each(:outdated_ids))"
+            f" OR (r.recorded_at <= :recorded_by AND r.number = 1 AND {select_tally('1')} IS NULL))"
+        )
