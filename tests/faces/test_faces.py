@@ -15,6 +15,7 @@ from tests.mcp import client as mcp
 
 import cortex
 import nodes
+from cortex.ops.activity.model import ListActivity, LookUpToldFacts, ToldRevision
 from cortex.ops.agents.admin_key import LockAdmin, RotateAdmin, ShowAdmin, UnlockAdmin
 from cortex.ops.agents.agents import AddAgent, ListAgents, ShowAgent
 from cortex.ops.agents.history import ReadAgentHistory
@@ -260,6 +261,9 @@ STEPS: list[Step] = [
     lambda s: UnsetHub(),
     lambda s: ReadHubInfo(),
     lambda s: ListHubVerdicts(),
+    lambda s: ListActivity(limit=5),
+    lambda s: ListActivity(session="ffffffff"),
+    lambda s: LookUpToldFacts(revisions=[ToldRevision(id=s.id_of(0), revision=1), ToldRevision(id=s.id_of(2))]),
 ]
 
 # What a node refuses to do for somebody on another machine.
@@ -272,7 +276,7 @@ VOLATILE = {
     "until", "digest", "salt", "hash", "origin", "root", "note", "vkey", "trust", "path", "rev", "parent", "leaf",
     "proof", "key_path", "text", "found", "memory", "signatures", "bytes", "log_bytes", "disclosure", "next", "error", "reason", "tokens",
     "promise", "public", "admin", "settle", "log", "registered", "votes_origin", "votes_vkey", "admin_key_path", "genesis",
-    "api_key", "secret", "created_at", "revoked_at", "last_used_at", "memory_mb", "connections", "connections_max",
+    "api_key", "secret", "created_at", "revoked_at", "last_used_at", "last_activity_at", "memory_mb", "connections", "connections_max",
     "answers", "cache_hits", "cache_misses", "cache_hit_rate", "requests_in_flight", "shared_hits", "shared_misses", "shared_failures", "latency_ms_p50", "latency_ms_p99",
 }  # fmt: skip
 
@@ -455,7 +459,7 @@ def test_python_and_mcp_answer_alike(folder: Path) -> None:
     expected = perform("python", folder / "one", only=shared)
     found = perform("mcp", folder / "two")
 
-    alike(expected, found)
+    alike(expected, found, frozenset({"clients"}))  # the status lists the MCP client itself
 
 
 def test_a_node_answers_as_a_file_does(folder: Path) -> None:

@@ -12,7 +12,7 @@ from cortex.activity.client_names import name_client
 from cortex.activity.events import FactRef, RecordedEvent, refer_to
 from cortex.activity.record import ActivityRecord
 from cortex.anchors import CodeFact
-from cortex.mcp.connection import Connection
+from cortex.mcp.connection import McpConnection
 from cortex.memory.episodes.model import Episode, WorkPattern
 from cortex.memory.model import ChainFact, ChangedFact, Fact, NearbyFact, SlotValue, StoredFact, WrittenFact
 from cortex.memory.recall.briefings import Briefing
@@ -57,7 +57,7 @@ _recent = _RecentSummaries()
 class ActivityRecorder:
     """Records the tool calls, resources and prompts that one client is answered."""
 
-    def __init__(self, settings: Settings, connection: Connection) -> None:
+    def __init__(self, settings: Settings, connection: McpConnection) -> None:
         self._record = ActivityRecord.locate(settings)
         self._connection = connection
 

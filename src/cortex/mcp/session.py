@@ -15,7 +15,7 @@ from cortex.app import App, actor_name, open_app
 from cortex.errors import CortexError, Unavailable
 from cortex.mcp import hosts
 from cortex.mcp.activity_recorder import ActivityRecorder
-from cortex.mcp.connection import Connection
+from cortex.mcp.connection import McpConnection
 from cortex.mcp.jsonrpc import error_text
 from cortex.mcp.project import Calling, ProjectResolver
 from cortex.ops.catalog import BY_REQUEST
@@ -50,9 +50,9 @@ class ClientSession:
         identify: Identify,
         resolver: ProjectResolver,
         grant: Permissions = EVERYTHING,
-        connection: Connection | None = None,
+        connection: McpConnection | None = None,
     ) -> None:
-        self._recorder = ActivityRecorder(settings, connection or Connection())
+        self._recorder = ActivityRecorder(settings, connection or McpConnection())
         self.settings = settings
         self.resolver = resolver
         self.grant = grant
