@@ -28,6 +28,7 @@ NEEDED_ARGUMENTS = {
     "cortex_flush_resolve": {"tree": "work"},
     "cortex_flush_run": {"tree": "work"},
     "cortex_lock_release": {"all": True},
+    "cortex_review_propose": {"items": ["new-0123456789ab-012345"]},
     "cortex_session": {"action": "list"},
     "cortex_session_merge": {"keep_open": True},
     "cortex_session_status": {"session": "work"},

@@ -6,13 +6,15 @@ backup or export, so their readers cannot check a guess against a mark. Marks ne
 
 import hmac
 from collections.abc import Iterable
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 
 from cortex.db.connect import Tx, value
 from cortex.ledger.mark_entries import PREFIX as MARK_PREFIX
-from cortex.ledger.node_key import NodeKey
+
+if TYPE_CHECKING:
+    from cortex.ledger.node_key import NodeKey  # hooks import this module, and sign nothing
 
 # A shorter text, such as "ok", is common enough to need its context to be recognised.
 DISTINCT_CHARS_MIN = 24
@@ -48,7 +50,7 @@ class FilePart(NamedTuple):
         return msgspec.json.encode([text, label, seq])
 
 
-def derive_secret(key: NodeKey) -> bytes | None:
+def derive_secret(key: "NodeKey") -> bytes | None:
     """The key of the marks. None without a signing key."""
     return hmac.digest(key.read_seed(""), b"cortex-import-marks/v1", "sha256") if key.exists() else None
 
@@ -58,12 +60,12 @@ def compute_mark(secret: bytes, part: FilePart) -> bytes:
     return hmac.digest(secret, part.identify(), "sha256")[:_MARK_BYTES]
 
 
-def hide_digest(key: NodeKey, digest: bytes) -> bytes:
+def hide_digest(key: "NodeKey", digest: bytes) -> bytes:
     """A file's digest as it is stored: keyed, since the plain one would confirm a guess at a small file's text."""
     return hmac.digest(key.read_seed(""), b"cortex-import-digest/v1" + digest, "sha256")
 
 
-def mark_forgotten(tx: Tx, key: NodeKey, fact_ids: Iterable[str]) -> None:
+def mark_forgotten(tx: Tx, key: "NodeKey", fact_ids: Iterable[str]) -> None:
     """Mark facts that are about to be erased. One that was evidently not imported leaves no mark."""
     secret = derive_secret(key)
     if secret is None:

@@ -24,7 +24,7 @@ Memory that AI agents share and anyone can check. Send `Authorization: Bearer ct
 # What routes are about, in the order of the documents; what is not listed is about the node.
 SUBJECTS = {
     "facts": {"facts"},
-    "memory": {"search", "recall", "projects", "graph", "entities", "days", "activity"},
+    "memory": {"search", "recall", "projects", "graph", "entities", "days", "activity", "review"},
     "trust": {"votes", "agents"},
     "ledgers": {"ledger", "vote-ledger"},
     "keys": {"keys"},

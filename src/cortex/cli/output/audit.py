@@ -27,6 +27,8 @@ def report(found: AuditReport, screen: Screen) -> Iterator[str]:
             yield f"  {counted(project.updates - updates, 'possible update')} not listed: use --kind update and --limit"
     part = "" if found.looked_at == found.facts else f"{found.looked_at:,} of "
     yield f"looked at {part}{counted(found.facts, 'fact')}; nothing was changed"
+    if any(each.settle and each.kind != "secret" for each in found.findings):
+        yield "`cortex review` decides most of these with one key each"
     if found.next is not None:
         yield f"older ones: --before {found.next}"
 

@@ -131,13 +131,14 @@ def _answer(words: list[str]) -> list[str]:
     event = _read_event(plain, _standard_input)._replace(keeps=NO_KEEP not in words)
     deed = events.action_for(event.name) or ""
     texts: list[str] = []
-    if deed != "edit":
-        _try(words, lambda: texts.extend(_act(words, event, deed, flags)))
     notices: list[str] = []
+    notes: list[str] = []
+    if deed == "recall":
+        _try(words, lambda: _mention_review(event, flags, notes, notices))
+    if deed != "edit":
+        _try(words, lambda: texts.extend(_act(words, event, deed, flags, notes)))
     if deed == "prompt" and NO_KEEP not in words:
         _try(words, lambda: _capture_rules(event, flags, texts, notices))
-    if deed == "recall":
-        _try(words, lambda: _mention_review(event, flags, texts, notices))
     if deed == "edit" or CODE in words:
         from cortex.integrations.hooks import code_notes  # without code memory no hook pays for it
 
@@ -169,14 +170,16 @@ def _keep_work(event: events.Event, flags: dict[str, str], deadline: float) -> N
         before_shell.keep_work(folders, flags, deadline)
 
 
-def _act(words: list[str], event: events.Event, deed: str, flags: dict[str, str]) -> list[str]:
+def _act(words: list[str], event: events.Event, deed: str, flags: dict[str, str], notes: list[str]) -> list[str]:
     queued: list[save_queue.QueuedFolders] = []
     if FOLLOW_MEMORY in words and NO_KEEP not in words and deed != "prompt":
         _try(words, lambda: queued.extend(_queue_folders(event, flags, always=deed == "save")))
     if deed in {"recall", "prompt"}:
         from cortex.integrations.hooks import recall  # reads the memory; other hooks only queue what is to be saved
 
-        return recall.answer_start(event, flags, *queued) if deed == "recall" else recall.answer_prompt(event, flags)
+        if deed == "prompt":
+            return recall.answer_prompt(event, flags)
+        return recall.answer_start(event, flags, next(iter(queued), None), notes=notes)
     home = settings.home()
     if deed == "compact":
         with sessions.session_state(home, event.session) as remembered:
@@ -194,8 +197,8 @@ def _queue_folders(event: events.Event, flags: dict[str, str], *, always: bool) 
     return [queued] if queued else []
 
 
-def _mention_review(event: events.Event, flags: dict[str, str], texts: list[str], notices: list[str]) -> None:
-    """Tell the user about a long review queue; through the model if the client shows no notices."""
+def _mention_review(event: events.Event, flags: dict[str, str], notes: list[str], notices: list[str]) -> None:
+    """Tell the user about a long review queue; by a note in the briefing if the client shows no notices."""
     from cortex.integrations.hooks import review_notice  # only the start of a session needs it
 
     if (line := review_notice.describe_queue(event, flags)) is None:
@@ -203,7 +206,7 @@ def _mention_review(event: events.Event, flags: dict[str, str], texts: list[str]
     if event.host in output.NOTICE_HOSTS:
         notices.append(line)
     else:
-        texts.append(f"{line} Tell the user in one sentence; do not run it yourself.")
+        notes.append(f"{line} Tell the user; do not run it yourself.")
 
 
 def _capture_rules(event: events.Event, flags: dict[str, str], texts: list[str], notices: list[str]) -> None:

@@ -40,10 +40,12 @@ _NO_CONSENT = (
 )
 
 
-def answer_start(event: Event, flags: dict[str, str], unsaved: QueuedFolders | None = None) -> list[str]:
+def answer_start(
+    event: Event, flags: dict[str, str], unsaved: QueuedFolders | None = None, *, notes: Iterable[str] = ()
+) -> list[str]:
     """Build the briefing for a new or compacted session. It is empty if the session has all of it already.
 
-    `unsaved` are memory folders whose changes wait to be saved.
+    `unsaved` are memory folders whose changes wait to be saved. `notes` are added within the budget.
     """
     try:
         chosen = settings.load(flags=flags, cwd=event.folder)
@@ -70,7 +72,9 @@ def answer_start(event: Event, flags: dict[str, str], unsaved: QueuedFolders | N
     links = Arrangement(
         facts=[*anchored.facts, *found.facts], later=anchored.later | found.later, repeats=found.repeats
     )
-    found = _attach_anchors(chosen, event, structs.replace(found, notes=found.notes + anchored.notes), anchored.facts)
+    found = _attach_anchors(
+        chosen, event, structs.replace(found, notes=[*found.notes, *anchored.notes, *notes]), anchored.facts
+    )
     briefing = briefings.build_briefing(
         found.facts,
         max_tokens=budget,
