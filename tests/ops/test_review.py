@@ -195,6 +195,23 @@ def test_bulk_retraction_is_undone_as_a_whole(memory: Memory) -> None:
     assert {(fact.content, fact.actor, fact.valid_from) for fact in memory.call(ListFacts()).facts} == before
 
 
+def test_duplicates_with_and_without_meta(memory: Memory) -> None:
+    store(memory, PLAIN, meta={"page": 1})
+    store(memory, f"Note: {PLAIN}")
+    assert [texts(item) for item in queue(memory)] == [[f"Note: {PLAIN}", PLAIN]]
+
+
+def test_many_wordings_shorten_the_window(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(waiting.scan_files, "__defaults__", (None, 3))
+    monkeypatch.setattr("cortex.memory.review.rows.WORDINGS_MAX", 2)
+    statements = [PLAIN, OLD, "Lunch is served on the roof"]
+    for text in (*statements, *(f"Note: {text}" for text in statements)):
+        store(memory, text)
+    first = memory.call(ListReview())
+    second = memory.call(ListReview(before=first.older))
+    assert [texts(item)[1] for item in (*first.items, second.items[0])] == statements[::-1]
+
+
 def test_duplicates_keep_the_wording_with_votes(memory: Memory) -> None:
     first = store(memory, PLAIN)
     memory.call(AddAgent(name="auditor"))

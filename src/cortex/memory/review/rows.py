@@ -18,7 +18,7 @@ from cortex.memory.time_view import TimeView
 from cortex.memory.updates.reading import WORDINGS_MAX, Source
 
 # How many revisions of each file the queue examines at once. This keeps its cost the same in a memory of any size.
-REVIEW_REVISIONS_MAX = 5_000
+REVIEW_REVISIONS_MAX = 2_000
 DISPUTED_MAX = 1_000
 _TEXT_CHARS = 400
 
@@ -32,7 +32,8 @@ _COLUMNS = (
     f" r.tags, r.recorded_at, r.valid_from, r.valid_until, r.log, r.idx, {pins.IS_PINNED},"
     f" {captured.IS_CANDIDATE},"
     f" r.thread IS NOT NULL OR {kept_sessions.KEPT} OR r.type = 'pattern',"
-    f""" instr(r.meta, '"{META_KEY}"') > 0, iif(r.valid_until IS NULL, NULL, r.meta ->> '$."{REPLACED_BY}"'),"""
+    f""" ifnull(instr(r.meta, '"{META_KEY}"'), 0) > 0,"""
+    f""" iif(r.valid_until IS NULL, NULL, r.meta ->> '$."{REPLACED_BY}"'),"""
     " (SELECT trait FROM revision_trait WHERE revision_id = r.id),"
     " (SELECT group_id FROM fact_repeat WHERE fact_id = r.fact_id)"
 )
@@ -41,6 +42,12 @@ _BY_FACT = (
     "json_each(:wanted) AS j CROSS JOIN revision AS r INDEXED BY sqlite_autoindex_revision_2 ON r.fact_id = j.value"
 )
 _GROUP = f"SELECT fact_id FROM fact_repeat WHERE group_id = ? ORDER BY since DESC LIMIT {WORDINGS_MAX}"
+_GROUP_SIZES = (
+    "SELECT min(j.key),"
+    f" (SELECT count(*) FROM (SELECT 1 FROM fact_repeat WHERE group_id = g.group_id LIMIT {WORDINGS_MAX}))"
+    " FROM json_each(?) AS j CROSS JOIN revision AS r ON r.id = j.value"
+    " CROSS JOIN fact_repeat AS g ON g.fact_id = r.fact_id GROUP BY g.group_id ORDER BY 1"
+)
 
 
 class FactRow(NamedTuple):
@@ -106,7 +113,8 @@ class RowReader:
         )
         lists: list[Any] = [tx.execute(query, (past, size + 1)).fetchall() for query in queries]
         row_ids = heapq.nlargest(size + 1, (row_id for rows in lists for (row_id,) in rows))
-        last = value(tx, "SELECT rev FROM revision WHERE id = ?", (row_ids[-2],)) if len(row_ids) > size else None
+        size = _shorten_window(tx, row_ids, size)
+        last = value(tx, "SELECT rev FROM revision WHERE id = ?", (row_ids[size - 1],)) if len(row_ids) > size else None
         return self._read(file, _BY_ROW, row_ids[:size]), None if last is None else str(last)
 
     def read_objected(self) -> list[FactRow]:
@@ -170,6 +178,16 @@ class RowReader:
     def _load_decided(self, file: int, fact_ids: list[str]) -> None:
         by_fact = decisions.read_marks(self.sources[file].tx, DECISION, fact_ids)
         self._decided |= {(file, fact_id): by_fact.get(fact_id, {}) for fact_id in fact_ids}
+
+
+def _shorten_window(tx: Tx, row_ids: list[int], size: int) -> int:
+    """How many of these revisions to examine. Each brings all wordings of its statement along, so those count too."""
+    room = max(size, WORDINGS_MAX) + WORDINGS_MAX
+    groups: Any = tx.execute(_GROUP_SIZES, (msgspec.json.encode(row_ids[:size]).decode(),)).fetchall()
+    for position, wordings in groups:
+        if (room := room - wordings) < 0:
+            return int(position)
+    return size
 
 
 def select_latest_revisions(tx: Tx, fact_id: str, limit: int) -> list[Any]:

@@ -26,7 +26,8 @@ _LINKS = (
 def find_updates(reader: RowReader, rows: Sequence[FactRow]) -> Iterator[ReviewCase]:
     """A case for each undecided link to one of these facts, the likeliest first."""
     # Links belong to the first wording of a statement, which may have been retracted as a duplicate.
-    wordings = (one for row in rows if row.group for one in reader.list_members(row.file, row.group))
+    groups = {(row.file, row.group) for row in rows if row.group}
+    wordings = (one for group in groups for one in reader.list_members(*group))
     wanted = msgspec.json.encode({*wordings, *(row.id for row in rows)}).decode()
     links: list[Any] = [
         (*link, file) for file, source in enumerate(reader.sources) for link in source.tx.execute(_LINKS, (wanted,))
