@@ -13,6 +13,7 @@ import pytest
 from tests.cli.argv import drive
 
 import cortex
+from cortex import times
 from cortex.bench.month.reviewer import plan_keys
 from nodes import running
 from repositories import Repository
@@ -60,12 +61,14 @@ class Sitting:
 
 
 @contextmanager
-def sit(columns: int = 80, lines: int = 24) -> Iterator[Sitting]:
+def sit(columns: int = 80, lines: int = 24, words: tuple[str, ...] = ("review",)) -> Iterator[Sitting]:
     pty = pytest.importorskip("pty")
     ours, theirs = pty.openpty()
     env = {**os.environ, "COLUMNS": str(columns), "LINES": str(lines), "TERM": "xterm", "NO_COLOR": "1"}
-    command = [sys.executable, "-m", "cortex", "review"]
-    with subprocess.Popen(command, stdin=theirs, stdout=theirs, stderr=theirs, env=env) as process:
+    command = [sys.executable, "-m", "cortex", *words]
+    # In a session of its own, a passphrase is read from this terminal and not from the one that runs the tests.
+    streams = dict.fromkeys(("stdin", "stdout", "stderr"), theirs)
+    with subprocess.Popen(command, **streams, env=env, start_new_session=True) as process:
         try:
             yield Sitting(ours, process)
         finally:
@@ -97,6 +100,44 @@ def test_keys_decide_undo_and_edit() -> None:
         assert sitting.process.wait(60) == 0
     assert list_current() == {f"{NEW} evening", JUNK[1], "Invoices are \x1b[31m numbered per customer"}
     assert [item["kind"] for item in list_items()] == ["new"]
+
+
+@pytest.mark.parametrize("keys", ["k", "e"])
+def test_locked_admin_key_is_asked_for(keys: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    fill(NEW)
+    run("vote-ledger", "init")
+    with monkeypatch.context() as patch:
+        patch.setenv("CORTEX_ADMIN_PASSPHRASE", "correct horse battery")
+        run("admin", "lock")
+    with sit() as sitting:
+        sitting.press("")
+        for passphrase, message in (("wrong", "Failed: cannot make"), ("correct horse batterx\x7fy", "now trusted")):
+            if keys == "e":
+                sitting.press("e", until=("Thursday",), screens=0)
+            asked = sitting.press(" evening\n" if keys == "e" else keys, until=("Passphrase", "q quit"), screens=0)
+            assert "Passphrase" in asked
+            assert message in " ".join(sitting.press(f"{passphrase}\n").split())
+    assert list_items() == []
+
+
+def test_only_a_vote_at_a_terminal_makes_trusted(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("CORTEX_AGENT", "ana")
+    fill(NEW)
+    vote = ("vote", list_items()[0]["facts"][0]["fact"]["id"], "+1")
+    assert json.loads(drive([*vote, "--json"])[1])["level"] == "untrusted"
+    with sit(words=vote) as sitting:
+        assert sitting.process.wait(60) == 0
+        assert "you (ana) hold the admin key" in sitting.press("", until=("now trusted",), screens=0)
+    assert json.loads(drive([*vote, "--json"])[1])["level"] == "trusted"
+
+
+def test_hook_does_not_count_the_persons_own_changes(process) -> None:
+    fill(*(f"{count} passed" for count in range(100, 105)))
+    for item in list_items():
+        run("revise", item["facts"][0]["fact"]["id"], "--valid-until", times.now())
+    event = {"session_id": "one", "cwd": str(Path.cwd()), "source": "startup", "transcript_path": "none.jsonl"}
+    started = process("hook", "claude-code", "SessionStart", input=json.dumps(event).encode())
+    assert (list_items(), b"review" in started.stdout) == ([], False)
 
 
 def test_bulk_key_reaches_only_what_is_on_the_screen() -> None:

@@ -1,11 +1,10 @@
-"""`cortex install` vouches for a client, and a vote at a terminal makes the person trusted."""
+"""`cortex install` and the review vouch for a client."""
 
 from pathlib import Path
 
 import pytest
 from tests.cli.argv import drive, run
 
-from cortex.cli import terminal
 from cortex.integrations.clients import agent_name
 
 CODEX = agent_name("codex")
@@ -14,16 +13,6 @@ INSTALL = ["install", "--client", "codex", "--json"]
 
 def levels() -> dict[str, str]:
     return {agent["name"]: agent["level"] for agent in run(["agent", "list", "--json"]).body["agents"]}
-
-
-def test_only_a_vote_at_a_terminal_makes_trusted(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("CORTEX_AGENT", "ana")
-    fact = run(["store", "Backups run at night", "--json"]).body["id"]
-    assert run(["vote", fact, "+1", "--json"]).body["level"] == "untrusted"
-    monkeypatch.setattr(terminal, "is_interactive", lambda: True)
-    code, out, err = drive(["vote", fact, "+1"])
-    assert (code, levels()) == (0, {"ana": "trusted"})
-    assert b"you (ana) hold the admin key, so you are now trusted" in out + err
 
 
 @pytest.mark.parametrize("scope", ["user", "project"])

@@ -1,12 +1,16 @@
 """The review queue: what waits, what each action does, undo, and who may decide."""
 
+import asyncio
+from dataclasses import replace
+
 import pytest
 
 from cortex import times
 from cortex.errors import Forbidden, Invalid, NotFound
 from cortex.memory import captured
 from cortex.memory.project_access import ProjectAccess
-from cortex.memory.review import waiting
+from cortex.memory.review import updates, waiting
+from cortex.ops.facts.commands import FactRetracted, FactsStored
 from cortex.ops.permissions import Permissions
 from cortex.ops.review.model import ReviewItem, ReviewOutcome
 from cortex.requests import (
@@ -16,10 +20,12 @@ from cortex.requests import (
     ForgetFact,
     ListFacts,
     ListReview,
+    PinFact,
     ProposeReview,
     ReadStatus,
     ReadVotes,
     Recall,
+    ResolveFact,
     ReviseFact,
     SearchFacts,
     SelectHookFacts,
@@ -370,3 +376,103 @@ def test_vote_after_a_quiet_month_needs_evidence_of_the_time(memory: Memory, pau
     result = memory.call(DecideReview(items=[queue(memory)[0].id], action="keep"))
     assert (result.ok, bool(votes(memory, fact))) == (is_cast, is_cast)
     assert is_cast or "confirm-clock" in result.notes[0]
+
+
+@pytest.mark.parametrize(("kind", "action"), [("duplicates", "merge"), ("update", "replace")])
+def test_wording_in_another_project_does_not_block_a_decision(memory: Memory, kind: str, action: str) -> None:
+    store(memory, OLD, project="user")
+    store(memory, f"Note: {OLD}")
+    elsewhere = store(memory, f"{OLD}.", project="other")
+    if kind == "update":
+        store(memory, MIDDLE, project="user")
+    decide(memory, kind, action)
+    shown = memory.call(ShowFact(id=elsewhere))
+    assert (f"Note: {OLD}" in current(memory), shown.valid_until, shown.retired_at) == (False, None, None)
+
+
+def test_value_of_a_key_is_never_retracted_as_a_duplicate(memory: Memory) -> None:
+    """The key's previous value would hold again."""
+    store(memory, "Receipts have no numbers", key="numbering")
+    store(memory, PLAIN, key="numbering")
+    memory.call(PinFact(id=store(memory, f"Note: {PLAIN}")))
+    store(memory, f"{PLAIN}.")
+    decide(memory, "duplicates", "merge")
+    assert (current(memory), queue(memory, "duplicates")) == ({PLAIN, f"Note: {PLAIN}"}, [])
+
+
+def test_keeping_more_wordings_than_fit_an_item_comes_to_an_end(
+    memory: Memory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(updates, "CASE_FACTS_MAX", 2)
+    for text in (PLAIN, f"Note: {PLAIN}", f"{PLAIN}."):
+        store(memory, text)
+    decide(memory, "duplicates", "keep")
+    decide(memory, "duplicates", "keep")
+    assert queue(memory) == []
+
+
+def test_replacement_by_the_reviewer_waits_for_nobody_else(memory: Memory) -> None:
+    store(memory, OLD)
+    store(memory, MIDDLE)
+    decide(memory, "update", "replace")
+    assert queue(memory, "changed", actor="colleague") == []
+
+
+def test_revert_says_that_the_key_keeps_its_newer_value(memory: Memory) -> None:
+    old = store(memory, OLD, key="backup")
+    new = store(memory, MIDDLE, key="backup", replaces=[old])
+    assert f"cortex retract {new[-8:]}" in decide(memory, "changed", "revert").notes[0]
+
+
+def test_undoing_two_decisions_on_one_fact_brings_it_back(memory: Memory) -> None:
+    fact = store(memory, PLAIN)
+    decide(memory, "new", "keep")
+    memory.call(ReviseFact(id=fact, content="Invoices have no numbers"), actor="gemini")
+    decide(memory, "changed", "keep")
+    undo(memory)
+    memory.call(UndoReview())
+    assert [item.kind for item in queue(memory)] == ["changed"]
+
+
+def test_undo_casts_no_vote_for_a_text_that_changed_since(memory: Memory) -> None:
+    fact = store(memory, PLAIN)
+    memory.call(CastVote(id=fact, vote=1))
+    decide(memory, "new", "keep")
+    memory.call(ReviseFact(id=fact, content="Invoices have no numbers"), actor="gemini")
+    assert memory.call(UndoReview()).outcomes[0].error == "conflict"
+    assert memory.call(ShowFact(id=fact)).consensus_score == 1
+
+
+def test_undo_keeps_a_later_vote_and_a_later_resolution(memory: Memory) -> None:
+    fact = store(memory, PLAIN)
+    decide(memory, "new", "keep")
+    memory.call(CastVote(id=fact, vote=-1, reason="per year"))
+    decide(memory, "disputed", "true")
+    memory.call(ResolveFact(id=fact, truth=False))
+    assert [memory.call(UndoReview()).outcomes[0].error for _ in range(2)] == ["conflict", "conflict"]
+    shown = memory.call(ShowFact(id=fact))
+    assert (shown.resolved, shown.verdict, votes(memory, fact)) == (True, "disputed", {"tester": -1})
+
+
+def test_interrupted_decision_and_undo_lose_no_fact(memory: Memory) -> None:
+    junk = {STATUS, "Thanks, looks good", "212 passed"}
+    for text in junk:
+        store(memory, text)
+    own = memory.app.context
+
+    async def interrupt(request: DecideReview | UndoReview) -> None:
+        class InterruptedJournal:
+            async def commit(self, command):
+                result = await own.journal.commit(command)
+                if isinstance(command, FactRetracted | FactsStored) and not task.cancelling():
+                    task.cancel()  # as Ctrl-C does
+                    await asyncio.sleep(0)
+                return result
+
+        task = asyncio.create_task(memory.app.call(request, context=replace(own, journal=InterruptedJournal())))
+        with pytest.raises(asyncio.CancelledError):
+            await task
+
+    asyncio.run(interrupt(DecideReview(items=[item.id for item in queue(memory)], action="retract")))
+    asyncio.run(interrupt(UndoReview()))
+    assert (current(memory), memory.call(ListReview()).latest_decision) == (junk, None)

@@ -4,11 +4,13 @@ import asyncio
 from contextlib import closing
 from dataclasses import replace
 
+import pytest
 from msgspec import structs
 from sites import Site
 
 from cortex.integrations.clients import agent_name
 from cortex.ops.facts.write import StoreFact
+from cortex.ops.review.model import DecideReview, ListReview, UndoReview
 from cortex.ops.votes.ballots import CastVote, CountedVote
 from cortex.ops.votes.fact_votes import ReadVotes
 from cortex.ops.votes.person import cast_person_votes
@@ -57,3 +59,21 @@ def test_mcp_server_with_an_admin_api_key_is_not_the_person(hub: Site, laptop: S
         ("hub", "trusted"),
         ("hub-agent", "untrusted"),
     ]
+
+
+@pytest.mark.parametrize("voter", ["laptop", "laptop-agent"])
+def test_undo_on_a_device_withdraws_a_vote_that_the_hub_does_not_list(hub: Site, laptop: Site, voter: str) -> None:
+    """The vote still waits on the device, or the hub counted it under another name."""
+    fact = laptop.store("Backups run at night").id
+    laptop.sync()
+    [item] = laptop.call(ListReview()).items
+    if voter == "laptop":
+        hub.online = False
+    else:
+        person = replace(hub.app.context, caller=replace(hub.app.context.caller, actor="laptop"))
+        asyncio.run(cast_person_votes(person, {hub.store("Lunch is served on the roof").id: 1}))
+    assert laptop.call(DecideReview(items=[item.id], action="keep")).ok
+    hub.online = True
+    assert laptop.call(UndoReview()).ok
+    laptop.sync()
+    assert votes(hub, fact) == {voter: 0}

@@ -196,7 +196,10 @@ def _unlocked(context: Context, error: Locked) -> Context:
     """The context with the passphrase of the admin key, which a person at the terminal is asked for."""
     if not terminal.is_interactive():
         raise error
-    given = click.prompt(f"Passphrase ({error.message})", hide_input=True, err=True)
+    from cortex.cli.review.keyboard import switch_line_mode  # few commands ask
+
+    with switch_line_mode(by_line=True):  # the review reads single keys, and Backspace would be one of them
+        given = click.prompt(f"Passphrase ({error.message})", hide_input=True, err=True)
     return replace(context, settings=structs.replace(context.settings, admin_passphrase=Secret(given)))
 
 

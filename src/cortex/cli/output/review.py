@@ -43,7 +43,8 @@ def _format_fact(shown: ReviewFact, screen: Screen, width: int, in_full: bool) -
     label = "" if shown.role == "fact" else f"{shown.role}: "
     text = terminal.wrap(label + terminal.one_line(fact.content), width)
     flags = {"private": shown.private, "pinned": fact.pinned, fact.verdict: fact.verdict != "none"}
-    details = [short(fact.id), fact.project, fact.actor, age(fact.valid_from, screen.now)]
+    key = [] if fact.key is None else [f"key {fact.key}"]
+    details = [short(fact.id), fact.project, *key, fact.actor, age(fact.valid_from, screen.now)]
     about = terminal.one_line(", ".join([*details, *(name for name, is_set in flags.items() if is_set)]))
     lines = text if in_full else _shorten(text, FACT_LINES_MAX)
     if terminal.cells(joined := f"{lines[-1]}  ({about})") <= width:

@@ -35,7 +35,7 @@ def _read_sequence(terminal: int) -> str:
 @contextmanager
 def switch_line_mode(*, by_line: bool) -> Iterator[None]:
     """Have the terminal pass on each key without an echo, or whole lines. Unlike `click.getchar`, this loses no key."""
-    if sys.platform == "win32":
+    if sys.platform == "win32" or not sys.stdin.isatty():
         yield
         return
     import termios  # Windows has none

@@ -13,6 +13,7 @@ from cortex.memory.project_location import locate_project
 from cortex.memory.review import waiting
 from cortex.memory.review.rows import REVIEW_REVISIONS_MAX
 from cortex.settings import Settings
+from cortex.system import machine
 
 MENTION_SECONDS = 7 * 86_400
 # Asking a node delays the session, so a short queue is not asked for again at once.
@@ -59,7 +60,7 @@ def _count_waiting(chosen: Settings, project: str) -> int:
         if reading is None:
             return count
         for size in (QUICK_REVISIONS, REVIEW_REVISIONS_MAX):
-            own = waiting.count_cases(*reading, reviewer=chosen.agent or "", size=size)
+            own = waiting.count_cases(*reading, reviewer=chosen.agent or machine.user_name(), size=size)
             if count + own < waiting.MENTION_FROM_ITEMS:
                 break
     return count + own

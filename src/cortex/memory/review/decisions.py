@@ -11,7 +11,7 @@ import msgspec
 
 from cortex.db.connect import Tx, value
 from cortex.ids import dashed
-from cortex.ledger.mark_entries import DECISION, is_of_kind_sql
+from cortex.ledger.mark_entries import DECISION, UNDO_STEP, is_of_kind_sql
 from cortex.ledger.mark_entries import ENDING_DIGITS as ENDING_DIGITS  # noqa: PLC0414 - importers need these too
 from cortex.ledger.mark_entries import KEPT_REPEAT as KEPT_REPEAT  # noqa: PLC0414
 from cortex.ledger.mark_entries import REVIEWED as REVIEWED  # noqa: PLC0414
@@ -26,9 +26,15 @@ _OF_FACTS = (
     "SELECT j.key, m.subject, max(m.digest), m.actor FROM json_each(?) AS j CROSS JOIN transactions AS m"
     f" ON m.subject > j.value AND m.subject < j.value || '.' WHERE {marks.COUNTS} GROUP BY j.key, m.subject"
 )
+# A decision writes its marks and then its steps, in one transaction.
+_WRITTEN_WITH_STEP = (
+    "SELECT m.digest FROM (SELECT log, idx FROM transactions WHERE subject = :step ORDER BY digest LIMIT 1) AS s"
+    " CROSS JOIN transactions AS m INDEXED BY transactions_subject"
+    " WHERE m.subject = :mark AND m.log = s.log AND m.idx < s.idx ORDER BY m.idx DESC LIMIT 1"
+)
 _EARLIER_STATE = (
-    f"SELECT m.digest FROM transactions AS m WHERE m.subject = ? AND {marks.COUNTS}"
-    " ORDER BY m.digest DESC LIMIT 1 OFFSET 1"
+    "SELECT max(m.digest) FROM transactions AS m"
+    f" WHERE m.subject = :mark AND {marks.COUNTS} AND m.digest < ({_WRITTEN_WITH_STEP})"
 )
 
 
@@ -68,9 +74,10 @@ def write_topic(tx: Tx, log: "LogAppender", kind: str, fact: tuple[str, str], to
     marks.write_subject(tx, log, name_subject(kind, fact[0], topic), *fact, state)
 
 
-def read_earlier_state(tx: Tx, fact_id: str, topic: str) -> int:
-    """The value that a decision's mark had before its last change."""
-    return read_state(value(tx, _EARLIER_STATE, (name_subject(DECISION, fact_id, topic),)))
+def read_earlier_state(tx: Tx, fact_id: str, topic: str, step_name: str) -> int:
+    """The value that a decision's mark had before the step that set it."""
+    subjects = {"mark": name_subject(DECISION, fact_id, topic), "step": dashed(UNDO_STEP + step_name)}
+    return read_state(value(tx, _EARLIER_STATE, subjects))
 
 
 def is_dismissed_sql(earlier: str, later: str) -> str:

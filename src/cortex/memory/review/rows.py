@@ -138,6 +138,10 @@ class RowReader:
         self.load([fact_id])
         return self._rows[fact_id]
 
+    def list_projects(self) -> set[str]:
+        """The projects of the facts that were read so far."""
+        return {row.project for row in self._rows.values() if row}
+
     def list_members(self, file: int, group: str) -> list[str]:
         """The ids of all wordings of a statement, the latest first."""
         if (file, group) not in self._groups:

@@ -36,8 +36,8 @@ class StepKind(IntEnum):
     REVISED = 2  # the argument is the earlier revision's number, and the last 32 bits of the new one's stamp
     RETRACTED = 3  # the argument is 1 if it was pinned
     PINNED = 4
-    VOTED = 5  # the argument is the earlier vote plus 1
-    RESOLVED = 6  # the argument is the earlier truth plus 1
+    VOTED = 5  # the argument is the earlier vote plus 1, and 32 bits that identify the text
+    RESOLVED = 6  # the argument is the earlier truth plus 1, plus 3 if it was resolved as true
 
 
 class ReviewStep(NamedTuple):

@@ -53,9 +53,14 @@ def find_duplicates(reader: RowReader, rows: Sequence[FactRow]) -> Iterator[Revi
         # Across projects, a wording may be the only one that its project has.
         own = [row.project for row in members if row.project != USER][:1]
         members = [row for row in members if row.project in (USER, *own)]
-        if len(members) > 1 and any(KEPT_REPEAT not in reader.read_decided(file, row.id) for row in members):
-            kept = max(members, key=lambda row: _weigh_wording(reader, row))
-            facts = (kept, *[row for row in members if row is not kept][: CASE_FACTS_MAX - 1])
+        undecided = {row.id for row in members if KEPT_REPEAT not in reader.read_decided(file, row.id)}
+        if len(members) < 2 or not undecided:
+            continue
+        kept = max(members, key=lambda row: _weigh_wording(reader, row))
+        # Retracting the value of a key would bring back the key's previous value.
+        repeats = [row for row in members if row is not kept and row.key is None]
+        facts = (kept, *sorted(repeats, key=lambda row: row.id not in undecided)[: CASE_FACTS_MAX - 1])
+        if repeats and any(row.id in undecided for row in facts):
             version = [(row.id, row.fingerprint) for row in facts]
             yield ReviewCase("duplicates", file, kept.id, facts, "", version, KEPT_REPEAT)
 

@@ -8,7 +8,7 @@ from typing import Any
 from cortex.db.connect import Tx
 from cortex.ids import short
 from cortex.ledger.mark_entries import DECISION
-from cortex.memory import captured, lookup
+from cortex.memory import captured, lookup, slots
 from cortex.memory.model import Fact, WrittenFact
 from cortex.memory.review import decisions
 from cortex.memory.review.cases import ReviewCase
@@ -42,6 +42,16 @@ def read_stamp(tx: Tx, fact_id: str) -> int:
     """The stamp of a fact's newest revision."""
     fact = lookup.current(tx, fact_id)
     return decisions.stamp_revision(replacing.read_salt(tx, fact), fact.valid_until)
+
+
+def read_truth(fact: Fact) -> int:
+    """1 or -1 if a person resolved a fact as true or as false, else 0."""
+    return fact.resolved * (1 if fact.verdict == "verified" else -1)
+
+
+def read_text_stamp(tx: Tx, fact_id: str) -> int:
+    """The last bits of a stamp that, like a fact's votes, does not change when the fact is replaced."""
+    return decisions.stamp_revision(replacing.read_salt(tx, lookup.current(tx, fact_id)), None) % (1 << STAMP_BITS)
 
 
 def list_endorsed(case: ReviewCase, action: ActionName) -> Sequence[FactRow]:
@@ -83,11 +93,16 @@ class CaseChanges:
         """Note a change for undo."""
         self._add_step(row.file, kind, row.id, row.project, argument)
 
+    async def note_vote(self, row: FactRow, previous: int) -> None:
+        """Note the person's vote for undo."""
+        stamp = await self.files.contexts[row.file].database.read(partial(read_text_stamp, fact_id=row.id))
+        self.add_step(row, StepKind.VOTED, (previous + 1) << STAMP_BITS | stamp)
+
     async def _resolve(self, row: FactRow, *, is_true: bool) -> str:
         before = await self._read(row)
         await confirm_evident_time(self.files.ctx)
         resolution = await self._call(ResolveFact(id=row.id, truth=is_true, revision=row.revision))
-        self.add_step(row, StepKind.RESOLVED, 1 + before.resolved * (1 if before.verdict == "verified" else -1))
+        self.add_step(row, StepKind.RESOLVED, 3 * is_true + 1 + read_truth(before))
         await self._mark_reviewed(row)
         return f"Resolved {short(row.id)} as {resolution.truth}."
 
@@ -100,6 +115,7 @@ class CaseChanges:
                 self.add_step(newer, StepKind.PINNED)
         for row in holding:
             await self._note_revision(row)
+            await self._mark_reviewed(row)  # otherwise other reviewers get it as a change by an agent
         return f"{short(newer.id)} replaces {', '.join(short(row.id) for row in older)}."
 
     def _dismiss_link(self) -> str:
@@ -139,6 +155,9 @@ class CaseChanges:
         )
         await self._note_revision(row)
         await self._mark_reviewed(row)
+        holder = await ctx.database.read(partial(slots.current, project=row.project, key=row.key, now=ctx.now()))
+        if holder not in (None, row.id):
+            self.notes.append(f"Its key keeps a newer value. If that is wrong, run `cortex retract {short(holder)}`.")
         return f"Reverted {short(row.id)} to revision {self.case.base}."
 
     async def _revise(self, row: FactRow, text: str | None) -> None:

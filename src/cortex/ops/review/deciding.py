@@ -1,6 +1,7 @@
 """A person's decisions, and an agent's proposals."""
 
-from collections.abc import Sequence
+import asyncio
+from collections.abc import Awaitable, Sequence
 from functools import partial
 
 from cortex import times
@@ -8,7 +9,7 @@ from cortex.errors import Conflict, CortexError, Forbidden, Invalid, Locked
 from cortex.ledger.mark_entries import PROPOSAL
 from cortex.memory.review import undo_log
 from cortex.memory.review.cases import ReviewCase
-from cortex.memory.review.undo_log import StepKind
+from cortex.memory.review.rows import FactRow
 from cortex.ops.context import Context
 from cortex.ops.operation import Tool, operation
 from cortex.ops.review import listing
@@ -17,7 +18,7 @@ from cortex.ops.review.changes import REVISING, CaseChanges, list_endorsed
 from cortex.ops.review.commands import NewMark, ReviewRecorded, refuse_unvouched
 from cortex.ops.review.files import ReviewFiles, open_files
 from cortex.ops.review.model import ActionName, DecideReview, ItemOutcome, ProposeReview, ReviewOutcome
-from cortex.ops.votes.person import cast_person_votes, is_person
+from cortex.ops.votes.person import cast_person_votes, check_passphrase, is_person
 
 
 @operation(
@@ -39,6 +40,20 @@ async def decide(ctx: Context, request: DecideReview) -> ReviewOutcome:
     """
     if not is_person(ctx):
         return await _propose(ctx, request.items, request.action)
+    return await run_to_end(_decide(ctx, request))
+
+
+async def run_to_end(work: Awaitable[ReviewOutcome]) -> ReviewOutcome:
+    """Put off a cancellation, such as Ctrl-C. Otherwise a fact could be changed without the step that undoes it."""
+    task = asyncio.ensure_future(work)
+    try:
+        return await asyncio.shield(task)
+    except asyncio.CancelledError:
+        await asyncio.wait([task])
+        raise
+
+
+async def _decide(ctx: Context, request: DecideReview) -> ReviewOutcome:
     files = await open_files(ctx)
     await ctx.database.read(partial(refuse_unvouched, actor=ctx.caller.actor))
     cases, outcomes = await _select_cases(files, request.items, request.action)
@@ -47,7 +62,9 @@ async def decide(ctx: Context, request: DecideReview) -> ReviewOutcome:
     ordered = sorted(cases, key=lambda item_id: cases[item_id].rows[-1].order)
     changes = {item_id: CaseChanges(files, cases[item_id], f"{name}{n:04x}") for n, item_id in enumerate(ordered)}
     notes: list[str] = []
-    # A vote counts for one revision, so it follows a change. Otherwise it goes first, in case that the key is locked.
+    if ctx.caller.at_terminal and _list_votes([*changes.values()], request.action):
+        await check_passphrase(ctx)
+    # A vote counts for one revision, so it follows a change. Otherwise it goes first, in case the admin key is locked.
     has_voted = request.action in REVISING or await _vote(ctx, [*changes.values()], request.action, notes)
     try:
         for item_id, change in changes.items():
@@ -146,14 +163,19 @@ async def _apply(item_id: str, change: CaseChanges, request: DecideReview) -> It
     return ItemOutcome(item=item_id, summary=summary, undo=change.name if change.steps else None)
 
 
-async def _vote(ctx: Context, changes: Sequence[CaseChanges], action: ActionName, notes: list[str]) -> bool:
-    """Vote for the shared facts that the action endorses. Returns false if that failed."""
-    endorsed = {
+def _list_votes(changes: Sequence[CaseChanges], action: ActionName) -> dict[str, tuple[CaseChanges, FactRow]]:
+    """The shared facts that the action endorses, by id."""
+    return {
         row.id: (change, row)
         for change in changes
         for row in list_endorsed(change.case, action)
         if not change.files.is_private(row.file)
     }
+
+
+async def _vote(ctx: Context, changes: Sequence[CaseChanges], action: ActionName, notes: list[str]) -> bool:
+    """Cast the person's votes for an action. Returns false if that failed."""
+    endorsed = _list_votes(changes, action)
     try:
         previous = await cast_person_votes(ctx, dict.fromkeys(endorsed, 1), notes=notes) if endorsed else {}
     except CortexError as error:
@@ -163,7 +185,7 @@ async def _vote(ctx: Context, changes: Sequence[CaseChanges], action: ActionName
         # A member of a team may review without being trusted to vote.
         return isinstance(error, Forbidden)
     for fact_id, (change, row) in endorsed.items():
-        change.add_step(row, StepKind.VOTED, previous[fact_id] + 1)
+        await change.note_vote(row, previous[fact_id])
     return True
 
 

@@ -23,6 +23,7 @@ from cortex.ops.review.files import ReviewFiles, open_files
 from cortex.ops.review.model import ListReview, ReviewFact, ReviewGroup, ReviewItem, ReviewProposal, ReviewQueue
 from cortex.ops.votes.person import is_person
 from cortex.plurals import counted
+from cortex.settings.project_detection import USER
 
 _ITEM_ID = re.compile(rf"({'|'.join(KINDS)})-([0-9a-f]{{12}})-[0-9a-f]{{6}}")
 
@@ -85,6 +86,8 @@ async def find_named_cases(files: ReviewFiles, item_ids: Sequence[str]) -> dict[
     ctx = files.ctx
     named = [parse_item_id(item_id) for item_id in item_ids]
 
+    projects: set[str] = set()
+
     def read(reader: RowReader) -> tuple[list[ReviewCase], list[tuple[FactRow, Fact]]]:
         subjects = [(kind, fact_id) for kind, ending in named for fact_id in _resolve_ending(reader, ctx, ending)]
         rows = [row for _, fact_id in subjects if (row := reader.get(fact_id))]
@@ -93,11 +96,19 @@ async def find_named_cases(files: ReviewFiles, item_ids: Sequence[str]) -> dict[
         ]
         cases = [*waiting.find_disputed(reader, rows), *waiting.find_cases(reader, rows, ctx.caller.actor)]
         stale = [row for row in rows if ("stale", row.id) in subjects and waiting.may_be_stale(row)]
+        projects.update(reader.list_projects())
         return cases, [(row, _read_fact(reader, row)) for row in stale]
 
     cases, anchored = await files.read(None, read)
     stale, _, _ = await _find_stale(ctx, anchored)
-    return {case.id: case for case in (*cases, *stale)}
+    by_id = {case.id: case for case in (*cases, *stale)}
+    # The listing of one project leaves out the wordings in others, so its items differ from those of all projects.
+    for project in sorted(projects) if len(projects) > 1 else ():
+        if all(item_id.strip() in by_id for item_id in item_ids):
+            break
+        cases, _ = await files.read((project, USER), read)
+        by_id |= {case.id: case for case in cases}
+    return by_id
 
 
 def parse_item_id(item_id: str) -> tuple[str, str]:

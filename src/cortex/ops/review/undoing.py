@@ -20,13 +20,13 @@ from cortex.ops.facts.commands import FactsStored
 from cortex.ops.facts.pin import PinFact, UnpinFact
 from cortex.ops.operation import operation
 from cortex.ops.review import listing
-from cortex.ops.review.changes import STAMP_BITS, call_operation, read_stamp
+from cortex.ops.review.changes import STAMP_BITS, call_operation, read_stamp, read_text_stamp, read_truth
 from cortex.ops.review.commands import NewMark, ReviewRecorded, RevisionRepeated, copy_revision
-from cortex.ops.review.deciding import describe_failure
+from cortex.ops.review.deciding import describe_failure, run_to_end
 from cortex.ops.review.files import ReviewFiles, open_files
 from cortex.ops.review.model import ItemOutcome, ReviewOutcome, UndoReview
 from cortex.ops.votes.last_resolution import TRUTHS
-from cortex.ops.votes.person import cast_person_votes, is_person
+from cortex.ops.votes.person import is_person, restore_person_vote
 from cortex.ops.votes.resolve import ResolveFact
 
 _NAME = re.compile(rf"[0-9a-f]{{{DECISION_DIGITS}}}|[0-9a-f]{{{ITEM_DIGITS}}}")
@@ -53,6 +53,10 @@ async def undo(ctx: Context, request: UndoReview) -> ReviewOutcome:
         raise Forbidden("only a person can undo a decision", "use the command line, `cortex ui` or an admin API key")
     if wrong := [name for name in request.decisions if not _NAME.fullmatch(name)]:
         raise Invalid(f"{wrong[0][:60]!r} does not name a decision", "pass the `undo` value of one, or nothing")
+    return await run_to_end(_undo(ctx, request))
+
+
+async def _undo(ctx: Context, request: UndoReview) -> ReviewOutcome:
     files = await open_files(ctx)
     steps, missing = await files.read(None, partial(_read_steps, ctx=ctx, names=request.decisions))
     if not steps:
@@ -109,7 +113,7 @@ async def _undo_step(files: ReviewFiles, ctx: Context, step: ReviewStep, notes: 
     """Reverse a step on the file of `ctx`. A mark is returned instead, to be written with the others."""
     if step.kind == StepKind.MARKED:
         topic = f"{step.argument:012x}"
-        state = await ctx.database.read(partial(decisions.read_earlier_state, fact_id=step.fact_id, topic=topic))
+        state = await ctx.database.read(lambda tx: decisions.read_earlier_state(tx, step.fact_id, topic, step.name))
         return NewMark(DECISION, step.fact_id, step.project, topic, state)
     fact = await ctx.database.read(lambda tx: lookup.current(tx, lookup.resolve(tx, step.fact_id, ctx.reach)))
     if step.kind == StepKind.RETRACTED:
@@ -119,8 +123,7 @@ async def _undo_step(files: ReviewFiles, ctx: Context, step: ReviewStep, notes: 
         notes.append(f"{short(fact.id)} is back as {short(copy_id)}.")
     elif step.kind == StepKind.REVISED:
         number, stamp = divmod(step.argument, 1 << STAMP_BITS)
-        if stamp != await ctx.database.read(partial(read_stamp, fact_id=fact.id)) % (1 << STAMP_BITS):
-            raise Conflict(f"cannot undo: fact {short(fact.id)} was changed since", "`cortex history` shows how")
+        _refuse_changed(fact, stamp, await ctx.database.read(partial(read_stamp, fact_id=fact.id)))
         actor = ctx.caller.actor
         await ctx.journal.commit(
             RevisionRepeated(actor=actor, at=ctx.now(), fact_id=fact.id, number=number, if_revision=fact.revision)
@@ -128,10 +131,24 @@ async def _undo_step(files: ReviewFiles, ctx: Context, step: ReviewStep, notes: 
     elif step.kind == StepKind.PINNED:
         await call_operation(files.ctx, UnpinFact(id=fact.id))
     elif step.kind == StepKind.VOTED:
-        await cast_person_votes(ctx, {fact.id: step.argument - 1})
+        earlier, stamp = divmod(step.argument, 1 << STAMP_BITS)
+        _refuse_changed(fact, stamp, await ctx.database.read(partial(read_text_stamp, fact_id=fact.id)))
+        await restore_person_vote(ctx, fact.id, earlier - 1)
     else:
-        await call_operation(files.ctx, ResolveFact(id=fact.id, truth=TRUTHS.get(step.argument - 1, "open")))
+        await _restore_resolution(files, fact, step)
     return None
+
+
+def _refuse_changed(fact: Fact, recorded_stamp: int, stamp: int) -> None:
+    if recorded_stamp != stamp % (1 << STAMP_BITS):
+        raise Conflict(f"cannot undo: fact {short(fact.id)} was changed since", "`cortex history` shows how")
+
+
+async def _restore_resolution(files: ReviewFiles, fact: Fact, step: ReviewStep) -> None:
+    is_true, earlier = divmod(step.argument, 3)
+    if read_truth(fact) != (1 if is_true else -1):
+        raise Conflict(f"cannot undo: the resolution of fact {short(fact.id)} changed since", "use `cortex resolve`")
+    await call_operation(files.ctx, ResolveFact(id=fact.id, truth=TRUTHS.get(earlier - 1, "open")))
 
 
 async def _store_again(ctx: Context, fact: Fact) -> str:

@@ -5,15 +5,18 @@ from itertools import islice
 from typing import Any
 
 from cortex import limits
-from cortex.errors import CortexError, Forbidden, Invalid, Unavailable
-from cortex.ops.agents.persons import is_person
+from cortex.errors import Conflict, CortexError, Forbidden, Invalid, Unavailable
+from cortex.ids import short
+from cortex.ops.agents import signing
+from cortex.ops.agents.persons import is_person, plan_promotion
 from cortex.ops.context import Context
 from cortex.ops.votes import ballots, client_agents
 from cortex.ops.votes.held_votes import read_held_votes
 from cortex.ops.votes.quiet_month import confirm_evident_time
 from cortex.ops.votes.vote_checker import NewVote
+from cortex.trust import log as logs
 
-__all__ = ["cast_person_votes", "is_person"]
+__all__ = ["cast_person_votes", "check_passphrase", "is_person", "restore_person_vote"]
 
 
 async def cast_person_votes(
@@ -31,18 +34,36 @@ async def cast_person_votes(
         raise Invalid(f"invalid vote {wrong[0]!r}", "pass 1, -1 or 0")
     await confirm_evident_time(ctx)
     previous = await _read_previous(ctx, votes)
-    # Withdrawing no vote is skipped. A repeated vote is cast again, since the earlier one may have had no weight.
-    changes: dict[str, Any] = {fact: vote for fact, vote in votes.items() if vote or previous.get(fact) != 0}
+    # A repeated vote is cast again, since the earlier one may have had no weight. Withdrawing no vote is skipped, but
+    # a device cannot tell: the vote may still wait there, or the hub may have it under another name.
+    is_device = ballots.find_hub_loop(ctx) is not None
+    changes: dict[str, Any] = {fact: vote for fact, vote in votes.items() if vote or is_device or previous[fact]}
     waiting = (NewVote(id=fact, vote=vote) for fact, vote in changes.items())
     news: list[str] = []
     while batch := list(islice(waiting, limits.VOTES_BATCH_MAX)):
         counted = await ballots.cast_here_or_at_hub(ctx, batch, needs_trust=True)
         news += (note for vote in counted for note in vote.notes if note not in ballots.ADVICE)
-    if any(votes.values()) and not ctx.reach.limited and ballots.find_hub_loop(ctx) is None:
+    if any(votes.values()) and not ctx.reach.limited and not is_device:
         news += await _vouch_for_clients(ctx)
     if notes is not None:
         notes += [note for note in dict.fromkeys(news) if note not in notes]
     return {fact: previous.get(fact, 0) for fact in votes}
+
+
+async def restore_person_vote(ctx: Context, fact_id: str, earlier: int) -> None:
+    """Replace the person's +1 by their earlier vote. Raises Conflict if they have changed the vote since."""
+    held = (await _read_previous(ctx, [fact_id])).get(fact_id, 0)
+    if held == -1 or (held == 0 and ballots.find_hub_loop(ctx) is None):
+        raise Conflict(f"cannot undo: your vote on fact {short(fact_id)} changed since", "`cortex votes` shows it")
+    await cast_person_votes(ctx, {fact_id: earlier})
+
+
+async def check_passphrase(ctx: Context) -> None:
+    """Raise Locked or Forbidden if the next vote needs the admin key, and its passphrase is missing or wrong."""
+    log = await ctx.database.read(logs.state)
+    if log is not None and signing.admin_file(ctx.settings, log.origin).state == "locked":
+        await confirm_evident_time(ctx)
+        await plan_promotion(ctx, required=True)
 
 
 async def _read_previous(ctx: Context, facts: Iterable[str]) -> dict[str, int]:
