@@ -21,11 +21,14 @@ from hypothesis import HealthCheck, given
 from hypothesis import settings as hypothesis_settings
 from hypothesis import strategies as st
 
-from cortex import limits
+from cortex import limits, times
+from cortex.activity.events import FactRef, RecordedEvent
+from cortex.activity.record import ActivityRecord
 from cortex.embed.stub import WordEmbedder
 from cortex.errors import CortexError
 from cortex.memory.project_access import ProjectAccess
 from cortex.memory.search import scoped_bm25
+from cortex.ops.activity.model import ListActivity, LookUpToldFacts, ToldRevision
 from cortex.ops.agents.agents import ListAgents
 from cortex.ops.catalog import MEMORY_OPERATIONS
 from cortex.ops.cluster.conflicts import ListConflicts, SettleConflict
@@ -129,13 +132,19 @@ def fill(memory: Memory, ids: Ids, others: tuple[str, ...]) -> None:
 @pytest.fixture(scope="module")
 def filled(ids: Ids, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A folder with both files and what belongs to them; in each somebody voted on the first fact."""
-    folder = tmp_path_factory.mktemp("filled")
+    folder, at = tmp_path_factory.mktemp("filled"), times.now()
     for name, others in (("alone", ()), ("among", OTHERS)):
         with Memory(folder / name / "memory.db", folder / name / "home", Clock(), embedder_kind="none") as memory:
             memory.hold_background()
             fill(memory, ids, others)
             vote = CastVote(id=seen(1), vote=1, reason="I was there", vote_id=seen(0xF1))
             memory.call(vote, actor="ann")
+            record = ActivityRecord.locate(memory.app.context.settings)
+            shown = FactRef(seen(1)), FactRef(hidden(1))
+            for client, project in (("codex", "billing"), *(("cursor", other) for other in others)):
+                record.append(
+                    RecordedEvent(at=at, kind="briefing", client=client, agent=client, project=project, shown=shown)
+                )
     return folder
 
 
@@ -251,6 +260,8 @@ ASKED: dict[str, list[Request[Any]]] = {
         SearchFacts(query="invoices", mode="semantic"),
         SearchFacts(query="invoices", boost=["recency", "consensus"], **EVERY),
     ],
+    "activity.list": [ListActivity(full=True), ListActivity(session="last"), ListActivity(client="cursor")],
+    "activity.facts": [LookUpToldFacts(revisions=[ToldRevision(id=one) for one in (seen(1), hidden(1), hidden(3))])],
     "memory.hook_facts": [
         SelectHookFacts(prompt=query, project=name) for query in (None, "invoices") for name in PROJECTS
     ],

@@ -16,7 +16,7 @@ IN_REACH: dict[Scope, str] = {
         agent.list memory.audit transfer.documents memory.hook_facts code.search search.semantic code.similar
         code.embed code.map code.show code.outline code.callers code.callees code.references code.hierarchy
         code.impact code.tests code.dependencies code.cycles code.unused code.paths code.graph code.list_units
-        flush.preview command.list command.results lock.list
+        flush.preview command.list command.results lock.list activity.list activity.facts
         code.status workspace.list workspace.show workspace.verify
         vfs.read vfs.list vfs.history vfs.diff vfs.status
         code.facts episode.list pattern.list
