@@ -227,10 +227,14 @@ def test_client_of_a_node_reviews_its_private_facts_too(home: Path, monkeypatch:
         ]  # fmt: skip
         assert list_items("--offset", "2", "--limit", "2") == items[2:4]
         assert "5 items wait" in run("status")
-        run("review", items[3]["id"], "--decide", "retract")
+        with monkeypatch.context() as patch:
+            patch.setenv("CORTEX_KEY", json.loads(drive(["key", "create", "--name", "reader", "--json"])[1])["secret"])
+            run("review", items[3]["id"], items[2]["id"], "--decide", "retract", code=1)
+        assert list_items() == items
+        [retracted] = json.loads(drive(["review", items[3]["id"], "--decide", "retract", "--json"])[1])["outcomes"]
         run("review", items[0]["id"], "--decide", "replace")
         assert list_current() == {NEW, *JUNK[:2]}
-        run("review", "--undo")
+        assert "is back as" in run("review", "--undo", retracted["undo"], "0" * 16, code=1)
         run("review", "--undo")
         assert list_current() == {OLD, NEW, *JUNK}
 

@@ -2,13 +2,15 @@
 
 from collections import Counter
 from contextlib import suppress
+from typing import cast
 
 from msgspec import structs
 
-from cortex.errors import NotFound
+from cortex.errors import CortexError, NotFound
 from cortex.memory.review.cases import KINDS
 from cortex.ops.private.files import BothFiles
 from cortex.ops.review.actions import TITLES
+from cortex.ops.review.deciding import describe_failure
 from cortex.ops.review.listing import parse_item_id
 from cortex.ops.review.model import (
     DecideReview,
@@ -73,9 +75,9 @@ async def _list_queue(both: BothFiles, request: ListReview) -> ReviewQueue:
 
 
 async def _decide(both: BothFiles, request: DecideReview | ProposeReview) -> ReviewOutcome:
-    """Send each item to the file of its fact."""
+    """Send each item to the file of its fact. The node goes first: if it refuses the request, nothing has changed."""
     own = [one for one in request.items if await both.find_private(parse_item_id(one)[1])]
-    parts = (both.private, own), (both.shared, [one for one in request.items if one not in own])
+    parts = (both.shared, [one for one in request.items if one not in own]), (both.private, own)
     return join_outcomes([await run(structs.replace(request, items=items)) for run, items in parts if items])
 
 
@@ -84,8 +86,16 @@ async def _undo(both: BothFiles, request: UndoReview) -> ReviewOutcome:
     names = request.decisions or [*filter(None, [(await _list_queue(both, ListReview(limit=1))).latest_decision])]
     results = []
     for name in names:
-        with suppress(NotFound):
-            results.append(await both.private(UndoReview(decisions=[name])))
-            continue
-        results.append(await both.shared(UndoReview(decisions=[name])))
+        try:
+            results.append(await _undo_one(both, UndoReview(decisions=[name])))
+        except CortexError as error:
+            if len(names) == 1:
+                raise
+            results.append(ReviewOutcome(ok=False, outcomes=[describe_failure(name, error)]))
     return join_outcomes(results or [await both.private(request)])
+
+
+async def _undo_one(both: BothFiles, request: UndoReview) -> ReviewOutcome:
+    with suppress(NotFound):
+        return cast("ReviewOutcome", await both.private(request))
+    return cast("ReviewOutcome", await both.shared(request))
