@@ -4,8 +4,10 @@ import re
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import httpx2
+import pytest
 from local_dashboard import start_dashboard
 from tests.integrations.homes import Home
 from tests.replication.test_merged_memories import collide
@@ -13,6 +15,8 @@ from visiting import Elements, Visitor
 
 from cortex import requests as r
 from cortex import times
+from cortex.activity.shown import can_tell
+from cortex.dashboard import slow_query_cache
 from cortex.ops.review.model import ListReview
 from embedders import Opening
 from opened import Memory
@@ -46,8 +50,8 @@ def test_the_next_briefing_is_the_start_hooks_text_and_is_not_recorded(tmp_path:
         page = browser.get(dashboard.link).text
     with home.open() as memory:
         activity = memory.activity()
-    # The weekly reminder to review is a paragraph of its own.
-    told = home.answer("codex", "SessionStart", source="startup").partition("\n\n")[0]
+    home.answer("codex", "SessionStart", source="startup")  # has the weekly reminder to review
+    told = home.answer("codex", "SessionStart", source="startup", session_id="2")
 
     assert told.strip() == Elements(re.findall(r"<pre.*?</pre>", page, re.DOTALL)[0]).text.strip()
     assert "ana-dev" in told
@@ -93,6 +97,29 @@ def test_a_key_gets_no_briefing_of_a_project_beyond_its_reach(memory: Memory) ->
     assert "does not reach" in read_panel(page, "briefing")
     assert "Parcels" in read_panel(page, "recent")
     assert "Salaries" not in page
+
+
+def test_a_preview_does_not_stop_the_automatic_votes_of_the_keys_agent(memory: Memory) -> None:
+    memory.store("Parcels take nine days")
+
+    page = Visitor(memory).enter(scopes=["write"], agent="scout").get("/").text
+
+    assert "Parcels" in read_panel(page, "briefing")
+    assert can_tell(memory.app.context.settings, "scout")
+
+
+def test_a_fact_that_is_forgotten_elsewhere_leaves_the_overview_and_its_cache(
+    visitor: Visitor, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(slow_query_cache, "LATELY_TIMES", 10**9)
+    fact = visitor.memory.store("Salaries are paid on the 25th")
+    assert "Salaries" in read_panel(visitor.get("/").text, "briefing")
+
+    visitor.memory.call(r.ForgetFact(id=fact.id))
+
+    routes: Any = visitor.dashboard._pages
+    assert "Salaries" not in repr(routes._kept._held)
+    assert "Salaries" not in visitor.get("/").text
 
 
 def test_the_overview_counts_what_waits_for_review(visitor: Visitor) -> None:

@@ -15,14 +15,14 @@ from cortex.quoting import escape_tags
 
 
 async def preview_briefing(request: PageRequest, project: str) -> Briefing:
-    """Build it by the hook's steps. Only a hook knows its client, and leaves out what that reads from its own files."""
+    """Follow the start hook's steps. Only the hook knows the client, so the facts of the client's own files stay in."""
     ctx = request.context
     budget = min(ctx.settings.recall_tokens, limits.HOOK_RECALL_TOKENS)
     await ctx.semantic_index.link_before_read(embeds=False)
-    found = await request.lately(SelectHookFacts(project=project, max_tokens=budget))
+    found = await request.call(SelectHookFacts(project=project, max_tokens=budget))
     anchored, anchors = HookFacts(facts=[]), BriefingAnchors()
     if ctx.code.has_workspaces(ctx.settings):
-        anchored = await request.lately(SelectHookFacts(project=project, anchored=True))
+        anchored = await request.call(SelectHookFacts(project=project, anchored=True))
     if records := stored.collect_records(anchored.facts):
         anchors.nearby = choose_nearby(anchored.facts, await load_code_jobs(ctx).select_nearby(records))
     anchors.states = await check_facts(ctx, [*anchors.nearby, *found.facts])

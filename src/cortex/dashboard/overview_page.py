@@ -4,6 +4,7 @@ import logging
 from collections.abc import Awaitable
 from typing import TypeVar
 
+from msgspec import structs
 from starlette.responses import Response
 
 from cortex.dashboard import rendering
@@ -14,7 +15,8 @@ from cortex.ops.activity.model import ListActivity
 from cortex.ops.facts.projects import ListProjects, ProjectSummary
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.node.health import ReadHealth
-from cortex.ops.review.model import ListReview
+from cortex.ops.operation import Request
+from cortex.ops.review.model import ListReview, ReviewQueue
 from cortex.settings.project_detection import USER
 
 logger = logging.getLogger("cortex.dashboard")
@@ -38,7 +40,7 @@ async def show(request: PageRequest) -> Response:
         project=project,
         recent=(await request.call(ListFacts(all_projects=True, limit=RECENT_FACTS))).facts,
         briefing=await _read_panel(preview_briefing(request, project)) if projects else None,
-        queue=await _read_panel(request.lately(ListReview(all_projects=True, limit=1))) if projects else None,
+        queue=await _read_panel(_count_waiting(request)) if projects else None,
         activity=await _read_panel(request.lately(ListActivity(limit=1))),
     )
 
@@ -48,6 +50,15 @@ def _choose_project(projects: list[ProjectSummary], current: str) -> str:
     if not projects or any(project.name == current for project in projects):
         return current
     return max(projects, key=lambda project: (project.name != USER, project.changed_at or "")).name
+
+
+async def _count_waiting(request: PageRequest) -> ReviewQueue:
+    """Read the review queue without its items, so that the cache holds no text."""
+
+    async def read(query: Request[ReviewQueue]) -> ReviewQueue:
+        return structs.replace(await request.call(query), items=[])
+
+    return await request.kept.answer(request.context.caller, ListReview(all_projects=True, limit=1), read)
 
 
 async def _read_panel(reading: Awaitable[T]) -> T | CortexError:

@@ -45,7 +45,7 @@ class PageRequest:
         return await self.app.call(request, context=self.context)
 
     async def lately(self, request: Request[R]) -> R:
-        """The same for figures that take long to count: it may be a little old."""
+        """Call an operation through the cache for slow counts. Never use it for texts: `forget` does not clear it."""
         return await self.kept.answer(self.context.caller, request, self.call)
 
     def permit(self, operation: Operation) -> None:

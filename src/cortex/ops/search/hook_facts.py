@@ -67,7 +67,8 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
 
     Unlike a search it finds nothing for most prompts.
     """
-    if (api_key := ctx.caller.grant.key) is not None:
+    # The dashboard only previews a briefing.
+    if (api_key := ctx.caller.grant.key) is not None and ctx.caller.face != "dashboard":
         # Only the hook knows which of these facts its agent is shown, and it records that on its own machine.
         for name in (ctx.caller.actor, api_key):
             ActivityRecord.locate(ctx.settings).mark("remote", name)
