@@ -2,14 +2,17 @@
 
 import re
 from typing import Any
+from urllib.parse import quote
 
 import pytest
+from tests.trust.test_person_votes import lock_admin_key
 from visiting import Elements, Visitor
 
 from cortex import limits
 from cortex import requests as r
 from cortex.dashboard.fact_actions import ACTIONS
 from cortex.dashboard.fact_list_page import FACTS_PER_PAGE
+from cortex.memory.review import waiting
 from cortex.ops.facts.write import NewFact
 from opened import Memory
 
@@ -123,6 +126,21 @@ def test_an_edit_of_a_removed_fact_gives_the_text_back(
     assert (status, True) == (answer.status_code, "A long draft</textarea>" in answer.text)
 
 
+@pytest.mark.parametrize(("path", "field"), [("/facts", "content"), ("/facts/1", "reason"), ("/review", "content")])
+def test_a_form_sent_after_the_session_ended_gives_the_text_back(visitor: Visitor, path: str, field: str) -> None:
+    visitor.post("/logout")
+    form = {"action": "add", field: "A long </textarea><b>draft"}
+
+    answer = visitor.post(path, **form)
+
+    shown = Elements(answer.text)
+    assert (401, True, False) == (answer.status_code, form[field] in shown.text, "b" in dict(shown.found))
+    assert f"/login?next={quote(path, safe='')}" in answer.text
+    assert 403 == visitor.post(path, "http://localhost:81", **form).status_code
+    assert 303 == visitor.post(path, **form, reply="json").status_code  # the review's script keeps its editor open
+    assert [] == visitor.memory.call(r.ListFacts()).facts
+
+
 def test_a_write_key_neither_resolves_nor_removes_in_bulk_nor_leaves_its_projects(memory: Memory) -> None:
     facts = [memory.store(text) for text in ("Ash", "Birch")]
     foreign = memory.store("Cedar", project="other")
@@ -180,3 +198,36 @@ def test_the_review_shows_a_limited_key_only_its_projects(memory: Memory) -> Non
     page = Visitor(memory).enter(projects=["work"]).get("/review").text
 
     assert (True, False) == ("Malta" in page, "Wanda" in page)
+
+
+def test_older_facts_are_reached_by_links_and_can_be_decided(
+    memory: Memory, visitor: Visitor, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(waiting.scan_files, "__defaults__", (None, 2))
+    junk = memory.store("104 passed")
+    for text in ("Parcels to Malta take nine days", "Our mascot is called Wanda"):
+        memory.store(text)
+    memory.call(r.DecideReview(items=[item.id for item in memory.call(r.ListReview()).items], action="keep"))
+
+    links = [re.findall(r'href="(/review\?before=[^"]+)"', visitor.get(path).text) for path in ("/", "/review")]
+    assert links[0] == links[1]
+    (address,) = links[0]
+    (item,) = [str(one["data-item"]) for _, one in Elements(visitor.get(address).text).found if "data-item" in one]
+    after = submit(visitor, address, action="retract", id0=item)
+
+    assert memory.call(r.ShowFact(id=junk.id)).retired_at is not None
+    assert "Nothing waits for review among the facts examined" in after
+
+
+def test_a_locked_admin_key_is_explained_and_nothing_is_decided(memory: Memory, visitor: Visitor) -> None:
+    fact = memory.store("Backups run at night")
+    lock_admin_key(memory)
+    (item,) = memory.call(r.ListReview()).items
+
+    for answer in (
+        visitor.post("/review", action="keep", id0=item.id),
+        visitor.post(f"/facts/{fact.id}", action="resolve_true", revision="1"),
+    ):
+        assert 403 == answer.status_code
+        assert "to its passphrase and restart cortex serve" in Elements(answer.text).text
+    assert [item] == memory.call(r.ListReview()).items

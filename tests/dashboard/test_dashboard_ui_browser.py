@@ -138,6 +138,22 @@ def test_two_dashboards_run_at_once_and_one_says_that_it_stopped(
     expect(page.locator("h1")).to_have_text("Overview")
 
 
+def test_a_form_stays_on_the_page_once_the_dashboard_has_stopped(page: Any, dashboard: LocalDashboard) -> None:
+    page.goto(dashboard.link)
+    page.goto(f"{dashboard.url}/facts")
+    page.get_by_text("Add a fact").click()
+    page.get_by_label("Text").fill("A long draft")
+    dashboard.process.terminate()
+    dashboard.wait()
+    page.evaluate("window.dispatchEvent(new Event('focus'))")
+    expect(page.get_by_role("alert")).to_contain_text("no longer running")
+
+    page.get_by_role("button", name="Store").click()
+
+    expect(page.get_by_role("alert")).to_be_focused()
+    expect(page.get_by_label("Text")).to_have_value("A long draft")
+
+
 def test_the_whole_menu_is_visible_on_a_phone_and_works_by_keyboard(page: Any, dashboard: LocalDashboard) -> None:
     page.goto(dashboard.link)
     page.get_by_role("link", name="Cortex", exact=True).focus()

@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -36,7 +37,7 @@ from cortex.dashboard.login import Login
 from cortex.dashboard.notices import NoticeStore
 from cortex.dashboard.request import FACT_FORM_BYTES_MAX, FORM_BYTES_MAX, PageRequest, check_origin, form_of, theme_of
 from cortex.dashboard.slow_query_cache import SlowQueryCache
-from cortex.errors import CortexError, Internal, NotFound
+from cortex.errors import CortexError, Internal, Invalid, NotFound, TooLarge
 from cortex.ops.catalog import load_operations
 from cortex.serving.problems import status_of
 from cortex.serving.request_info import request_info
@@ -147,8 +148,7 @@ class DashboardRoutes:
                 check_origin(request)
             admitted = self._login.admit(request)
             if admitted is None:
-                here = request.url.path + (f"?{request.url.query}" if request.url.query else "")
-                return RedirectResponse(rendering.link("login", next=here if request.method == "GET" else ""), 303)
+                return await _ask_to_sign_in(request, takes_text=page in _TAKES_FACT_TEXT)
             request_info(request.scope).key = admitted.context.caller.grant.key
             bytes_max = FACT_FORM_BYTES_MAX if page in _TAKES_FACT_TEXT else FORM_BYTES_MAX
             form = await form_of(request, bytes_max) if request.method == "POST" else {}
@@ -171,6 +171,18 @@ class DashboardRoutes:
             return answer
 
         return answer
+
+
+async def _ask_to_sign_in(request: HttpRequest, *, takes_text: bool) -> Response:
+    """Redirect to the login page. A form with typed text gets that text back instead, or it would be lost."""
+    here = request.url.path + (f"?{request.url.query}" if request.url.query else "")
+    form: dict[str, str] = {}
+    if takes_text:
+        with suppress(TooLarge, Invalid):  # the smaller limit, because anybody can send this request
+            form = await form_of(request)
+    if (form.get("content") or form.get("reason")) and form.get("reply") != "json":
+        return rendering.page("session_ended.html", 401, form=form, next=here, theme=theme_of(request))
+    return RedirectResponse(rendering.link("login", next=here if request.method == "GET" else ""), 303)
 
 
 async def _answer_about_code(method: str, request: PageRequest) -> Response:

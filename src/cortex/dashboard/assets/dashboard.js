@@ -90,6 +90,13 @@ function watchForStop() {
   };
   setInterval(check, STOP_CHECK_MS);
   window.addEventListener("focus", check);
+  // The error page would also replace a text that was typed.
+  window.addEventListener("submit", (event) => {
+    if (stoppedNotice.hidden) return;
+    event.preventDefault();
+    event.stopPropagation();
+    stoppedNotice.focus();
+  }, true);
 }
 
 /** Answer a form while it is filled in. */

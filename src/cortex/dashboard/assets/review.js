@@ -60,7 +60,7 @@ async function send(address, options) {
   } catch {
     throw new Error("Cannot reach Cortex. Reload the page once it runs again.");
   }
-  if (response.redirected) throw new Error("Your session has ended. Reload the page to sign in.");
+  if (response.redirected) throw new Error("Your session has ended. Sign in again in another tab, then retry here.");
   return response;
 }
 

@@ -174,5 +174,11 @@ def passphrase(ctx: Context, file: AdminKeyFile) -> str | None:
     """The passphrase as it was given. Raises Forbidden where there is none and the key is locked."""
     given = ctx.settings.admin_passphrase
     if given is None and file.state == "locked":
-        raise Locked(f"the admin key {file.path} is locked", "set CORTEX_ADMIN_PASSPHRASE to its passphrase")
+        hint = "set CORTEX_ADMIN_PASSPHRASE to its passphrase"
+        if ctx.caller.face == "dashboard":
+            command = "cortex ui" if ctx.caller.grant.key is None else "cortex serve"
+            hint = (
+                f"do this on the command line, or {hint} and restart `{command}`"
+            )
+        raise Locked(f"the admin key {file.path} is locked", hint)
     return None if given is None else str(given)
