@@ -182,6 +182,29 @@ def test_no_keep_clears_the_record_and_reaches_the_server(home: Home) -> None:
     assert ["claude-code", "codex"] == [session.client for session in list_sessions(home)]
 
 
+def test_no_keep_in_one_project_survives_an_install_for_all_and_claims_no_more(home: Home) -> None:
+    home.store(INVOICES)
+    assert 0 == run(home, "install", "--client", "claude-code", "--scope", "project", "--no-keep").returncode
+    assert 0 == run(home, "install", "--client", "claude-code").returncode
+
+    with connect(home) as server:
+        assert INVOICES in server.text("cortex_search", {"query": "invoices"})
+
+    assert [] == list_sessions(home)
+    assert "keeps no sessions" not in home.run("status")
+
+
+def test_no_keep_works_for_a_client_without_hooks(home: Home) -> None:
+    home.store(INVOICES)
+    assert 0 == run(home, "install", "--client", "claude-desktop", "--no-keep").returncode
+
+    with connect(home, "claude-desktop") as server:
+        assert INVOICES in server.text("cortex_search", {"query": "invoices"})
+
+    assert [] == list_sessions(home)
+    assert "keeps no sessions" in home.run("status")
+
+
 def test_no_keep_of_an_earlier_install_reaches_the_server_through_its_hook(home: Home) -> None:
     home.store(INVOICES)
     home.answer("claude-code", "SessionStart", "--no-keep")

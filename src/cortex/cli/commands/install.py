@@ -111,10 +111,8 @@ def install(
     hosts = [clients.BY_NAME[name] for name in dict.fromkeys(client)] or _find_hosts(scope)
     named = _named(loaded)
     # One client that is named is refused a part that it lacks; of several, each gets the parts that it has.
-    plans = [
-        make_plan(host, scope, home, named, choices if len(client) == 1 else _supported(host, choices))
-        for host in hosts
-    ]
+    fit = _apply_no_keep_to_server if len(client) == 1 else _supported
+    plans = [make_plan(host, scope, home, named, fit(host, choices)) for host in hosts]
     if dry_run:
         return print_installed([*_install_driver(git_config, loaded, dry_run=True), *map(_preview, plans)], given)
     shown: set[PlanItem] = set()
@@ -167,6 +165,11 @@ def _find_hosts(scope: config_paths.Scope) -> list[ClientProgram]:
     if not hosts:
         raise NotFound("no program for agents was found here", f"name one with --client: {', '.join(clients.BY_NAME)}")
     return hosts
+
+
+def _apply_no_keep_to_server(host: ClientProgram, choices: Choices) -> Choices:
+    """Keep --no-keep from implying hooks for a client that runs none. It still turns off the activity record."""
+    return choices._replace(no_keep=False) if host.hooks is None else choices
 
 
 def _supported(host: ClientProgram, choices: Choices) -> Choices:
@@ -227,6 +230,8 @@ def _set_recording(plan: Plan, asked: Choices) -> None:
     names = {host.name, name_client(own.agent)} if own.url is not None and own.agent else {host.name}
     if asked.no_keep or (plan.hooks and not plan.launch.keep):
         keeping.stop_keeping(record, names, project)
+    elif project is None and asked.hooks is None and not record.has_mark("off", host.name):
+        pass  # a --no-keep for a single project stays in force
     # For a client that runs no hooks, the mark is all that remembers an earlier --no-keep.
     elif host.hooks is not None or asked.hooks is not None or host.name not in list_installed(own):
         keeping.resume_keeping(record, names, project)

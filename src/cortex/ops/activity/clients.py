@@ -14,7 +14,7 @@ def list_clients(settings: Settings) -> list[ClientActivity]:
     """The installed clients and all others that have used the memory."""
     record, installed = ActivityRecord.locate(settings), list_installed(settings)
     try:
-        used, off = record.read_marks("used"), {name.partition(".")[0] for name in record.read_marks("off")}
+        used, off = record.read_marks("used"), set(record.read_marks("off"))
     except OSError:  # `status` must still work; a list of sessions reports the fault
         used, off = {}, set()
     return sort_clients(
@@ -22,7 +22,7 @@ def list_clients(settings: Settings) -> list[ClientActivity]:
             name=name,
             installed=name in installed,
             last_used_at=times.canonical(datetime.fromtimestamp(used[name], UTC)) if name in used else None,
-            keeps_sessions=name not in off,
+            keeps_sessions=name not in off,  # a mark for one project has another name
         )
         for name in installed | used.keys()
     )
