@@ -77,6 +77,9 @@ NAMES = [
     "integrity of 70 entries: CPU",
     "integrity of 70 entries: peak memory",
     "integrity of 70 entries, 1,000 entries later, incremental: CPU",
+    "review 60 facts, one project: CPU",
+    "review 60 facts, all projects: CPU",
+    "review 60 facts, all projects, after decisions: CPU",
 ]
 
 

@@ -27,6 +27,7 @@ from cortex.system import files
 BENCH_SIZES_MAX = 4
 BENCH_SIMULATION_SECONDS = 3_600
 BENCH_ATTACKS_SECONDS = 3_600
+BENCH_LINKING_SECONDS = 3_600
 # What the disk must have free for each fact, in Cortex's file and in each peer's.
 BENCH_VECTOR_BYTES = 4 << 10
 BENCH_VOTE_BYTES = 2 << 10
@@ -163,6 +164,8 @@ def _bytes(options: Options) -> int:
     if options.suite == "ledger":
         return BENCH_VOTE_BYTES * sum(_filled(options))
     own = limits.BENCH_FACT_BYTES * sum({*options.facts, *options.entries})
+    if options.suite == "memory":  # the review has files of its own
+        own += limits.BENCH_FACT_BYTES * sum(options.facts)
     if options.suite == "vectors":
         own += BENCH_VECTOR_BYTES * sum(options.facts)
     return own + BENCH_PEER_FACT_BYTES * bool(options.against) * sum(options.facts)
@@ -189,6 +192,13 @@ def _memory(options: Options) -> list[Step]:
             found.append(Step(name=f"integrity of {size:,} entries", probe="integrity", size=size))
         if size in options.facts:  # last, because it adds facts to the file
             found.append(Step(name=f"storing into {size:,} facts", probe="store command", size=size))
+    for size in options.facts:
+        found.append(
+            Step(name=f"{size:,} facts to review", probe="fill review", size=size, seconds=BENCH_LINKING_SECONDS)
+        )
+        found.append(Step(name=f"reviewing {size:,} facts", probe="review", size=size))
+    if len(options.facts) > 1:
+        found.append(Step(name="growth of the review", probe="review growth"))
     return found
 
 
