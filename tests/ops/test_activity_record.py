@@ -114,8 +114,10 @@ def test_processes_append_while_another_removes_a_fact(tmp_path: Path) -> None:
     writers = [context.Process(target=append_many, args=(record.folder, name)) for name in "ab"]
     for writer in writers:
         writer.start()
-    while any(writer.is_alive() for writer in writers):
-        record.remove_facts(["gone"])
+    for writer in writers:
+        while writer.is_alive():
+            record.remove_facts(["gone"])
+            writer.join(0.01)  # the lock is not fair, so a loop without a pause would starve the writers
     record.remove_facts(["gone"])
 
     found = sorted((event.source, event.tokens, event.shown) for event in record.read_events())

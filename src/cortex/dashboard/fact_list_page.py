@@ -54,7 +54,6 @@ async def show(request: PageRequest, fault: CortexError | None = None) -> Respon
         allowed=fact_actions.list_allowed(request),
         may_add=request.may(write.store),
         may_remove_many=request.may(forget_many.forget_many),
-        is_owner=request.context.caller.grant.key is None,
         notice=forms.pop_notice(request),
         fault=fault,
     )

@@ -47,7 +47,7 @@ def is_present(request: HttpRequest) -> bool:
 
 
 class KeyLogin:
-    """Keeps who is signed in. A session holds no more than its key allows at each request, and ends with the key."""
+    """Sessions that start with an API key. The key is checked at each request, so a session ends with it."""
 
     def __init__(self, authenticator: Authenticator, sessions: Sessions) -> None:
         self._authenticator = authenticator
@@ -58,7 +58,7 @@ class KeyLogin:
         """Refuse nothing: the node has checked the host and the origin."""
 
     def admit(self, request: HttpRequest) -> SignedIn | None:
-        """Whom a request comes from; None where nobody is signed in, or the key has ended. Raises RateLimited."""
+        """The request's session; None if it has none, or its API key is no longer valid. Raises RateLimited."""
         cookie = request.cookies.get(_name(request), "")
         key = self._sessions.key(cookie, present=is_present(request))
         if key is None:

@@ -177,8 +177,6 @@ def passphrase(ctx: Context, file: AdminKeyFile) -> str | None:
         hint = "set CORTEX_ADMIN_PASSPHRASE to its passphrase"
         if ctx.caller.face == "dashboard":
             command = "cortex ui" if ctx.caller.grant.key is None else "cortex serve"
-            hint = (
-                f"do this on the command line, or {hint} and restart `{command}`"
-            )
+            hint = f"do this on the command line, or {hint} and restart `{command}`"
         raise Locked(f"the admin key {file.path} is locked", hint)
     return None if given is None else str(given)
