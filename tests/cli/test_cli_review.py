@@ -155,7 +155,7 @@ def test_script_lists_decides_and_undoes() -> None:
     update = list_items("--kind", "update")[0]
     assert f"{update['id']}  replace | both" in run("review")
     assert "replaces" in run("review", update["id"], "--decide", "replace")
-    assert "not waiting" in run("review", update["id"], "--decide", "both", code=1)
+    assert "has already replaced" in run("review", update["id"], "--decide", "both", code=1)
     assert "add --yes" in run("review", "--kind", "junk", "--decide", "retract", code=1)
     run("review", "--kind", "junk", "--decide", "retract", "--yes")
     assert list_current() == {NEW}

@@ -54,6 +54,7 @@ from cortex.ops.node.health import ReadHealth
 from cortex.ops.operation import Request, encode_custom
 from cortex.ops.private.enable import EnablePrivate
 from cortex.ops.private.sharing import SharePrivate
+from cortex.ops.review.model import DecideReview, ListReview, ProposeReview, UndoReview
 from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.hook_facts import SelectHookFacts
 from cortex.ops.search.model import PullModel, ReadModelStatus
@@ -264,6 +265,11 @@ STEPS: list[Step] = [
     lambda s: ListActivity(limit=5),
     lambda s: ListActivity(session="ffffffff"),
     lambda s: LookUpToldFacts(revisions=[ToldRevision(id=s.id_of(0), revision=1), ToldRevision(id=s.id_of(2))]),
+    lambda s: StoreFact(content="212 passed", project="reviewed"),
+    lambda s: ListReview(project="reviewed", kinds=["junk"]),
+    lambda s: ProposeReview(items=["junk-0123456789ab-012345"], action="retract"),
+    lambda s: DecideReview(items=["no item"], action="keep"),
+    lambda s: UndoReview(),
 ]
 
 # What a node refuses to do for somebody on another machine.
@@ -276,7 +282,7 @@ VOLATILE = {
     "until", "digest", "salt", "hash", "origin", "root", "note", "vkey", "trust", "path", "rev", "parent", "leaf",
     "proof", "key_path", "text", "found", "memory", "signatures", "bytes", "log_bytes", "disclosure", "next", "error", "reason", "tokens",
     "promise", "public", "admin", "settle", "log", "registered", "votes_origin", "votes_vkey", "admin_key_path", "genesis",
-    "api_key", "secret", "created_at", "revoked_at", "last_used_at", "last_activity_at", "memory_mb", "connections", "connections_max",
+    "api_key", "secret", "created_at", "revoked_at", "last_used_at", "last_activity_at", "review_waiting", "memory_mb", "connections", "connections_max",
     "answers", "cache_hits", "cache_misses", "cache_hit_rate", "requests_in_flight", "shared_hits", "shared_misses", "shared_failures", "latency_ms_p50", "latency_ms_p99",
 }  # fmt: skip
 
@@ -459,7 +465,8 @@ def test_python_and_mcp_answer_alike(folder: Path) -> None:
     expected = perform("python", folder / "one", only=shared)
     found = perform("mcp", folder / "two")
 
-    alike(expected, found, frozenset({"clients"}))  # the status lists the MCP client itself
+    # The status lists the MCP client itself, and a model may only propose.
+    alike(expected, found, frozenset({"clients", "may_decide"}))
 
 
 def test_a_node_answers_as_a_file_does(folder: Path) -> None:

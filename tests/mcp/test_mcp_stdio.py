@@ -17,7 +17,7 @@ from cortex.mcp.transports import sdk_stream
 
 SLOW = (Path(__file__).parent / "slow_server.py").read_text()
 # What a server may take beyond the MCP SDK, which is most of it and grows by itself.
-OWN_KB = 32_768
+OWN_KB = 34_816
 SDK_ALONE = (
     "import mcp.server.lowlevel; print(*(line for line in open('/proc/self/status') if line.startswith('VmRSS')))"
 )

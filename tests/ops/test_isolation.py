@@ -46,6 +46,7 @@ from cortex.ops.ledger.ledger import ProveFact, ReadLedgerHistory
 from cortex.ops.node.health import ReadHealth
 from cortex.ops.operation import Request
 from cortex.ops.permissions import Permissions
+from cortex.ops.review.model import DecideReview, ListReview, ProposeReview, UndoReview
 from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.hook_facts import SelectHookFacts
 from cortex.ops.search.recall import Recall
@@ -231,6 +232,7 @@ NAMES = (
     HIDDEN[:-2], f"{HIDDEN}0", "bbbb00000001", "nothing", "",
 )  # fmt: skip
 PROJECTS = (None, "billing", "billing-eu", "billing-us", "secret", "nowhere", "user", "Billing-eu", "bill", "*", "")
+REVIEW_ITEMS = [f"new-{fact[-12:]}-000000" for fact in (seen(2), hidden(4), hidden(3), seen(99))]
 QUERIES = ("invoices", "Ann Miller", "PostgreSQL", "who says number 3", "Redis Sunday", "project:p1", "zebra")
 ENTITIES = ("Ann Miller", "PostgreSQL", "Ledger Service", "ledger", "Redis", "dates", "Bob")
 
@@ -313,6 +315,10 @@ ASKED: dict[str, list[Request[Any]]] = {
         *(AuditFacts(project=project) for project in PROJECTS),
         *(AuditFacts(before=name, **EVERY) for name in NAMES),
     ],
+    "review.list": [ListReview(**EVERY), *(ListReview(project=project) for project in PROJECTS)],
+    "review.propose": [ProposeReview(items=REVIEW_ITEMS, action="retract")],
+    "review.decide": [DecideReview(items=REVIEW_ITEMS, action="retract")],
+    "review.undo": [UndoReview(), UndoReview(decisions=["0" * 16]), ListReview(**EVERY)],
     "memory.days": [CountDays(**EVERY), *(CountDays(project=project) for project in PROJECTS)],
     # Whoever has no key may ask for it too.
     "node.health": [ReadHealth()],

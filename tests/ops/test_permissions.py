@@ -16,7 +16,7 @@ IN_REACH: dict[Scope, str] = {
         agent.list memory.audit transfer.documents memory.hook_facts code.search search.semantic code.similar
         code.embed code.map code.show code.outline code.callers code.callees code.references code.hierarchy
         code.impact code.tests code.dependencies code.cycles code.unused code.paths code.graph code.list_units
-        flush.preview command.list command.results lock.list activity.list activity.facts
+        flush.preview command.list command.results lock.list activity.list activity.facts review.list
         code.status workspace.list workspace.show workspace.verify
         vfs.read vfs.list vfs.history vfs.diff vfs.status
         code.facts episode.list pattern.list
@@ -24,7 +24,7 @@ IN_REACH: dict[Scope, str] = {
     """,
     "write": """
         fact.store fact.store_batch transfer.import transfer.end_documents fact.revise cluster.settle fact.retract
-        fact.pin fact.unpin
+        fact.pin fact.unpin review.decide review.propose
         fact.forget memory.relate vote.cast vote.cast_batch vote_ledger.prove ledger.prove code.index
         vfs.write vfs.create_file vfs.update_file vfs.edit vfs.move vfs.copy vfs.delete vfs.restore vfs.snapshot
         vfs.drop workspace.fork
@@ -35,7 +35,7 @@ IN_REACH: dict[Scope, str] = {
     """,
     "admin": """
         project.rename project.delete fact.forget_tagged fact.forget_many fact.retract_many workspace.create
-        command.set command.unset workspace.delete workspace.import vfs.forget vfs.watch
+        command.set command.unset workspace.delete workspace.import vfs.forget vfs.watch review.undo
     """,
 }
 OF_THE_WHOLE: dict[Scope, str] = {

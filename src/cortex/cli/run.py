@@ -61,8 +61,8 @@ def run_operation(operation: Operation, data: dict[str, object], given: Globals)
         project_consent.release_project(structs.replace(settings, project=named), Path.cwd())
     if _uses_current_project(operation, request):
         follow_project(settings)
-    if operation.name in ("node.status", "activity.list") and "db" not in given.flags:
-        _require_memory(settings)
+    if operation.name in ("node.status", "activity.list"):
+        require_memory(settings, given)
     result = _dispatch(settings, operation, request, stream)
     code = print_result(result, as_json=given.json, beside=stream.used)
     if not given.json:
@@ -70,8 +70,10 @@ def run_operation(operation: Operation, data: dict[str, object], given: Globals)
     return code
 
 
-def _require_memory(settings: Settings) -> None:
+def require_memory(settings: Settings, given: Globals) -> None:
     """Point a new user to `install`."""
+    if "db" in given.flags:
+        return
     if settings.url is None and not (settings.db.exists() or settings.db.is_symlink() or has_only_code(settings)):
         hint = "run `cortex install` to create the memory and connect your agents, or `cortex init` to only create it"
         raise Unavailable(f"there is no file {settings.db}", hint)

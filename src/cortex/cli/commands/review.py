@@ -52,7 +52,7 @@ def review(
       cortex review --kind junk --decide retract --yes
     """  # noqa: D301 - click needs the backspace character
     # Imported here, so that the help starts fast.
-    from cortex.cli.run import call_operation, follow_project, print_result
+    from cortex.cli.run import call_operation, follow_project, print_result, require_memory
     from cortex.ops.invoke import decode
     from cortex.ops.review import deciding, listing, undoing
 
@@ -60,6 +60,7 @@ def review(
     selection = {name: value for name, value in rest.items() if value not in (None, (), False)}
     _check_options(items, action, selection, has_text=text is not None, undo=undo)
     settings = load(given).settings
+    require_memory(settings, given)
     if undo:
         return print_result(call_operation(settings, decode(undoing.undo, {"decisions": items})), as_json=given.json)
     if items:

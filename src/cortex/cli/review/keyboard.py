@@ -59,6 +59,7 @@ def edit_text(text: str) -> str | None:
         if sys.platform == "win32" or not text.isprintable() or not _prefill_line(text):
             return (click.edit(text) or "").strip() or None
         try:
+            click.echo("\nEdit the text. Enter saves it, and Ctrl-C cancels.")
             return input("> ").strip() or None
         except (EOFError, KeyboardInterrupt):
             return None

@@ -12,7 +12,7 @@ _MARGIN = 4
 _WIDTH_MIN = 20
 
 HELP = (
-    "A letter decides the marked item. Its capital decides all open items of the page.",
+    "A letter decides the marked item. Its capital decides the whole page.",
     "",
     "1-9, 0, arrows  mark another item",
     "Enter           accept the agent's proposal",

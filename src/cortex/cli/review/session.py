@@ -108,8 +108,9 @@ class ReviewSession:
             self._undoable.append(undoable)
         done = [outcome for outcome in result.outcomes if outcome.error is None]
         self.decided += len(done)
+        label = next(one.label for one in self.page[targets[0]].actions if one.name == action)
         if done:
-            self.messages.insert(0, done[0].summary if len(done) == 1 else f"Decided {counted(len(done), 'item')}.")
+            self.messages.insert(0, done[0].summary if len(done) == 1 else f"{counted(len(done), 'item')}: {label}.")
         # After a refused text the item stays, so that it can be edited again.
         closed = [outcome for outcome in result.outcomes if outcome.error is None or text is None]
         self._finish({positions[outcome.item]: outcome.summary for outcome in closed})

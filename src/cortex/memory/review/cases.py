@@ -40,4 +40,4 @@ class ReviewCase(NamedTuple):
 
 def make_case(kind: ReviewKind, row: FactRow, why: str, base: int = 0) -> ReviewCase:
     """A case about one fact."""
-    return ReviewCase(kind, row.file, row.id, (row,), why, (row.fingerprint, row.valid_until), base=base)
+    return ReviewCase(kind, row.file, row.id, (row,), why, (row.salt, row.valid_until), base=base)

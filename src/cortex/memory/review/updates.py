@@ -38,12 +38,20 @@ def find_updates(reader: RowReader, rows: Sequence[FactRow]) -> Iterator[ReviewC
         if newer is None or newer.trait == STATUS or newer.type == "episode":
             continue
         older = [row for row in list_wordings(reader, earlier) if _may_replace(newer, row)][:CASE_FACTS_MAX]
+        first = reader.get(earlier)
+        if not older and first is not None and first.successor is not None and first.id != newer.id and not first.holds:
+            older = [first]  # another item has settled it; see `is_settled`
         dismissed = {*reader.read_decided(file, later), *reader.read_decided(file, newer.id)}
         if older and dismissed.isdisjoint(one[-ENDING_DIGITS:] for one in (earlier, *(row.id for row in older))):
             why = "Another wording of the older fact was replaced." if score >= REPLACED_SCORE else ""
-            # Without the newer fact's own version: another decision on the same page may replace it.
-            version = [row.fingerprint for row in older], (reader.get(later) or newer).fingerprint
+            # The linked facts themselves, since another decision on the same page may replace either of them.
+            version = (first or older[0]).salt, (reader.get(later) or newer).salt
             yield ReviewCase("update", file, later, (*older, newer), why, version, earlier[-ENDING_DIGITS:])
+
+
+def is_settled(case: ReviewCase) -> bool:
+    """Whether the older fact of an update has been replaced. It is not listed, but a page may still show it."""
+    return case.kind == "update" and not case.rows[0].holds
 
 
 def find_duplicates(reader: RowReader, rows: Sequence[FactRow]) -> Iterator[ReviewCase]:
@@ -61,7 +69,7 @@ def find_duplicates(reader: RowReader, rows: Sequence[FactRow]) -> Iterator[Revi
         repeats = [row for row in members if row is not kept and row.key is None]
         facts = (kept, *sorted(repeats, key=lambda row: row.id not in undecided)[: CASE_FACTS_MAX - 1])
         if repeats and any(row.id in undecided for row in facts):
-            version = [(row.id, row.fingerprint) for row in facts]
+            version = [(row.id, row.salt) for row in facts]
             yield ReviewCase("duplicates", file, kept.id, facts, "", version, KEPT_REPEAT)
 
 

@@ -107,14 +107,19 @@ def may_be_stale(row: FactRow) -> bool:
 
 
 def arrange_cases(cases: Iterable[ReviewCase]) -> list[ReviewCase]:
-    """The most harmful first. A fact waits in one case at a time, since that decision may settle the others."""
-    taken: set[str] = set()
+    """The most harmful first. A fact waits in one kind of case at a time, since that decision may settle the others."""
+    taken: dict[str, str] = {}
+    pairs: set[tuple[str, str]] = set()
     arranged = []
     for case in sorted(cases, key=lambda case: KINDS.index(case.kind)):
-        # The newer fact of an update stays as it is.
-        affected = {row.id for row in (case.rows[:-1] if case.kind == "update" else case.rows)}
-        if taken.isdisjoint(affected):
-            taken |= affected
+        # The newer fact of an update stays as it is. The older one may have several candidates for its successor.
+        is_update, pair = case.kind == "update", (case.rows[0].id, case.rows[-1].id)
+        affected = [row.id for row in (case.rows[:-1] if is_update else case.rows)]
+        rivals = {taken[fact_id] for fact_id in affected if fact_id in taken}
+        is_hidden = (rivals - {"update"} or pair in pairs or updates.is_settled(case)) if is_update else rivals
+        if not is_hidden:
+            taken |= dict.fromkeys(affected, case.kind)
+            pairs.add(pair)
             arranged.append(case)
     return arranged
 

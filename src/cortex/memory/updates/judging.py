@@ -36,6 +36,10 @@ _NEARLY_SAME = 0.85
 _FORMULA_LIKENESS_MIN = 0.4
 # Search shows a link with this score, and briefings do not.
 _DOUBTFUL_SCORE = BRIEFING_SCORE_MIN - 0.1
+_EVERYDAY_VERBS = Wording(
+    "run runs running take takes took move moved keep keeps kept make makes made set sets add added change changed"
+    " switch switched happen happens work works live lives send sends sent return returns support supports"
+).terms
 
 
 class Link(NamedTuple):
@@ -175,8 +179,14 @@ def _score_links(new: ComparedText, statements: list[Neighbour], method: str) ->
 
 
 def _is_doubtful(new: ComparedText, old: ComparedText) -> bool:
-    """Whether two facts of one date, or a `user` fact and a project's with one common term, show no sign of change."""
+    """Whether a link has too little to go by.
+
+    That is an everyday verb as the only common word; or no sign of change between two facts of one date, or between a
+    `user` fact and a project's with one common term.
+    """
     ours, theirs = new.wording, old.wording
+    if not new.codes and (common := ours.terms & theirs.terms) and common <= _EVERYDAY_VERBS:
+        return True
     if ours.tells_of_change or (ours.numbers - theirs.numbers and theirs.numbers - ours.numbers):
         return False
     if not ours.value_kinds.isdisjoint(theirs.value_kinds):

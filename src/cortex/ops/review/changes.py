@@ -6,6 +6,7 @@ from functools import partial
 from typing import Any
 
 from cortex.db.connect import Tx
+from cortex.errors import Conflict
 from cortex.ids import short
 from cortex.ledger.mark_entries import DECISION
 from cortex.memory import captured, lookup, slots
@@ -108,19 +109,30 @@ class CaseChanges:
 
     async def _replace(self, older: Sequence[FactRow], newer: FactRow) -> str:
         # An earlier item of the same request may have ended one of them.
-        holding = [row for row in older if (await self._read(row)).valid_until == row.valid_until]
-        if holding:
-            written: WrittenFact = await self._call(ReviseFact(id=newer.id, replaces=[row.id for row in holding]))
-            if written.pinned and not newer.is_pinned:
-                self.add_step(newer, StepKind.PINNED)
+        holding = [row for row in older if row.holds and (await self._read(row)).valid_until == row.valid_until]
+        if not holding:
+            return f"{short(older[0].id)} was already replaced."
+        written: WrittenFact = await self._call(ReviseFact(id=newer.id, replaces=[row.id for row in holding]))
+        if written.pinned and not newer.is_pinned:
+            self.add_step(newer, StepKind.PINNED)
         for row in holding:
             await self._note_revision(row)
             await self._mark_reviewed(row)  # otherwise other reviewers get it as a change by an agent
-        return f"{short(newer.id)} replaces {', '.join(short(row.id) for row in older)}."
+        return f"{short(newer.id)} replaces {', '.join(short(row.id) for row in holding)}."
 
     def _dismiss_link(self) -> str:
         older, newer = self.case.rows[0], self.case.rows[-1]
-        self._mark(self.case.file, self.case.subject, newer.project, self.case.topic)
+        if older.successor == newer.id and not older.holds:
+            raise Conflict(f"{short(newer.id)} has already replaced {short(older.id)}", "undo that decision first")
+        # The facts that were shown may stand in for the linked ones, and have a link of their own.
+        pairs = [
+            (self.case.subject, self.case.topic),
+            *((newer.id, row.id[-decisions.ENDING_DIGITS :]) for row in self.case.rows[:-1]),
+        ]
+        for later, topic in dict.fromkeys(pairs):
+            self._mark(self.case.file, later, newer.project, topic)
+        if not older.holds:
+            return f"{short(older.id)} was already replaced by another fact."
         return f"Both {short(older.id)} and {short(newer.id)} hold."
 
     async def _merge(self, kept: FactRow, repeats: Sequence[FactRow]) -> str:

@@ -43,6 +43,8 @@ async def list_queue(ctx: Context, request: ListReview) -> ReviewQueue:
 
     Each item has its facts and the actions that decide it. Nothing is changed.
     """
+    # Links by meaning are much better than those by words, which is all that `cortex store` leaves.
+    await ctx.semantic_index.link_before_read(embeds=True)
     files = await open_files(ctx)
     projects = fields.search_projects(ctx, request.project, every=request.all_projects)
 

@@ -7,6 +7,7 @@ from itertools import groupby
 
 from msgspec import structs
 
+from cortex.db.connect import value
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, Locked, NotFound
 from cortex.ids import short
 from cortex.ledger.mark_entries import DECISION
@@ -28,7 +29,9 @@ from cortex.ops.review.model import ItemOutcome, ReviewOutcome, UndoReview
 from cortex.ops.votes.last_resolution import TRUTHS
 from cortex.ops.votes.person import is_person, restore_person_vote
 from cortex.ops.votes.resolve import ResolveFact
+from cortex.quoting import abridge
 
+_QUOTED_CHARS = 60
 _NAME = re.compile(rf"[0-9a-f]{{{DECISION_DIGITS}}}|[0-9a-f]{{{ITEM_DIGITS}}}")
 
 
@@ -105,8 +108,16 @@ async def _undo_item(files: ReviewFiles, name: str, steps: list[tuple[int, Revie
                 await ctx.journal.commit(command)
     if failure is not None:
         return describe_failure(name, failure)
-    facts = ", ".join(dict.fromkeys(short(step.fact_id) for _, step in reversed(steps)))
-    return ItemOutcome(item=name, summary=" ".join([f"Undid the decision about {facts}.", *notes]))
+    first = steps[-1][1].fact_id
+    text = await files.read(None, partial(_quote_fact, fact_id=first))
+    return ItemOutcome(item=name, summary=" ".join([f"Undid the decision about {short(first)}{text}.", *notes]))
+
+
+def _quote_fact(reader: RowReader, fact_id: str) -> str:
+    """The beginning of a fact's text, also of a retracted one."""
+    query = "SELECT content FROM revision WHERE fact_id = ? ORDER BY number DESC LIMIT 1"
+    texts = (value(tx, query, (fact_id,)) for tx, _ in reader.sources)
+    return next((f" (“{abridge(text, _QUOTED_CHARS)}”)" for text in texts if isinstance(text, str)), "")
 
 
 async def _undo_step(files: ReviewFiles, ctx: Context, step: ReviewStep, notes: list[str]) -> NewMark | None:
