@@ -28,6 +28,7 @@ TEXTS = [
         "Mobile builds need Xcode",
     )
 ]
+DESKTOP = {"viewport": {"width": 1280, "height": 800}}
 
 
 @pytest.fixture(scope="module")
@@ -95,7 +96,7 @@ def test_keys_typed_ahead_each_decide_one_item_across_pages_and_the_editor(desk:
 
 def test_digits_select_shift_decides_the_rest_and_undo_keeps_the_numbers(desk: Desk) -> None:
     store_new(desk, 11)
-    page = open_queue(desk, **PHONE)
+    page = open_queue(desk, **DESKTOP)
     check_layout(page)
 
     press(page, "3", "r", "0", "ArrowUp", "r", "3", "k")
@@ -113,6 +114,41 @@ def test_digits_select_shift_decides_the_rest_and_undo_keeps_the_numbers(desk: D
     expect(page.locator("#queue h2")).to_contain_text("11 of 11")
     press(page, "?")
     expect(page.get_by_text("Undo the last decision")).to_be_visible()
+    page.set_viewport_size(PHONE["viewport"])
+    check_layout(page)
+
+
+def test_a_bulk_key_reaches_only_items_that_were_on_the_screen(desk: Desk) -> None:
+    store_new(desk, 10)
+    page = open_queue(desk, viewport={"width": 1280, "height": 500})
+    button = page.get_by_role("button", name=": retract")
+    bottom = page.locator(".status-bar").bounding_box()["y"]
+    shown = page.locator(".evidence").evaluate_all(
+        "(all, y) => all.filter((e) => e.getBoundingClientRect().bottom <= y + 1).length", bottom
+    )
+    assert 1 < shown < 9
+    expect(button).to_contain_text(f"{shown} seen: retract")
+
+    press(page, "Shift+R")
+
+    expect(page.get_by_role("status")).to_contain_text(f"{shown} items: retract.")
+    assert set(TEXTS[shown:10]) == desk.list_texts()
+    assert "d" * shown + "O" == read_states(page)[: shown + 1]
+    expect(button).to_contain_text(f"All {10 - shown}: retract")
+
+
+def test_the_first_item_and_its_buttons_are_on_the_first_screen_of_a_phone(desk: Desk) -> None:
+    desk.store_update()
+    desk.store("The thumbnail cache holds 10 GB", valid_from="2026-01-01")
+    desk.store("The thumbnail cache now holds 20 GB")
+    desk.store("Run the linter first", tags=[captured.LESSON_TAG])
+    desk.store("Next step: wire up the router")
+    store_new(desk, 2)
+    page = open_queue(desk, viewport={"width": 390, "height": 664})
+
+    item, footer = (page.locator(name).first.bounding_box() for name in (".item", ".status-bar"))
+
+    assert item["y"] + item["height"] <= footer["y"]
     check_layout(page)
 
 
@@ -222,7 +258,8 @@ def test_the_queue_works_without_scripts(desk: Desk) -> None:
     page.get_by_role("textbox").fill(f"Staging is public\n{MARKUP}")
     page.get_by_role("button", name="Save").click()
     expect(page.locator(".item")).to_have_count(3)
-    page.get_by_role("button", name="All: keep").click()
+    page.get_by_role("button", name="All 3: keep").click()
 
+    expect(page.locator(".report")).to_contain_text("3 items: keep.")
     expect(page.get_by_role("main")).to_contain_text("Nothing waits for review")
     assert {*TEXTS[:3], f"Staging is public\n{MARKUP}"} == desk.list_texts()

@@ -13,6 +13,7 @@ from cortex.errors import CortexError, Invalid
 from cortex.memory.review.cases import KINDS
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.review import deciding
+from cortex.ops.review.actions import ACTIONS
 from cortex.ops.review.model import (
     REVIEW_PAGE_ITEMS,
     DecideReview,
@@ -43,6 +44,12 @@ class QueuePage:
         """The actions that can be applied to the whole page, each once."""
         return list({one.name: one for item in self.items for one in item.actions if not one.needs_text}.values())
 
+    @property
+    def project(self) -> str | None:
+        """The project of the page's facts, if they all have the same."""
+        names = {entry.fact.project for item in self.items for entry in item.facts}
+        return names.pop() if len(names) == 1 else None
+
     def list_ids(self, action: str) -> list[str]:
         """The ids of the items that have an action."""
         return [item.id for item in self.items if any(one.name == action for one in item.actions)]
@@ -71,7 +78,7 @@ async def act(request: PageRequest) -> Response:
         if wants_json:
             return JSONResponse({"error": rendering.plain(str(error))}, status_of(error))
         return await show(request, error)
-    notice = _summarize(outcome, is_undo=request.form["action"] == "undo")
+    notice = _summarize(outcome, request.form["action"])
     if wants_json:
         return JSONResponse(_describe(outcome, notice))
     if notice.failures and "content" in request.form:
@@ -122,16 +129,27 @@ def _read_decision(request: PageRequest) -> DecideReview | UndoReview:
     return DecideReview(items=ids, action=action, text=text)
 
 
-def _summarize(outcome: ReviewOutcome, *, is_undo: bool) -> ActionNotice:
+def _summarize(outcome: ReviewOutcome, action: str) -> ActionNotice:
     total, done = len(outcome.outcomes), [one for one in outcome.outcomes if one.error is None]
     if total == len(done) == 1:
         summary = done[0].summary
     else:
-        verb = "Undid" if is_undo else "Proposed a decision for" if outcome.proposed else "Decided"
-        count = counted(total, "decision" if is_undo else "item")
-        summary = f"{verb} {count if len(done) == total else f'{len(done)} of {count}'}."
+        count = counted(total, "decision" if action == "undo" else "item")
+        count = count if len(done) == total else f"{len(done)} of {count}"
+        if action == "undo":
+            summary = f"Undid {count}."
+        elif not done:
+            summary = f"Decided {count}."
+        else:
+            summary = f"{'Proposed for ' * outcome.proposed}{count}: {_find_label(done[0].item, action)}."
     failures = [ActionFailure(one.summary) for one in outcome.outcomes if one.error is not None]
     return ActionNotice(summary, outcome.notes, failures, [one.undo for one in outcome.outcomes if one.undo])
+
+
+def _find_label(item_id: str, action: str) -> str:
+    """The words for an action that an item took. They depend on its kind, with which its id begins."""
+    kind = next(kind for kind in KINDS if item_id.strip().startswith(f"{kind}-"))
+    return next(one.label for one in ACTIONS[kind] if one.name == action)
 
 
 def _describe(outcome: ReviewOutcome, notice: ActionNotice) -> dict[str, object]:

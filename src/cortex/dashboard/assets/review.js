@@ -10,6 +10,8 @@ const undoButton = document.querySelector("[data-command=undo]");
 const commands = [];
 // One step for each command that decided something: its decisions, its items with their texts, and its page's address.
 const undoSteps = [];
+// The items that have been on the screen. A bulk action reaches no others.
+const seen = new WeakSet();
 let queue = document.getElementById("queue");
 let current = null;
 let isRunning = false;
@@ -34,16 +36,35 @@ function report(lines, isError = false) {
   statusLine.replaceChildren(...lines.map(makeParagraph));
 }
 
+const listInReach = (action) => listOpen().filter((item) => seen.has(item) && findControl(item, action)?.matches("button"));
+
+/** Note the items that are on the screen, and show on each bulk button how many it would decide. */
+function trackSeen() {
+  const top = Math.max(0, document.querySelector(".bar").getBoundingClientRect().bottom);
+  const bottom = Math.min(innerHeight, statusLine.parentElement.getBoundingClientRect().top);
+  for (const item of listItems()) {
+    const box = item.querySelector(".evidence").getBoundingClientRect();
+    const visible = Math.min(box.bottom, bottom) - Math.max(box.top, top);
+    // A long item counts once it fills half of the screen.
+    if (visible >= Math.min(box.height - 1, (bottom - top) / 2)) seen.add(item);
+  }
+  const open = listOpen().length;
+  for (const label of queue.querySelectorAll("[data-reach]")) {
+    const count = listInReach(label.parentElement.value).length;
+    label.textContent = count === open ? `All ${count}` : `${count} seen`;
+  }
+}
+
 function markCurrent(item) {
   current?.removeAttribute("aria-current");
   current = item ?? null;
   current?.setAttribute("aria-current", "true");
 }
 
-function select(item) {
+function select(item, block = "nearest") {
   markCurrent(item);
   (current ?? queue).focus({ preventScroll: true });
-  current?.scrollIntoView({ block: "nearest" });
+  current?.scrollIntoView({ block });
 }
 
 function setState(item, state, text = "") {
@@ -80,11 +101,18 @@ async function fetchQueue(address) {
   return fresh;
 }
 
+/** On a phone the kinds are one row that scrolls sideways. */
+function revealKind() {
+  const link = queue.querySelector(".kinds [aria-current]");
+  link?.closest(".kinds").scrollBy(link.getBoundingClientRect().left - (innerWidth - link.offsetWidth) / 2, 0);
+}
+
 function showQueue(fresh, item = listItems(fresh)[0]) {
   queue.replaceWith(fresh);
   queue = fresh;
   history.replaceState(null, "", queue.dataset.address);
   scrollTo(0, 0);
+  revealKind();
   select(item);
 }
 
@@ -152,14 +180,14 @@ async function decideItem(item, action) {
 }
 
 async function decideAll(action) {
-  const items = listOpen().filter((item) => findControl(item, action)?.matches("button"));
+  const items = listInReach(action);
   if (items.length === 0) {
-    report(["No undecided item on this page has that action."]);
+    report(["None of the items that you have seen is undecided. Scroll to the others first."]);
     return;
   }
   await decide(items, action);
-  if (current.dataset.state === "open") select(current);
-  else await moveOn();
+  if (listOpen().length === 0) await showNextPage();
+  else select(listOpen()[0], "start");
 }
 
 function openEditor(fold) {
@@ -293,6 +321,7 @@ async function enqueue(command) {
       report([error.message], true);
       dropCommands();
     }
+    trackSeen();
   }
   delete document.body.dataset.busy;
   isRunning = false;
@@ -347,4 +376,8 @@ document.addEventListener("focusin", (event) => {
   if (item && !isRunning) markCurrent(item);
 });
 
+for (const name of ["scroll", "resize"]) addEventListener(name, trackSeen);
+
 markCurrent(listItems()[0]);
+revealKind();
+trackSeen();
