@@ -98,7 +98,7 @@ def test_a_person_votes_with_weight_withdraws_and_resolves(desk: Desk) -> None:
     assert ("ana", "trusted", 1, None) == read_vote()
     unfold(page, "Vote against")
     page.keyboard.insert_text(MARKUP)
-    page.keyboard.press("Enter")
+    page.keyboard.press("Control+Enter")
     expect(page.locator(".report")).to_contain_text("Voted against")
     assert ("ana", "trusted", -1, MARKUP) == read_vote()
     check_layout(page)
@@ -192,6 +192,19 @@ def test_a_bulk_action_names_the_fact_that_it_left_out(desk: Desk) -> None:
 
     expect(page.get_by_role("alert").get_by_role("link")).to_have_text(changed[-8:])
     assert {f"Birch {MARKUP}"} == desk.list_texts("pinned=true")
+
+
+def test_ctrl_enter_casts_a_vote_against_selected_facts(desk: Desk) -> None:
+    desk.store("Parcels take nine days")
+    page = desk.open_page(f"/facts?project={desk.project}")
+
+    page.get_by_label("Select all").check()
+    click(page, "Vote against")
+    page.get_by_label("Reason").fill("They take two")
+    page.wait_for_load_state()  # the script must have run
+    page.keyboard.press("Control+Enter")
+
+    expect(page.locator(".report")).to_contain_text("Voted against")
 
 
 def test_a_read_only_key_has_no_buttons_and_its_forms_are_refused(desk: Desk) -> None:

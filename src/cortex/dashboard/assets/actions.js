@@ -35,14 +35,15 @@ document.addEventListener("click", (event) => {
 
 // Ctrl+Enter sends a text, and Escape closes its form.
 document.addEventListener("keydown", (event) => {
-  const fold = event.target.closest(".fold[open]");
-  if (!fold || event.isComposing || event.defaultPrevented) return;
-  if (event.key === "Escape") {
+  const { key, target } = event;
+  if (event.isComposing || event.defaultPrevented) return;
+  const fold = target.closest(".fold[open]");
+  if (key === "Escape" && fold) {
     fold.open = false;
     fold.querySelector("summary").focus();
-  } else if (event.key === "Enter" && (event.ctrlKey || event.metaKey) && event.target.matches("textarea")) {
+  } else if (key === "Enter" && (event.ctrlKey || event.metaKey) && target.matches(".fields :is(textarea, input)")) {
     event.preventDefault();
-    fold.querySelector("button.main").click();
+    target.form?.querySelector("button.main")?.click(); // Resolve has none: a key must not pick a side
   }
 });
 
