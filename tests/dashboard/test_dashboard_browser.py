@@ -185,6 +185,7 @@ def test_the_graph_is_a_picture_that_the_keyboard_reaches(opened_page: Reader) -
     for subject, predicate, thing in (("Shop", "uses", "Stripe"), ("Ann Lee", "owns", "Shop"), ("Shop", "uses", "<b>")):
         node.ask("POST", "/v1/graph/relations", subject=subject, predicate=predicate, object=thing, project="shop")
     opened_page.go("/graph?project=shop&entity=Shop")
+    expect(opened_page.page.get_by_label("Around")).to_have_value("Shop")
     picture = page.locator(".picture svg")
     expect(picture.locator("a")).to_have_count(4)
     expect(picture).to_contain_text("<b>")
