@@ -40,5 +40,7 @@ def test_a_reader_follows_a_session_to_its_facts_on_a_phone(chromium: Any, tmp_p
         check_layout(page)
         page.get_by_role("link", name=f"by {new[-8:]}").click()
         expect(page.locator("main")).to_contain_text("Parcels take two days")
+        page.goto(f"{node.url}/activity?client=claude")
+        expect(page.locator(".empty")).to_have_text("claude has no sessions. These clients do: codex.")
         assert 404 == page.goto(f"{node.url}/activity/ffffffff").status
         desk.close()

@@ -118,6 +118,29 @@ def test_the_told_revision_is_shown_with_what_became_of_it(home: Home) -> None:
     } == {fact.content: (fact.state, fact.replaced_by) for fact in briefing.shown}
 
 
+def test_a_fact_that_is_resolved_as_false_is_marked(home: Home) -> None:
+    with home.open() as memory:
+        wrong, right = memory.store(QUEUE), memory.store(INVOICES)
+        home.answer("claude-code", "SessionStart")
+        memory.resolve(wrong.id, truth=False)
+        memory.resolve(right.id, truth=True)
+
+    shown = home.run("activity", "last")
+
+    assert f"[resolved as false] {QUEUE}" in shown
+    assert f"knowledge  {INVOICES}" in shown
+
+
+def test_a_client_without_sessions_is_answered_with_those_that_have_some(home: Home) -> None:
+    home.store(INVOICES)
+    for client in ("codex", "claude-code"):
+        home.answer(client, "SessionStart", session_id=client)
+
+    shown = home.run("activity", "--client", "claude")
+
+    assert "That client has no sessions. These clients do: claude-code, codex." == shown.strip()
+
+
 def test_what_hooks_save_belongs_to_the_session(home: Home) -> None:
     home.store(INVOICES)
     home.answer("claude-code", "UserPromptSubmit", prompt="From now on, always run the linter before you commit.")

@@ -14,6 +14,7 @@ from cortex.activity.installed import CLIENT_BY_FILE
 from cortex.activity.joining import join_sessions
 from cortex.activity.record import ActivityRecord
 from cortex.activity.shown import can_tell
+from cortex.errors import NotFound
 from cortex.integrations.clients import HOSTS
 from cortex.memory.project_access import ProjectAccess
 from cortex.ops.activity.model import ListActivity
@@ -169,3 +170,19 @@ def test_the_tables_of_clients_agree_with_those_of_install() -> None:
     for host in HOSTS:
         for name in (*host.servers.files.user, *host.servers.files.project):
             assert host.name == next(client for pattern, client in CLIENT_BY_FILE.items() if Path(name).match(pattern))
+
+
+def test_an_api_key_does_not_learn_the_name_of_a_project_with_only_private_facts(memory: Memory) -> None:
+    memory.store("Tea at four")
+    memory.store("I prefer quokka tea", project="diary", private=True)
+    record = locate(memory)
+    record.append(make_event(0))
+    record.append(make_event(1, project="diary", client="cursor"))
+    record.append(make_event(2, "tool", project="empty", has_key=True))
+    key, owners = Permissions(key="k", scope="admin"), memory.call(ListActivity()).sessions
+
+    assert ["empty", "diary", "work"] == [session.project for session in owners]
+    assert ["empty", "work"] == [session.project for session in memory.call(ListActivity(), grant=key).sessions]
+    assert ["codex"] == memory.call(ListActivity(client="claude"), grant=key).other_clients
+    with pytest.raises(NotFound):
+        memory.call(ListActivity(session=owners[1].id), grant=key)

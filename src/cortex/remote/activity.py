@@ -53,6 +53,8 @@ async def _merge_activity(settings: Settings, call: Call, request: ListActivity)
     if is_named:
         merged = [session for session in merged if session.id == request.session]
     activity = sessions.build_activity(merged, clients, request)
+    recorded = [*(one.events[0].client for one in joined), *on_node.other_clients]
+    activity = sessions.add_other_clients(activity, request, recorded)
     return structs.replace(activity, more=request.session is None and (activity.more or on_node.more))
 
 

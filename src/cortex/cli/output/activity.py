@@ -20,7 +20,9 @@ _INDENT = " " * 4
 
 def render_activity(activity: Activity, screen: Screen) -> Iterator[str]:
     """A table of sessions, or each session in full if the events were asked for."""
-    if not activity.sessions:
+    if activity.other_clients:
+        yield f"That client has no sessions. These clients do: {one_line(', '.join(activity.other_clients))}."
+    elif not activity.sessions:
         yield "No agent sessions are recorded."
         yield from details(list_client_rows(activity.clients, screen))
     elif activity.sessions[0].events:

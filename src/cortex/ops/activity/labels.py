@@ -9,7 +9,7 @@ _EVENTS = {
     "map": "Map of the code",
     "capture": "Saved by a hook",
 }
-_STATES = {"current": "", "unknown": "this revision is no longer stored"}
+_STATES = {"current": "", "false": "resolved as false", "unknown": "this revision is no longer stored"}
 
 
 def describe_event(event: ActivityEvent) -> str:

@@ -13,13 +13,14 @@ SESSIONS_MAX = 100
 EVENTS_MAX = 500
 LOOKUPS_MAX = 1_000
 
-FactState: TypeAlias = Literal["current", "revised", "replaced", "expired", "retracted", "unknown"]
+FactState: TypeAlias = Literal["current", "revised", "replaced", "expired", "retracted", "false", "unknown"]
 
 
 class ToldFact(Struct, frozen=True, kw_only=True):
     """The revision of a fact that an agent was shown, and what has become of it. A long text is cut.
 
-    `state` is `unknown`, and `content` empty, if the memory no longer has that revision, as after a restore.
+    `state` is `false` if a person resolved it as false.
+    It is `unknown`, and `content` empty, if the memory no longer has that revision, as after a restore.
     """
 
     id: str
@@ -84,11 +85,15 @@ class ClientActivity(Struct, frozen=True, kw_only=True):
 
 
 class Activity(Struct, frozen=True, kw_only=True):
-    """Recent agent sessions and clients, the last active first. `more` is true if there are earlier sessions."""
+    """Recent agent sessions and clients, the last active first. `more` is true if there are earlier sessions.
+
+    If the client that was asked for has no session, `other_clients` names those that have one.
+    """
 
     sessions: list[AgentSession]
     clients: list[ClientActivity]
     more: bool = False
+    other_clients: list[str] = []
 
 
 class ListActivity(Request[Activity], frozen=True, kw_only=True):

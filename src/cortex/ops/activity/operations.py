@@ -1,10 +1,12 @@
 """The operation that lists agent sessions, and the list of this folder's operations."""
 
 import asyncio
+from functools import partial
 from typing import cast
 
 from cortex.activity.joining import JoinedSession
 from cortex.activity.record import ActivityRecord
+from cortex.memory import projects
 from cortex.ops.activity import sessions
 from cortex.ops.activity.clients import list_clients, sort_clients
 from cortex.ops.activity.model import Activity, ClientActivity, ListActivity, LookUpToldFacts, ToldFacts
@@ -35,9 +37,19 @@ async def list_activity(ctx: Context, request: ListActivity) -> Activity:
         return cast("ToldFacts", await invoke(ctx, look_up_told_facts, part, decoded=True))
 
     joined = await sessions.read_sessions(ActivityRecord.locate(ctx.settings), ctx.reach)
+    if ctx.caller.grant.key is not None:
+        joined = await _drop_unshared(ctx, joined)
     described = await sessions.describe_sessions(joined, request, look_up)
     clients = _list_seen(joined) if ctx.reach.limited else await asyncio.to_thread(list_clients, ctx.settings)
-    return sessions.build_activity(described, clients, request)
+    activity = sessions.build_activity(described, clients, request)
+    return sessions.add_other_clients(activity, request, (one.events[0].client for one in joined))
+
+
+async def _drop_unshared(ctx: Context, joined: list[JoinedSession]) -> list[JoinedSession]:
+    """Leave out the owner's sessions in projects that the shared file does not list, since their names are private."""
+    names = {one.events[0].project for one in joined}
+    shared = await ctx.database.read(partial(projects.keep_with_facts, names=names))
+    return [one for one in joined if one.events[0].project in shared or any(event.has_key for event in one.events)]
 
 
 def _list_seen(joined: list[JoinedSession]) -> list[ClientActivity]:

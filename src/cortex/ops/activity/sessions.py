@@ -100,6 +100,13 @@ def build_activity(sessions: list[AgentSession], clients: list[ClientActivity], 
     return Activity(sessions=[_cut_events(sessions[0])], clients=clients)
 
 
+def add_other_clients(activity: Activity, request: ListActivity, recorded: Iterable[str]) -> Activity:
+    """If the request's client has no session, name the other clients of the `recorded` sessions."""
+    if activity.sessions or request.client is None:
+        return activity
+    return structs.replace(activity, other_clients=sorted(set(recorded) - {request.client}))
+
+
 def _cut_events(session: AgentSession) -> AgentSession:
     if (omitted := len(session.events) - EVENTS_MAX) <= 0:
         return session

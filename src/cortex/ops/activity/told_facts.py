@@ -90,4 +90,6 @@ def _read_state(tx: Tx, ctx: Context, told: Fact, latest: Fact, now: str) -> tup
     holder = slots.current(tx, latest.project, latest.key, now, None)
     if holder not in (None, latest.id) and latest.valid_from <= now:
         return "replaced", holder
+    if any(fact.resolved and fact.verdict == "disputed" for fact in (told, latest) if fact.content == told.content):
+        return "false", None
     return "current" if told.content == latest.content else "revised", None
