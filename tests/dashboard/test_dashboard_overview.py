@@ -5,6 +5,7 @@ from datetime import timedelta
 from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import httpx2
 import pytest
@@ -17,6 +18,7 @@ from cortex import requests as r
 from cortex import times
 from cortex.activity.shown import can_tell
 from cortex.dashboard import slow_query_cache
+from cortex.ops.review.files import ReviewFiles
 from cortex.ops.review.model import ListReview
 from embedders import Opening
 from opened import Memory
@@ -131,6 +133,28 @@ def test_the_overview_counts_what_waits_for_review(visitor: Visitor) -> None:
 
     assert "Review 2 items" in panel
     assert queue.groups[0].title in panel
+
+
+def test_the_queue_is_counted_again_only_after_a_change_or_a_minute(
+    visitor: Visitor, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(slow_query_cache, "LATELY_TIMES", 0)
+    memory = visitor.memory
+    memory.store("Salaries are paid on the 25th")
+    memory.call(r.Reindex())
+    memory.hold_background()
+    visitor.get("/")  # may still link the fact, which is a commit
+    visitor.get("/")
+
+    with mock.patch.object(ReviewFiles, "read", autospec=True, side_effect=ReviewFiles.read) as read:
+        assert "Review 1 item" in read_panel(visitor.get("/").text, "waiting")
+        assert not read.called
+        memory.store("Parcels take nine days")
+        assert "Review 2 items" in read_panel(visitor.get("/").text, "waiting")
+        read.reset_mock()
+        monkeypatch.setattr(slow_query_cache, "UNCHANGED_SECONDS", 0)
+        visitor.get("/")
+        assert read.called
 
 
 def test_statistics_are_on_the_server_page(visitor: Visitor) -> None:

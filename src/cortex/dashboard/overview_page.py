@@ -16,6 +16,7 @@ from cortex.ops.facts.projects import ListProjects, ProjectSummary
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.node.health import ReadHealth
 from cortex.ops.operation import Request
+from cortex.ops.review.files import open_files
 from cortex.ops.review.model import ListReview, ReviewQueue
 from cortex.settings.project_detection import USER
 
@@ -28,7 +29,9 @@ T = TypeVar("T")
 
 async def show(request: PageRequest) -> Response:
     """The overview of all projects that the caller may see. The briefing is for one of them."""
-    projects = [project for project in (await request.lately(ListProjects())).projects if project.facts]
+    version = await _read_version(request)
+    listed = await request.kept.answer(request.context.caller, ListProjects(), request.call, version)
+    projects = [project for project in listed.projects if project.facts]
     project = request.asked("project") or _choose_project(projects, request.context.caller.project)
     health = await request.call(ReadHealth())
     return rendering.page(
@@ -40,7 +43,7 @@ async def show(request: PageRequest) -> Response:
         project=project,
         recent=(await request.call(ListFacts(all_projects=True, limit=RECENT_FACTS))).facts,
         briefing=await _read_panel(preview_briefing(request, project)) if projects else None,
-        queue=await _read_panel(_count_waiting(request)) if projects else None,
+        queue=await _read_panel(_count_waiting(request, version)) if projects else None,
         activity=await _read_panel(request.lately(ListActivity(limit=1))),
     )
 
@@ -52,13 +55,19 @@ def _choose_project(projects: list[ProjectSummary], current: str) -> str:
     return max(projects, key=lambda project: (project.name != USER, project.changed_at or "")).name
 
 
-async def _count_waiting(request: PageRequest) -> ReviewQueue:
+async def _read_version(request: PageRequest) -> list[int | None] | None:
+    """A value that changes with each commit to the caller's files; None if it is not known."""
+    versions = [ctx.database.version() for ctx in (await open_files(request.context)).contexts]
+    return None if None in versions else versions
+
+
+async def _count_waiting(request: PageRequest, version: object) -> ReviewQueue:
     """Read the review queue without its items, so that the cache holds no text."""
 
     async def read(query: Request[ReviewQueue]) -> ReviewQueue:
         return structs.replace(await request.call(query), items=[])
 
-    return await request.kept.answer(request.context.caller, ListReview(all_projects=True, limit=1), read)
+    return await request.kept.answer(request.context.caller, ListReview(all_projects=True, limit=1), read, version)
 
 
 async def _read_panel(reading: Awaitable[T]) -> T | CortexError:
