@@ -519,3 +519,13 @@ def test_interrupted_decision_and_undo_lose_no_fact(memory: Memory) -> None:
     asyncio.run(interrupt(DecideReview(items=[item.id for item in queue(memory)], action="retract")))
     asyncio.run(interrupt(UndoReview()))
     assert (current(memory), memory.call(ListReview()).latest_decision) == (junk, None)
+
+
+def test_an_edit_with_a_secret_names_the_command_that_allows_it(memory: Memory) -> None:
+    fact, text = store(memory, PLAIN), "The database is at postgres://shop:Zq81xT4vLm29@db.internal/shop"
+
+    (outcome,) = memory.call(DecideReview(items=[queue(memory)[0].id], action="edit", text=text)).outcomes
+
+    assert "sensitive" == outcome.error
+    assert outcome.summary.endswith(f"run `cortex revise {fact[-8:]} TEXT --allow-secret`")
+    assert text == memory.call(ReviseFact(id=fact[-8:], content=text, allow_secret=True)).content

@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any
 
 from cortex.db.connect import Tx
-from cortex.errors import Conflict
+from cortex.errors import Conflict, Sensitive
 from cortex.ids import short
 from cortex.ledger.mark_entries import DECISION
 from cortex.memory import captured, lookup, slots
@@ -22,6 +22,7 @@ from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.write import RetractFact, ReviseFact
 from cortex.ops.invoke import invoke
 from cortex.ops.operation import Request
+from cortex.ops.refuse_secrets import TO_ALLOW
 from cortex.ops.review.commands import NewMark, RevisionRepeated
 from cortex.ops.review.files import ReviewFiles
 from cortex.ops.review.model import ActionName
@@ -179,7 +180,13 @@ class CaseChanges:
             changes |= {"tags": tags, "confidence": "stated"}
             if row.is_candidate:
                 changes |= {"tags": [*tags, captured.RULE_TAG], "clear": ["valid_until"]}
-        written: WrittenFact = await self._call(ReviseFact(id=row.id, if_revision=row.revision, **changes))
+        try:
+            written: WrittenFact = await self._call(ReviseFact(id=row.id, if_revision=row.revision, **changes))
+        except Sensitive as error:
+            # A decision has no `allow_secret`.
+            command = f"cortex revise {short(row.id)} TEXT --allow-secret"
+            error.hint = error.hint.replace(TO_ALLOW, f"; if it is not a secret, or may stay, run `{command}`")
+            raise
         if written.revision != row.revision:
             await self._note_revision(row)
         await self._mark_reviewed(row)
