@@ -640,7 +640,7 @@ class Methods:
     ) -> ReviewOutcome:
         """Apply one action to items of the review queue. Keeping or confirming a fact is also the person's vote for it.
 
-        This needs the owner of the file or an API key with the scope `admin`. For any other caller it is only a proposal.
+        This needs the file's owner or an API key with the scope `admin`. For other callers it is only a proposal.
         """
         return await self.call(DecideReview(**_given(locals())))
 
@@ -683,8 +683,8 @@ class Methods:
     ) -> Activity:
         """Show what your agents were told.
 
-        Lists recent agent sessions with their counts of facts and tokens. For one session it shows the briefing, the facts
-        that hooks and tools added, and those that the agent stored or changed.
+        Lists recent agent sessions with their counts of facts and tokens. For one session it shows the briefing, the
+        facts that hooks and tools added, and those that the agent stored or changed.
         """
         return await self.call(ListActivity(**_given(locals())))
 

@@ -31,7 +31,6 @@ from cortex.ops.agents.agents import AgentList
 from cortex.ops.catalog import find_output
 from cortex.ops.facts.pin import PinResult
 from cortex.ops.facts.read import FactHistory, FactPage, FactView
-from cortex.ops.review.model import ReviewOutcome, ReviewQueue
 from cortex.ops.search.search import SearchResult
 from cortex.ops.verification.run import VotesReport
 from cortex.ops.votes.ballots import CountedVote, CountedVotes
@@ -68,7 +67,8 @@ def render(response: Struct, now: datetime) -> str:
         case Fact():
             lines = _fact(response, now)
         case _:
-            lines = _declared_lines(response) or _of_votes(response, now) or _fields(response, now, "")
+            lines = _declared_lines(response) or _of_votes(response, now) or review.format_response(response)
+            lines = lines or _fields(response, now, "")
     return "\n".join(lines)
 
 
@@ -78,12 +78,8 @@ def _declared_lines(response: Struct) -> list[str]:
 
 
 def _of_votes(response: Struct, now: datetime) -> list[str]:
-    """The lines of a response about votes, agents or the review; none for any other."""
+    """The lines of a response about votes and agents; none for any other."""
     match response:
-        case ReviewQueue():
-            return review.format_queue(response)
-        case ReviewOutcome():
-            return review.format_outcome(response)
         case CountedVote():
             return votes.vote(response)
         case CountedVotes():

@@ -28,8 +28,8 @@ from cortex.ops.operation import Cli, Operation, operation
 async def list_activity(ctx: Context, request: ListActivity) -> Activity:
     """Show what your agents were told.
 
-    Lists recent agent sessions with their counts of facts and tokens. For one session it shows the briefing, the facts
-    that hooks and tools added, and those that the agent stored or changed.
+    Lists recent agent sessions with their counts of facts and tokens. For one session it shows the briefing, the
+    facts that hooks and tools added, and those that the agent stored or changed.
     """
 
     async def look_up(part: LookUpToldFacts) -> ToldFacts:

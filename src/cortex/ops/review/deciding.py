@@ -36,7 +36,7 @@ from cortex.ops.votes.person import cast_person_votes, check_passphrase, is_pers
 async def decide(ctx: Context, request: DecideReview) -> ReviewOutcome:
     """Apply one action to items of the review queue. Keeping or confirming a fact is also the person's vote for it.
 
-    This needs the owner of the file or an API key with the scope `admin`. For any other caller it is only a proposal.
+    This needs the file's owner or an API key with the scope `admin`. For other callers it is only a proposal.
     """
     if not is_person(ctx):
         return await _propose(ctx, request.items, request.action)
