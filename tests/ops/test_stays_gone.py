@@ -37,7 +37,7 @@ REMOVALS = {
     "transfer.end_documents": lambda memory: memory.end_documents(names=[memory.documents().documents[0].name]),
 }
 # These write the same ledger entries as one of REMOVALS.
-BULK_REMOVALS = {"fact.retract_many", "fact.forget_many", "fact.forget_tagged", "project.delete"}
+BULK_REMOVALS = {"fact.retract_many", "fact.forget_many", "fact.forget_tagged", "project.delete", "review.decide"}
 TESTED_ELSEWHERE = {"key.revoke", "agent.revoke", "agent.trust", "vfs.forget"}
 NAMED_IN_THE_REPORT = {"agent.rotate", "admin.rotate", "workspace.delete", "event.submit", "vote.resolve", "policy.set"}
 # These revoke and erase nothing, or change state that a restore is meant to roll back.
@@ -45,7 +45,7 @@ ROLLED_BACK = {
     "admin.lock", "admin.unlock", "agent.add", "agent.key", "cluster.init", "cluster.join", "cluster.leave",
     "cluster.rejoin", "cluster.settle", "cluster.token", "code.index", "code.stop", "command.run", "command.set",
     "command.unset", "edge.invalidate", "episode.record", "fact.revise", "fact.store", "fact.store_batch",
-    "hub.admit", "node.repair_clock", "fact.pin", "fact.unpin",
+    "hub.admit", "node.repair_clock", "fact.pin", "fact.unpin", "review.propose", "review.undo",
     "flush.resolve", "flush.run", "hub.set", "hub.sync", "hub.unset", "key.create", "ledger.checkpoint",
     "ledger.export", "ledger.prove", "lock.release", "lock.take", "memory.embed", "memory.relate", "node.init",
     "node.reindex", "pattern.draw", "policy.confirm_clock", "private.enable",

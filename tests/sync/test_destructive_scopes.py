@@ -32,7 +32,7 @@ WRITE = """
     vote_ledger.checkpoint vote_ledger.prove ledger.checkpoint ledger.prove hub.sync code.index vfs.write
     vfs.create_file vfs.update_file vfs.edit vfs.move vfs.copy vfs.delete vfs.restore vfs.snapshot vfs.drop
     workspace.fork session.use session.start session.extend session.update session.merge session.resolve
-    session.abandon session.clean flush.run flush.resolve command.run lock.take lock.release
+    session.abandon session.clean flush.run flush.resolve command.run lock.take lock.release review.decide review.propose
 """
 ADMIN = """
     node.init node.reindex memory.embed edge.invalidate key.create key.revoke vote.resolve agent.add agent.trust
@@ -40,7 +40,7 @@ ADMIN = """
     vote_ledger.init vote_ledger.resubmit vote_ledger.export ledger.export cluster.init cluster.token cluster.join
     hub.admit node.repair_clock
     cluster.leave cluster.rejoin hub.set hub.unset workspace.create workspace.delete workspace.import vfs.forget
-    vfs.watch command.set command.unset code.stop private.enable private.share
+    vfs.watch command.set command.unset code.stop private.enable private.share review.undo
 """
 NEEDED = dict.fromkeys(WRITE.split(), "write") | dict.fromkeys([*ADMIN.split(), *BULK], "admin")
 
@@ -49,7 +49,8 @@ def test_every_change_is_classified() -> None:
     changes = [operation for operation in OPERATIONS if operation.effect == "write"]
 
     assert NEEDED == {operation.name: operation.scope for operation in changes}
-    assert set(BULK) == {one.name for one in changes if one.order == "gossip" and one.scope == "admin"}
+    # An undo removes nothing. It needs `admin` because only a person decides.
+    assert {*BULK, "review.undo"} == {one.name for one in changes if one.order == "gossip" and one.scope == "admin"}
 
 
 def test_the_check_that_all_interfaces_share_follows_the_table() -> None:

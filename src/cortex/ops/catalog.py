@@ -65,15 +65,16 @@ class OperationIndex(Mapping[K, Operation]):
         self.loaded = {key_of(operation): operation for operation in EVERYDAY_OPERATIONS}
 
     def __getitem__(self, key: K) -> Operation:
-        return self.loaded.get(key) or self._add(load_memory_operations()).get(key) or self._add(load_operations())[key]
+        return self.loaded.get(key) or self.add(load_memory_operations()).get(key) or self.add(load_operations())[key]
 
     def __iter__(self) -> Iterator[K]:
-        return iter(self._add(load_operations()))
+        return iter(self.add(load_operations()))
 
     def __len__(self) -> int:
-        return len(self._add(load_operations()))
+        return len(self.add(load_operations()))
 
-    def _add(self, operations: tuple[Operation, ...]) -> dict[K, Operation]:
+    def add(self, operations: tuple[Operation, ...]) -> dict[K, Operation]:
+        """Make these operations known, so that looking them up loads no others. Returns all that are known."""
         self.loaded = added = {self._key_of(operation): operation for operation in operations} | self.loaded
         return added
 

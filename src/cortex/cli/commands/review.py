@@ -53,9 +53,11 @@ def review(
     """  # noqa: D301 - click needs the backspace character
     # Imported here, so that the help starts fast.
     from cortex.cli.run import call_operation, follow_project, print_result, require_memory
+    from cortex.ops.catalog import BY_REQUEST
     from cortex.ops.invoke import decode
-    from cortex.ops.review import deciding, listing, undoing
+    from cortex.ops.review import deciding, listing, operations, undoing
 
+    BY_REQUEST.add(operations.OPERATIONS)
     given = globals_of(ctx)
     selection = {name: value for name, value in rest.items() if value not in (None, (), False)}
     _check_options(items, action, selection, has_text=text is not None, undo=undo)

@@ -211,7 +211,8 @@ async def status(ctx: Context, request: ReadStatus) -> Status:
     # The ledger's first entry is no activity: it only begins the log.
     changed_at = figures.last_entry_at if figures.revisions or figures.forgotten else None
     last = max(filter(None, [changed_at, *(client.last_used_at for client in clients)]), default=None)
-    waiting = await count_waiting(ctx)
+    # A damaged time is for `doctor` and `ledger verify` to report, and must not break this command.
+    waiting = await count_waiting(ctx) if times.is_stored(figures.last_entry_at or "") else 0
     return structs.replace(figures, clients=clients, last_activity_at=last, review_waiting=waiting)
 
 
