@@ -221,7 +221,8 @@ def test_client_of_a_node_reviews_its_private_facts_too(home: Path, monkeypatch:
         monkeypatch.setenv("CORTEX_KEY", node.key)
         fill(OLD, NEW, *JUNK[:2])
         run("store", "--private", JUNK[2])
-        items = list_items()
+        # A node links in the background, and a listing waits for that only briefly.
+        items = next(listed for listed in (list_items() for _ in range(100)) if listed[0]["kind"] == "update")
         assert [(item["kind"], item["facts"][0]["private"]) for item in items[:4]] == [
             ("update", False), ("junk", False), ("junk", False), ("junk", True),
         ]  # fmt: skip

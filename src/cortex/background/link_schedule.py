@@ -58,9 +58,10 @@ class LinkThread:
             self._woken, self._woken_at = True, time.monotonic()
         self._worker.wake()
 
-    async def hurry(self) -> None:
-        """Start the next round now and wait briefly for it, unless a run of stores is under way."""
-        if self._caught_up.is_set() or self._stopping.is_set() or time.monotonic() - self._woken_at < QUIET_SECONDS:
+    async def hurry(self, *, during_stores: bool = False) -> None:
+        """Start the next round now and wait briefly for it. In a run of stores that needs `during_stores`."""
+        is_storing = time.monotonic() - self._woken_at < QUIET_SECONDS
+        if self._caught_up.is_set() or self._stopping.is_set() or (is_storing and not during_stores):
             return
         self._readers.add(reader := object())
         self._hurried.set()

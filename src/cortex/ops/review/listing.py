@@ -43,6 +43,8 @@ async def list_queue(ctx: Context, request: ListReview) -> ReviewQueue:
 
     Each item has its facts and the actions that decide it. Nothing is changed.
     """
+    if not ctx.semantic_index.links_before_reads:
+        await ctx.semantic_index.linking.hurry(during_stores=True)
     # Links by meaning are much better than those by words, which is all that `cortex store` leaves.
     await ctx.semantic_index.link_before_read(embeds=True)
     files = await open_files(ctx)
