@@ -18,7 +18,7 @@ from cortex.memory.time_view import TimeView
 from cortex.memory.updates.reading import WORDINGS_MAX, Source
 
 # How many revisions of each file the queue examines at once. This keeps its cost the same in a memory of any size.
-REVIEW_REVISIONS_MAX = 2_000
+REVIEW_REVISIONS_MAX = 1_500
 DISPUTED_MAX = 1_000
 _TEXT_CHARS = 400
 
