@@ -25,7 +25,7 @@ owner, _, name = sys.argv[1].rpartition(".")
 owner = pkgutil.resolve_name(f"cortex.cluster.{owner}")
 assert hasattr(owner, name)
 setattr(owner, name, lambda *arguments, **options: os.kill(os.getpid(), 9))
-del sys.argv[:4]
+del sys.argv[:sys.argv.index("cortex")]
 runpy.run_module("cortex", run_name="__main__")
 """
 
