@@ -169,6 +169,7 @@ def test_script_lists_decides_and_undoes() -> None:
     [
         ("--decide", "retract", "--yes"),
         ("--kind", "junk", "--limit", "1", "--decide", "retract", "--yes"),
+        ("--kind", "junk", "--limit", "0", "--decide", "retract", "--yes"),
         ("--kind", "junk", "--decide", "merge", "--yes"),
         ("--kind", "rubbish"),
         ("junk-0123456789ab-012345",),

@@ -59,7 +59,7 @@ def review(
 
     BY_REQUEST.add(operations.OPERATIONS)
     given = globals_of(ctx)
-    selection = {name: value for name, value in rest.items() if value not in (None, (), False)}
+    selection = {name: value for name, value in rest.items() if value is not False and value not in (None, ())}
     _check_options(items, action, selection, has_text=text is not None, undo=undo)
     settings = load(given).settings
     require_memory(settings, given)
