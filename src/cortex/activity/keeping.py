@@ -1,4 +1,4 @@
-"""Which clients were installed with --no-keep. Their MCP servers get no option for it, and look for a mark instead."""
+"""Marks the clients installed with --no-keep. Their MCP servers check for the mark, since they get no option."""
 
 from collections.abc import Collection
 

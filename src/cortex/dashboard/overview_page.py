@@ -76,6 +76,6 @@ async def _read_panel(reading: Awaitable[T]) -> T | CortexError:
         return await reading
     except CortexError as error:
         return error
-    except Exception:
+    except Exception:  # logged and shown in the panel, so that the rest of the page still loads
         logger.exception("a panel of the overview failed")
         return Internal("this part of the page failed", "the server's log has the details")

@@ -56,7 +56,7 @@ class Slider:
     width: float
 
     def place(self, at: str | None) -> int:
-        """Where the handle stands for a time; at the end for now."""
+        """Return the slider's position for a time. None means the present, which is the slider's end."""
         return self.last if at is None else min(self.last, max(self.first, times.micros(at) // 1_000_000))
 
 

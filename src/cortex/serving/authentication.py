@@ -43,9 +43,9 @@ class Authenticator:
         return _OWNER if self._is_own(secret) else self._keys.admit(secret, allow_stale=allow_stale)
 
     def known(self, headers: Headers) -> ApiKeyAccess | None:
-        """Whom the key stands for now, None where it lets in no more; it takes none of its requests.
+        """Return the key's current caller, or None if the key is no longer valid. The rate limit is not charged.
 
-        Raises Unauthenticated where there is none, Unavailable.
+        Raises Unauthenticated if the request has no key, and Unavailable if the key cannot be checked.
         """
         secret = _secret(headers)
         return _OWNER if self._is_own(secret) else self._keys.known(secret)

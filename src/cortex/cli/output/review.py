@@ -67,7 +67,7 @@ def _shorten(lines: list[str], most: int) -> list[str]:
 
 
 def format_queue(queue: ReviewQueue, screen: Screen) -> Iterator[str]:
-    """The queue for somebody who is not asked: each item with its id and its actions."""
+    """Format the queue for non-interactive output: each item with its id and its actions."""
     titles = {group.kind: f"{group.title} ({group.count})" for group in queue.groups}
     for item in queue.items:
         if item.kind in titles:

@@ -52,7 +52,7 @@ class _ReviewCount(msgspec.Struct):
 
 
 def count_review(settings: Settings, project: str) -> int:
-    """How many items wait for review on the node that the settings name."""
+    """Fetch the number of items in the review queue from the configured node."""
     return msgspec.json.decode(_post(settings, None, project, "review", _ReviewQuery()), type=_ReviewCount).waiting
 
 

@@ -185,7 +185,7 @@ class RowReader:
 
 
 def _shorten_window(tx: Tx, row_ids: list[int], size: int) -> int:
-    """How many of these revisions to examine. Each brings all wordings of its statement along, so those count too."""
+    """Return the number of revisions to examine. Each one loads all wordings of its statement, which count too."""
     room = max(size, WORDINGS_MAX) + WORDINGS_MAX
     groups: Any = tx.execute(_GROUP_SIZES, (msgspec.json.encode(row_ids[:size]).decode(),)).fetchall()
     for position, wordings in groups:

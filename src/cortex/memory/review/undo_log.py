@@ -30,7 +30,7 @@ _PROJECT = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_i
 
 
 class StepKind(IntEnum):
-    """What was done to a fact. The numbers are stored."""
+    """The kind of change that a decision made to a fact. The values are stored, so they must not change."""
 
     MARKED = 1  # the argument is the topic
     REVISED = 2  # the argument is the earlier revision's number, and the last 32 bits of the new one's stamp

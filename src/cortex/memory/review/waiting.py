@@ -57,7 +57,7 @@ def scan_files(
 
 
 def count_cases(sources: Sequence[Source], now: str, *, reviewer: str, size: int = REVIEW_REVISIONS_MAX) -> int:
-    """How many items wait. Stale facts are not among them, since comparing code would take too long."""
+    """Count the items in the queue. Stale facts are left out, because comparing code would take too long."""
     return len(arrange_cases(scan_files(RowReader(sources, now), reviewer, size=size).cases))
 
 

@@ -5,7 +5,7 @@ from msgspec import structs
 from cortex import token_count
 from cortex.db.connect import Tx, value
 from cortex.memory import lookup, replacements, slots
-from cortex.memory.model import Fact
+from cortex.memory.model import Fact, is_resolved_false
 from cortex.memory.time_view import effective_now
 from cortex.ops.activity.model import FactState, LookUpToldFacts, ToldFact, ToldFacts, ToldRevision
 from cortex.ops.context import Context
@@ -90,6 +90,6 @@ def _read_state(tx: Tx, ctx: Context, told: Fact, latest: Fact, now: str) -> tup
     holder = slots.current(tx, latest.project, latest.key, now, None)
     if holder not in (None, latest.id) and latest.valid_from <= now:
         return "replaced", holder
-    if any(fact.resolved and fact.verdict == "disputed" for fact in (told, latest) if fact.content == told.content):
+    if any(is_resolved_false(fact) for fact in (told, latest) if fact.content == told.content):
         return "false", None
     return "current" if told.content == latest.content else "revised", None

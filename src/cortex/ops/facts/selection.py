@@ -33,7 +33,7 @@ Digest = Annotated[str, Meta(description="The `digest` of a preview: refuse if t
 
 
 class FactSelector(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Which facts are meant. The filters (tags, source, types, agent, dates) may be combined."""
+    """A selection of facts. The filters (tags, source, types, agent, dates) may be combined."""
 
     ids: Annotated[list[fields.FactId], Meta(description="Ids of the facts.", max_length=limits.BATCH_FACTS_MAX)] = []
     tags: Annotated[

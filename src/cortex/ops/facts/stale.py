@@ -1,4 +1,4 @@
-"""Which facts of a list are stale: the same ones that `audit` reports."""
+"""Finds the stale facts in a list, by the same rules as `audit`."""
 
 from typing import NamedTuple
 

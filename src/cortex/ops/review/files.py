@@ -50,7 +50,7 @@ class ReviewFiles:
 
 
 async def count_waiting(ctx: Context) -> int:
-    """How many items of the caller's project wait for review, stale facts aside."""
+    """Count the review items of the caller's project, without stale facts."""
 
     def count(reader: RowReader) -> int:
         return waiting.count_cases(reader.sources, reader.now, reviewer=ctx.caller.actor)

@@ -10,7 +10,7 @@ from cortex.memory.review.cases import ReviewKind as ReviewKind  # noqa: PLC0414
 from cortex.ops import fields
 from cortex.ops.operation import Request
 
-# How many items of one kind the terminal and the dashboard show together. Each has a digit.
+# The page size in the terminal and the dashboard. Each item on a page is selected with one digit.
 REVIEW_PAGE_ITEMS = 10
 REVIEW_ITEMS_MAX = 200
 
@@ -59,7 +59,7 @@ class ReviewItem(Struct, frozen=True, kw_only=True):
 
 
 class ReviewGroup(Struct, frozen=True, kw_only=True):
-    """How many items of a kind wait, and the heading that they are shown under."""
+    """The heading and the item count of one kind of review item."""
 
     kind: ReviewKind
     title: str

@@ -1,4 +1,4 @@
-"""Who has voted how on a fact, for operations that must not overwrite a vote."""
+"""Reads the existing votes on a fact, so that an operation does not overwrite one."""
 
 from typing import Any
 
