@@ -1,6 +1,8 @@
 """`cortex merge-file`, and git merging through it after `cortex install --git-merge`."""
 
+import json
 import os
+import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -14,6 +16,11 @@ FILES = ["current", "base", "other"]
 IMPORTS = ("import a\n", "import a\nimport b\n", "import a\nimport c\n")
 VALUES = ("x = 1\n", "x = 2\n", "x = 3\n")
 FAR_APART = ("a = 1\n\nb = 1\n", "a = 2\n\nb = 1\n", "a = 1\n\nb = 2\n")
+OLDER_DRIVER = (
+    f"{shlex.quote(sys.executable)} -P -m cortex merge-file --driver --path=%P --marker-size=%L -L %X -L %S -L %Y "
+    "%A %O %B; case $? in 0) exit 0;; 100) exit 1;; 101) ;; *) echo 'Cortex failed, so git merges' %P >&2;; esac; "
+    "git merge-file --marker-size=%L -L ours -L base -L theirs %A %O %B || exit 1"
+)
 
 
 @pytest.fixture(autouse=True)
@@ -127,6 +134,115 @@ def test_git_merges_by_itself_if_cortex_is_gone_or_crashes(home: Path, program: 
     assert "Cortex failed, so git merges clean.py" in merged.stderr
     assert "a = 2\n\nb = 2\n" == Path("clean.py").read_text()
     assert "<<<<<<< ours\nx = 2\n=======\nx = 3\n>>>>>>> theirs\n" == Path("value.py").read_text()
+
+
+def test_the_driver_starts_cortex_only_for_source_files_and_conflicts(home: Path) -> None:
+    Path("a.py").mkdir()
+    left_to_git = [
+        "notes.txt",
+        "Makefile",
+        "-it's 100%A $here",
+        "a.py/NOTES",
+        "uv.lock",
+        "web-lock.json",
+        "Manifest.toml",
+    ]
+    source = ["a.json", "B.PY", "a.c++", "Rakefile", ".bashrc", "a.py/new\nline *.go"]
+    script = tuple(f"#!/bin/sh\n\n{text}" for text in FAR_APART)
+    clean = dict.fromkeys([*left_to_git, *source], FAR_APART) | {"script": script}
+    commit_branches(clean | {"conflict.txt": VALUES, "package-lock.json": VALUES})
+    recorder = (
+        "sh",
+        "-c",
+        f'printf "%s\\0" "${{3#--path=}}" >> "$0"; exit {git_driver.EXIT_LEFT_TO_GIT}',
+        str(home / "log"),
+    )
+    git_driver.install_driver(git_driver.plan_driver("user"), recorder, home / ".cortex")
+
+    git("merge", "topic")
+
+    started_for = (home / "log").read_text().split("\0")[:-1]
+    assert sorted([*source, "script", "conflict.txt", "package-lock.json"]) == sorted(started_for)
+    assert "conflict.txt\npackage-lock.json\n" == git("diff", "--name-only", "--diff-filter=U").stdout
+    assert all(Path(name).read_text().endswith("a = 2\n\nb = 2\n") for name in clean)
+    assert "<<<<<<< ours\nx = 2\n=======\nx = 3\n>>>>>>> theirs\n" == Path("conflict.txt").read_text()
+
+
+def test_the_driver_refuses_a_duplicate_key_that_git_merges() -> None:
+    commit_branches({"a.toml": ("a = 1\nb = 1\n", "key = 1\na = 1\nb = 1\n", "a = 1\nb = 1\nkey = 2\n")})
+    run(["install", "--git-merge"])
+
+    assert 1 == git("merge", "topic").returncode
+    git("merge", "--abort")
+    assert 0 == git("-c", "merge.default=text", "merge", "topic").returncode
+
+
+@pytest.mark.parametrize("scope", ["user", "project"])
+def test_an_older_driver_works_and_is_reported_updated_and_removed(scope: str) -> None:
+    def install_older_driver() -> None:
+        where = "--global" if scope == "user" else "--local"
+        git("config", where, "merge.cortex.driver", OLDER_DRIVER)
+        git("config", where, "merge.default", "cortex")
+
+    def list_hints() -> list[str]:
+        return [check["hint"] for check in run(["doctor", "--json"]).body["checks"] if check["name"] == "merge driver"]
+
+    commit_branches({"a.py": IMPORTS, "notes.txt": FAR_APART})
+    install_older_driver()
+
+    assert 0 == git("merge", "topic").returncode
+    assert [f"update it with `cortex install --git-merge --scope {scope}`"] == list_hints()
+    run(["install", "--git-merge", "--scope", scope])
+    assert [] == list_hints()
+    assert 1 == len(git("config", "--get-all", "merge.cortex.driver").stdout.splitlines())
+    install_older_driver()
+    run(["uninstall"])
+    assert "" == git("config", "--get-regexp", "^merge").stdout
+
+
+def run_with_faulty_merger(fault: str) -> subprocess.CompletedProcess[str]:
+    """Run the command in a new process, whose forked child runs `fault` instead of the merge."""
+    code = (
+        "import os, sys; from cortex.code.merging import merger_process; from cortex.__main__ import main\n"
+        f"def merge_file(**_): {fault}\n"
+        "merger_process.merge_file = merge_file; limit = merger_process.limit_time\n"
+        "merger_process.limit_time = lambda seconds: limit(seconds / 20); sys.exit(main())"
+    )
+    words = [sys.executable, "-c", code, "merge-file", "-p", "--json", *FILES, "--path=a.py"]
+    return subprocess.run(words, capture_output=True, text=True, check=False)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux forks")
+@pytest.mark.parametrize("fault", ["os.write(1, b'noise'); os.abort()", "sum(range(10**15))"])
+def test_a_forked_parser_that_crashes_or_hangs_gives_conflicts(fault: str) -> None:
+    write_versions(*FAR_APART)
+
+    done = run_with_faulty_merger(fault)
+
+    assert {"limit"} == {conflict["kind"] for conflict in json.loads(done.stdout)["conflicts"]}
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux forks")
+def test_a_forked_parser_has_limited_memory() -> None:
+    write_versions(*FAR_APART)
+
+    done = run_with_faulty_merger("bytes(2 << 30); os.abort()")
+
+    assert 255 == done.returncode
+    assert 1 == done.stdout.count("the process that merges a.py failed")
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux forks")
+def test_the_merger_and_the_command_are_imported_once() -> None:
+    write_versions(*IMPORTS)
+    log = "sys.addaudithook(lambda event, args: event == 'import' and os.write(log, f'{args[0]} '.encode()))"
+    code = f"import os, sys; log = os.dup(2); {log}; from cortex.__main__ import main; sys.exit(main())"
+
+    done = subprocess.run(
+        [sys.executable, "-c", code, "merge-file", *FILES, "--path=a.py"], capture_output=True, check=True
+    )
+
+    assert [1, 1] == [done.stderr.split().count(name) for name in (b"cortex.merge.file", b"cortex.merge.results")]
 
 
 @pytest.mark.parametrize(("config", "flags"), [(None, []), ("# mine\n[merge]\n  ff = only\n", ["--git-merge"])])

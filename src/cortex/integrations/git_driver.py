@@ -15,6 +15,8 @@ from pathlib import Path
 from typing import Literal
 
 from cortex.errors import Conflict, NotFound, Unavailable
+from cortex.merge.lock_files import list_lock_file_patterns
+from cortex.syntax.detection import detect_language, list_name_patterns
 from cortex.system import private_files
 
 _Scope = Literal["user", "project"]
@@ -49,6 +51,7 @@ def list_driver_settings(program: tuple[str, ...]) -> dict[str, str]:
     """Git's settings, in the order of writing. If `program` fails in any way, git's own merge takes over."""
     cortex = shlex.join(program).replace("%", "%%")
     command = (
+        f"{_build_git_first_script()}; "
         f"{cortex} merge-file --driver --path=%P --marker-size=%L -L %X -L %S -L %Y %A %O %B; "
         f"case $? in 0) exit 0;; {EXIT_CONFLICTS}) exit 1;; {EXIT_LEFT_TO_GIT}) ;; "
         "*) echo 'Cortex failed, so git merges' %P >&2;; esac; "
@@ -75,7 +78,7 @@ def uninstall_driver(scope: _Scope | None, home: Path, *, dry_run: bool) -> list
     configs = {_locate_config(each) for each in scopes} if shutil.which("git") else set()
     if scope is None:
         configs |= {Path(json.loads(record.read_bytes())) for record in (home / _RECORDS_FOLDER).glob("*.json")}
-    installed = sorted(config for config in configs if config and _has_driver(config))
+    installed = sorted(config for config in configs if config and _read_driver(config))
     if not dry_run:
         for config in installed:
             _remove_settings(config)
@@ -85,6 +88,13 @@ def uninstall_driver(scope: _Scope | None, home: Path, *, dry_run: bool) -> list
             (home / _RECORDS_FOLDER).rmdir()
             home.rmdir()
     return installed
+
+
+def find_outdated_scopes() -> list[_Scope]:
+    """The scopes whose driver another version of Cortex wrote. Such a driver works, and installing replaces it."""
+    scopes: list[_Scope] = ["user", "project"] if shutil.which("git") else []
+    drivers = {scope: _read_driver(config) for scope in scopes if (config := _locate_config(scope))}
+    return [scope for scope, driver in drivers.items() if driver and not driver.startswith(_build_git_first_script())]
 
 
 def is_base_shown() -> bool:
@@ -101,8 +111,23 @@ def can_git_merge(files: tuple[str, str, str]) -> bool:
         raise Unavailable(f"git cannot be run ({error})", "install git, or put it on PATH") from None
 
 
-def _has_driver(config: Path) -> bool:
-    return bool(_run_git("config", "--file", str(config), "--get", f"{_SECTION}.driver", may_fail=True))
+def _build_git_first_script() -> str:
+    """Shell code that ends the driver without starting Python if git merges a file that Cortex would leave to it.
+
+    A file in a known language always goes to Cortex, which refuses some merges that git calls clean. So does every
+    conflict, because Cortex may have learnt a language since this script was written.
+    """
+    lock_files = "|".join(pattern for pattern in list_lock_file_patterns() if detect_language(pattern))
+    return (
+        'name=%P; case $(printf %%s "${name##*/}" | tr A-Z a-z) in '
+        f"{lock_files}) true;; ''|{'|'.join(list_name_patterns())}) false;; *.*) true;; "
+        "*) head -c 2 %A | grep -q '#!'; test $? = 1;; esac "
+        "&& git merge-file -p %A %O %B >/dev/null 2>&1 && exec git merge-file %A %O %B"
+    )
+
+
+def _read_driver(config: Path) -> str:
+    return _run_git("config", "--file", str(config), "--get", f"{_SECTION}.driver", may_fail=True)
 
 
 def _remove_settings(config: Path) -> None:

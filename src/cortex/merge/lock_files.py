@@ -35,6 +35,11 @@ _COMMANDS = {
 }
 
 
+def list_lock_file_patterns() -> list[str]:
+    """Glob patterns, in lower case, for the names of lock files."""
+    return " ".join(_COMMANDS).split()
+
+
 def advise_on_lock_file(path: str) -> str | None:
     """What to do about a conflict in this lock file. None for any other file."""
     name = path.replace("\\", "/").rpartition("/")[2].lower()

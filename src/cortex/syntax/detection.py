@@ -64,6 +64,11 @@ def detect_language(path: str, head: bytes = b"") -> str | None:
     return _BY_FILE_NAME.get(name) or _BY_SUFFIX.get(name.rpartition(".")[2].lower())
 
 
+def list_name_patterns() -> list[str]:
+    """Glob patterns, in lower case, for the file names that identify a language."""
+    return [*(f"*.{suffix}" for suffix in _BY_SUFFIX), *(name.lower() for name in _BY_FILE_NAME)]
+
+
 def needs_head(path: str) -> bool:
     """Whether only a `#!` line can tell this file's language."""
     name = path.rpartition("/")[2]

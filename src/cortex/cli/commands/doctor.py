@@ -12,7 +12,7 @@ from cortex.cli.load_settings import load
 from cortex.cli.operation_command import OperationCommand
 from cortex.cli.run import call_operation, print_result
 from cortex.errors import CortexError
-from cortex.integrations import config_paths, find_installed, self_test
+from cortex.integrations import config_paths, find_installed, git_driver, self_test
 from cortex.integrations.hooks import error_log, recall_from_file, save_queue
 from cortex.memory.project_location import locate_project
 from cortex.ops.facts.projects import ListProjects
@@ -43,6 +43,7 @@ class DoctorCommand(OperationCommand):
         settings = load(given).settings
         repairs = [_repair_clock(settings)] if options.get("repair_clock") else []
         checks = [*repairs, *_memory(settings), *_check_private(settings), *_hosts(settings), *_renamed(settings)]
+        checks += _check_merge_driver()
         return print_result(Diagnosis(ok=all(check.ok for check in checks), checks=checks), as_json=given.json)
 
 
@@ -70,6 +71,23 @@ def _check_private(settings: Settings) -> list[Check]:
         return [Check(name="personal facts", ok=False, found=error.message, hint=error.hint)]
     found = f"`user` facts stay in {settings.private_db}" if is_private else SHARED_FOUND
     return [Check(name="personal facts", ok=True, found=found, hint="" if is_private else SHARED_HINT)]
+
+
+def _check_merge_driver() -> list[Check]:
+    """Advise an upgrade of git's merge driver. An outdated one is no fault: it still works."""
+    try:
+        scopes = [] if project_detection.user_home() is None else git_driver.find_outdated_scopes()
+    except CortexError as error:
+        return [Check(name="merge driver", ok=True, found=f"not checked: {error.message}", hint=error.hint)]
+    return [
+        Check(
+            name="merge driver",
+            ok=True,
+            found=f"another version of Cortex wrote the driver in git's {scope} configuration",
+            hint=f"update it with `cortex install --git-merge --scope {scope}`",
+        )
+        for scope in scopes
+    ]
 
 
 def _renamed(settings: Settings) -> list[Check]:

@@ -21,12 +21,21 @@ def serve() -> None:
     """Answer orders on standard input until it is closed."""
     answers = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)  # a grammar's scanner may print
-    limit_memory(MEMORY_BYTES_MAX)
+    limit_own_memory()
     while request := read_frame(sys.stdin.buffer):
-        order = msgspec.msgpack.decode(request, type=MergeOrder | UseCheckOrder)
-        limit_time(2 * order.seconds_max)  # the merge's own limit comes first where it can
-        result = merge_file(**msgspec.structs.asdict(order)) if isinstance(order, MergeOrder) else _check_uses(order)
-        write_frame(answers, msgspec.msgpack.encode(result))
+        write_frame(answers, answer_order(msgspec.msgpack.decode(request, type=MergeOrder | UseCheckOrder)))
+
+
+def limit_own_memory() -> None:
+    """Call it once, before the first order."""
+    limit_memory(MEMORY_BYTES_MAX)
+
+
+def answer_order(order: MergeOrder | UseCheckOrder) -> bytes:
+    """Return the encoded result. Call it only in a child process: the time limit ends the process."""
+    limit_time(2 * order.seconds_max)  # the merge's own limit comes first where it can
+    result = merge_file(**msgspec.structs.asdict(order)) if isinstance(order, MergeOrder) else _check_uses(order)
+    return msgspec.msgpack.encode(result)
 
 
 def _check_uses(order: UseCheckOrder) -> list[tuple[int, str]]:
