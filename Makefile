@@ -31,6 +31,7 @@ check: environment
 	$(BIN)/codespell src tests docs scripts README.md CHANGELOG.md ARCHITECTURE.md
 	$(BIN)/python scripts/generate_methods.py --check
 	$(BIN)/python scripts/generate_lists.py --check
+	$(BIN)/python scripts/generate_commands.py --check
 	$(BIN)/python -m pytest -q -p no:randomly tests/test_tidy.py
 
 # Known holes in what Cortex depends on. Asks PyPI, so that it needs a network.
@@ -53,6 +54,7 @@ methods: environment
 
 lists: environment
 	$(BIN)/python scripts/generate_lists.py
+	$(BIN)/python scripts/generate_commands.py
 
 model: environment
 	@$(call pull_model,english,91 MB)

@@ -8,27 +8,26 @@
 the package costs nothing.
 """
 
-import importlib
-from typing import TYPE_CHECKING, Any
-
-from cortex._version import __version__
-from cortex.errors import (
-    Conflict,
-    Corrupt,
-    CortexError,
-    Forbidden,
-    Internal,
-    Invalid,
-    NotFound,
-    RateLimited,
-    RevisionConflict,
-    TooLarge,
-    Unauthenticated,
-    Unavailable,
-)
-
+TYPE_CHECKING = False  # importing `typing` for it would take half as long as starting Python
 if TYPE_CHECKING:
+    from typing import Any
+
+    from cortex._version import __version__
     from cortex.api import Cortex, open  # noqa: A004 - `cortex.open` reads as it should
+    from cortex.errors import (
+        Conflict,
+        Corrupt,
+        CortexError,
+        Forbidden,
+        Internal,
+        Invalid,
+        NotFound,
+        RateLimited,
+        RevisionConflict,
+        TooLarge,
+        Unauthenticated,
+        Unavailable,
+    )
 
 __all__ = [
     "Conflict",
@@ -49,7 +48,15 @@ __all__ = [
 ]
 
 
-def __getattr__(name: str) -> Any:
-    if name in {"Cortex", "open"}:
-        return getattr(importlib.import_module("cortex.api"), name)
-    raise AttributeError(f"module 'cortex' has no attribute {name!r}")
+def __getattr__(name: str) -> "Any":
+    if name not in __all__ and name != "errors":
+        raise AttributeError(f"module 'cortex' has no attribute {name!r}")
+    from importlib import import_module
+
+    modules = {"Cortex": "cortex.api", "open": "cortex.api", "__version__": "cortex._version"}
+    module = import_module(modules.get(name, "cortex.errors"))
+    return module if name == "errors" else getattr(module, name)
+
+
+def __dir__() -> list[str]:
+    return sorted({*globals(), *__all__})

@@ -1,17 +1,21 @@
 """The entry point of `cortex`, `cortex-memory` and `python -m cortex`."""
 
-import atexit
 import gc
 import os
 import sys
-from types import SimpleNamespace
-from typing import NoReturn
 
-from cortex._version import __version__
+TYPE_CHECKING = False  # only modules that Python has loaded by itself are imported before the command is known
+if TYPE_CHECKING:
+    from typing import NoReturn
 
 # What a command still needs once Python has started, with the pages of its libraries.
 COMMAND_MEMORY_MB = 38
-COLLECTED_AFTER_OBJECTS = 50_000
+# More objects than the modules of an everyday command create. It also bounds the garbage of a long import.
+COLLECTED_AFTER_OBJECTS = 100_000
+# Commands that run until they are stopped, or nearly. They keep Python's settings of the garbage collector.
+LONG_RUNNING = ("benchmark", "mcp start", "mirror follow", "review", "serve", "ui", "vfs watch", "witness serve")
+# The generated help is click's for a terminal of at least this width.
+HELP_COLUMNS = 80
 
 
 def main() -> int:
@@ -19,13 +23,17 @@ def main() -> int:
     try:
         if sys.argv[1:] == ["--version"]:
             # Answered before anything is imported: scripts and editors ask this often.
+            from cortex._version import __version__
+
             print(f"cortex {__version__}", flush=True)
+            return 0
+        if sys.argv[1:] in ([], ["--help"], ["-h"], ["help"]) and _print_generated_help():
             return 0
         if sys.argv[1:2] == ["hook"] and sys.argv[2:] and not {"-h", "--help"} & {*sys.argv}:
             _hook(sys.argv[2:])
         if os.environ.get("CORTEX_EDGE_MODE") == "on":
             _require_memory()
-        if sys.argv[1:2] in (["store"], ["store-batch"], ["import"]):
+        if not is_long_running(sys.argv[1:]):
             _collect_rarely()
         from cortex.cli.main import main as run
 
@@ -39,8 +47,47 @@ def main() -> int:
         return 141
 
 
+def _print_generated_help() -> bool:
+    """Print the help without importing any command. Returns False if click has to answer instead."""
+    if "_CORTEX_COMPLETE" in os.environ or sys.stdout is None or _count_columns() < HELP_COLUMNS:
+        return False
+    path = os.path.join(os.path.dirname(__file__), "cli", "help.txt")  # noqa: PTH118, PTH120 - pathlib is slow to import
+    try:
+        with open(path, encoding="utf-8") as file:  # noqa: PTH123
+            print(file.read(), end="", flush=True)
+    except BrokenPipeError:
+        raise
+    except OSError:
+        return False  # the command line reports an output that cannot be written
+    return True
+
+
+def _count_columns() -> int:
+    """Return the width that click gets from `shutil.get_terminal_size`, which is slow to import."""
+    try:
+        columns = int(os.environ.get("COLUMNS", "0"))
+    except ValueError:
+        columns = 0
+    try:
+        return columns if columns > 0 else os.get_terminal_size(1).columns or HELP_COLUMNS
+    except OSError:
+        return HELP_COLUMNS
+
+
+def is_long_running(arguments: list[str]) -> bool:
+    """Return whether the arguments name a command in `LONG_RUNNING`. Global options may come before its words."""
+    words = [
+        word
+        for previous, word in zip(["", *arguments], arguments, strict=False)
+        if not word.startswith("-") and previous not in ("--db", "--url", "--project")
+    ]
+    return any(" ".join(words[:count]) in LONG_RUNNING for count in (1, 2))
+
+
 def _collect_rarely() -> None:
     """Most objects of a short command belong to its modules. Looking for garbage in them takes a fifth of its time."""
+    import atexit
+
     gc.set_threshold(COLLECTED_AFTER_OBJECTS)
     atexit.register(gc.freeze)  # Python would look through all of them several times as it ends
 
@@ -56,8 +103,10 @@ def _require_memory() -> None:
         sys.exit(3)
 
 
-def _hook(words: list[str]) -> NoReturn:
+def _hook(words: list[str]) -> "NoReturn":
     """Answer a program that waits for it each time that a session starts: without what only longer lives need."""
+    from types import SimpleNamespace
+
     gc.disable()
     # msgspec would import it, and with it `inspect`: a tenth of the time that a hook takes. It can do without.
     sys.modules["typing_extensions"] = None  # type: ignore[assignment]

@@ -11,7 +11,6 @@ import pytest
 from tests.mcp.client import INITIALIZE, connected, spawned
 
 import cortex
-from cortex.cli.command_tree import lines
 from cortex.code.jobs import WorkspaceJob
 from cortex.code.worker import launch
 from cortex.mcp import initialize, tools
@@ -47,12 +46,6 @@ def test_the_memory_imports_nothing_of_code_memory(repository: Repository) -> No
 
     assert "[]" == printed.splitlines()[-1]
     assert not repository.home.settings.code_folder.exists()
-
-
-def test_no_command_of_the_memory_hides_one_that_is_loaded_later() -> None:
-    early = {line.words for line in lines(with_code=False)}
-
-    assert set() == {words[0] for words in early} & {line.words[0] for line in lines() if line.words not in early}
 
 
 def test_a_command_needs_no_init_and_leaves_a_worker_until_it_is_stopped(tmp_path: Path) -> None:

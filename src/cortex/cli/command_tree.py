@@ -1,19 +1,21 @@
 """The tree of commands: what the catalog declares and the commands of the command line's own."""
 
-import difflib
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import cache
+from typing import TYPE_CHECKING
 
 import click
 
 from cortex._version import __version__
 from cortex.cli.click_classes import warn_of_repeated_options, with_globals, write_options
+from cortex.cli.command_table import OPERATION_COMMANDS
 from cortex.cli.extra_commands import EXTRAS, ExtraCommand
 from cortex.cli.usage import parse_usage
 from cortex.errors import Invalid
-from cortex.ops.catalog import EVERYDAY_OPERATIONS, load_memory_operations, load_operations
-from cortex.ops.operation import Cli, Operation
+
+if TYPE_CHECKING:
+    from cortex.ops.operation import Cli, Operation
 
 # The headings of the help. What is used every day stands there alone, and in no other group.
 GROUPS = ("Every day", "Memory", "Trust", "Agents' clients", "Node", "Cluster", "Code")
@@ -45,12 +47,10 @@ class CommandSpec:
 
 
 @cache
-def lines(*, with_code: bool = True) -> tuple[CommandSpec, ...]:
-    """Every command: operations in the order of the catalog, the extra ones before or after them."""
-    operations = load_operations() if with_code else load_memory_operations()
-    extras = [extra for extra in EXTRAS if with_code or extra.group != "Code"]
-    generated = [_generated(operation, line) for operation in operations for line in operation.cli]
-    before, after = ([_extra(extra) for extra in extras if extra.leads is leads] for leads in (True, False))
+def lines() -> tuple[CommandSpec, ...]:
+    """Every command: operations in the order of the catalog, the extra ones before or after them. Imports none."""
+    generated = [_generated(tuple(words.split()), *place) for words, place in OPERATION_COMMANDS.items()]
+    before, after = ([_extra(extra) for extra in EXTRAS if extra.leads is leads] for leads in (True, False))
     found = (*before, *generated, *after)
     assert len({line.words for line in found}) == len(found), "a command line belongs to one command"
     return found
@@ -58,9 +58,7 @@ def lines(*, with_code: bool = True) -> tuple[CommandSpec, ...]:
 
 def root() -> "Group":
     """The command `cortex`."""
-    everyday = (_generated(operation, line) for operation in EVERYDAY_OPERATIONS for line in operation.cli)
-    # A word that others follow may have more commands among the other operations.
-    group = Group("cortex", (), tuple(line for line in everyday if len(line.words) == 1), help=_ABOUT)
+    group = Group("cortex", (), lines(), help=_ABOUT)
     version = click.version_option(__version__, prog_name="cortex", message="%(prog)s %(version)s")
     return version(group)
 
@@ -92,12 +90,7 @@ class Group(click.Group):
         )
         with_globals(self)
         self._prefix = prefix
-        self._loaded = found
-
-    @property
-    def _lines(self) -> tuple[CommandSpec, ...]:
-        """All its commands. The root imports those of code memory only here."""
-        return self._loaded if self._prefix else lines()
+        self._lines = found
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         warn_of_repeated_options(self, ctx, args)
@@ -108,11 +101,7 @@ class Group(click.Group):
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         words = (*self._prefix, cmd_name)
-        below = (
-            _starting_with(words, self._loaded)
-            or _starting_with(words, lines(with_code=False))
-            or _starting_with(words, self._lines)
-        )
+        below = _starting_with(words, self._lines)
         if not below:
             return None
         if below[0].words == words:
@@ -124,6 +113,8 @@ class Group(click.Group):
         """The command of that name. Raises Invalid with what was meant."""
         command = self.get_command(ctx, word)
         if command is None:
+            import difflib  # only a mistyped command needs it
+
             near = self._meant(word) or difflib.get_close_matches(word, self.list_commands(ctx), 1, _LIKENESS)
             named = " or ".join(f"`{ctx.command_path} {name}`" for name in near)
             hint = f"did you mean {named}?" if near else f"see `{ctx.command_path} --help`"
@@ -158,11 +149,23 @@ def _starting_with(words: tuple[str, ...], commands: tuple[CommandSpec, ...]) ->
     return tuple(line for line in commands if line.words[: len(words)] == words)
 
 
-def _generated(operation: Operation, line: Cli) -> CommandSpec:
+def _load_operation(words: tuple[str, ...], module: str) -> "tuple[Operation, Cli]":
+    """Import the module that declares a command, and return its operation and its command line."""
+    from cortex.ops.catalog import load_module_operations  # a usage error needs no operation
+
+    for operation in load_module_operations(module):
+        for line in operation.cli:
+            if parse_usage(line.usage).words == words:
+                return operation, line
+    raise AssertionError(f"{module} does not declare {' '.join(words)!r}: run `make lists`")
+
+
+def _generated(words: tuple[str, ...], group: str, module: str) -> CommandSpec:
     def load() -> click.Command:
         # Each command class is imported only when its command is used, to keep start-up short.
         from cortex.cli.operation_command import OperationCommand
 
+        operation, line = _load_operation(words, module)
         # What is found on this machine is no matter of the operation, which may run on another one.
         if operation.name == "transfer.import":
             from cortex.cli.commands.import_files import ImportCommand
@@ -187,7 +190,7 @@ def _generated(operation: Operation, line: Cli) -> CommandSpec:
             return (RemoveCommand if by_id else RemoveManyCommand)(operation, line)
         return OperationCommand(operation, line)
 
-    return CommandSpec(parse_usage(line.usage).words, line.group, load, lambda: _summary(operation.about))
+    return CommandSpec(words, group, load, lambda: _summary(_load_operation(words, module)[0].about))
 
 
 def _extra(extra: ExtraCommand) -> CommandSpec:

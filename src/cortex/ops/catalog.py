@@ -1,36 +1,58 @@
-"""Everything that Cortex can do, imported in three steps: everyday operations, all of the memory, code memory.
+"""Everything that Cortex can do, imported in steps: one module, everyday operations, all of the memory, code memory.
 
 A step is taken when one of its operations is looked up, or when `MEMORY_OPERATIONS` or `OPERATIONS` is asked for.
 Importing is most of the time of a command such as `cortex store`.
 """
 
 import functools
+import importlib
 from collections.abc import Callable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from msgspec import Struct
 
-from cortex.ops.facts import commands, erase, read, retract_many, write
-from cortex.ops.journal import Command
 from cortex.ops.operation import Operation, Output
-from cortex.ops.search import operations as search
+
+if TYPE_CHECKING:
+    from cortex.ops.journal import Command
 
 K = TypeVar("K")
 
-EVERYDAY_OPERATIONS: tuple[Operation, ...] = (write.store, *search.SEARCHING, read.show, read.list_facts, write.revise)
-
-COMMANDS: tuple[type[Command[Any]], ...] = (
-    commands.FactsStored,
-    commands.FactRevised,
-    commands.FactRetracted,
-    commands.FactErased,
-    erase.FactsErased,
-    retract_many.FactsRetracted,
-    commands.ProjectRenamed,
-    commands.ImportAdvanced,
-)
-
 _outputs: dict[type[Struct], Output] = {}
+
+
+def load_module_operations(module: str) -> tuple[Operation, ...]:
+    """Import a module and return the operations that it holds, alone or in tuples. Looking them up loads no others."""
+    values = list(vars(importlib.import_module(module)).values())
+    items = (item for value in values for item in (value if isinstance(value, tuple) else (value,)))
+    operations = tuple(item for item in items if isinstance(item, Operation))
+    BY_REQUEST.add(operations)
+    _record_outputs(operations)
+    return operations
+
+
+def load_everyday_operations() -> tuple[Operation, ...]:
+    """The operations that store, search and read facts."""
+    from cortex.ops.facts import read, write  # a command needs only its own
+    from cortex.ops.search import operations as search
+
+    return (write.store, *search.SEARCHING, read.show, read.list_facts, write.revise)
+
+
+def load_journal_commands() -> "tuple[type[Command[Any]], ...]":
+    """The journal's commands that change facts."""
+    from cortex.ops.facts import commands, erase, retract_many  # a read needs none of them
+
+    return (
+        commands.FactsStored,
+        commands.FactRevised,
+        commands.FactRetracted,
+        commands.FactErased,
+        erase.FactsErased,
+        retract_many.FactsRetracted,
+        commands.ProjectRenamed,
+        commands.ImportAdvanced,
+    )
 
 
 def load_memory_operations() -> tuple[Operation, ...]:
@@ -48,8 +70,12 @@ def load_operations() -> tuple[Operation, ...]:
     every = (*load_memory_operations(), *code.OPERATIONS)
     assert len({operation.request for operation in every}) == len(every), "a request belongs to one operation"
     assert len({operation.method for operation in every}) == len(every), "a method belongs to one operation"
-    _outputs.update({operation.response: operation.output for operation in every if operation.output is not None})
+    _record_outputs(every)
     return every
+
+
+def _record_outputs(operations: tuple[Operation, ...]) -> None:
+    _outputs.update({each.response: each.output for each in operations if each.output is not None})
 
 
 def find_output(response: Struct) -> Output | None:
@@ -62,10 +88,22 @@ class OperationIndex(Mapping[K, Operation]):
 
     def __init__(self, key_of: Callable[[Operation], K]) -> None:
         self._key_of = key_of
-        self.loaded = {key_of(operation): operation for operation in EVERYDAY_OPERATIONS}
+        self.loaded: dict[K, Operation] = {}
 
     def __getitem__(self, key: K) -> Operation:
-        return self.loaded.get(key) or self.add(load_memory_operations()).get(key) or self.add(load_operations())[key]
+        return (
+            self.loaded.get(key)
+            or self._find_in_own_module(key)
+            or self.add(load_everyday_operations()).get(key)
+            or self.add(load_memory_operations()).get(key)
+            or self.add(load_operations())[key]
+        )
+
+    def _find_in_own_module(self, key: K) -> Operation | None:
+        """Most requests are declared next to their operation, in a module that the caller has imported already."""
+        if not isinstance(key, type) or not key.__module__.startswith("cortex.ops."):
+            return None
+        return self.add(load_module_operations(key.__module__)).get(key)
 
     def __iter__(self) -> Iterator[K]:
         return iter(self.add(load_operations()))
@@ -85,11 +123,17 @@ BY_NAME = OperationIndex(lambda operation: operation.name)
 if TYPE_CHECKING:
     MEMORY_OPERATIONS: tuple[Operation, ...]
     OPERATIONS: tuple[Operation, ...]
+    EVERYDAY_OPERATIONS: tuple[Operation, ...]
+    COMMANDS: tuple[type[Command[Any]], ...]
 else:
+    _LOADERS = {
+        "MEMORY_OPERATIONS": load_memory_operations,
+        "OPERATIONS": load_operations,
+        "EVERYDAY_OPERATIONS": load_everyday_operations,
+        "COMMANDS": load_journal_commands,
+    }
 
-    def __getattr__(name: str) -> tuple[Operation, ...]:
-        if name == "MEMORY_OPERATIONS":
-            return load_memory_operations()
-        if name != "OPERATIONS":
+    def __getattr__(name: str) -> tuple[object, ...]:
+        if name not in _LOADERS:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        return load_operations()
+        return _LOADERS[name]()

@@ -53,11 +53,9 @@ def review(
     """  # noqa: D301 - click needs the backspace character
     # Imported here, so that the help starts fast.
     from cortex.cli.run import call_operation, follow_project, print_result, require_memory
-    from cortex.ops.catalog import BY_REQUEST
     from cortex.ops.invoke import decode
-    from cortex.ops.review import deciding, listing, operations, undoing
+    from cortex.ops.review import deciding, listing, undoing
 
-    BY_REQUEST.add(operations.OPERATIONS)
     given = globals_of(ctx)
     selection = {name: value for name, value in rest.items() if value is not False and value not in (None, ())}
     _check_options(items, action, selection, has_text=text is not None, undo=undo)

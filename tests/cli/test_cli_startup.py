@@ -1,0 +1,119 @@
+"""What a command loads before it works. Modules are counted, because times depend on the machine."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+import cortex
+from cortex.__main__ import LONG_RUNNING, is_long_running
+from cortex.cli.command_tree import lines
+from cortex.cli.main import main
+from cortex.ops.catalog import OPERATIONS, load_module_operations
+
+ROOT = Path(__file__).parents[2]
+HELP_LINES = [[], ["--help"], ["-h"], ["help"]]
+
+RUN_AND_LIST_MODULES = """
+import sys
+before = set(sys.modules)
+from cortex.__main__ import main
+code = main()
+print("imported:", *sorted(set(sys.modules) - before), file=sys.stderr)
+sys.exit(code)
+"""
+
+
+def run_command(*arguments: str, cwd: Path | None = None, **environ: str) -> tuple[str, set[str]]:
+    """Run a command in a new process. Returns its output and the modules that it imported."""
+    command = [sys.executable, "-c", RUN_AND_LIST_MODULES, *arguments]
+    done = subprocess.run(command, capture_output=True, text=True, check=True, cwd=cwd, env=os.environ | environ)
+    return done.stdout, set(done.stderr.rpartition("imported:")[2].split())
+
+
+def test_the_command_table_and_the_help_are_current() -> None:
+    subprocess.run([sys.executable, ROOT / "scripts" / "generate_commands.py", "--check"], check=True)
+
+
+def test_modules_hold_only_operations_of_the_catalog() -> None:
+    modules = [name for name in sys.modules if name.startswith("cortex.ops.")]
+
+    assert {id(each) for each in OPERATIONS} == {id(each) for name in modules for each in load_module_operations(name)}
+
+
+def test_a_response_is_shown_alike_whichever_operation_was_loaded() -> None:
+    outputs = {operation.response: operation.output for operation in OPERATIONS}
+
+    assert [] == [operation.name for operation in OPERATIONS if operation.output != outputs[operation.response]]
+
+
+@pytest.mark.parametrize("arguments", HELP_LINES)
+@pytest.mark.parametrize("columns", ["", "wide", "0", "60", "79", "80", "200"])
+def test_the_help_is_what_click_renders(
+    arguments: list[str], columns: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("COLUMNS", columns)
+    monkeypatch.setattr(sys, "__stdout__", None)  # as in a pipe, also under `pytest -s`
+
+    printed, imported = run_command(*arguments)
+
+    assert (0, printed) == (main(arguments), capsys.readouterr().out)
+    assert columns in {"60", "79"} or imported <= {"cortex", "cortex.__main__", "gc"}
+
+
+@pytest.mark.skipif(os.name == "nt", reason="needs a pseudo-terminal")
+def test_the_help_fits_a_narrow_terminal() -> None:
+    import termios
+
+    screen, terminal = os.openpty()
+    termios.tcsetwinsize(terminal, (24, 60))
+    environ = {name: value for name, value in os.environ.items() if name != "COLUMNS"}
+    with subprocess.Popen([sys.executable, "-m", "cortex"], stdout=terminal, env=environ), open(screen, "rb") as shown:  # noqa: PTH123
+        widths = [len(line.rstrip()) for line in iter(shown.readline, b"Options of every command:\r\n")]
+    os.close(terminal)
+
+    assert 50 < max(widths) <= 60
+
+
+def test_completion_does_not_print_the_help() -> None:
+    printed, imported = run_command(_CORTEX_COMPLETE="bash_complete", COMP_WORDS="cortex reca", COMP_CWORD="1")
+
+    assert "plain,recall\n" == printed
+    assert "cortex.ops.memory_operations" not in imported
+
+
+def test_importing_the_package_imports_nothing_else() -> None:
+    program = "import sys; before = set(sys.modules); import cortex; print(*set(sys.modules) - before)"
+
+    assert "cortex\n" == subprocess.check_output([sys.executable, "-c", program], text=True)
+
+
+def test_public_names_load_on_first_use() -> None:
+    program = "import cortex; assert cortex.errors.Locked; from cortex import *; print(Invalid, Cortex, __version__)"
+
+    printed = subprocess.check_output([sys.executable, "-c", program], text=True)
+
+    assert f"{cortex.Invalid} {cortex.Cortex} {cortex.__version__}\n" == printed
+    assert set(cortex.__all__) <= set(dir(cortex))
+    assert not hasattr(cortex, "missing")
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ("serve --port 1", True),
+        ("--db list --json mcp start", True),
+        ("vfs --project=x watch", True),
+        ("mirror status", False),
+        ("search serve", False),
+        ("--project review list", False),
+    ],
+)
+def test_long_running_commands_are_recognized(line: str, expected: bool) -> None:
+    assert expected == is_long_running(line.split())
+
+
+def test_every_long_running_command_exists() -> None:
+    assert set(LONG_RUNNING) <= {" ".join(line.words) for line in lines()}
