@@ -14,6 +14,8 @@ COMMAND_MEMORY_MB = 38
 COLLECTED_AFTER_OBJECTS = 100_000
 # Commands that run until they are stopped, or nearly. They keep Python's settings of the garbage collector.
 LONG_RUNNING = ("benchmark", "mcp start", "mirror follow", "review", "serve", "ui", "vfs watch", "witness serve")
+# Commands whose few matrix products gain nothing from threads.
+SINGLE_THREADED = ("hook-facts", "list", "recall", "revise", "search", "show", "status", "store")
 # The generated help is click's for a terminal of at least this width.
 HELP_COLUMNS = 80
 
@@ -33,8 +35,7 @@ def main() -> int:
             _hook(sys.argv[2:])
         if os.environ.get("CORTEX_EDGE_MODE") == "on":
             _require_memory()
-        if not is_long_running(sys.argv[1:]):
-            _collect_rarely()
+        _tune_process(sys.argv[1:])
         from cortex.cli.main import main as run
 
         return run(sys.argv[1:])
@@ -74,14 +75,29 @@ def _count_columns() -> int:
         return HELP_COLUMNS
 
 
-def is_long_running(arguments: list[str]) -> bool:
-    """Return whether the arguments name a command in `LONG_RUNNING`. Global options may come before its words."""
+def _tune_process(arguments: list[str]) -> None:
+    """Turn off what only costs time in a command that ends soon."""
+    if not names_command(arguments, LONG_RUNNING):
+        _collect_rarely()
+    if names_command(arguments, SINGLE_THREADED):
+        _limit_blas_threads()
+
+
+def names_command(arguments: list[str], commands: tuple[str, ...]) -> bool:
+    """Return whether the arguments name one of the commands. Global options may come before its words."""
     words = [
         word
         for previous, word in zip(["", *arguments], arguments, strict=False)
         if not word.startswith("-") and previous not in ("--db", "--url", "--project")
     ]
-    return any(" ".join(words[:count]) in LONG_RUNNING for count in (1, 2))
+    return any(" ".join(words[:count]) in commands for count in (1, 2))
+
+
+def _limit_blas_threads() -> None:
+    """NumPy's OpenBLAS starts a thread for each core, and each spins for tens of milliseconds before it sleeps."""
+    if "OPENBLAS_NUM_THREADS" not in os.environ:
+        # Not in `os.environ`, from which the code worker and the user's own commands get their environment.
+        os.putenv("OPENBLAS_NUM_THREADS", "1")
 
 
 def _collect_rarely() -> None:

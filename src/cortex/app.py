@@ -16,14 +16,12 @@ from cortex.errors import Invalid
 from cortex.ledger.node_key import NodeKey
 from cortex.memory.project_location import RenameWatcher, locate_project
 from cortex.ops.catalog import BY_REQUEST
-from cortex.ops.cluster.membership import MembershipCommands
 from cortex.ops.context import Caller, Context
 from cortex.ops.invoke import invoke
 from cortex.ops.journal import ClusterOrder, LocalJournal
 from cortex.ops.operation import Request
 from cortex.ops.private.handle import PrivateHandle
 from cortex.ops.sync.handle import Syncing
-from cortex.ops.verification.schedule import VerificationScheduler
 from cortex.progress import Progress, silent
 from cortex.runtime.alerts import Alerts
 from cortex.runtime.answer_cache import AnswerCache
@@ -34,6 +32,7 @@ from cortex.trust.keys.keyring import Keyring
 
 if TYPE_CHECKING:
     from cortex.embed.embedder import Embedder
+    from cortex.ops.cluster.membership import MembershipCommands
 
 # SQLite's cache for each connection on a small device.
 SMALL_PAGES_KIB = 1_000
@@ -181,15 +180,21 @@ def app_on(
         context.answers.share(settings.redis_url)
         context.ending.append(context.answers.close)
     if not caller.alone:
-        watch = VerificationScheduler(context)
-        watch.start()
-        semantic_index.resume()
-        context.ending.append(watch.close)
+        _start_background_work(context)
     if settings.roster_path.exists():
         context.sync.follow_hub_file(settings.roster_path, lambda: _open_side_loop(context))
     else:
         context.sync.follow_hub_file(settings.hub_file, lambda: _open_device_loop(context))
     return App(context)
+
+
+def _start_background_work(context: Context) -> None:
+    from cortex.ops.verification.schedule import VerificationScheduler  # a command never imports it
+
+    watch = VerificationScheduler(context)
+    watch.start()
+    context.semantic_index.resume()
+    context.ending.append(watch.close)
 
 
 def _open_device_loop(context: Context) -> Syncing:
@@ -213,7 +218,7 @@ def _open_relay(database: Database) -> ClusterOrder:
     return RelayClient(database)
 
 
-def _load_membership() -> MembershipCommands:
+def _load_membership() -> "MembershipCommands":
     from cortex.cluster.membership import commands  # a single node never imports it
 
     return commands

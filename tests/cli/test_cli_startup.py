@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import cortex
-from cortex.__main__ import LONG_RUNNING, is_long_running
+from cortex.__main__ import LONG_RUNNING, SINGLE_THREADED, names_command
 from cortex.cli.command_tree import lines
 from cortex.cli.main import main
 from cortex.ops.catalog import OPERATIONS, load_module_operations
@@ -112,8 +112,8 @@ def test_public_names_load_on_first_use() -> None:
     ],
 )
 def test_long_running_commands_are_recognized(line: str, expected: bool) -> None:
-    assert expected == is_long_running(line.split())
+    assert expected == names_command(line.split(), LONG_RUNNING)
 
 
-def test_every_long_running_command_exists() -> None:
-    assert set(LONG_RUNNING) <= {" ".join(line.words) for line in lines()}
+def test_every_command_with_settings_of_its_own_exists() -> None:
+    assert {*LONG_RUNNING, *SINGLE_THREADED} <= {" ".join(line.words) for line in lines()}

@@ -1,7 +1,7 @@
 """Which commands are passed to the node that serves the same file, so that they need not load the model."""
 
 from contextlib import closing
-from typing import Any
+from typing import TYPE_CHECKING, Any, cast
 
 from msgspec import structs
 
@@ -11,16 +11,17 @@ from cortex.db.connect import connect
 from cortex.embed import choose
 from cortex.integrations.hooks.recall_from_file import keeps_user
 from cortex.ops.catalog import BY_REQUEST
-from cortex.ops.cluster.status import ListClusterNodes, ReadClusterStatus
-from cortex.ops.facts.preferences import detects_by_default
-from cortex.ops.facts.write import StoreFact, StoreFacts
 from cortex.ops.operation import Request
-from cortex.ops.search.embed import EmbedFacts
-from cortex.ops.search.recall import Recall
-from cortex.ops.search.search import SearchFacts
 from cortex.serving import node_file
 from cortex.settings import Settings
 from cortex.settings.value_types import Secret
+
+# Requests are recognized by the name of their operation, so that a command imports no other.
+if TYPE_CHECKING:
+    from cortex.ops.facts.write import StoreFact, StoreFacts
+    from cortex.ops.search.recall import Recall
+
+_STORING = ("fact.store", "fact.store_batch")
 
 
 def find_node_settings(settings: Settings) -> Settings | None:
@@ -36,7 +37,7 @@ def add_member_secret(settings: Settings, request: Request[Any]) -> Settings:
     if (
         settings.url is None
         or settings.key is not None
-        or not isinstance(request, ReadClusterStatus | ListClusterNodes)
+        or BY_REQUEST[type(request)].name not in ("cluster.status", "cluster.nodes")
     ):
         return settings
     record = node_file.find_port_record(settings.url)
@@ -49,24 +50,27 @@ def request_for_node(settings: Settings, request: Request[Any]) -> Request[Any] 
 
     Each of these can be repeated on the file if the node dies while it answers: no fact is stored twice.
     """
-    if isinstance(request, StoreFact | StoreFacts) and _may_be_private(settings, request):
+    name = BY_REQUEST[type(request)].name
+    if name in _STORING and _may_be_private(settings, cast("StoreFact | StoreFacts", request)):
         return None  # the node would keep the answer in the shared file, for a repeated request
-    if isinstance(request, Recall):
-        return structs.replace(request, max_tokens=request.max_tokens or settings.recall_tokens)
-    if isinstance(request, StoreFact) and request.detect_preference is None:
+    if name == "memory.recall":
+        return structs.replace(request, max_tokens=cast("Recall", request).max_tokens or settings.recall_tokens)
+    if name == "fact.store" and cast("StoreFact", request).detect_preference is None:
+        from cortex.ops.facts.preferences import detects_by_default  # only a store needs it
+
         return structs.replace(request, detect_preference=detects_by_default("cli", settings))
-    if BY_REQUEST[type(request)].name == "memory.audit":  # by name: its module imports the readers of files
+    if name == "memory.audit":
         return None if getattr(request, "paths", None) else request
-    return request if isinstance(request, SearchFacts | StoreFact | StoreFacts | EmbedFacts) else None
+    return request if name in (*_STORING, "memory.search", "memory.embed") else None
 
 
-def _may_be_private(settings: Settings, request: StoreFact | StoreFacts) -> bool:
+def _may_be_private(settings: Settings, request: "StoreFact | StoreFacts") -> bool:
     """Whether a store could be routed to the private file."""
     if getattr(request, "private", False):
         return True
     if not settings.private_db.exists():
         return False
-    if any(fact.key or fact.replaces for fact in (request.facts if isinstance(request, StoreFacts) else [request])):
+    if any(fact.key or fact.replaces for fact in getattr(request, "facts", [request])):
         return True
     return keeps_user(settings)
 

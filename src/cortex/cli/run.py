@@ -22,13 +22,9 @@ from cortex.memory.model import StoredFact
 from cortex.memory.project_location import ProjectLocation, locate_project
 from cortex.ops.catalog import BY_REQUEST, find_output
 from cortex.ops.context import Context
-from cortex.ops.facts.projects import ListProjects, RenameProject
-from cortex.ops.facts.read import FactPage
 from cortex.ops.invoke import decode, invoke
 from cortex.ops.node.code_files import has_only_code
 from cortex.ops.operation import FileUse, Operation, Request
-from cortex.ops.search.embed import EmbedFacts
-from cortex.ops.search.search import SearchResult
 from cortex.settings import Settings, known_folders
 from cortex.settings.value_types import Secret
 
@@ -66,7 +62,7 @@ def run_operation(operation: Operation, data: dict[str, object], given: Globals)
     result = _dispatch(settings, operation, request, stream)
     code = print_result(result, as_json=given.json, beside=stream.used)
     if not given.json:
-        terminal.note([*_where_looked(settings, request, result), *_where_stored(given, request, result)])
+        terminal.note([*_where_looked(settings, operation, request, result), *_where_stored(given, request, result)])
     return code
 
 
@@ -88,6 +84,8 @@ def follow_project(settings: Settings) -> str:
     """The project of the working directory. After a change of name its memory follows, or a note says where it is."""
     location = locate_project(settings, Path.cwd())
     if location.rename_to is not None:
+        from cortex.ops.facts.projects import RenameProject  # a project is rarely renamed
+
         try:
             call_operation(settings, RenameProject(old=location.name, new=location.rename_to))
             outcome = f"its memory came along from {location.name!r}"
@@ -97,6 +95,8 @@ def follow_project(settings: Settings) -> str:
         terminal.note([terminal.one_line(note)])
         location = locate_project(settings, Path.cwd())
     elif location.elsewhere and settings.url and (entry := known_folders.record_folder(settings, Path.cwd())):
+        from cortex.ops.facts.projects import ListProjects
+
         in_use = {project.name for project in call_operation(settings, ListProjects()).projects if project.facts}
         location = ProjectLocation(location.name, elsewhere=known_folders.prune_former_names(settings, entry, in_use))
     if location.notice is not None:
@@ -105,7 +105,7 @@ def follow_project(settings: Settings) -> str:
 
 
 def _uses_current_project(operation: Operation, request: Request[Any]) -> bool:
-    names_none = isinstance(request, ListProjects) or getattr(request, "project", "") is None
+    names_none = operation.name == "project.list" or getattr(request, "project", "") is None
     return names_none and request.opens(operation.file) != "unused"
 
 
@@ -136,6 +136,8 @@ def _dispatch(settings: Settings, operation: Operation, request: Request[Any], s
 
 def _import_beside_node(settings: Settings, operation: Operation, request: "ImportFiles", stream: _Stream) -> Struct:
     """Read the files here, where their paths are valid, and leave the embedding to the node."""
+    from cortex.ops.search.embed import EmbedFacts  # no other command needs it
+
     report = cast(
         "ImportReport", _run_here(structs.replace(settings, embedder_kind="none"), operation, request, stream)
     )
@@ -147,9 +149,10 @@ def _import_beside_node(settings: Settings, operation: Operation, request: "Impo
         return report  # the facts are stored, and the report says how many are not embedded yet
 
 
-def _where_looked(settings: Settings, request: Request[Any], result: Struct) -> list[str]:
+def _where_looked(settings: Settings, operation: Operation, request: Request[Any], result: Struct) -> list[str]:
     """Where nothing was found: in another folder the project is another one, and a memory looks lost there."""
-    empty = result.hits == [] if isinstance(result, SearchResult) else isinstance(result, FactPage) and not result.facts
+    found_in = {"memory.search": "hits", "fact.list": "facts"}.get(operation.name)
+    empty = found_in is not None and not getattr(result, found_in)
     if not empty or getattr(request, "all_projects", True):
         return []
     project = getattr(request, "project", None) or locate_project(settings, Path.cwd()).name

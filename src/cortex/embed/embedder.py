@@ -1,5 +1,6 @@
 """What an embedder is, and the check that every answer of one passes before it is used."""
 
+import sys
 from collections.abc import Sequence
 from typing import Any, Protocol, TypeAlias
 
@@ -59,7 +60,8 @@ def embed_texts(embedder: Embedder, texts: Sequence[str]) -> Vectors:
 
 def _numbers(answer: object) -> Vectors | None:
     """An answer as an array, unless it holds what float32 would silently change: complex or masked numbers, text."""
-    if np.ma.isMaskedArray(answer):
+    # `numpy.ma` is slow to load, and no masked array exists before it is.
+    if "numpy.ma" in sys.modules and np.ma.isMaskedArray(answer):
         return None
     found = np.asarray(answer)
     return found.astype(np.float32) if found.dtype.kind in "fiu" else None

@@ -10,11 +10,9 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Iterable
-from http import HTTPStatus
 
 from cortex import metrics, times
 from cortex.settings.value_types import Secret
-from cortex.system import http_post
 
 ALERT_ATTEMPTS_MAX = 3
 ALERT_PAUSE_SECONDS = 2
@@ -104,6 +102,11 @@ class Alerts:
 
     def _posted(self, body: bytes) -> tuple[str, bool]:
         """What went wrong, empty where nothing did, and whether it is worth another attempt."""
+        # Imported here, because few commands send an alert and HTTP is slow to load.
+        from http import HTTPStatus
+
+        from cortex.system import http_post
+
         url = str(self._webhook)
         # Its URL is shown nowhere: who knows it may write there.
         if http_post.host_of(url) is None:

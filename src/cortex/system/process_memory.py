@@ -1,6 +1,5 @@
 """How much memory this process has, and giving back what it does not use."""
 
-import ctypes
 import gc
 import os
 import sys
@@ -30,6 +29,8 @@ def trim() -> None:
     """Give memory that is not used back to the system, where its C library can."""
     gc.collect()
     if sys.platform == "linux":
+        import ctypes  # slow to load, and a command never trims
+
         release = getattr(ctypes.CDLL(None), "malloc_trim", None)
         if release is not None:
             release(0)

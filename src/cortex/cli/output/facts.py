@@ -1,6 +1,7 @@
 """Facts, hits, briefings and projects as lines for people."""
 
 from collections.abc import Iterator
+from typing import TYPE_CHECKING
 
 from msgspec import structs
 
@@ -25,18 +26,20 @@ from cortex.memory.model import (
     is_resolved_false,
     slot_notes,
 )
-from cortex.memory.recall.briefings import Briefing
 from cortex.memory.recall.fact_lines import age
 from cortex.memory.replacements import read_link, strip_links
-from cortex.memory.search.search import Hit
-from cortex.ops.facts.authors import FactChange
-from cortex.ops.facts.pin import PinResult
-from cortex.ops.facts.projects import Projects, ProjectSummary
-from cortex.ops.facts.read import FactHistory, FactPage, FactView
 from cortex.ops.facts.replacing import describe_undo
-from cortex.ops.facts.write import StoredFacts
-from cortex.ops.search.search import SearchResult
 from cortex.plurals import counted
+
+if TYPE_CHECKING:  # a command imports only the operation that it runs
+    from cortex.memory.recall.briefings import Briefing
+    from cortex.memory.search.search import Hit
+    from cortex.ops.facts.authors import FactChange
+    from cortex.ops.facts.pin import PinResult
+    from cortex.ops.facts.projects import Projects, ProjectSummary
+    from cortex.ops.facts.read import FactHistory, FactPage, FactView
+    from cortex.ops.facts.write import StoredFacts
+    from cortex.ops.search.search import SearchResult
 
 _QUOTED = "  | "
 _CONTENT_CELLS_MIN = 20
@@ -135,7 +138,7 @@ def _ended(fact: WrittenFact, screen: Screen) -> Iterator[str]:
         yield f"  to undo: {', '.join(describe_undo(old.id) for old in fact.replaced)}"
 
 
-def _chain(found: FactView | FactHistory, fact: Fact, screen: Screen) -> Iterator[str]:
+def _chain(found: "FactView | FactHistory", fact: Fact, screen: Screen) -> Iterator[str]:
     """The facts that replaced this one, and those that it replaced."""
     if read_link(fact) is not None and not found.replaced_by:
         yield "replaced by a fact that is private, forgotten or out of reach"
@@ -167,7 +170,7 @@ def _slot_of(fact: ChangedFact) -> Iterator[str]:
     yield from (f"  {told}" for told in slot_notes(fact, fact.slot_before, fact.slot_now, short))
 
 
-def stored_batch(batch: StoredFacts, screen: Screen) -> Iterator[str]:
+def stored_batch(batch: "StoredFacts", screen: Screen) -> Iterator[str]:
     for fact in batch.facts:
         yield from stored(fact, screen)
     yield f"{batch.stored} stored, {batch.duplicates} already there"
@@ -185,13 +188,13 @@ def changed(fact: ChangedFact, screen: Screen) -> Iterator[str]:
     yield from _slot_of(fact)
 
 
-def pin_result(fact: PinResult, screen: Screen) -> Iterator[str]:
+def pin_result(fact: "PinResult", screen: Screen) -> Iterator[str]:
     done = ("pinned", "already pinned") if fact.pinned else ("unpinned", "not pinned")
     yield line(structs.replace(fact, pinned=False), screen, f"{done[not fact.changed]}  ")
     yield from (f"  {one_line(note)}" for note in fact.notes)
 
 
-def fact_details(fact: FactView, screen: Screen) -> Iterator[str]:
+def fact_details(fact: "FactView", screen: Screen) -> Iterator[str]:
     """One fact in full."""
     yield line(fact, screen, content=[(f"revision {fact.revision}", False)])
     yield from block(fact.content, _QUOTED)
@@ -209,7 +212,7 @@ def fact_details(fact: FactView, screen: Screen) -> Iterator[str]:
         yield from _slot(fact.slot, screen)
 
 
-def _votes(fact: FactView, screen: Screen) -> Iterator[str]:
+def _votes(fact: "FactView", screen: Screen) -> Iterator[str]:
     """Where the fact stands by its votes, what is missing, and each vote with what it weighs."""
     if not fact.votes and fact.verdict == "none":
         return
@@ -222,7 +225,7 @@ def _votes(fact: FactView, screen: Screen) -> Iterator[str]:
     yield from votes.vote_lines(fact.votes, screen)
 
 
-def page(found: FactPage, screen: Screen) -> Iterator[str]:
+def page(found: "FactPage", screen: Screen) -> Iterator[str]:
     for fact in found.facts:
         yield from wrap_fact(fact, screen)
     if not found.facts:
@@ -233,7 +236,7 @@ def page(found: FactPage, screen: Screen) -> Iterator[str]:
         yield f"more: --cursor {found.next}"
 
 
-def history(found: FactHistory, screen: Screen) -> Iterator[str]:
+def history(found: "FactHistory", screen: Screen) -> Iterator[str]:
     yield from _revisions(found.revisions, screen)
     yield from _changes(found.changes)
     yield from _chain(found, found.revisions[-1], screen)
@@ -242,7 +245,7 @@ def history(found: FactHistory, screen: Screen) -> Iterator[str]:
         yield from _slot(found.slot, screen)
 
 
-def _changes(changes: list[FactChange]) -> Iterator[str]:
+def _changes(changes: "list[FactChange]") -> Iterator[str]:
     if any(change.api_key for change in changes):
         yield "changes:"
         for change in changes:
@@ -251,7 +254,7 @@ def _changes(changes: list[FactChange]) -> Iterator[str]:
             yield f"  {what:<7}  {change.at[:19]}Z  {one_line(change.actor + api_key)}"
 
 
-def search_results(result: SearchResult, screen: Screen) -> Iterator[str]:
+def search_results(result: "SearchResult", screen: Screen) -> Iterator[str]:
     """Hits, best first, with where the words were found."""
     for hit in result.hits:
         yield from _hit(hit, screen)
@@ -267,7 +270,7 @@ def search_results(result: SearchResult, screen: Screen) -> Iterator[str]:
         yield f"note: {result.describe_pending()}"
 
 
-def briefing(brief: Briefing, screen: Screen) -> Iterator[str]:
+def briefing(brief: "Briefing", screen: Screen) -> Iterator[str]:
     yield from block(brief.text, "")
 
 
@@ -278,7 +281,7 @@ def receipt(made: ForgetReceipt, screen: Screen) -> Iterator[str]:
     yield f"  {one_line(made.note)}"
 
 
-def projects(listed: Projects, screen: Screen) -> Iterator[str]:
+def projects(listed: "Projects", screen: Screen) -> Iterator[str]:
     for summary in listed.projects:
         mark = "* " if summary.name == listed.current else "  "
         yield mark + _project(summary, screen)
@@ -286,16 +289,16 @@ def projects(listed: Projects, screen: Screen) -> Iterator[str]:
         yield f"* {one_line(listed.current)}  facts: 0"
 
 
-def project(summary: ProjectSummary, screen: Screen) -> Iterator[str]:
+def project(summary: "ProjectSummary", screen: Screen) -> Iterator[str]:
     yield _project(summary, screen)
 
 
-def _project(summary: ProjectSummary, screen: Screen) -> str:
+def _project(summary: "ProjectSummary", screen: Screen) -> str:
     changed_at = f"  changed {age(summary.changed_at, screen.now)} ago" if summary.changed_at else ""
     return f"{one_line(summary.name)}  facts: {summary.facts}{changed_at}"
 
 
-def _details(fact: FactView) -> list[tuple[str, str]]:
+def _details(fact: "FactView") -> list[tuple[str, str]]:
     validity = fact.valid_from + (f" to {fact.valid_until}" if fact.valid_until else "")
     return [
         ("id", fact.id),
@@ -332,7 +335,7 @@ def _slot(slot: list[SlotValue], screen: Screen) -> Iterator[str]:
         yield screen.line([(times, False), (one_line(span.content), False), (f"  ({short(span.id)})", False)])
 
 
-def _hit(hit: Hit, screen: Screen) -> Iterator[str]:
+def _hit(hit: "Hit", screen: Screen) -> Iterator[str]:
     marked = _marked(hit)
     # Where the snippet begins as the fact does, a second line would say the same again.
     same = one_line(hit.fact.content).startswith(one_line(hit.snippet.removesuffix("…")))
@@ -354,7 +357,7 @@ def _beginning(content: str) -> str:
     return flat if len(content) <= _BEGINNING_CHARS else f"{flat[:_BEGINNING_CHARS].rstrip()}…"
 
 
-def _marked(hit: Hit) -> Spans:
+def _marked(hit: "Hit") -> Spans:
     spans: Spans = []
     done = 0
     for start, end in hit.highlights:

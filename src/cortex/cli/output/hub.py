@@ -1,14 +1,17 @@
 """How a device stands to its hub, and what a round moved."""
 
 from collections.abc import Iterator
+from typing import TYPE_CHECKING
 
 from cortex.cli.output import plain
 from cortex.cli.terminal import Screen, one_line
 from cortex.ids import short
 from cortex.ops.sync.devices import describe_device
-from cortex.ops.sync.hub import HubSynced
 from cortex.ops.sync.hub_status import HubStatus, describe_lag
 from cortex.plurals import counted
+
+if TYPE_CHECKING:  # `status` should not import the operations on hubs
+    from cortex.ops.sync.hub import HubSynced
 
 
 def render_status(status: HubStatus, screen: Screen) -> Iterator[str]:
@@ -18,7 +21,7 @@ def render_status(status: HubStatus, screen: Screen) -> Iterator[str]:
     yield from map(one_line, status.notes)
 
 
-def render_synced(result: HubSynced, screen: Screen) -> Iterator[str]:
+def render_synced(result: "HubSynced", screen: Screen) -> Iterator[str]:
     """What went each way."""
     received = counted(result.received, "entry", "entries")
     votes = f" and {counted(result.votes_sent, 'vote')}" if result.votes_sent else ""

@@ -41,7 +41,7 @@ from cortex.ops.facts.retract_many import RetractedFacts
 from cortex.ops.ledger.ledger import ExportedLedger, LedgerHead, LedgerHistory, ProofOfFact
 from cortex.ops.ledger.verify_external import ExternalReport
 from cortex.ops.node.api_keys import ApiKey, ApiKeys, NewApiKey
-from cortex.ops.node.database_file import Initialized, Status
+from cortex.ops.node.database_file import Initialized
 from cortex.ops.node.doctor import Diagnosis
 from cortex.ops.node.health import Health
 from cortex.ops.private.sharing import SharedFacts
@@ -71,7 +71,6 @@ RENDERERS: dict[type[Struct], Callable[[Any, Screen], Iterable[str]]] = {
     Neighbourhood: graph.neighbourhood,
     EntityPath: graph.path,
     Activity: activity.render_activity,
-    Status: reports.status,
     Diagnosis: reports.diagnosis,
     Health: reports.health,
     SharedFacts: private.format_shared,

@@ -2,6 +2,7 @@
 
 import shlex
 from collections.abc import Iterator
+from typing import TYPE_CHECKING
 
 from cortex import limits
 from cortex.cli.output import activity, hub, plain
@@ -9,11 +10,13 @@ from cortex.cli.terminal import Screen, one_line
 from cortex.memory.recall.fact_lines import age
 from cortex.memory.review.waiting import MENTION_FROM_ITEMS
 from cortex.ops.node.database_file import Status, VotesFigures
-from cortex.ops.node.doctor import Diagnosis
-from cortex.ops.node.health import Health
-from cortex.ops.transfer.documents import ImportedDocuments
 from cortex.ops.verification.run_history import LastRun
 from cortex.plurals import counted
+
+if TYPE_CHECKING:  # `status` should not import these operations
+    from cortex.ops.node.doctor import Diagnosis
+    from cortex.ops.node.health import Health
+    from cortex.ops.transfer.documents import ImportedDocuments
 
 _PRIVATE = ("private_path", "private_facts")
 _LEADING = ("clients", "facts", "last_activity_at", "review_waiting")
@@ -90,7 +93,7 @@ def _run(run: LastRun, screen: Screen, again: str) -> str:
     return f"{run.at} ({age(run.at, screen.now)}){part}, {came}"
 
 
-def diagnosis(found: Diagnosis, screen: Screen) -> Iterator[str]:
+def diagnosis(found: "Diagnosis", screen: Screen) -> Iterator[str]:
     """Each check on a line, and below what is not in order what to do about it."""
     for check in found.checks:
         yield f"{'ok   ' if check.ok else 'WRONG'}  {one_line(check.name)}: {one_line(check.found)}"
@@ -100,12 +103,12 @@ def diagnosis(found: Diagnosis, screen: Screen) -> Iterator[str]:
     yield f"{wrong} of {len(found.checks)} checks found something wrong" if wrong else "everything is in order"
 
 
-def health(found: Health, screen: Screen) -> Iterator[str]:
+def health(found: "Health", screen: Screen) -> Iterator[str]:
     """Each check on a line, after how it is."""
     yield from (f"{check.status:8}  {one_line(check.name)}: {one_line(check.found)}" for check in found.checks)
 
 
-def documents(found: ImportedDocuments, screen: Screen) -> Iterator[str]:
+def documents(found: "ImportedDocuments", screen: Screen) -> Iterator[str]:
     """Documents, each with how many facts it has, or had."""
     yield f"{one_line(found.project)}: {counted(len(found.documents), 'document')}"
     for each in found.documents:

@@ -1,30 +1,32 @@
 """Votes, agents, the admin key and the rules, as lines for people."""
 
 from collections.abc import Iterable, Iterator
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from cortex import plurals
 from cortex.cli.output.plain import details
 from cortex.cli.terminal import Screen, cells, one_line
 from cortex.ids import short
 from cortex.memory.recall.fact_lines import age
-from cortex.ops.agents.admin_key import AdminChange, AdminStatus
-from cortex.ops.agents.agents import AgentList, AgentSummary, AgentView
-from cortex.ops.agents.trust_level import AgentChange, ShownKey
-from cortex.ops.votes.ballots import CountedVote, CountedVotes
-from cortex.ops.votes.fact_votes import FactVotes, ShownVote
 from cortex.ops.votes.last_resolution import WORDS, AdminResolution
-from cortex.ops.votes.policies import ClockConfirmed, PolicyView
-from cortex.ops.votes.resolve import Resolution
-from cortex.ops.votes.submit_event import SubmittedEvent
-from cortex.ops.votes.tally import Tally
+
+if TYPE_CHECKING:  # `show` prints votes, and should not import the operations on them
+    from cortex.ops.agents.admin_key import AdminChange, AdminStatus
+    from cortex.ops.agents.agents import AgentList, AgentSummary, AgentView
+    from cortex.ops.agents.trust_level import AgentChange, ShownKey
+    from cortex.ops.votes.ballots import CountedVote, CountedVotes
+    from cortex.ops.votes.fact_votes import FactVotes, ShownVote
+    from cortex.ops.votes.policies import ClockConfirmed, PolicyView
+    from cortex.ops.votes.resolve import Resolution
+    from cortex.ops.votes.submit_event import SubmittedEvent
+    from cortex.ops.votes.tally import Tally
 
 _HASH_CHARS = 16
 _SIGNS = {1: "+1", -1: "-1", 0: " 0"}
 _SERVER = "custody server"
 
 
-def vote_result(vote: CountedVote, screen: Screen) -> Iterator[str]:
+def vote_result(vote: "CountedVote", screen: Screen) -> Iterator[str]:
     """The vote, where the fact stands with it, and its entry."""
     yield _cast(vote)
     if not vote.queued:
@@ -33,7 +35,7 @@ def vote_result(vote: CountedVote, screen: Screen) -> Iterator[str]:
     yield from _noted(vote.notes)
 
 
-def counted_batch(votes: CountedVotes, screen: Screen) -> Iterator[str]:
+def counted_batch(votes: "CountedVotes", screen: Screen) -> Iterator[str]:
     """Two lines a vote; what a verdict lacks is for `cortex votes` to say."""
     for vote in votes.votes:
         yield _cast(vote)
@@ -42,7 +44,7 @@ def counted_batch(votes: CountedVotes, screen: Screen) -> Iterator[str]:
         yield from _noted(vote.notes, "  ")
 
 
-def _cast(vote: CountedVote) -> str:
+def _cast(vote: "CountedVote") -> str:
     if vote.queued:
         return f"queued: {_word(vote.vote)}  {short(vote.fact)}  by {one_line(vote.agent)}  vote_id {vote.vote_id}"
     repeated = "counted before: " if vote.repeated else ""
@@ -54,7 +56,7 @@ def _word(vote: int) -> str:
     return "withdrew its vote" if vote == 0 else f"voted {vote:+d}"
 
 
-def _weight(vote: CountedVote | ShownVote) -> str:
+def _weight(vote: "CountedVote | ShownVote") -> str:
     """What a vote weighs and adds, or why it adds nothing."""
     if vote.vote == 0:
         return "counts no more"
@@ -63,14 +65,14 @@ def _weight(vote: CountedVote | ShownVote) -> str:
     return f"weight {vote.weight:.3f} (contributes {vote.contribution:+.3f})"
 
 
-def _verdict(found: Tally) -> str:
+def _verdict(found: "Tally") -> str:
     resolved = " (resolved)" if found.resolved else ""
     # Under the linear rule weights add up to nothing that counts.
     total = "" if found.rule == "linear" else f"  sum {found.sigma:+.3f}"
     return f"score {found.consensus_score:.2f}  verdict {found.verdict}{resolved}{total}"
 
 
-def _standing(found: Tally) -> Iterator[str]:
+def _standing(found: "Tally") -> Iterator[str]:
     yield _verdict(found)
     if found.missing:
         yield f"still missing: {one_line('; '.join(found.missing))}"
@@ -78,7 +80,7 @@ def _standing(found: Tally) -> Iterator[str]:
         yield f"its voters are judged by that at {found.due}, if it stays so"
 
 
-def votes(found: FactVotes, screen: Screen) -> Iterator[str]:
+def votes(found: "FactVotes", screen: Screen) -> Iterator[str]:
     """Where a fact stands, then each vote with its weight and reason."""
     yield f"{short(found.fact)}  revision {found.revision}"
     yield from _standing(found)
@@ -101,7 +103,7 @@ def resolution_line(said: AdminResolution, screen: Screen) -> Iterator[str]:
         yield screen.line([(f"    {one_line(said.reason)}", False)])
 
 
-def vote_lines(votes: list[ShownVote], screen: Screen) -> Iterator[str]:
+def vote_lines(votes: "list[ShownVote]", screen: Screen) -> Iterator[str]:
     """Each vote with what it weighs and adds, or why it adds nothing, and its reason below it."""
     width = max((cells(vote.agent) for vote in votes), default=0)
     level = max((len(vote.level) for vote in votes), default=0)
@@ -114,7 +116,7 @@ def vote_lines(votes: list[ShownVote], screen: Screen) -> Iterator[str]:
             yield screen.line([(f"      {one_line(vote.reason)}", False)])
 
 
-def resolution(found: Resolution, screen: Screen) -> Iterator[str]:
+def resolution(found: "Resolution", screen: Screen) -> Iterator[str]:
     """What a person's word made of a fact."""
     done = f"{WORDS[found.truth]}  {short(found.fact)}"
     yield f"{done}  agents judged by it: {found.judged}"
@@ -123,7 +125,7 @@ def resolution(found: Resolution, screen: Screen) -> Iterator[str]:
     yield from _noted(found.notes)
 
 
-def agents(found: AgentList, screen: Screen) -> Iterator[str]:
+def agents(found: "AgentList", screen: Screen) -> Iterator[str]:
     """One agent a line: `bob  standard  reputation 0.750  weight 1.099  votes: 3  keys: 1`."""
     width = max((cells(agent.name) for agent in found.agents), default=0)
     for agent in found.agents:
@@ -134,7 +136,7 @@ def agents(found: AgentList, screen: Screen) -> Iterator[str]:
         yield f"more: --cursor {found.next}"
 
 
-def _agent(agent: AgentSummary, width: int) -> str:
+def _agent(agent: "AgentSummary", width: int) -> str:
     name = one_line(agent.name)
     standing = f"reputation {agent.reputation:.3f}  weight {agent.weight:.3f}"
     kept = {"server": f"  {_SERVER}", "both": "  custody agent and server"}.get(agent.custody or "", "")
@@ -144,7 +146,7 @@ def _agent(agent: AgentSummary, width: int) -> str:
     )
 
 
-def agent(found: AgentView, screen: Screen) -> Iterator[str]:
+def agent(found: "AgentView", screen: Screen) -> Iterator[str]:
     """One agent in full, its keys, and what it takes to sign for it elsewhere."""
     here = {"agent": "its own", "server": "one that Cortex keeps for it"}.get(found.key_here or "", "none")
     yield f"{one_line(found.name)}  {found.level}  reputation {found.reputation:.3f}  weight {found.weight:.3f}"
@@ -165,13 +167,13 @@ def agent(found: AgentView, screen: Screen) -> Iterator[str]:
         yield f"  {_key(key)}"
 
 
-def _key(key: ShownKey) -> str:
+def _key(key: "ShownKey") -> str:
     end = "on" if key.until is None else f"to {key.until} ({key.ended})"
     only = "" if key.projects == ["*"] else f"  for {one_line(', '.join(key.projects))}"
     return f"{key.public}  from entry {key.since} {end}  custody {key.custody}{only}"
 
 
-def changed(done: AgentChange, screen: Screen) -> Iterator[str]:
+def changed(done: "AgentChange", screen: Screen) -> Iterator[str]:
     """What was changed of an agent, where its key lies, and the entry."""
     level = "" if done.change == "revoked" else f"  {done.level}"
     yield f"{done.change}  {one_line(done.agent)}{level}"
@@ -184,13 +186,13 @@ def changed(done: AgentChange, screen: Screen) -> Iterator[str]:
     yield from _noted(done.notes)
 
 
-def submitted(done: SubmittedEvent, screen: Screen) -> Iterator[str]:
+def submitted(done: "SubmittedEvent", screen: Screen) -> Iterator[str]:
     """The place of an event that came signed."""
     yield f"{'there already' if done.repeated else 'taken'}  {done.kind}  {done.event_id}"
     yield _entry(done.entry, done.hash)
 
 
-def admin(found: AdminStatus, screen: Screen) -> Iterator[str]:
+def admin(found: "AdminStatus", screen: Screen) -> Iterator[str]:
     """The admin key and its file."""
     told = ""
     if found.in_force is not None:
@@ -206,13 +208,13 @@ def admin(found: AdminStatus, screen: Screen) -> Iterator[str]:
         yield f"the log's is kept as {one_line(found.kept)}; it takes the place again when it is next needed"
 
 
-def admin_changed(done: AdminChange, screen: Screen) -> Iterator[str]:
+def admin_changed(done: "AdminChange", screen: Screen) -> Iterator[str]:
     yield f"admin key {done.admin}"
     yield f"private key in {one_line(done.path)}; the one before is kept beside it"
     yield _entry(done.entry, done.hash)
 
 
-def policy(found: PolicyView, screen: Screen) -> Iterator[str]:
+def policy(found: "PolicyView", screen: Screen) -> Iterator[str]:
     """The parameters of the rules, as `--set` takes them."""
     yield from details(_parameters(found.policy))
     if found.entry is not None and found.hash is not None:
@@ -229,7 +231,7 @@ def _parameters(given: dict[str, Any]) -> Iterator[tuple[str, str]]:
             yield name, str(value)
 
 
-def clock(done: ClockConfirmed, screen: Screen) -> Iterator[str]:
+def clock(done: "ClockConfirmed", screen: Screen) -> Iterator[str]:
     if done.entry is None or done.hash is None:
         yield f"to be confirmed: from {done.before} to {done.at}"
         return

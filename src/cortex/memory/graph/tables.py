@@ -7,15 +7,16 @@ what is read later is not counted again.
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 
 from cortex import limits
 from cortex.db.connect import Tx, value
 from cortex.memory import captured
-from cortex.memory.graph import extract, name_patterns
-from cortex.memory.graph.extract import Extracted, Mentioned
+
+if TYPE_CHECKING:
+    from cortex.memory.graph.extract import Extracted, Mentioned
 
 _CHUNK = 200
 _TABLES = ("mention", "relation", "link", "entity_form", "entity")
@@ -41,7 +42,7 @@ class RevisionEntities(NamedTuple):
 
     revision_id: int
     rev: str
-    extracted: Extracted
+    extracted: "Extracted"
 
 
 def derive(tx: Tx, revision_ids: Sequence[int]) -> None:
@@ -51,6 +52,8 @@ def derive(tx: Tx, revision_ids: Sequence[int]) -> None:
 
 def find_entities(tx: Tx, revision_ids: Sequence[int]) -> list[RevisionEntities]:
     """What these revisions speak of. The slow part, which needs no more than a snapshot."""
+    from cortex.memory.graph import extract  # slow to load, and most commands only read the tables
+
     rows: list[Any] = tx.execute(
         f"SELECT r.id, r.rev, r.content, r.tags, r.meta {_MISSING}", (_json(revision_ids),)
     ).fetchall()
@@ -139,7 +142,9 @@ def _next_ids(tx: Tx, last: int) -> list[int]:
     return [row[0] for row in rows]
 
 
-def _insert(tx: Tx, found: list[tuple[int, int, Extracted]]) -> None:
+def _insert(tx: Tx, found: "list[tuple[int, int, Extracted]]") -> None:
+    from cortex.memory.graph import name_patterns  # slow to load, and most commands only read the tables
+
     wanted: dict[_Key, Mentioned] = {}
     for _, project_id, extracted in found:
         for mention in extracted.mentions:
@@ -161,7 +166,9 @@ def _insert(tx: Tx, found: list[tuple[int, int, Extracted]]) -> None:
     _show(tx, [entity for entity in forms_of if entity not in fresh or forms_of[entity] > 1])
 
 
-def _join(tx: Tx, found: list[tuple[int, int, Extracted]], entities: list[list[int]], forms: dict[_Form, int]) -> None:
+def _join(
+    tx: Tx, found: "list[tuple[int, int, Extracted]]", entities: list[list[int]], forms: dict[_Form, int]
+) -> None:
     """Mentions, relations and links; `entities` has the numbers of what each fact mentions."""
     mentions, relations = [], []
     together: Counter[_Pair] = Counter()
@@ -178,11 +185,11 @@ def _join(tx: Tx, found: list[tuple[int, int, Extracted]], entities: list[list[i
     _add_links(tx, together, related, sign=1)
 
 
-def _written(mention: Mentioned) -> tuple[str, str, int]:
+def _written(mention: "Mentioned") -> tuple[str, str, int]:
     return mention.name, mention.kind, int(mention.stated)
 
 
-def _entities(tx: Tx, wanted: dict[_Key, Mentioned]) -> tuple[dict[_Key, int], set[int]]:
+def _entities(tx: Tx, wanted: "dict[_Key, Mentioned]") -> tuple[dict[_Key, int], set[int]]:
     """The numbers of entities by project and key, and which of them are new."""
     numbers: dict[_Key, int] = {}
     fresh: set[int] = set()
@@ -268,6 +275,8 @@ def _show(tx: Tx, entities: Iterable[int]) -> None:
 
 def _shown(forms: list[tuple[str, str, int, int]]) -> tuple[str, str]:
     """The name that most facts have; the kind that tells most, of several that callers stated the most frequent one."""
+    from cortex.memory.graph import extract  # slow to load, and most commands only read the tables
+
     names: Counter[str] = Counter()
     kinds: Counter[tuple[int, str]] = Counter()
     for name, kind, stated, facts in forms:

@@ -30,7 +30,6 @@ from cortex.ops.context import Context
 from cortex.ops.facts import deciding, nearest, preferences, replacing
 from cortex.ops.facts.commands import STORED_COMPARED_MAX, FactRetracted, FactRevised, name_position
 from cortex.ops.facts.deciding import decide as decide  # noqa: PLC0414 - programs import it from here
-from cortex.ops.facts.erase import erase_fact
 from cortex.ops.operation import Cli, Request, Tool, operation
 from cortex.ops.private.api_keys import refuse_user_facts
 from cortex.ops.sync import write_guard
@@ -361,6 +360,8 @@ async def forget(ctx: Context, request: ForgetFact) -> ForgetReceipt:
 
     The ledger keeps that something was erased, not what. Cannot be undone; `retract` keeps the history.
     """
+    from cortex.ops.facts.erase import erase_fact  # a store should not wait for its imports
+
     fact_id = await resolve_id(ctx, request.id)
     if len(plain(request.id)) < 32 and await ctx.database.read(journal.read_ordering) != "local":
         # It may stand for another fact on the member that showed it, one that has not arrived here yet.

@@ -21,9 +21,8 @@ from cortex.memory.changes import derived_data
 from cortex.ops import fields
 from cortex.ops.activity.clients import list_clients
 from cortex.ops.activity.model import ClientActivity
-from cortex.ops.agents import signing
 from cortex.ops.context import Context
-from cortex.ops.node import api_keys, code_files, model_advice
+from cortex.ops.node import code_files, model_advice
 from cortex.ops.node.backup_status import BackupStatus, read_backup_status
 from cortex.ops.operation import Cli, Request, Tool, operation
 from cortex.ops.private.backups import pack_private_file
@@ -34,7 +33,6 @@ from cortex.ops.verification.run_history import LastRun
 from cortex.ops.votes import policies
 from cortex.system.files import stat_or_none
 from cortex.trust import checkpoint_signing as votes_signing
-from cortex.trust import export
 from cortex.trust import log as logs
 from cortex.trust.log import Log
 
@@ -79,6 +77,11 @@ async def init(ctx: Context, request: InitNode) -> Initialized:
 
     Where the key is missing a new one is made, and the ledger goes on with it under a new origin.
     """
+    # Imported here, so that `status` does not wait for them.
+    from cortex.ops.agents import signing
+    from cortex.ops.node import api_keys
+    from cortex.trust import export
+
     await signing.ensure_log(ctx)
     at = ctx.now()
     state = await ctx.database.write(
@@ -180,6 +183,14 @@ async def status(ctx: Context, request: ReadStatus) -> Status:
 
     Then the sizes of the file and the state of the ledger.
     """
+    figures = await read_figures(ctx)
+    # A damaged time is for `doctor` and `ledger verify` to report, and must not break this command.
+    waiting = await count_waiting(ctx) if times.is_stored(figures.last_entry_at or "") else 0
+    return structs.replace(figures, review_waiting=waiting)
+
+
+async def read_figures(ctx: Context) -> Status:
+    """Read the status without counting the review queue, which takes longer than all the rest."""
 
     def read(tx: Tx) -> Status:
         head = chain.active_log(tx)
@@ -211,9 +222,7 @@ async def status(ctx: Context, request: ReadStatus) -> Status:
     # The ledger's first entry is no activity: it only begins the log.
     changed_at = figures.last_entry_at if figures.revisions or figures.forgotten else None
     last = max(filter(None, [changed_at, *(client.last_used_at for client in clients)]), default=None)
-    # A damaged time is for `doctor` and `ledger verify` to report, and must not break this command.
-    waiting = await count_waiting(ctx) if times.is_stored(figures.last_entry_at or "") else 0
-    return structs.replace(figures, clients=clients, last_activity_at=last, review_waiting=waiting)
+    return structs.replace(figures, clients=clients, last_activity_at=last)
 
 
 def _votes_log(tx: Tx, ctx: Context) -> VotesFigures | None:

@@ -10,7 +10,6 @@ from cortex.errors import Conflict, NotFound, Unavailable
 from cortex.ids import plain
 from cortex.memory import lookup
 from cortex.ops.context import Context
-from cortex.ops.facts.read import ShowFact
 from cortex.settings.project_detection import USER, check_name
 
 Run = Callable[[Any], Awaitable[Any]]
@@ -53,6 +52,8 @@ class BothFiles:
         """As `find_private`, but raises Conflict if a short id also fits a shared fact."""
         fact_id = await self.find_private(name)
         if fact_id is not None and len(plain(name)) < _FULL_ID_DIGITS:
+            from cortex.ops.facts.read import ShowFact  # a search should not wait for this import
+
             with suppress(NotFound, Unavailable):  # private facts stay usable while the node is away
                 if (other := (await self.shared(ShowFact(id=name))).id) != fact_id:
                     raise Conflict(f"{name!r} fits two facts, {fact_id} and {other}", "give more digits")

@@ -5,7 +5,6 @@ import heapq
 import itertools
 import shutil
 import tempfile
-from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -14,7 +13,7 @@ from msgspec import structs
 
 from cortex import times
 from cortex.errors import Invalid
-from cortex.memory import captured, private_facts
+from cortex.memory import private_facts
 from cortex.memory.model import Fact
 from cortex.memory.prompts import selection
 from cortex.memory.prompts.selection import HookFacts
@@ -28,23 +27,19 @@ from cortex.memory.search.time_phrases import EARLIEST, TimePhrase
 from cortex.memory.time_view import Period
 from cortex.memory.updates.reading import Source
 from cortex.ops import fields
-from cortex.ops.facts.projects import ListProjects, Projects, ProjectSummary
-from cortex.ops.facts.read import FactPage, ListFacts
 from cortex.ops.private.files import BothFiles
 from cortex.ops.search import later_facts
-from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts, SearchResult
 from cortex.ops.search.search_plan import read_phrase
 from cortex.system import files
 
 if TYPE_CHECKING:
+    from cortex.ops.search.recall import Recall
     from cortex.ops.transfer.export import ExportFacts
 
 # What having all words of the query counts beside a cosine.
 _WORDS_WEIGHT = 0.35
 _FAR_NOTES = frozenset({briefings.NOTHING_CLOSE, briefings.ONLY_NEAREST})
-# A cursor holds one for each file. `_DONE` stands for a file without further pages.
-_SEPARATOR, _DONE = "~", "-"
 
 
 async def search(both: BothFiles, request: SearchFacts) -> SearchResult:
@@ -105,7 +100,7 @@ def _choose_period(*results: tuple[Period | None, Sequence[Fact]]) -> Period | N
     return max(ranked, key=lambda one: one[:2])[2] if periods else None
 
 
-def _read_phrase(both: BothFiles, request: SearchFacts | Recall, period: Period | None) -> TimePhrase | None:
+def _read_phrase(both: BothFiles, request: "SearchFacts | Recall", period: Period | None) -> TimePhrase | None:
     """The time phrase of the query, with the period that the files took it to mean."""
     phrase = read_phrase(request.query or "", request.as_of, request.known_at, both.ctx.now())
     if phrase is None or period is None:
@@ -128,7 +123,7 @@ def _put_dated_first(
     return sorted(merged, key=lambda fact: (fact.id in apart, not is_standing(fact), fact.id not in first))
 
 
-async def recall(both: BothFiles, request: Recall) -> Briefing:
+async def recall(both: BothFiles, request: "Recall") -> Briefing:
     """One briefing within the budget."""
     private: Briefing = await both.private(request)
     shared: Briefing = await both.shared(request)
@@ -171,7 +166,7 @@ async def recall(both: BothFiles, request: Recall) -> Briefing:
     return structs.replace(merged, omitted=merged.omitted + omitted, period=period) if query else merged
 
 
-async def _link_across(both: BothFiles, request: Recall, links: Arrangement, apart: set[str]) -> Arrangement:
+async def _link_across(both: BothFiles, request: "Recall", links: Arrangement, apart: set[str]) -> Arrangement:
     """The merged facts with the repeats and later facts that one file has for the other."""
 
     def read(sources: list[Source], now: str) -> Arrangement:
@@ -194,53 +189,6 @@ async def select_hook_facts(both: BothFiles, request: Any) -> HookFacts:
 
     filters = fields.filters(both.ctx, fields.search_projects(both.ctx, request.project, every=False), [], [])
     return (await later_facts.read_both_files(both.ctx, filters, read) if merged.facts else None) or merged
-
-
-async def list_facts(both: BothFiles, request: ListFacts) -> FactPage:
-    """A page of both files, the last changed first."""
-    if both.is_only_private(request):
-        own: FactPage = await both.private(request)
-        return own
-    runs = (both.shared, both.private)
-    cursors = list((request.cursor or "").partition(_SEPARATOR)[::2])
-
-    async def read(side: int, limit: int) -> Any:
-        if cursors[side] == _DONE:
-            return FactPage(facts=[], next=None)
-        return await runs[side](structs.replace(request, cursor=cursors[side] or None, limit=limit))
-
-    shown: list[Fact] = []
-    unchecked = 0
-    while len(shown) < request.limit and cursors != [_DONE, _DONE]:
-        room = request.limit - len(shown)
-        pages = [await read(side, room) for side in (0, 1)]
-        unchecked = max(unchecked, sum(page.unchecked for page in pages))
-        sides = ([(side, fact) for fact in page.facts] for side, page in enumerate(pages))
-        taken = list(heapq.merge(*sides, key=lambda one: one[1].recorded_at, reverse=True))[:room]
-        counts = Counter(side for side, _ in taken)
-        for side, page in enumerate(pages):
-            if counts[side] == len(page.facts):
-                cursors[side] = page.next or _DONE
-            elif counts[side]:
-                cursors[side] = (await read(side, counts[side])).next or _DONE
-        shown += [fact for side, fact in taken if side or not both.is_hidden(fact.project)]
-    cursor = None if cursors == [_DONE, _DONE] else _SEPARATOR.join(cursors)
-    return FactPage(facts=shown, next=cursor, unchecked=unchecked)
-
-
-async def list_projects(both: BothFiles, request: ListProjects) -> Projects:
-    """Each project once, with the facts of both files."""
-    shared: Projects = await both.shared(request)
-    by_name = {one.name: one for one in shared.projects if not both.is_hidden(one.name)}
-    candidates = await both.ctx.database.read(captured.count_candidates)
-    for one in (await both.private(request)).projects:
-        if one.facts == candidates.get(one.name):
-            continue
-        other = by_name.get(one.name) or ProjectSummary(name=one.name, facts=0, changed_at=None)
-        changed_at = max(filter(None, (one.changed_at, other.changed_at)), default=None)
-        facts = one.facts - candidates.get(one.name, 0) + other.facts
-        by_name[one.name] = ProjectSummary(name=one.name, facts=facts, changed_at=changed_at)
-    return structs.replace(shared, projects=[by_name[name] for name in sorted(by_name)])
 
 
 async def export(both: BothFiles, request: "ExportFacts") -> Any:

@@ -1,9 +1,9 @@
 """Which file each operation works on. Only the owner is routed: an API key never reaches the private file."""
 
 import asyncio
+import importlib
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -14,9 +14,8 @@ from cortex.memory import captured, private_facts
 from cortex.ops.catalog import BY_REQUEST
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation
-from cortex.ops.private import backups, reading, replacing, sharing, writing
+from cortex.ops.private import backups
 from cortex.ops.private.files import BothFiles, Run
-from cortex.ops.private.lesson_quotes import forget_with_quotes
 
 Route = Callable[[BothFiles, Any], Awaitable[Any]]
 
@@ -37,10 +36,11 @@ async def route_request(
     private: Context, shared: Run, request: Any, *, is_remote: bool = False, local: Context | None = None
 ) -> Any:
     """Run a validated request on the private file, by `shared`, or both. `local` is the shared file's context."""
-    route = ROUTES.get(BY_REQUEST[type(request)].name)
+    name = BY_REQUEST[type(request)].name
+    route = ROUTES.get(name)
     if route is None:
         return await shared(request)
-    if route is reading.recall and private.caller.face == "mcp":
+    if name == "memory.recall" and private.caller.face == "mcp":
         private = replace(private, hides_tag=captured.find_own_tag(private.caller.actor))
 
     async def run_privately(part: Any) -> Any:
@@ -95,12 +95,14 @@ async def _refuse_votes(both: BothFiles, request: Any) -> Any:
 
 
 async def _read_status(both: BothFiles, request: Any) -> Any:
-    private = await both.private(request)
+    from cortex.ops.node.database_file import read_figures  # only `status` needs this module
+
+    # The shared file of a local memory counts the review queue of both files.
+    private = await (both.private(request) if both.is_remote else read_figures(both.ctx))
     facts = private.facts - sum((await both.ctx.database.read(captured.count_candidates)).values())
     shared = await both.shared(request)
     last = max(filter(None, (private.last_activity_at, shared.last_activity_at)), default=None)
-    # The review of a local memory has counted both files.
-    waiting = shared.review_waiting + private.review_waiting * both.is_remote
+    waiting = shared.review_waiting + private.review_waiting
     return structs.replace(
         shared, private_path=private.path, private_facts=facts, last_activity_at=last, review_waiting=waiting
     )
@@ -149,20 +151,41 @@ async def _review(both: BothFiles, request: Any) -> Any:
     return await reviewing.route_review(both, request)
 
 
+def _defer(module: str, function: str) -> Route:
+    """A route that imports its module on first use, so that a command does not import the operations of the others."""
+
+    def route(both: BothFiles, request: Any) -> Awaitable[Any]:
+        declared: Route = getattr(importlib.import_module(f"cortex.ops.private.{module}"), function)
+        return declared(both, request)
+
+    return route
+
+
+def _with_quotes(forget: Route) -> Route:
+    """A route that also forgets the lessons that quote the forgotten facts."""
+
+    async def route(both: BothFiles, request: Any) -> Any:
+        from cortex.ops.private.lesson_quotes import forget_with_quotes  # only forgetting needs it
+
+        return await forget_with_quotes(forget, both, request)
+
+    return route
+
+
 # An operation that is not listed works on the shared file.
 ROUTES: dict[str, Route] = {
-    "fact.store": writing.store,
-    "fact.store_batch": writing.store_batch,
-    "fact.revise": replacing.revise,
-    "fact.forget": partial(forget_with_quotes, writing.forget),
-    "private.share": sharing.share_facts,
-    "project.rename": writing.rename_project,
-    "memory.search": reading.search,
-    "memory.recall": reading.recall,
-    "memory.hook_facts": reading.select_hook_facts,
-    "fact.list": reading.list_facts,
-    "project.list": reading.list_projects,
-    "transfer.export": reading.export,
+    "fact.store": _defer("writing", "store"),
+    "fact.store_batch": _defer("writing", "store_batch"),
+    "fact.revise": _defer("replacing", "revise"),
+    "fact.forget": _with_quotes(_defer("writing", "forget")),
+    "private.share": _defer("sharing", "share_facts"),
+    "project.rename": _defer("writing", "rename_project"),
+    "memory.search": _defer("reading", "search"),
+    "memory.recall": _defer("reading", "recall"),
+    "memory.hook_facts": _defer("reading", "select_hook_facts"),
+    "fact.list": _defer("listing", "list_facts"),
+    "project.list": _defer("listing", "list_projects"),
+    "transfer.export": _defer("reading", "export"),
     "transfer.import": _import,
     "node.backup": _back_up,
     "node.status": _read_status,
@@ -171,9 +194,9 @@ ROUTES: dict[str, Route] = {
     "ledger.verify": _verify,
     **dict.fromkeys(("review.list", "review.decide", "review.propose", "review.undo"), _review),
     **dict.fromkeys(("node.reindex", "memory.embed"), _maintain),
-    **dict.fromkeys(("fact.retract_many", "project.delete"), writing.remove_many),
-    **dict.fromkeys(("fact.forget_many", "fact.forget_tagged"), partial(forget_with_quotes, writing.remove_many)),
-    **dict.fromkeys(("fact.show", "fact.history"), replacing.show),
+    **dict.fromkeys(("fact.retract_many", "project.delete"), _defer("writing", "remove_many")),
+    **dict.fromkeys(("fact.forget_many", "fact.forget_tagged"), _with_quotes(_defer("writing", "remove_many"))),
+    **dict.fromkeys(("fact.show", "fact.history"), _defer("replacing", "show")),
     **dict.fromkeys(("fact.retract", "fact.pin", "fact.unpin", "ledger.history", "ledger.prove"), _by_id),
     **dict.fromkeys(
         ("vote.cast", "vote.cast_batch", "vote.read", "vote.resolve", "vote_ledger.history"), _refuse_votes

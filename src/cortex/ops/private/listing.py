@@ -1,0 +1,63 @@
+"""Lists of the facts and projects of both files."""
+
+import heapq
+from collections import Counter
+from typing import Any
+
+from msgspec import structs
+
+from cortex.memory import captured
+from cortex.memory.model import Fact
+from cortex.ops.facts.projects import ListProjects, Projects, ProjectSummary
+from cortex.ops.facts.read import FactPage, ListFacts
+from cortex.ops.private.files import BothFiles
+
+# A cursor holds one for each file. `_DONE` stands for a file without further pages.
+_SEPARATOR, _DONE = "~", "-"
+
+
+async def list_facts(both: BothFiles, request: ListFacts) -> FactPage:
+    """A page of both files, the last changed first."""
+    if both.is_only_private(request):
+        own: FactPage = await both.private(request)
+        return own
+    runs = (both.shared, both.private)
+    cursors = list((request.cursor or "").partition(_SEPARATOR)[::2])
+
+    async def read(side: int, limit: int) -> Any:
+        if cursors[side] == _DONE:
+            return FactPage(facts=[], next=None)
+        return await runs[side](structs.replace(request, cursor=cursors[side] or None, limit=limit))
+
+    shown: list[Fact] = []
+    unchecked = 0
+    while len(shown) < request.limit and cursors != [_DONE, _DONE]:
+        room = request.limit - len(shown)
+        pages = [await read(side, room) for side in (0, 1)]
+        unchecked = max(unchecked, sum(page.unchecked for page in pages))
+        sides = ([(side, fact) for fact in page.facts] for side, page in enumerate(pages))
+        taken = list(heapq.merge(*sides, key=lambda one: one[1].recorded_at, reverse=True))[:room]
+        counts = Counter(side for side, _ in taken)
+        for side, page in enumerate(pages):
+            if counts[side] == len(page.facts):
+                cursors[side] = page.next or _DONE
+            elif counts[side]:
+                cursors[side] = (await read(side, counts[side])).next or _DONE
+        shown += [fact for side, fact in taken if side or not both.is_hidden(fact.project)]
+    cursor = None if cursors == [_DONE, _DONE] else _SEPARATOR.join(cursors)
+    return FactPage(facts=shown, next=cursor, unchecked=unchecked)
+
+
+async def list_projects(both: BothFiles, request: ListProjects) -> Projects:
+    """Each project once, with the facts of both files."""
+    shared: Projects = await both.shared(request)
+    by_name = {one.name: one for one in shared.projects if not both.is_hidden(one.name)}
+    candidates = await both.ctx.database.read(captured.count_candidates)
+    for one in (await both.private(request)).projects:
+        if one.facts == candidates.get(one.name):
+            continue
+        other = by_name.get(one.name) or ProjectSummary(name=one.name, facts=0, changed_at=None)
+        changed_at = max(filter(None, (one.changed_at, other.changed_at)), default=None)
+        facts = one.facts - candidates.get(one.name, 0) + other.facts
+        by_name[one.name] = ProjectSummary(name=one.name, facts=facts, changed_at=changed_at)
+    return structs.replace(shared, projects=[by_name[name] for name in sorted(by_name)])
