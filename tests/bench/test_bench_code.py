@@ -53,6 +53,7 @@ def test_answers_are_measured_through_a_worker(tmp_path: Path) -> None:
     samples = {figure.name: figure.samples for figure in answers.probe(task)}
 
     assert 4 == samples["6 files, callers, warm: p50"] == samples["6 files, edit to answer: p50"]
+    assert {"6 files, second worktree: first answer", "6 files, second worktree: git status"} <= samples.keys()
 
 
 @on_linux

@@ -12,6 +12,7 @@ from tests.code.trees.observer import Observer, define
 from tests.repositories import Repository
 
 from cortex.code.trees import blobs
+from cortex.code.trees.git import Git
 from cortex.code.units import UnitId
 from cortex.errors import Invalid, NotFound, TooLarge
 
@@ -63,6 +64,21 @@ def test_a_revision_is_read_from_git(repository: Repository, observer: Observer)
     for unknown in ("nothing", "--all", "HEAD\nHEAD", "HEAD:a.py", "main@{upstream}", "../.."):
         with pytest.raises(NotFound):
             observer.names(unknown)
+
+
+def test_a_packed_branch_is_looked_up_once(
+    repository: Repository, observer: Observer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    asked, find_commit = [], Git.find_commit
+    monkeypatch.setattr(blobs, "has_tick_passed", lambda *_: True)
+    monkeypatch.setattr(Git, "find_commit", lambda git, name: asked.append(name) or find_commit(git, name))
+    for _ in range(2):
+        repository.commit().git("pack-refs", "--all")
+        observer.files()
+        asked.clear()
+
+        assert repository.git("rev-parse", "HEAD") == observer.ask(lambda view: view.info.commit)
+        assert [] == asked
 
 
 def test_blob_ids_are_those_of_a_sha256_repository(repository: Repository, observer: Observer) -> None:

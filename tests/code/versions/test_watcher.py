@@ -15,7 +15,7 @@ from cortex.code.storage import hold_lock
 from cortex.code.trees.blobs import hash_blob
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.inotify import _LOCAL_FILE_SYSTEMS, find_file_system
-from cortex.code.versions import watcher
+from cortex.code.versions import early_edits, watcher
 from cortex.code.versions.store import TreeStore
 from cortex.code.versions.watch_threads import WatchThreads
 from cortex.code.vfs import jobs
@@ -144,6 +144,25 @@ def test_edits_during_the_first_scan_of_a_new_worktree_are_kept(repository, poll
             polled.poll()
 
     assert ["first", "second"] == [task.ask(jobs.ReadFile(path="draft", version=number)).content for number in (1, 2)]
+
+
+def test_a_first_scan_waits_for_a_job_while_edits_are_kept(repository, polled, monkeypatch):
+    if find_file_system(repository.root) not in _LOCAL_FILE_SYSTEMS:
+        pytest.skip("needs a change feed")
+    monkeypatch.setattr(early_edits, "_POSTPONE_SECONDS_MAX", 3_600)
+    task, refresh, scanned = repository.add_worktree("task"), DiskTree.refresh, []
+    monkeypatch.setattr(DiskTree, "refresh", lambda tree, *rest: scanned.append(tree.root) or refresh(tree, *rest))
+    while polled.count < 2:
+        polled.poll(lambda: True)
+
+    for draft in ("first", "second"):
+        os.utime(task.write({"draft": draft}).root / "draft", (0, 0))
+        polled.poll(lambda: True)
+    assert task.root not in scanned
+    polled.poll()
+
+    assert task.root in scanned
+    assert "first" == task.ask(jobs.ReadFile(path="draft", version=1)).content
 
 
 def test_a_write_in_an_idle_worktree_is_kept_without_waiting_for_its_turn(repository, polled, monkeypatch):

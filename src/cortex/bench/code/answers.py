@@ -1,5 +1,6 @@
 """How fast code memory answers: in a fresh clone, warm, after an edit and in a second worktree; and how that grows."""
 
+import statistics
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
@@ -19,6 +20,8 @@ _IMPACT_QUESTIONS = 40
 _GREP_QUESTIONS = 20
 _COMMAND_RUNS = 5
 _MILLION = 1_000_000
+# The first answer in a second worktree may take this many times as long as `git status`, plus a fixed time.
+_STATUS_FACTOR, _SECOND_WORKTREE_EXTRA_MS = 1.5, 1_000
 
 _NEW_CALLER = "added_by_benchmark"
 _CALLER_SOURCES = {
@@ -132,17 +135,34 @@ def _measure_edits(clone: ScratchClone) -> list[Figure]:
 
 
 def _measure_second_worktree(clone: ScratchClone) -> list[Figure]:
+    """The whole first command in a new worktree with edits, against `git status` in that worktree."""
     before_mb = clone.measure_disk_mb()
     clone.memory.code_callers(clone.functions[0].address)  # starts the worker again
     worktree, changed = clone.add_worktree("second"), clone.functions[-_CHANGED_FILES:]
     for function in changed:
         _edit_function(worktree, function)
-    wall_ms = _time_answer_after_edit(clone, worktree, changed[0])
+    with Lap() as lap:
+        output = clone.run_cortex("code", "callers", changed[0].address, "--tree", str(worktree), "--json")
+    _check_edit_is_shown(msgspec.json.decode(output, type=CallReport), changed[0])
+    more_mb = clone.measure_disk_mb() - before_mb
+    status_ms = _time_git_status(worktree)
+    target = at_most(round(_STATUS_FACTOR * statistics.median(status_ms) + _SECOND_WORKTREE_EXTRA_MS))
     return [
         measured(_DISK, "MB", [before_mb]),
-        measured("second worktree: first answer", "ms", [wall_ms], at_most(1_000)),
-        measured("second worktree: more on disk", "MB", [clone.measure_disk_mb() - before_mb], at_most(2)),
+        measured("second worktree: first answer", "ms", [lap.wall_ms], target),
+        measured("second worktree: git status", "ms", status_ms),
+        measured("second worktree: more on disk", "MB", [more_mb], at_most(2)),
     ]
+
+
+def _time_git_status(root: Path) -> list[float]:
+    """The first run after a checkout is left out: it reads the newest files again, which would flatter Cortex."""
+    walls = []
+    for _ in range(1 + _COMMAND_RUNS):
+        with Lap() as lap:
+            run_git(root, "status", "--porcelain")
+        walls.append(lap.wall_ms)
+    return walls[1:]
 
 
 def _write_new_caller(function: SampledFunction) -> str:
@@ -163,8 +183,12 @@ def _time_answer_after_edit(clone: ScratchClone, root: Path, function: SampledFu
     """Milliseconds to the callers of an edited function. Raises Unavailable unless the answer shows the edit."""
     with Lap() as lap:
         report: CallReport = clone.memory.code_callers(function.address, tree=str(root))
+    _check_edit_is_shown(report, function)
+    return lap.wall_ms
+
+
+def _check_edit_is_shown(report: CallReport, function: SampledFunction) -> None:
     has_moved = any(unit.line == function.line + 1 for unit in report.units)
     has_caller = report.omitted or any(caller.name == _NEW_CALLER for caller in report.callers or ())
     if not has_moved or (_write_new_caller(function) and not has_caller):
         raise Unavailable(f"the answer about {function.address} does not show its edit")
-    return lap.wall_ms

@@ -211,12 +211,15 @@ class IndexedTree:
     def _copy_links(self, sibling: "IndexedTree") -> None:
         """Link the changed paths that `sibling` has with the same content, except scripts and files with errors."""
         left_out = sibling.tree.unindexed.union(sibling.syntax_errors, sibling.script_languages)
+        pending, files, sibling_files = self.tree.unindexed, self.files, sibling.files
+        has_links = bool(self.sources or self._skipped or self._folder_index)
         for path, blob in sibling.sources.items():
-            if path in self.tree.unindexed and path not in left_out and self.files.get(path) == sibling.files[path]:
-                self._unlink(path)
+            if path in pending and path not in left_out and files.get(path) == sibling_files[path]:
+                if has_links:
+                    self._unlink(path)
                 self.sources[path] = blob
                 self.paths_by_blob.setdefault(blob, []).append(path)
-                self.tree.unindexed.remove(path)
+                pending.remove(path)
 
     def _link_indexed(self) -> dict[BlobKey, str]:
         """Link the changed paths to the rows of their blobs. Returns the blobs that have no row yet."""

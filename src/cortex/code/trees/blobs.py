@@ -71,13 +71,24 @@ def stamp_status(status: os.stat_result) -> int:
 
 def fingerprint(entry: FileEntry, status: os.stat_result) -> int:
     """64 bits that say "the file with this stat data has this entry". An outdated one matches nothing."""
-    return hash((int(entry.blob[:15], 16), entry.mode, stamp_status(status)))
+    inode = status.st_ino & 0xFFFFFFFF  # as in git's index
+    stat_data = file_mode(status) or 0, inode, status.st_size, status.st_mtime_ns, status.st_ctime_ns
+    return combine_fingerprint(entry.blob, entry.mode, stat_data)
+
+
+def combine_fingerprint(blob: str, mode: int, stat_data: tuple[int, int, int, int, int]) -> int:
+    """The fingerprint of an entry with the mode, inode, size, mtime and ctime of its file."""
+    return hash((int(blob[:15], 16), mode, stat_data))
 
 
 def is_settled(status: os.stat_result) -> bool:
     """Whether any further write is certain to change this stat data."""
-    changed_ns = status.st_mtime_ns if os.name == "nt" else status.st_ctime_ns
-    return time.time_ns() - changed_ns > (_FINE_TICK_NS if changed_ns % 10_000_000 else _COARSE_TICK_NS)
+    return has_tick_passed(status.st_mtime_ns if os.name == "nt" else status.st_ctime_ns, time.time_ns())
+
+
+def has_tick_passed(changed_ns: int, now_ns: int) -> bool:
+    """Whether the clock of a file system that recorded the time `changed_ns` has certainly advanced by `now_ns`."""
+    return now_ns - changed_ns > (_FINE_TICK_NS if changed_ns % 10_000_000 else _COARSE_TICK_NS)
 
 
 def stamp_file(path: Path) -> object:

@@ -8,9 +8,11 @@ from contextlib import suppress
 from pathlib import Path
 
 from cortex.code.trees import blobs, paths
+from cortex.code.trees.clean_files import read_clean_fingerprints
 from cortex.code.trees.git import Git, GitHead
 from cortex.code.trees.git_layout import MAIN_TREE_ID, find_git_folders, name_worktree
 from cortex.code.trees.git_program import find_git
+from cortex.code.trees.ignore import GitRules
 from cortex.code.trees.model import FileEntry, SeenChange, SkippedPath
 from cortex.code.trees.tree import ReadBlob, Tree
 from cortex.code.trees.walker import FolderWalker
@@ -27,6 +29,25 @@ _PROGRESS_FILES = 2_000
 
 class ChangedMeanwhile(Unavailable):
     """A file or the index is no longer what the last refresh saw. Refreshing and asking again helps."""
+
+
+class _KnownFingerprints:
+    """The fingerprints of an earlier scan and, if `walker` is given, those in the git indexes of its repositories."""
+
+    def __init__(self, earlier: Sequence[int], walker: FolderWalker | None) -> None:
+        self._fingerprints = set(earlier)
+        self._walker = walker
+        self._consulted: set[GitRules] = set()
+
+    def confirm(self, path: str, fingerprint: int) -> bool:
+        """Whether a file's fingerprint is known. A submodule's index is read when its first file comes up."""
+        if fingerprint in self._fingerprints:
+            return True
+        rules = self._walker.find_repository(path) if self._walker else None
+        if rules and rules not in self._consulted:
+            self._consulted.add(rules)
+            self._fingerprints.update(read_clean_fingerprints(rules))
+        return fingerprint in self._fingerprints
 
 
 class DiskTree(Tree):
@@ -48,6 +69,7 @@ class DiskTree(Tree):
         # By path: the blobs that git might commit for the file. See `comparison`.
         self.committed_forms: dict[str, set[str]] = {}
         self._suspects = {""}
+        self._trusts_git_index = True
         # A write through another name of a file causes no event in this tree, so these are checked each time.
         self._hard_links: dict[str, object] = {}
         self._root_identity: tuple[int, int] | None = None
@@ -64,7 +86,7 @@ class DiskTree(Tree):
 
     def distrust_stat_data(self) -> None:
         """Have the next refresh read every file."""
-        self.fingerprints = array("q")
+        self.fingerprints, self._trusts_git_index = array("q"), False
         self.suspect()
 
     def refresh(self, record: Callable[[Sequence[SeenChange]], None], progress: Progress) -> None:
@@ -145,19 +167,23 @@ class DiskTree(Tree):
         prefixes = self.walker.forget(suspects)
         missing = {path for path in self.files if path.startswith(prefixes)} if prefixes else set()
         missing.update(path for path in suspects if path in self.files)
-        remembered = set(self.fingerprints) if prefixes else set()
+        is_first_scan = "" in suspects and not self.fingerprints and self._trusts_git_index
+        known = _KnownFingerprints(self.fingerprints if prefixes else (), self.walker if is_first_scan else None)
         fingerprints = array("q")
         for count, (path, status) in enumerate(self.walker.walk(suspects), 1):
             self._count_file(count, progress)
             settled = blobs.is_settled(status)
             old = new = self.files.get(path)
-            if old is None or path in suspects or blobs.fingerprint(old, status) not in remembered:
+            fingerprint = blobs.fingerprint(old, status) if old else None
+            if fingerprint is None or path in suspects or not known.confirm(path, fingerprint):
                 new, content = self._hash_file(path, status)
                 if new is not None and new != old:
+                    fingerprint = blobs.fingerprint(new, status)
                     yield SeenChange(sys.intern(path), old, new, content)
-            if new is not None:
+            if new is not None and fingerprint is not None:
                 missing.discard(path)
-                fingerprints.extend([blobs.fingerprint(new, status)] if settled else [])
+                if settled:
+                    fingerprints.append(fingerprint)
                 self._note_hard_link(path, status, settled=settled)
         for path in sorted(missing):
             self._hard_links.pop(path, None)

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cortex.code.trees import paths
-from cortex.code.trees.blobs import CONTENT_BYTES_MAX
+from cortex.code.trees.blobs import CONTENT_BYTES_MAX, stamp_file
 from cortex.code.trees.git_layout import GitFolders, find_git_folders, read_text, real_path
 from cortex.code.trees.git_program import find_git, read_neutral_environment
 from cortex.code.trees.model import SUBMODULE, FileEntry
@@ -29,6 +29,8 @@ _OPTIONS = {
 }
 _OBJECT_ID = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")
 _BRANCH_PREFIX = "refs/heads/"
+# For each field of `TrackedPaths`, its paths in entries of the form "NUL tag mode blob stage TAB path".
+_TRACKED_PATTERNS = [re.compile(rf"\0{start}[^\t]*\t([^\0]*)") for start in ("", f". {SUBMODULE:o} ", "S ")]
 
 
 class GitHead(NamedTuple):
@@ -53,6 +55,7 @@ class Git:
         self.root = root
         self.folders = folders
         self._object_reader: subprocess.Popen[bytes] | None = None
+        self._packed_head: tuple[object, str | None] = None, None
         # Where the objects of each submodule are read: in this worktree, or in a sibling that has checked it out.
         self.submodules: dict[str, Git] = {}
 
@@ -80,7 +83,7 @@ class Git:
         return os.fsdecode(done.stdout)
 
     def read_head(self) -> GitHead:
-        """The current branch and commit. Only a packed or missing reference costs a run of git."""
+        """The current branch and commit. Only a packed or missing reference can cost a run of git."""
         head = read_text(self.folders.private / "HEAD")
         if _OBJECT_ID.fullmatch(head):
             return GitHead(None, head)
@@ -88,7 +91,7 @@ class Git:
         if reference == f"{_BRANCH_PREFIX}.invalid":  # the placeholder in repositories that use reftable
             reference = self.run("symbolic-ref", "--quiet", "HEAD").strip()
         loose = read_text(self.folders.common / reference)
-        commit = loose if _OBJECT_ID.fullmatch(loose) else self.find_commit("HEAD")
+        commit = loose if _OBJECT_ID.fullmatch(loose) else self._find_packed_head(reference, loose)
         return GitHead(paths.printable(reference.removeprefix(_BRANCH_PREFIX)) or None, commit)
 
     def find_commit(self, revision: str) -> str | None:
@@ -123,17 +126,9 @@ class Git:
         return Git(root, folders) if folders and folders.private != root else None
 
     def list_tracked(self) -> TrackedPaths:
-        """The content of git's index, without the blob ids: the files on disk decide those."""
-        tracked = TrackedPaths(set(), set(), set())
-        for line in self.run("ls-files", "--stage", "-t", "-z").split("\0")[:-1]:
-            details, _, path = line.partition("\t")
-            tag, mode, _ = details.split(maxsplit=2)
-            tracked.files.add(sys.intern(path))
-            if int(mode, 8) == SUBMODULE:
-                tracked.submodules.add(path)
-            if tag == "S":
-                tracked.skip_worktree.add(path)
-        return tracked
+        """The content of git's index, without the blob ids, which `clean_files` reads."""
+        listing = "\0" + self.run("ls-files", "--stage", "-t", "-z")
+        return TrackedPaths(*(set(map(sys.intern, pattern.findall(listing))) for pattern in _TRACKED_PATTERNS))
 
     def select_ignored(self, candidates: Iterable[str]) -> set[str]:
         """The paths that the ignore rules match. The prefix keeps a leading colon from being read as pathspec magic."""
@@ -158,6 +153,12 @@ class Git:
         submodules = self.list_tracked().submodules if (self.root / ".gitmodules").exists() else ()
         return [(line[3:], not line.startswith("??")) for line in lines] + [(path, True) for path in submodules]
 
+    def read_sizes(self, objects: Sequence[str]) -> list[int | None]:
+        """The size of each object; None for one that git does not have."""
+        names = "".join(f"{name}\n" for name in objects).encode()
+        sizes = self.run("--no-replace-objects", "cat-file", "--batch-check=%(objectsize)", "--buffer", stdin=names)
+        return [int(size) if size.isdigit() else None for size in sizes.splitlines()]
+
     def read_blob(self, blob: str) -> bytes | None:
         """The content of a blob of this repository or a submodule; None if git does not have it. Raises TooLarge."""
         content = self._read_object(blob) if _OBJECT_ID.fullmatch(blob) else None
@@ -174,6 +175,18 @@ class Git:
                 reader.kill()
         for submodule in self.submodules.values():
             submodule.close()
+
+    def _find_packed_head(self, reference: str, loose: str) -> str | None:
+        """After `git gc` every question would start git, so the result is cached until `packed-refs` changes."""
+        stamp = stamp_file(self.folders.common / "packed-refs")
+        if loose or stamp is None or self._packed_head[0] != (reference, stamp):
+            commit = self.find_commit("HEAD")
+            # HEAD may have moved meanwhile, in which case the commit is not that of the packed reference.
+            is_packed = read_text(self.folders.private / "HEAD") == f"ref: {reference}" and not (
+                loose or read_text(self.folders.common / reference)
+            )
+            self._packed_head = (reference, stamp) if is_packed else None, commit
+        return self._packed_head[1]
 
     def _disable_filters(self) -> list[str]:
         names = [name for name in self.read_config() if name.startswith("filter.")]

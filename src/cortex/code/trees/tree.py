@@ -62,8 +62,12 @@ class Tree:
         if self.files:
             self.replace_files(other.files)
         else:
-            self.files, self._digest = dict(other.files), int(other.revision, 16)
-            self.unindexed.update(self.files)
+            self.assume_files(other.files, other.revision)
+
+    def assume_files(self, files: Mapping[str, FileEntry], revision: str) -> None:
+        """Fill an empty tree with files whose revision is known."""
+        self.files, self._digest = dict(files), int(revision, 16)
+        self.unindexed.update(self.files)
 
     def note_previous(self, changes: Iterable[PathChange]) -> None:
         """Remember what these changes replaced, the latest last."""

@@ -3,7 +3,8 @@
 import logging
 import threading
 import time
-from contextlib import closing, suppress
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
@@ -53,6 +54,7 @@ class WatchThread(threading.Thread):
         self.failure: str | None = None
         self.has_polled = threading.Event()
         self.stopping = threading.Event()
+        self._is_job_running = threading.Event()
         self._path = folder / work_file.WORK_FILE_NAME
         self._heartbeat_at = time.monotonic()
 
@@ -60,6 +62,15 @@ class WatchThread(threading.Thread):
         if self._is_wanted():
             coverage.note_start(self._path.parent)
         super().start()
+
+    @contextmanager
+    def prefer_job(self) -> Iterator[None]:
+        """Postpone scans that can wait while a job runs, since the two threads would slow each other down."""
+        self._is_job_running.set()
+        try:
+            yield
+        finally:
+            self._is_job_running.clear()
 
     def run(self) -> None:
         while self._is_wanted() and self._path.exists():
@@ -97,7 +108,7 @@ class WatchThread(threading.Thread):
         for _ in range(_POLLS_BETWEEN_CHECKS):
             store.budget.megabytes = self.order.budget_mb
             recovery.recover_write(self._path.parent, store.db)
-            watcher.poll()
+            watcher.poll(self._is_job_running.is_set)
             if time.monotonic() - self._heartbeat_at > coverage.HEARTBEAT_SECONDS:
                 coverage.note_heartbeat(self._path.parent)
                 self._heartbeat_at = time.monotonic()

@@ -71,8 +71,8 @@ class WorktreeWatcher:
         self._turn_seconds = _TURN_SECONDS
         self._last_version = integer(store.db, "SELECT coalesce(max(id), 0) FROM version")
 
-    def poll(self) -> None:
-        """Record what changed since the last call."""
+    def poll(self, is_job_running: Callable[[], bool] = lambda: False) -> None:
+        """Record what changed since the last call. The first scan of a new worktree waits briefly for a running job."""
         self._list_worktrees()
         self._poll_open()
         self._wake_changed()
@@ -81,6 +81,8 @@ class WorktreeWatcher:
         room = max(2, min(OPEN_WORKTREES_MAX, OPEN_FILES_MAX // max(files, 1)))
         active, others = ranked[:room], ranked[room:]
         for worktree in active:
+            if worktree.early_edits and worktree.early_edits.can_postpone_scan() and is_job_running():
+                continue
             if worktree.tree is None and time.monotonic() > worktree.visited_at + worktree.rest_seconds:
                 self._visit(worktree, self._open)
                 self._poll_open()
@@ -201,17 +203,24 @@ class WorktreeWatcher:
         if worktree.tree:
             self._close(worktree)
         tree = self._make_tree(worktree.root)
-        if worktree.fingerprints and (row := store.find_row(tree)):
-            tree.replace_files(store.list_files(row))
-            tree.fingerprints = worktree.fingerprints
+        tree.fingerprints = worktree.fingerprints
 
-        def apply_and_poll(changes: Sequence[SeenChange]) -> None:
-            tree.apply(changes)
+        def poll_others(*_: object) -> None:
             self._list_worktrees()  # a first scan must not delay other worktrees, nor new ones
             self._poll_open()
 
+        def apply_and_poll(changes: Sequence[SeenChange]) -> None:
+            tree.apply(changes)
+            poll_others()
+
         try:
-            tree.refresh(apply_and_poll, silent)
+            # A fingerprint only confirms an entry, so the scan starts from the likeliest ones.
+            with store.db:
+                if row := store.find_row(tree):
+                    tree.assume_files(store.list_files(row), row.revision)
+            if row is None:
+                tree.copy_files(trees.open_head(tree))
+            tree.refresh(apply_and_poll, poll_others)
             trees.learn_submodules(tree)
             is_listed = self._worktrees.get(worktree.root) is worktree
             if is_listed and (tree.git_folders or not trees.git_folders):  # else it was removed since it was listed

@@ -2,7 +2,7 @@
 
 import os
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
@@ -90,9 +90,8 @@ def use_workspace(ctx: JobContext, record: WorkspaceRecord) -> Iterator[Workspac
             ctx.discard(key)
         with ctx.use(key, open_resident) as workspace, workspace.serve_job(record, ctx.settings):
             workspace.may_read_secrets = ctx.caller.may_read_secrets
-            if ctx.in_worker:
-                WATCHERS.watch(key, ctx.settings.versions_mb)
-            yield workspace
+            with WATCHERS.watch(key, ctx.settings.versions_mb).prefer_job() if ctx.in_worker else nullcontext():
+                yield workspace
 
 
 def find_target(ctx: JobContext, job: WorkspaceJob[Any]) -> JobTarget:

@@ -117,6 +117,13 @@ class OpenTrees:
             tree.replace_files(self.git.list_commit(commit) if self.git and commit else {})
         return self.keep_open(key, tree)
 
+    def open_head(self, tree: DiskTree) -> Tree:
+        """The tree of the commit that a folder has checked out; an empty one if there is none."""
+        if tree.git_folders:
+            with suppress(Unavailable):  # the tree is then read as a plain folder, and says so
+                return self.open_commit(Git(tree.root, tree.git_folders).read_head().commit)
+        return self.open_commit(None)
+
     def learn_submodules(self, tree: DiskTree) -> None:
         """Have commits listed with the submodules that a worktree has checked out."""
         for top, rules in tree.walker.repositories.items():

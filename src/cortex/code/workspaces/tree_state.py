@@ -8,7 +8,6 @@ from cortex.code.index.index_file import IndexFile
 from cortex.code.index.tree_rows import TreeRow
 from cortex.code.storage import transaction
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.git import Git
 from cortex.code.trees.model import SeenChange, compare_files
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces.open_trees import OpenTrees
@@ -64,17 +63,10 @@ def _load(db: Tx, trees: OpenTrees, tree: DiskTree, row: TreeRow | None) -> None
             tree.fingerprints = tree_rows.read_fingerprints(db, row.id)
         if tree.revision == row.revision:
             return
-    base = _open_head(trees, tree)
+    base = trees.open_head(tree)
     if row is not None or not tree.files:
         tree.copy_files(base)
     _store(db, tree, base)
-
-
-def _open_head(trees: OpenTrees, tree: DiskTree) -> Tree:
-    if tree.git_folders:
-        with suppress(Unavailable):  # the tree is then read as a plain folder, and says so
-            return trees.open_commit(Git(tree.root, tree.git_folders).read_head().commit)
-    return trees.open_commit(None)
 
 
 def _store(db: Tx, tree: DiskTree, base: Tree) -> None:

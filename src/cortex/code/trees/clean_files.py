@@ -1,0 +1,64 @@
+"""Fingerprints taken from git's index, so that the first scan of a worktree need not read its clean files.
+
+An entry of the index pairs a file's stat data with the blob that git would commit for it. That blob is the file's exact
+content only if git did not convert it and the file cannot have changed without a change of its stat data.
+"""
+
+import re
+import threading
+from array import array
+from contextlib import suppress
+from functools import lru_cache
+from pathlib import Path
+
+from cortex.code.trees import blobs
+from cortex.code.trees.git import Git
+from cortex.code.trees.git_layout import GitFolders
+from cortex.code.trees.ignore import GitRules
+from cortex.errors import Unavailable
+
+# Reading fewer files than this is quicker than starting git twice.
+TRACKED_FILES_MIN = 200
+
+_CACHED_INDEXES = 4
+# These conversions can keep a file's size. Line-end conversion cannot, so comparing sizes finds it under any setting.
+_UNFILTERED_FILES = ":(attr:!filter !ident !working-tree-encoding)"
+# A regular file without a conflict, `assume-unchanged` or `skip-worktree`. Git does not promise to keep the format of
+# `--debug`. If it changes, nothing matches and all files are read.
+_ENTRY = re.compile(
+    r"^H (100644|100755) ([0-9a-f]+) 0\t[^\0]*\0  ctime: (\d+):(\d+)\n  mtime: (\d+):(\d+)\n"
+    r"  dev: \d+\tino: (\d+)\n.*\n  size: (\d+)\t",
+    re.MULTILINE,
+)
+# A question and the watcher scan a new worktree at the same time. The second waits for the result of the first.
+_reading = threading.Lock()
+
+
+def read_clean_fingerprints(rules: GitRules) -> "array[int]":
+    """The fingerprints of the files whose exact content git's index identifies; none if git fails."""
+    git = rules.git
+    if len(rules.tracked.files) >= TRACKED_FILES_MIN:
+        with suppress(OSError, Unavailable), _reading:
+            index = (git.folders.private / "index").stat()
+            shares_clock = index.st_dev == git.root.stat().st_dev
+            return _read_index(git.root, git.folders, index.st_mtime_ns, shares_clock)
+    return array("q")
+
+
+@lru_cache(_CACHED_INDEXES)
+def _read_index(root: Path, folders: GitFolders, written_ns: int, shares_clock: bool) -> "array[int]":
+    """A cached result cannot become wrong, since an outdated fingerprint matches nothing."""
+    git, fingerprints = Git(root, folders), array("q")
+    entries = _ENTRY.findall(git.run("ls-files", "--stage", "-v", "--debug", "-z", "--", _UNFILTERED_FILES))
+    blob_sizes = git.read_sizes([entry[1] for entry in entries])
+    for (mode, blob, ctime, ctime_ns, mtime, mtime_ns, inode, size), blob_size in zip(entries, blob_sizes, strict=True):
+        changed_ns = int(ctime) * 1_000_000_000 + int(ctime_ns)
+        # A file that changed in the same tick as the index was written may have changed again with the same times.
+        is_settled = changed_ns < written_ns if shares_clock else blobs.has_tick_passed(changed_ns, written_ns)
+        if is_settled and int(size) == blob_size <= blobs.CONTENT_BYTES_MAX:
+            modified_ns = int(mtime) * 1_000_000_000 + int(mtime_ns)
+            file_mode = int(mode, 8)
+            fingerprints.append(
+                blobs.combine_fingerprint(blob, file_mode, (file_mode, int(inode), blob_size, modified_ns, changed_ns))
+            )
+    return fingerprints
