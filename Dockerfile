@@ -75,6 +75,7 @@ ENV PATH=/opt/cortex/bin:$PATH \
     HF_HUB_DISABLE_XET=1 \
     CORTEX_HOME=/data \
     CORTEX_PROJECT=default \
+    CORTEX_RESIDENT=off \
     CORTEX_EMBEDDER_FOLDER=/opt/cortex/models \
     CORTEX_SERVE_HOST=0.0.0.0
 USER 10001:10001

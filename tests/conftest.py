@@ -46,6 +46,7 @@ def _home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     with pytest.MonkeyPatch.context() as changed:
         for name in [name for name in os.environ if name.startswith("CORTEX_")]:
             changed.delenv(name)
+        changed.setenv("CORTEX_RESIDENT", "off")  # each test's home would get a process of its own
         changed.setenv("HOME", home)
         changed.setenv("USERPROFILE", home)
         yield

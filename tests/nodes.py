@@ -29,7 +29,13 @@ def running(folder: Path, *options: str, **variables: str) -> Iterator[Node]:
     home = folder / "node"
     home.mkdir()
     kept = {name: value for name, value in os.environ.items() if not name.startswith("CORTEX_")}
-    own = {"HOME": str(home), "CORTEX_PROJECT": "here", "CORTEX_AGENT": "tester", "CORTEX_EMBEDDER_KIND": "none"}
+    own = {
+        "HOME": str(home),
+        "CORTEX_RESIDENT": "off",
+        "CORTEX_PROJECT": "here",
+        "CORTEX_AGENT": "tester",
+        "CORTEX_EMBEDDER_KIND": "none",
+    }
     db = home / ".cortex" / "cortex.db"
     with cortex.open(db, home=db.parent, project="here", agent="tester", embedder_kind="none") as memory:
         key = memory.call(InitNode()).api_key

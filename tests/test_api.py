@@ -17,7 +17,7 @@ import cortex
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A home and a working directory that nothing else uses."""
     for name in [*os.environ]:
-        if name.startswith("CORTEX_"):
+        if name.startswith("CORTEX_") and name != "CORTEX_RESIDENT":
             monkeypatch.delenv(name)
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setenv("USERPROFILE", str(tmp_path))

@@ -181,6 +181,7 @@ def test_every_setting_can_be_given_in_the_config_file_by_its_key(person: Path, 
         query_cache_size = 0
         cache_ttl = 8
         max_memory_mb = 9
+        resident = "on"
         witnesses = ["file:seen", "git:/repo", "https://w.example w.example+01234567+AAAA", "file:seen"]
         [recall]
         tokens = 66
@@ -303,7 +304,7 @@ def test_every_setting_can_be_given_in_the_config_file_by_its_key(person: Path, 
     cluster = (*member, home / "etcd", ("http://host:2379",), home / "ca", home / "cert", home / "key", *hub, 11)
     surreal = (("ws://one", "wss://two"), "ns", "db", "ann", "word", "database", 160, 0, "off")
     code = ("off", "off", 12, 53, 14, 15, 15)
-    expected = (*paths_and_names, *figures, *embedder, 999, "rrf", *votes, *node, *cluster, *surreal, *code)
+    expected = (*paths_and_names, *figures, *embedder, 999, "rrf", *votes, *node, *cluster, *surreal, *code, "on")
     assert expected == msgspec.structs.astuple(loaded.settings)
     assert {"home", "admin_passphrase", "backup_passphrase", "cluster_token", "cluster_secret"} == {
         name for name, origin in loaded.origins.items() if origin == "default"
@@ -340,6 +341,7 @@ def test_every_setting_can_be_given_by_its_variable(person: Path, repo: Path) ->
         "surreal_code": "off",
         "code_enabled": "off",
         "code_worker": "off",
+        "resident": "off",
         "code_memory_mb": "70",
         "redis_url": "unix:///run/redis.sock",
         "log_format": "json",

@@ -31,6 +31,7 @@ def main() -> int:
             return 0
         if sys.argv[1:] in ([], ["--help"], ["-h"], ["help"]) and _print_generated_help():
             return 0
+        _try_resident(sys.argv[1:])
         if sys.argv[1:2] == ["hook"] and sys.argv[2:] and not {"-h", "--help"} & {*sys.argv}:
             _hook(sys.argv[2:])
         if os.environ.get("CORTEX_EDGE_MODE") == "on":
@@ -46,6 +47,17 @@ def main() -> int:
 
         abandon()
         return 141
+
+
+def _try_resident(arguments: list[str]) -> None:
+    """Exit if the resident process runs the command. Otherwise note that it was missed, so that it is started."""
+    from cortex.cli import thin_client
+
+    if thin_client.is_forwardable(arguments) and "_CORTEX_COMPLETE" not in os.environ:
+        is_retry = thin_client.forward(arguments)
+        from cortex.system.invocation import OWN
+
+        OWN.wants_resident, OWN.is_retry = True, is_retry
 
 
 def _print_generated_help() -> bool:

@@ -28,6 +28,7 @@ from cortex.runtime.answer_cache import AnswerCache
 from cortex.runtime.resource_guard import ResourceGuard
 from cortex.settings import Settings, default_project
 from cortex.system import machine
+from cortex.system.invocation import current_folder, locate_folder
 from cortex.trust.keys.keyring import Keyring
 
 if TYPE_CHECKING:
@@ -99,12 +100,12 @@ def open_app(
         busy_timeout_ms=settings.busy_timeout_ms,
         pages_kib=SMALL_PAGES_KIB if settings.edge_mode == "on" else limits.PAGES_KIB,
     )
-    project = settings.project or locate_project(settings, cwd or Path.cwd()).name
-    folder = None if face == "node" else cwd or Path()
+    project = settings.project or locate_project(settings, cwd or current_folder()).name
+    folder = None if face == "node" else cwd or locate_folder()
     caller = Caller(actor=actor_of(settings), face=face, project=project, alone=face == "cli", folder=folder)
     app = app_on(database, settings, caller, progress=progress, embedder=embedder)
     if settings.project is None:
-        app.renames = RenameWatcher(settings, cwd or Path.cwd())
+        app.renames = RenameWatcher(settings, cwd or current_folder())
     return app
 
 
@@ -236,7 +237,7 @@ def without_file(settings: Settings, cwd: Path | None = None) -> Context:
         answers=absent,
         keyring=Keyring(settings.home),
         caller=Caller(
-            actor=actor_of(settings), face="cli", project=default_project(settings, cwd), folder=cwd or Path()
+            actor=actor_of(settings), face="cli", project=default_project(settings, cwd), folder=cwd or locate_folder()
         ),
     )
 

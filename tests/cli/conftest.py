@@ -19,7 +19,12 @@ Process = Callable[..., "subprocess.CompletedProcess[bytes]"]
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A home and a working directory that nothing else uses."""
     for name in [*os.environ]:
-        if name.startswith(("CORTEX_", "_CORTEX_")) or name in {"NO_COLOR", "COLUMNS", "LINES", *HOST_FOLDERS}:
+        if (name.startswith(("CORTEX_", "_CORTEX_")) and name != "CORTEX_RESIDENT") or name in {
+            "NO_COLOR",
+            "COLUMNS",
+            "LINES",
+            *HOST_FOLDERS,
+        }:
             monkeypatch.delenv(name)
     folder = tmp_path / "work"
     folder.mkdir()

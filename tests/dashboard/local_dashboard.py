@@ -34,7 +34,7 @@ class LocalDashboard:
 
 def _make_environment(home: Path) -> dict[str, str]:
     kept = {name: value for name, value in os.environ.items() if not name.startswith(("CORTEX_", *_BROWSER_VARIABLES))}
-    return {**kept, "HOME": str(home), "CORTEX_AGENT": "ana", "CORTEX_EMBEDDER_KIND": "none"}
+    return {**kept, "HOME": str(home), "CORTEX_AGENT": "ana", "CORTEX_RESIDENT": "off", "CORTEX_EMBEDDER_KIND": "none"}
 
 
 @contextmanager

@@ -69,6 +69,7 @@ def find_source(kind: str) -> str:
 def confine_installers(home: Path) -> dict[str, object]:
     return {
         "HOME": home,
+        "CORTEX_RESIDENT": "off",
         "UV_TOOL_DIR": home / "tools",
         "UV_TOOL_BIN_DIR": home / "bin",
         "PIPX_HOME": home / "apps",

@@ -422,7 +422,7 @@ def perform(name: str, folder: Path, *, only: set[type] | None = None) -> list[A
 @pytest.fixture
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     for name in list(os.environ):
-        if name.startswith("CORTEX_"):
+        if name.startswith("CORTEX_") and name != "CORTEX_RESIDENT":
             monkeypatch.delenv(name)
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setenv("CORTEX_PROJECT", "here")

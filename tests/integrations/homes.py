@@ -25,6 +25,7 @@ class Home:
         self.own = folder / ".cortex"
         kept = {name: value for name, value in os.environ.items() if not name.startswith(("CORTEX_", "CURSOR_"))}
         self.environ = kept | {"HOME": str(folder), "USERPROFILE": str(folder), "CORTEX_EMBEDDER_KIND": "none"}
+        self.environ["CORTEX_RESIDENT"] = "off"
         self.environ["CORTEX_PROJECT"] = "here"
         self.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # a hook that compiles its modules first is too late
 

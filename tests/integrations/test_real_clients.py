@@ -48,7 +48,15 @@ def ask(home: Path, *words: str, **variables: str) -> str:
         "CLAUDE_CODE_DISABLE_NONESSENTIAL_TRAFFIC": "1",
         "GEMINI_CLI_TRUST_WORKSPACE": "true",
     }
-    environ = {"PATH": PATH, "HOME": str(home), "CORTEX_EMBEDDER_KIND": "none", "TERM": "dumb", **quiet, **variables}
+    environ = {
+        "PATH": PATH,
+        "HOME": str(home),
+        "CORTEX_EMBEDDER_KIND": "none",
+        "TERM": "dumb",
+        "CORTEX_RESIDENT": "off",
+        **quiet,
+        **variables,
+    }
     done = subprocess.run(
         words, cwd=home / "shop", env=environ, stdin=subprocess.DEVNULL, capture_output=True, timeout=120, check=False
     )

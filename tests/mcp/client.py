@@ -44,7 +44,7 @@ def environment(folder: Path, **variables: str) -> dict[str, str]:
     kept = {
         name: value for name, value in os.environ.items() if not name.startswith(("CORTEX_", "CLAUDE_", "WORKSPACE_"))
     }
-    return kept | {"HOME": str(folder), "CORTEX_DB": str(folder / "memory.db")} | variables
+    return kept | {"HOME": str(folder), "CORTEX_RESIDENT": "off", "CORTEX_DB": str(folder / "memory.db")} | variables
 
 
 @dataclass

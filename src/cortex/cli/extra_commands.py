@@ -41,6 +41,7 @@ EXTRAS: tuple[ExtraCommand, ...] = (
     ExtraCommand("uninstall", "Agents' clients", "cortex.cli.commands.install:uninstall"),
     ExtraCommand("hook", "Agents' clients", "cortex.cli.commands.hook:hook"),
     ExtraCommand("merge-file", "Code", "cortex.cli.commands.merge_file:merge_files", error_code=255),
+    ExtraCommand("stop", "Node", "cortex.cli.commands.stop:stop"),
     ExtraCommand("restore", "Node", "cortex.cli.commands.maintenance:restore"),
     ExtraCommand("migrate", "Node", "cortex.cli.commands.maintenance:migrate"),
     ExtraCommand("mirror sync", "Node", "cortex.cli.commands.mirror:sync"),

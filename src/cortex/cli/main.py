@@ -11,6 +11,7 @@ from cortex.cli import exit_codes, terminal
 from cortex.cli.completion import VARIABLE
 from cortex.cli.extra_commands import direct
 from cortex.errors import CortexError
+from cortex.system.invocation import get_stream
 
 
 def main(argv: list[str]) -> int:
@@ -38,7 +39,7 @@ def _told(argv: list[str]) -> int:
         if sys.flags.dev_mode:
             traceback.print_exc()
         told = exit_codes.text_of_fault(error)
-    code = _tell(told, as_json=_wants_json(argv) and sys.stdout is not None)
+    code = _tell(told, as_json=_wants_json(argv) and get_stream("stdout") is not None)
     found = direct([word for word in argv if word != "--json"])
     return (found[0].error_code if found else None) or code
 

@@ -1,6 +1,5 @@
 """Progress of long work, as bars on a terminal or as lines for a log."""
 
-import sys
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -8,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from cortex.cli import terminal
 from cortex.progress import Progress, silent
+from cortex.system import invocation
 
 if TYPE_CHECKING:
     from rich.progress import Progress as Bars
@@ -21,8 +21,11 @@ LOG_STEPS_WITHOUT_TOTAL = 5_000
 @contextmanager
 def show_progress(*, log: bool = False) -> Iterator[Progress]:
     """A progress callback for as long as the work lasts. Without a terminal it is silent unless `log` is set."""
-    if not terminal.is_terminal(sys.stderr):
+    if not terminal.is_terminal(invocation.get_stream("stderr")):
         yield _ProgressLog().show if log else silent
+        return
+    if (send := invocation.CURRENT.get().send_progress) is not None:
+        yield send
         return
     drawn = _Drawn()
     try:

@@ -4,16 +4,17 @@ import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import click
 import msgspec
 from msgspec import Struct, structs
 
+from cortex import resident
 from cortex.app import open_app, without_file
 from cortex.cli import exit_codes, local_node, terminal
 from cortex.cli.click_classes import Globals
+from cortex.cli.forwarding import admit_operation, await_interruptibly
 from cortex.cli.load_settings import load
 from cortex.cli.output.renderers import lines
 from cortex.cli.progress import show_progress
@@ -27,6 +28,7 @@ from cortex.ops.node.code_files import has_only_code
 from cortex.ops.operation import FileUse, Operation, Request
 from cortex.settings import Settings, known_folders
 from cortex.settings.value_types import Secret
+from cortex.system.invocation import current_folder, require_own_process
 
 if TYPE_CHECKING:
     from cortex.ops.transfer.import_files import ImportFiles, ImportReport
@@ -51,10 +53,11 @@ def run_operation(operation: Operation, data: dict[str, object], given: Globals)
     request.check()  # a wrong request makes no file
     stream = _Stream()
     settings = load(given).settings
+    admit_operation(settings, operation, request)
     if named := getattr(request, "project", None):
         from cortex.settings import project_consent  # most commands name no project
 
-        project_consent.release_project(structs.replace(settings, project=named), Path.cwd())
+        project_consent.release_project(structs.replace(settings, project=named), current_folder())
     if _uses_current_project(operation, request):
         follow_project(settings)
     if operation.name in ("node.status", "activity.list"):
@@ -63,6 +66,7 @@ def run_operation(operation: Operation, data: dict[str, object], given: Globals)
     code = print_result(result, as_json=given.json, beside=stream.used)
     if not given.json:
         terminal.note([*_where_looked(settings, operation, request, result), *_where_stored(given, request, result)])
+    resident.start_if_wanted(settings)
     return code
 
 
@@ -82,8 +86,9 @@ def call_operation(settings: Settings, request: Request[R]) -> R:
 
 def follow_project(settings: Settings) -> str:
     """The project of the working directory. After a change of name its memory follows, or a note says where it is."""
-    location = locate_project(settings, Path.cwd())
+    location = locate_project(settings, current_folder())
     if location.rename_to is not None:
+        require_own_process()
         from cortex.ops.facts.projects import RenameProject  # a project is rarely renamed
 
         try:
@@ -93,8 +98,8 @@ def follow_project(settings: Settings) -> str:
             outcome = f"{location.name!r} was not renamed: {error.message}"
         note = f"this folder is now the project {location.rename_to!r}; {outcome}"
         terminal.note([terminal.one_line(note)])
-        location = locate_project(settings, Path.cwd())
-    elif location.elsewhere and settings.url and (entry := known_folders.record_folder(settings, Path.cwd())):
+        location = locate_project(settings, current_folder())
+    elif location.elsewhere and settings.url and (entry := known_folders.record_folder(settings, current_folder())):
         from cortex.ops.facts.projects import ListProjects
 
         in_use = {project.name for project in call_operation(settings, ListProjects()).projects if project.facts}
@@ -124,7 +129,7 @@ def _dispatch(settings: Settings, operation: Operation, request: Request[Any], s
         return _import_beside_node(settings, operation, cast("ImportFiles", request), stream)
     if node is None or (forwarded := local_node.request_for_node(settings, request)) is None:
         return _run_here(settings, operation, request, stream)
-    node = structs.replace(node, project=locate_project(settings, Path.cwd()).name)
+    node = structs.replace(node, project=locate_project(settings, current_folder()).name)
     try:
         return _run_there(node, operation, forwarded, stream, same_machine=True)
     except (Unavailable, Unauthenticated, TooLarge) as error:
@@ -155,7 +160,7 @@ def _where_looked(settings: Settings, operation: Operation, request: Request[Any
     empty = found_in is not None and not getattr(result, found_in)
     if not empty or getattr(request, "all_projects", True):
         return []
-    project = getattr(request, "project", None) or locate_project(settings, Path.cwd()).name
+    project = getattr(request, "project", None) or locate_project(settings, current_folder()).name
     return [f"looked in the project {terminal.one_line(project)}; --all-projects looks in every one"]
 
 
@@ -180,6 +185,7 @@ def _run_here(settings: Settings, operation: Operation, request: Request[Any], s
 def _run_there(
     settings: Settings, operation: Operation, request: Request[Any], stream: _Stream, *, same_machine: bool = False
 ) -> Struct:
+    require_own_process()
     from cortex.remote.client import Client
 
     async def call() -> Struct:
@@ -194,7 +200,7 @@ def _run_there(
 
 def _run(context: Context, operation: Operation, request: Request[Any]) -> Struct:
     with show_progress(log=operation.name == "transfer.import") as progress:
-        return asyncio.run(invoke(replace(context, progress=progress), operation, request))
+        return asyncio.run(await_interruptibly(invoke(replace(context, progress=progress), operation, request)))
 
 
 def _unlocked(context: Context, error: Locked) -> Context:

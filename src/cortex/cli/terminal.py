@@ -4,7 +4,6 @@ import contextlib
 import errno
 import os
 import re
-import shutil
 import sys
 import unicodedata
 from collections.abc import Iterable
@@ -14,6 +13,8 @@ from typing import TextIO
 
 from cortex import times
 from cortex.errors import Unavailable
+from cortex.system import invocation
+from cortex.system.invocation import ENVIRON, get_stream
 
 # Text and whether it stands out.
 Spans = list[tuple[str, bool]]
@@ -37,8 +38,8 @@ class Screen:
 
 def screen() -> Screen:
     """The screen that standard output is."""
-    terminal = is_terminal(sys.stdout)
-    width = shutil.get_terminal_size().columns if terminal else None
+    terminal = is_terminal(get_stream("stdout"))
+    width = invocation.CURRENT.get().measure_width() if terminal else None
     return Screen(width=width, color=terminal and _shows_color(), now=times.parse(times.now()))
 
 
@@ -49,19 +50,20 @@ def is_terminal(stream: TextIO | None) -> bool:
 
 def is_interactive() -> bool:
     """Whether a person can be asked: input comes from a terminal, and the question would be seen on one."""
-    return is_terminal(sys.stdin) and is_terminal(sys.stderr)
+    return is_terminal(get_stream("stdin")) and is_terminal(get_stream("stderr"))
 
 
 def confirm(question: str) -> bool:
     """Ask a yes-or-no question on standard error. Anything but yes, also the end of the input, is no."""
+    invocation.require_own_process()
     _write(sys.stderr, f"{question} [y/N] ", "standard error")
     return sys.stdin.buffer.readline().strip().lower() in (b"y", b"yes")
 
 
 def _shows_color() -> bool:
-    if os.environ.get("NO_COLOR") or os.environ.get("TERM") == "dumb":
+    if ENVIRON.get("NO_COLOR") or ENVIRON.get("TERM") == "dumb":
         return False
-    return os.name != "nt" or "WT_SESSION" in os.environ  # older consoles of Windows print the codes
+    return os.name != "nt" or "WT_SESSION" in ENVIRON  # older consoles of Windows print the codes
 
 
 def printable(text: str) -> str:
@@ -144,13 +146,13 @@ def _prefix(text: str, width: int) -> str:
 
 def say(lines: Iterable[str]) -> None:
     """Lines for people, on standard output."""
-    _write(sys.stdout, "".join(f"{line}\n" for line in lines), "standard output")
+    _write(get_stream("stdout"), "".join(f"{line}\n" for line in lines), "standard output")
 
 
 def note(lines: Iterable[str]) -> None:
     """Lines beside the result, on standard error. Nobody there to read them is no failure."""
     with contextlib.suppress(Unavailable, BrokenPipeError):
-        _write(sys.stderr, "".join(f"{line}\n" for line in lines), "standard error")
+        _write(get_stream("stderr"), "".join(f"{line}\n" for line in lines), "standard error")
 
 
 def say_json(text: str) -> None:
@@ -170,7 +172,7 @@ def _json_escaped(character: str) -> str:
 
 def emit(data: bytes) -> None:
     """Bytes as they are, on standard output."""
-    _write(sys.stdout, data, "standard output")
+    _write(get_stream("stdout"), data, "standard output")
 
 
 def _write(stream: TextIO | None, given: str | bytes, name: str) -> None:
@@ -185,13 +187,25 @@ def _write(stream: TextIO | None, given: str | bytes, name: str) -> None:
         raise
     except OSError as error:
         abandon()
-        if os.name == "nt" and error.errno == errno.EINVAL:  # what Windows says of a closed pipe
+        if is_broken_pipe(error):
             raise BrokenPipeError from error
-        raise Unavailable(f"cannot write to {name}: {error.strerror}", "see where the output goes") from None
+        raise explain_write_error(error, name) from None
+
+
+def is_broken_pipe(error: OSError) -> bool:
+    """Whether a write failed because the reader has closed its pipe. Windows reports that as EINVAL."""
+    return isinstance(error, BrokenPipeError) or (os.name == "nt" and error.errno == errno.EINVAL)
+
+
+def explain_write_error(error: OSError, name: str) -> Unavailable:
+    """The error to report when the standard stream `name` cannot be written."""
+    return Unavailable(f"cannot write to {name}: {error.strerror}", "see where the output goes")
 
 
 def abandon() -> None:
     """Let what is still buffered go nowhere, so that the process ends without another complaint."""
+    if invocation.CURRENT.get().is_forwarded:
+        return
     with contextlib.suppress(OSError, ValueError, AttributeError):
         nowhere = os.open(os.devnull, os.O_WRONLY)
         os.dup2(nowhere, sys.stdout.fileno())

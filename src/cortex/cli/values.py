@@ -3,7 +3,6 @@
 import base64
 import math
 import re
-import sys
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -16,6 +15,7 @@ from cortex import limits
 from cortex.cli.terminal import printable
 from cortex.errors import Invalid, TooLarge
 from cortex.ops.operation import Instant
+from cortex.system import invocation
 
 # What the command line reads of standard input or of a file given as `@FILE`: a full batch with its JSON.
 CLI_INPUT_BYTES_MAX = 4 * limits.BATCH_BYTES_MAX
@@ -84,9 +84,9 @@ class Inputs:
         if self.taken:
             raise Invalid("`-` is given twice", "standard input can be read only once")
         self.taken = True
-        if sys.stdin is None:
+        if (stream := invocation.get_stream("stdin")) is None:
             raise Invalid("standard input is closed", "give the text as an argument")
-        data = sys.stdin.buffer.read(CLI_INPUT_BYTES_MAX + 1)
+        data = stream.buffer.read(CLI_INPUT_BYTES_MAX + 1)
         if self.as_base64 and len(data) <= CLI_INPUT_BYTES_MAX:
             return base64.b64encode(data).decode()
         return _text(data, "standard input").removesuffix("\n").removesuffix("\r")
@@ -245,6 +245,7 @@ def _sourced(text: str, inputs: Inputs) -> str:
 
 
 def _file(path: Path) -> str:
+    invocation.require_own_process()
     try:
         with path.open("rb") as stream:
             data = stream.read(CLI_INPUT_BYTES_MAX + 1)

@@ -1,14 +1,16 @@
 """Which embedder the settings choose, and whether it can be had. Imports what is heavy only to open one."""
 
 import importlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
 from cortex.embed import model_files
 from cortex.embed.model_files import RERANKER, LocalModel
 from cortex.errors import CortexError, Unavailable
 from cortex.settings import Settings
+from cortex.system.invocation import require_own_process
 
 if TYPE_CHECKING:
     from cortex.embed.embedder import Embedder
@@ -18,6 +20,9 @@ if TYPE_CHECKING:
 _RUNTIME_MEMORY_MB = 150
 
 _TRIAL = "memory"
+
+ModelSource = Callable[[Settings, Path, LocalModel], "Embedder"]
+_open_model: ModelSource = lambda _settings, folder, model: load_model(folder, model)  # noqa: E731
 
 
 def embedder_name(settings: Settings) -> str | None:
@@ -52,6 +57,7 @@ def open_embedder(settings: Settings) -> "Embedder":
         return _local(settings)
     if (why := why_unavailable(settings)) is not None:
         raise Unavailable(why, "see docs/model.md")
+    require_own_process()  # the resident process does not use the network
     http = importlib.import_module("cortex.embed.http")
     opened = http.EndpointEmbedder(
         settings.embedder_url,
@@ -66,6 +72,7 @@ def open_reranker(settings: Settings) -> "Reranker":
     """The reranker, loaded. Raises Unavailable where it is missing or does not fit, Corrupt where it was altered."""
     if (why := why_unusable(settings, RERANKER)) is not None:
         raise Unavailable(why)
+    require_own_process()  # a second model would stay in the resident process
     with _explain_load_errors():
         reranker = importlib.import_module("cortex.embed.reranker")
         return cast("Reranker", reranker.Reranker(model_files.model_folder(settings, RERANKER)))
@@ -85,9 +92,32 @@ def _local(settings: Settings) -> "Embedder":
     model = model_files.chosen_model(settings)
     if (why := why_too_big(settings, model)) is not None:
         raise Unavailable(why, "see docs/edge.md")
+    return _open_model(settings, model_files.model_folder(settings), model)
+
+
+def load_model(folder: Path, model: LocalModel) -> "Embedder":
+    """Load a local model into this process. Raises NotFound, Corrupt or Unavailable."""
     with _explain_load_errors():
-        local = importlib.import_module("cortex.embed.local")
-        return cast("Embedder", local.LocalEmbedder(model_files.model_folder(settings), model))
+        return cast("Embedder", importlib.import_module("cortex.embed.local").LocalEmbedder(folder, model))
+
+
+def load_models_with(source: ModelSource) -> None:
+    """Choose where this process gets its local model from. By default it loads its own."""
+    global _open_model  # noqa: PLW0603 - a property of the process, set once at its start
+    _open_model = source
+
+
+def share_resident_model() -> None:
+    """Let this process get its vectors from the resident process, where the settings allow one."""
+
+    def open_shared(settings: Settings, folder: Path, model: LocalModel) -> "Embedder":
+        from cortex import resident  # needed only for a vector
+
+        if not (resident.is_enabled(settings) and model_files.is_installed(folder, model)):
+            return load_model(folder, model)
+        return cast("Embedder", importlib.import_module("cortex.embed.shared").SharedEmbedder(settings, folder, model))
+
+    load_models_with(open_shared)
 
 
 @contextmanager

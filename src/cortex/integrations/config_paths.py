@@ -10,6 +10,7 @@ from cortex.errors import Unavailable
 from cortex.integrations.clients import Files
 from cortex.settings import project_detection
 from cortex.system import client_folders
+from cortex.system.invocation import current_folder
 
 Scope: TypeAlias = Literal["user", "project"]
 
@@ -28,7 +29,7 @@ def this_machine() -> MachinePaths:
     home = project_detection.user_home()
     if home is None:
         raise Unavailable("no home directory is known", "set HOME")
-    folder = Path.cwd()
+    folder = current_folder()
     return MachinePaths(home, project_detection.repository_root(folder, home=home) or folder, os.environ, sys.platform)
 
 

@@ -20,6 +20,7 @@ from cortex.ops.operation import Operation
 from cortex.progress import Progress
 from cortex.serving.multipart import ANSWER, REQUEST, STREAM, BodyPart, MultipartReader, MultipartWriter, Sink
 from cortex.system import files
+from cortex.system.invocation import current_folder
 
 CLIENT_FILES_BYTES_MAX = 1 << 40
 
@@ -42,7 +43,7 @@ class RequestFiles:
 
     async def body(self, together: MultipartWriter, progress: Progress) -> AsyncIterator[bytes]:
         """The request and its files. One that is not there has no file name, and what it was called as its content."""
-        here = await asyncio.to_thread(document_names.naming_context, Path.cwd(), self._project, shared=True)
+        here = await asyncio.to_thread(document_names.naming_context, current_folder(), self._project, shared=True)
         yield together.head(REQUEST, kind="application/json") + msgspec.json.encode(self._fields)
         for field, path, given in self.files:
             size = await asyncio.to_thread(_size, path)

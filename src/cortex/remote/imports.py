@@ -16,6 +16,7 @@ from cortex.ops.transfer.import_request import FileImported, ImportFiles, Import
 from cortex.ops.transfer.import_sources import import_sources
 from cortex.progress import Progress, silent
 from cortex.system import files
+from cortex.system.invocation import current_folder
 
 CLIENT_IMPORT_FILES = 200
 CLIENT_IMPORT_BYTES = 64 << 20
@@ -25,7 +26,9 @@ Ask = Callable[..., Awaitable[Any]]
 
 async def import_into_node(ask: Ask, request: ImportFiles, project: str, progress: Progress) -> ImportReport:
     """Run an import with `ask`, which sends one request. `project` is the one that the client works in."""
-    here = await asyncio.to_thread(document_names.naming_context, Path.cwd(), request.project or project, shared=True)
+    here = await asyncio.to_thread(
+        document_names.naming_context, current_folder(), request.project or project, shared=True
+    )
     node = _NodeTarget(ask, request, progress)
     report = await import_sources(request, node, here, {})
     last = node.last_report or report

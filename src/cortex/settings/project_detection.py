@@ -14,6 +14,7 @@ from cortex import limits
 from cortex.errors import Invalid, TooLarge
 from cortex.sensitive.lazy_pattern import compile_lazily
 from cortex.system import files
+from cortex.system.invocation import ENVIRON
 
 # What is read of a git repository to name a project.
 GIT_CONFIG_BYTES_MAX = 1 << 20
@@ -57,7 +58,7 @@ class Checkout(Struct, frozen=True):
         return cloned[1].decode("utf-8", "replace") if cloned else None
 
 
-def user_home(environ: Mapping[str, str] = os.environ) -> Path | None:
+def user_home(environ: Mapping[str, str] = ENVIRON) -> Path | None:
     """The person's home directory; None where the system knows none, as in some containers."""
     named = environ.get("USERPROFILE" if os.name == "nt" else "HOME", "")
     if named and Path(named).is_absolute():

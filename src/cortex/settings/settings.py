@@ -13,6 +13,7 @@ from cortex.errors import Invalid, TooLarge, Unavailable
 from cortex.settings import placeholders, project_detection, toml_file, value_types
 from cortex.settings.table import ENVIRONMENT_PREFIX, SETTINGS, Setting, Settings
 from cortex.settings.value_types import RawSetting, Value
+from cortex.system.invocation import ENVIRON, current_folder, make_absolute
 
 # A repository's file comes with cloned code, and the parse time grows with the square of the dots in a key: 9 s for
 # 64 KiB of them.
@@ -38,7 +39,7 @@ class Loaded(Struct, frozen=True):
 def load(
     *,
     flags: Mapping[str, object] = MappingProxyType({}),
-    environ: Mapping[str, str] = os.environ,
+    environ: Mapping[str, str] = ENVIRON,
     cwd: Path | None = None,
     written: Mapping[str, str] = MappingProxyType({}),
 ) -> Settings:
@@ -49,7 +50,7 @@ def load(
 def resolve(
     *,
     flags: Mapping[str, object] = MappingProxyType({}),
-    environ: Mapping[str, str] = os.environ,
+    environ: Mapping[str, str] = ENVIRON,
     cwd: Path | None = None,
     written: Mapping[str, str] = MappingProxyType({}),
     consents: bool = False,
@@ -110,11 +111,11 @@ def _check_consent(settings: Settings, here: Path, named_by: tuple[Path, Path] |
 def default_project(settings: Settings, cwd: Path | None) -> str:
     """The project of a caller that names none."""
     return settings.project or project_detection.detect(
-        cwd or Path.cwd(), home=project_detection.user_home() or Path("/")
+        cwd or current_folder(), home=project_detection.user_home() or Path("/")
     )
 
 
-def home(environ: Mapping[str, str] = os.environ) -> Path:
+def home(environ: Mapping[str, str] = ENVIRON) -> Path:
     """Cortex's own folder, by the environment alone: it is known where other settings are wrong."""
     here, person = _working_folder(None), project_detection.user_home(environ)
     given = _from_environment(environ, here, person, [_BY_NAME["home"]])
@@ -166,7 +167,7 @@ def _cache_folder(environ: Mapping[str, str], person: Path | None) -> Path | Non
 
 def _working_folder(cwd: Path | None) -> Path:
     try:
-        return Path.cwd() if cwd is None else cwd.absolute()
+        return current_folder() if cwd is None else make_absolute(cwd)
     except OSError:
         raise Unavailable("the working directory is gone", "change to a folder that exists") from None
 

@@ -131,6 +131,7 @@ class Settings(Struct, frozen=True, kw_only=True):
     code_file_kb: int = 1_024
     code_versions_mb: int = 500
     code_deadline_ms: int = 5_000
+    resident: Literal["auto", "on", "off"] = "auto"
 
     @property
     def node_key_path(self) -> Path:
@@ -325,4 +326,5 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("code.file_kb", "config", value_types.CODE_FILE, 1_024, "the largest file that is indexed"),
     Setting("code.versions_mb", "config", value_types.CODE_VERSIONS, 500, "disk space for a workspace's file versions"),
     Setting("code.deadline_ms", "config", value_types.CODE_DEADLINE, 5_000, "time after which an answer is partial"),
+    Setting("resident", "config", value_types.AUTO_SWITCH, "auto", "whether a background process runs commands"),
 )

@@ -1,18 +1,19 @@
 """Where the programs in which agents work keep a person's files on this machine."""
 
-import os
 import re
 import sys
 import unicodedata
 from collections.abc import Mapping
 from pathlib import Path
 
+from cortex.system.invocation import ENVIRON
+
 # Claude Code cuts a longer folder name here, and appends a hash of the path.
 _SLUG_CHARS_MAX = 200
 
 
 def client_folders(
-    home: Path, environ: Mapping[str, str] = os.environ, system: str = sys.platform
+    home: Path, environ: Mapping[str, str] = ENVIRON, system: str = sys.platform
 ) -> dict[str, Path | None]:
     """Their folders by short names; None for what this machine does not have. `system` is as Python names it."""
     windows = system == "win32"

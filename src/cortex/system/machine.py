@@ -6,6 +6,10 @@ import re
 import sys
 
 from cortex import limits
+from cortex.system.invocation import ENVIRON
+
+# The variables that name the user, in the order in which `getpass` reads them.
+USER_VARIABLES = ("LOGNAME", "USER", "LNAME", "USERNAME")
 
 # The numbers of `M_ARENA_MAX` and `M_MMAP_THRESHOLD` in glibc's malloc.h.
 _ARENAS_MAX = -8
@@ -28,7 +32,7 @@ def name_agent_here(client: str) -> str:
 def user_name() -> str:
     """Whom this process works for."""
     try:
-        return getpass.getuser()
+        return next(filter(None, map(ENVIRON.get, USER_VARIABLES)), None) or getpass.getuser()
     except (OSError, KeyError):
         return "unknown"  # containers may run under a number that has no name
 

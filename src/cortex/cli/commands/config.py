@@ -10,6 +10,7 @@ from cortex import settings
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, globals_of
 from cortex.settings import project_detection
+from cortex.system.invocation import current_folder
 
 _HIDDEN = "(set, not shown)"
 
@@ -69,7 +70,7 @@ def _shown(setting: settings.Setting, loaded: settings.Loaded) -> ShownSetting:
     value = getattr(loaded.settings, setting.name)
     origin = loaded.origins[setting.name]
     if value is None and setting.name == "project":
-        value = project_detection.detect(Path.cwd(), home=project_detection.user_home() or Path("/"))
+        value = project_detection.detect(current_folder(), home=project_detection.user_home() or Path("/"))
         origin = "found from the working directory"
     if value is None and setting.name == "node_key":
         value = loaded.settings.node_key_path

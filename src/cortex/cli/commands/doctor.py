@@ -2,7 +2,6 @@
 
 import asyncio
 import shlex
-from pathlib import Path
 
 import click
 from msgspec import structs
@@ -22,6 +21,7 @@ from cortex.ops.private.enable import SHARED_FOUND, SHARED_HINT
 from cortex.ops.sync.repair_clock import RepairClock
 from cortex.plurals import counted
 from cortex.settings import Settings, default_project, project_detection
+from cortex.system.invocation import current_folder
 
 _BESIDES = (
     "Where `cortex install` was used on this machine, it also starts the server and the hooks as those programs do, and"
@@ -95,8 +95,8 @@ def _renamed(settings: Settings) -> list[Check]:
     person = project_detection.user_home()
     if settings.project is not None or person is None:
         return []
-    now, location = default_project(settings, None), locate_project(settings, Path.cwd())
-    names = (location.name, *location.elsewhere, *project_detection.earlier_names(Path.cwd(), home=person))
+    now, location = default_project(settings, None), locate_project(settings, current_folder())
+    names = (location.name, *location.elsewhere, *project_detection.earlier_names(current_folder(), home=person))
     before = [name for name in names if name != now]
     try:
         facts = (

@@ -25,6 +25,7 @@ from cortex.ops.transfer.documents import EndDocuments, ImportedDocument, ListDo
 from cortex.ops.transfer.import_request import FileImported, ImportFiles, report_unread
 from cortex.plurals import counted
 from cortex.settings import Settings, project_detection
+from cortex.system.invocation import current_folder
 
 
 class DiscoveredImport(Struct, frozen=True, kw_only=True):
@@ -60,7 +61,7 @@ def discover(given: Globals, *, yes: bool | None, watch: bool, allow_secret: boo
     `yes` says so beforehand; where it is None, nobody is asked and it stays a plan.
     """
     settings = load(given).settings
-    here = document_names.naming_context(Path.cwd(), follow_project(settings), shared=settings.url is not None)
+    here = document_names.naming_context(current_folder(), follow_project(settings), shared=settings.url is not None)
     found, passed = discovery.discover(here)
     marks = watch_files.file_stamps(each.path for each in found)
     result = _taken_in(settings, found, passed, here, dry_run=True, allow_secret=allow_secret)
@@ -215,7 +216,7 @@ def _lines(found: Discovery) -> Iterator[str]:
 
 def _shown(path: str) -> str:
     """A path as a person would write it here."""
-    for base, before in ((Path.cwd(), ""), (project_detection.user_home(), "~/")):
+    for base, before in ((current_folder(), ""), (project_detection.user_home(), "~/")):
         if base is not None and Path(path).is_relative_to(base):
             return f"{before}{Path(path).relative_to(base).as_posix()}"
     return path

@@ -27,6 +27,7 @@ from cortex.cli.commands.install_results import (
     print_installed,
     print_uninstalled,
 )
+from cortex.cli.commands.stop import stop_background
 from cortex.cli.load_settings import load
 from cortex.cli.run import call_operation
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, Unavailable
@@ -41,6 +42,7 @@ from cortex.ops.agents.agents import AddAgent
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.votes import ballots, client_agents
 from cortex.settings import Loaded, Settings, project_detection
+from cortex.system.invocation import current_folder
 
 _CLIENTS = click.Choice(list(clients.BY_NAME))
 _SCOPES = click.Choice(["user", "project"])
@@ -225,7 +227,7 @@ def _set_recording(plan: Plan, asked: Choices) -> None:
     """Turn the activity record of a client on, or turn it off and clear it."""
     own, host = plan.settings, plan.host
     record = ActivityRecord.locate(own)
-    project = locate_project(own, Path.cwd()).name if plan.scope == "project" else None
+    project = locate_project(own, current_folder()).name if plan.scope == "project" else None
     # On a node all clients may share one agent's name.
     names = {host.name, name_client(own.agent)} if own.url is not None and own.agent else {host.name}
     if asked.no_keep or (plan.hooks and not plan.launch.keep):
@@ -254,10 +256,11 @@ def uninstall(
     """Take Cortex out of the programs in which your agents work again.
 
     Files are put back as they were. Where somebody changed one since, only what Cortex wrote is taken out. Your memory
-    stays.
+    stays, and Cortex's background processes are stopped.
     """
     given = globals_of(ctx)
-    home = load(given).settings.home
+    settings = load(given).settings
+    home = settings.home
     hosts, files = dict[str, None](), list[ChangedFile]()
     changes, damaged = ([], []) if git_merge and not client else _undoing(home, client, scope)
     # All files were read and checked before the first one is written.
@@ -276,6 +279,7 @@ def uninstall(
     elif not damaged:
         everywhere = "" if not client and scope is None else "; `cortex uninstall` alone looks everywhere"
         terminal.note([f"nothing of Cortex was there{everywhere}"])
+    terminal.note(() if dry_run else stop_background(settings).describe())
     if damaged:
         raise damaged[0]
     return 0

@@ -50,7 +50,9 @@ def start(
 
     from cortex import node
     from cortex.cli import terminal
+    from cortex.embed.choose import share_resident_model
 
+    share_resident_model()
     scheme, path = _PLACES[transport]
 
     def ready(url: str) -> None:

@@ -42,6 +42,7 @@ from cortex.ops.search.search import SearchFacts
 from cortex.ops.transfer.import_files import FileImported, ImportFiles
 from cortex.plurals import counted
 from cortex.settings import Settings
+from cortex.system.invocation import current_folder
 from cortex.system.python_command import build_python_command
 
 MODEL_QUICKSTART_SECONDS = 60
@@ -223,7 +224,7 @@ class _Tour:
 
 def _document(folder: Path) -> Path:
     """A real document at hand: the README or largest Markdown file here, else the one that came with the package."""
-    here = sorted(Path.cwd().glob("*.md"), key=lambda path: (path.name != "README.md", -path.stat().st_size))
+    here = sorted(current_folder().glob("*.md"), key=lambda path: (path.name != "README.md", -path.stat().st_size))
     for path in here:
         if path.is_file() and path.stat().st_size:
             return path

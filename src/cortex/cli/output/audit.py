@@ -10,6 +10,7 @@ from cortex.ids import short
 from cortex.importers import document_names
 from cortex.ops.facts.audit import AuditedProject, AuditReport, AuditSuggestion, edit_command
 from cortex.plurals import counted
+from cortex.system.invocation import current_folder
 
 
 def report(found: AuditReport, screen: Screen) -> Iterator[str]:
@@ -62,7 +63,7 @@ def _from_here(command: str, project: str) -> str:
     program, name, *_ = shlex.split(command)
     if program != "$EDITOR":
         return command
-    here = document_names.naming_context(Path.cwd(), project, shared=False)
+    here = document_names.naming_context(current_folder(), project, shared=False)
     path = document_names.place(name, here)
     if path is None or here.root not in path.parents:
         return command

@@ -26,7 +26,7 @@ def status(found: Status, screen: Screen) -> Iterator[str]:
     """Clients, facts and last activity; then the figures of the file, the votes log and each log's verification."""
     yield from plain.details(_list_leading(found, screen))
     yield ""
-    apart = ["votes_log", "verified", "hub", "suggestion", "workspaces", "backup", *_PRIVATE, *_LEADING]
+    apart = ["votes_log", "verified", "hub", "suggestion", "workspaces", "backup", "resident_pid", *_PRIVATE, *_LEADING]
     yield from plain.part(found, apart)
     if found.private_path is not None:
         yield ""
@@ -36,6 +36,9 @@ def status(found: Status, screen: Screen) -> Iterator[str]:
     if found.backup is not None:
         yield ""
         yield from plain.details([("last backup", found.backup.describe())])
+    if found.resident_pid is not None:
+        yield ""
+        yield from plain.details([("resident process", f"{found.resident_pid}; `cortex stop` ends it")])
     if found.workspaces:
         yield ""
         yield from plain.details(

@@ -7,6 +7,7 @@ from concurrent.futures import Future
 from typing import Any, TypeVar
 
 from cortex.errors import Unavailable
+from cortex.system import invocation
 
 STOP_SECONDS = 5
 
@@ -38,6 +39,9 @@ class LoopThread:
 
     async def run(self, work: Coroutine[Any, Any, T]) -> T:
         """The result of `work`. Raises Unavailable if the thread is closed first."""
+        if invocation.CURRENT.get().is_forwarded:  # the resident process does not use the network
+            work.close()
+            raise invocation.RunLocally
         try:
             return await asyncio.wrap_future(self.submit(work))
         except asyncio.CancelledError:

@@ -11,7 +11,7 @@ from cortex.code.search.embedding import TreeEmbedder, is_worker_running
 from cortex.code.search.jobs import ExchangeVectors, TextBatch
 from cortex.code.worker.client import CodeClient
 from cortex.code.worker.files import WorkerFiles
-from cortex.embed.choose import open_embedder
+from cortex.embed.choose import open_embedder, share_resident_model
 from cortex.embed.embedder import embed_texts
 from cortex.errors import CortexError
 from cortex.settings import Settings
@@ -24,6 +24,7 @@ def embed_tree(settings: Settings, caller: JobCaller, job: ExchangeVectors) -> N
     """Embed the job's tree at a low priority."""
     if sys.platform != "win32":
         os.nice(_NICENESS)
+    share_resident_model()
     files, client = WorkerFiles(settings.code_folder), CodeClient(settings, may_start=False)
     load_embedder = cache(lambda: open_embedder(settings))
 

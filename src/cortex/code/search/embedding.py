@@ -1,21 +1,19 @@
 """Embedding a tree's units, in the process that has the embedder: the worker hands out texts and stores vectors."""
 
 import pickle  # nosec B403
-import subprocess
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from cortex import limits
+from cortex import channel, limits
 from cortex.code.jobs import JobCaller
 from cortex.code.search.jobs import ExchangeVectors, SearchCode, TextBatch
-from cortex.code.worker import endpoint
 from cortex.code.worker.files import WorkerFiles
-from cortex.code.worker.launch import spawn_detached
 from cortex.progress import Progress, silent
 from cortex.settings import Settings
+from cortex.system.daemon.launch import spawn_detached
 from cortex.system.file_lock import try_lock
 from cortex.system.python_command import build_python_command
 
@@ -72,7 +70,7 @@ def start_embedder_process(settings: Settings, caller: JobCaller, job: ExchangeV
     if settings.code_worker == "off" or not is_worker_running(files):
         return False
     command = build_python_command("-m", "cortex.code.search.embedder_process")
-    pipe = spawn_detached(files, command, subprocess.PIPE).stdin
+    pipe = spawn_detached(files, command, piped=True).stdin
     assert pipe is not None
     with pipe:  # not arguments, which other users can read: the settings may hold the key of an embedder
         pickle.dump((settings, caller, job), pipe)
@@ -81,7 +79,7 @@ def start_embedder_process(settings: Settings, caller: JobCaller, job: ExchangeV
 
 def is_worker_running(files: WorkerFiles) -> bool:
     """Whether a worker takes connections. Starts none."""
-    if (connection := endpoint.connect(files.address)) is not None:
+    if (connection := channel.connect(files.address)) is not None:
         connection.close()
     return connection is not None
 

@@ -11,7 +11,6 @@ from cortex.code.trees import blobs, paths
 from cortex.code.trees.clean_files import read_clean_fingerprints
 from cortex.code.trees.git import Git, GitHead
 from cortex.code.trees.git_layout import MAIN_TREE_ID, find_git_folders, name_worktree
-from cortex.code.trees.git_program import find_git
 from cortex.code.trees.ignore import GitRules
 from cortex.code.trees.model import FileEntry, SeenChange, SkippedPath
 from cortex.code.trees.tree import ReadBlob, Tree
@@ -19,6 +18,7 @@ from cortex.code.trees.walker import FolderWalker
 from cortex.errors import TooLarge, Unavailable
 from cortex.plurals import counted
 from cortex.progress import Progress
+from cortex.system.git_program import find_git
 
 TREE_FILES_MAX = 500_000
 

@@ -10,6 +10,7 @@ from cortex.code.trees.blobs import stamp_file
 from cortex.code.trees.git import Git
 from cortex.code.trees.git_layout import read_text
 from cortex.errors import CortexError
+from cortex.system.invocation import ENVIRON
 
 
 class GitRules:
@@ -54,10 +55,10 @@ class GitRules:
 
     def _list_rule_files(self) -> list[Path]:
         private, common = self.git.folders
-        user_folder = f"{os.environ.get('XDG_CONFIG_HOME') or '~/.config'}/git"
+        user_folder = f"{ENVIRON.get('XDG_CONFIG_HOME') or '~/.config'}/git"
         user_files = (
             self.config.get("core.excludesfile") or f"{user_folder}/ignore",
-            os.environ.get("GIT_CONFIG_GLOBAL") or "~/.gitconfig",
+            ENVIRON.get("GIT_CONFIG_GLOBAL") or "~/.gitconfig",
             f"{user_folder}/config",
         )
         return [

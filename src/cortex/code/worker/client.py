@@ -3,8 +3,7 @@
 import threading
 import time
 from collections.abc import Callable
-from contextlib import ExitStack, suppress
-from multiprocessing.connection import Connection
+from contextlib import ExitStack, closing, suppress
 from typing import TYPE_CHECKING, TypeVar, cast
 
 from msgspec import Raw, Struct
@@ -16,8 +15,11 @@ from cortex.code.worker.messages import JobFailure, JobSuccess, ProgressUpdate, 
 from cortex.errors import Unavailable
 from cortex.progress import Progress, silent
 from cortex.settings import Settings
+from cortex.system import invocation
+from cortex.system.daemon.launch import WaitCheck, receive
 
 if TYPE_CHECKING:
+    from cortex.channel import Channel
     from cortex.code.worker.runner import JobRunner
 
 R = TypeVar("R", bound=Struct)
@@ -75,7 +77,7 @@ class CodeClient:
             connection = self._connect(check_cancelled)
             if connection is None:
                 return cast("R", self._open_runner().run(job, caller, self._settings, progress, is_cancelled))
-            with connection:
+            with closing(connection):
                 result = _exchange(connection, order, progress, check_cancelled)
             if result is not None:
                 return cast("R", messages.decode(result, find_result_type(type(job))))
@@ -86,7 +88,7 @@ class CodeClient:
         """Give up the lease, and close what jobs opened in this process."""
         self._resources.close()
 
-    def _connect(self, check: launch.WaitCheck) -> Connection | None:
+    def _connect(self, check: WaitCheck) -> "Channel | None":
         if self._launcher is None or not self.uses_worker:
             return None
         try:
@@ -96,6 +98,7 @@ class CodeClient:
             return None
 
     def _open_runner(self) -> "JobRunner":
+        invocation.require_own_process()  # an index would outgrow the resident process
         from cortex.code.worker.runner import JobRunner  # the index and the resolver: a worker's clients load neither
 
         with self._lock:
@@ -105,13 +108,13 @@ class CodeClient:
             return self._runner
 
 
-def _exchange(connection: Connection, order: bytes, progress: Progress, check: launch.WaitCheck) -> Raw | None:
+def _exchange(connection: "Channel", order: bytes, progress: Progress, check: WaitCheck) -> Raw | None:
     """Send an order and wait for its result; None where the worker died."""
     try:
         connection.send_bytes(order)
     except OSError:
         return None
-    while (data := launch.receive(connection, check)) is not None:
+    while (data := receive(connection, check)) is not None:
         match messages.decode(data, ProgressUpdate | JobSuccess | JobFailure):
             case ProgressUpdate(done, total, label):
                 progress(done, total, label)

@@ -7,41 +7,19 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from cortex import channel
 from cortex._version import __version__
-from cortex.system import file_lock, private_files
+from cortex.system import file_lock
+from cortex.system.daemon.files import DaemonFiles
 
-PACKAGE = Path(__file__).resolve().parents[2]
 
-
-class WorkerFiles:
-    """The files of one installation's worker. Two installations of Cortex have one each, and do not compete."""
+class WorkerFiles(DaemonFiles):
+    """The files of one installation's worker."""
 
     def __init__(self, code_folder: Path) -> None:
+        folder = code_folder / ".worker"
+        super().__init__(folder, str(code_folder), channel.PACKAGE, title="the code worker", log_name="worker.log")
         self.code_folder = code_folder
-        self.folder = code_folder / ".worker"
-        # The place is part of the name: a copy of the folder must not lead to the worker of the original.
-        self._place = f"{zlib.crc32(os.fsencode(code_folder)):08x}"
-        name = f"{self._place}-{zlib.crc32(os.fsencode(PACKAGE)):08x}"
-        # Names the socket or pipe while the worker listens.
-        self.address = self.folder / f"{name}.address"
-        # Held by the worker while it listens, and by the client that is starting it.
-        self.listening_lock = self.folder / f"{name}.listening"
-        self.starting_lock = self.folder / f"{name}.starting"
-        self.log = self.folder / "worker.log"
-
-    def list_addresses(self) -> list[Path]:
-        """The address files of all installations."""
-        return sorted(self.folder.glob(f"{self._place}-*.address"))
-
-    @contextmanager
-    def open_file(self, path: Path) -> Iterator[int]:
-        """A handle that appends to one of the files, which is made if need be. Raises OSError, Unavailable."""
-        private_files.make_folder(self.folder)
-        handle = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o600)
-        try:
-            yield handle
-        finally:
-            os.close(handle)
 
     @contextmanager
     def hold_lease(self) -> Iterator[None]:
@@ -65,17 +43,13 @@ class WorkerFiles:
         return False
 
 
-def read_address(path: Path) -> str | None:
-    try:
-        return os.fsdecode(path.read_bytes()) or None
-    except FileNotFoundError:
-        return None
-
-
 def identify_build() -> int:
     """A checksum that changes when the installed code memory does, also under the same version number."""
     stamps = [__version__, sys.version]
-    for package in ("code", "merge", "syntax"):
-        for folder, _, names in os.walk(PACKAGE / package):
-            stamps += [f"{name} {Path(folder, name).stat().st_mtime_ns}" for name in names if name.endswith(".py")]
+    for package in ("code", "merge", "syntax", "system"):
+        for folder, below, names in os.walk(Path(channel.PACKAGE, package)):
+            below[:] = [name for name in below if name != "__pycache__"]
+            sources = (name for name in names if name.endswith(".py"))
+            # Every code command asks, and a Path for each file would triple the time.
+            stamps += [f"{name} {os.stat(f'{folder}/{name}').st_mtime_ns}" for name in sources]  # noqa: PTH116
     return zlib.crc32(" ".join(sorted(stamps)).encode())

@@ -7,7 +7,6 @@ from contextlib import contextmanager, suppress
 from cortex.code.worker.files import WorkerFiles
 from cortex.code.worker.launch import WorkerLauncher
 from cortex.errors import CortexError
-from cortex.system import file_lock
 
 CHECK_SECONDS = 1.0
 # The pause after a restart doubles up to this, in case the worker keeps crashing.
@@ -30,10 +29,7 @@ def keep_worker(files: WorkerFiles) -> Iterator[None]:
 
 def was_killed(files: WorkerFiles) -> bool:
     """A worker that ends in order deletes its address before it releases its lock. Raises OSError."""
-    if not files.address.exists():
-        return False
-    with files.listening_lock.open("r+b") as lock, file_lock.try_lock(lock.fileno()) as is_free:
-        return is_free and files.address.exists()
+    return files.address.exists() and not files.is_running() and files.address.exists()
 
 
 def _restart_killed(files: WorkerFiles, closing: threading.Event) -> None:

@@ -1,7 +1,6 @@
 """What a client and the worker send each other, as MessagePack.
 
-A connection carries one job: the worker's Greeting, the client's RunOrder, any ProgressUpdates, then the outcome.
-Greeting and StopOrder never change, so that any version can stop any other.
+A connection carries one job: the worker's greeting, the client's RunOrder, any ProgressUpdates, then the outcome.
 """
 
 from pathlib import Path
@@ -15,13 +14,6 @@ from cortex.code.jobs import CodeSettings, JobCaller
 from cortex.request_base import decode_custom, encode_custom
 
 
-class Greeting(Struct, frozen=True):
-    """The worker has taken the connection, and will not end for idleness while it is open."""
-
-    pid: int
-    build: int
-
-
 class RunOrder(Struct, frozen=True, tag="run"):
     """A job, by the name of its class. A `detached` one is finished even if its caller leaves."""
 
@@ -30,10 +22,6 @@ class RunOrder(Struct, frozen=True, tag="run"):
     caller: JobCaller
     settings: CodeSettings
     detached: bool
-
-
-class StopOrder(Struct, frozen=True, tag="stop"):
-    """Ends the worker. The connection closes when the process is gone."""
 
 
 class ProgressUpdate(Struct, frozen=True, tag="progress"):

@@ -1,36 +1,32 @@
-"""The worker process: takes connections, runs their jobs, and ends when it is idle, unreachable or told to."""
+"""The worker process: runs the jobs of its clients."""
 
 import gc
 import logging
 import os
-import signal
 import sys
 import threading
-import time
 from collections.abc import Iterable
-from contextlib import suppress
-from multiprocessing.connection import Connection, Listener
+from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import NoReturn
 
 from msgspec import Raw
 
 from cortex.code.versions.watch_threads import WATCHERS
-from cortex.code.worker import endpoint, messages
+from cortex.code.worker import messages
 from cortex.code.worker.files import WorkerFiles, identify_build
 from cortex.code.worker.handlers import HANDLERS, Handler
 from cortex.code.worker.memory_limit import MemoryLimit
-from cortex.code.worker.messages import Greeting, JobFailure, JobSuccess, ProgressUpdate, RunOrder, StopOrder
+from cortex.code.worker.messages import JobFailure, JobSuccess, ProgressUpdate, RunOrder
 from cortex.code.worker.runner import JobRunner
 from cortex.errors import CortexError, Internal, Unavailable
-from cortex.system import file_lock, machine
+from cortex.system.daemon import endpoint
+from cortex.system.daemon.server import DaemonServer, run_alone
 
 JOBS_MAX = 128
-LOG_BYTES_MAX = 1 << 20
 PROGRESS_SECONDS = 0.1
-CHECK_SECONDS = 0.5
-# How long a new worker waits for its first job, and a connection for its order.
-ORDER_SECONDS = 60
+# How long a new worker waits for its first job.
+FIRST_JOB_SECONDS = 60
 # Allocations between two collections. Memos are many small objects that stay, and the default is 700.
 GC_THRESHOLD = 50_000
 
@@ -39,21 +35,11 @@ logger = logging.getLogger("cortex.code.worker")
 
 def main(handlers: Iterable[Handler] = HANDLERS) -> NoReturn:
     """Serve the code folder that the first argument names."""
-    logging.basicConfig(level=logging.WARNING, format="%(asctime)s process %(process)d: %(message)s")
-    logger.setLevel(logging.INFO)
-    machine.save_memory(small=True)  # each job has a new thread, which should reuse what the last one freed
     gc.freeze()
     gc.set_threshold(GC_THRESHOLD)
     files = WorkerFiles(Path(sys.argv[1]))
     server = WorkerServer(files, handlers)
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    with (
-        suppress(KeyboardInterrupt),
-        files.listening_lock.open("ab") as lock,
-        file_lock.locked(lock.fileno(), files.listening_lock, seconds=2),
-        endpoint.listen(files) as listener,
-    ):
-        logger.info("started")
+    with run_alone(files), endpoint.listen(files) as listener:
         WATCHERS.resume(files.code_folder)
         server.serve(listener)
     server.close()
@@ -73,87 +59,39 @@ class _RunningJob:
         self.update = ProgressUpdate(done, total, label)
 
 
-class WorkerServer:
-    """A thread for each connection and another for its job, so that a caller that stops reading holds up nobody."""
+class WorkerServer(DaemonServer):
+    """Runs each job in a second thread, while the thread of its connection watches the client."""
 
     def __init__(self, files: WorkerFiles, handlers: Iterable[Handler]) -> None:
-        self._files = files
-        self._greeting = messages.encode(Greeting(os.getpid(), identify_build()))
+        super().__init__(files, idle_seconds=FIRST_JOB_SECONDS, build=identify_build())
+        self._worker_files = files
         self._memory = MemoryLimit()
         self._runner = JobRunner(handlers, in_worker=True, has_room=self._memory.make_room)
         self._job_types = {job.__name__: job for job in self._runner.handlers}
-        self._stopping = threading.Event()
-        self._changed = threading.Condition()
-        self._connections = 0
-        # Left open until the process ends, which is how their clients learn of it.
-        self._stoppers: list[Connection] = []
-        self._used_at = time.monotonic()
-        self._idle_seconds = ORDER_SECONDS
 
-    def serve(self, listener: Listener) -> None:
-        """Return when it is time to end."""
-        threading.Thread(target=self._accept, args=(listener,), daemon=True).start()
-        while not self._stopping.wait(CHECK_SECONDS) and endpoint.is_reachable(self._files, listener):
-            with self._changed:
-                is_idle = not self._connections and time.monotonic() - self._used_at > self._idle_seconds
-                if is_idle and not self._files.is_leased() and not WATCHERS.is_needed(self._idle_seconds):
-                    self._stopping.set()
-            if os.fstat(sys.stderr.fileno()).st_size > LOG_BYTES_MAX:
-                os.ftruncate(sys.stderr.fileno(), 0)
-                logger.info("emptied the log")
+    def is_needed(self) -> bool:
+        """Whether a session holds a lease, or a watcher has work."""
+        return self._worker_files.is_leased() or WATCHERS.is_needed(self.idle_seconds)
 
     def close(self) -> None:
         """End the jobs, close the workspaces, and let the last outcomes go out."""
-        self._stopping.set()
+        self.stopping.set()
         self._runner.close()
-        with self._changed:
-            self._changed.wait_for(lambda: not self._connections, 1)
+        super().close()
 
-    def _accept(self, listener: Listener) -> None:
-        while True:
-            try:
-                connection = listener.accept()
-            except OSError as error:
-                logger.warning("a connection was not accepted: %s", error)
-                time.sleep(CHECK_SECONDS)
-                continue
-            with self._changed:
-                if self._stopping.is_set():
-                    connection.close()  # not greeted, so its client starts a new worker
-                    continue
-                self._connections += 1
-            threading.Thread(target=self._serve_connection, args=(connection,), daemon=True).start()
-
-    def _serve_connection(self, connection: Connection) -> None:
+    def follow_order(self, connection: Connection, order: bytes) -> bool:
+        """Run the job that `order` describes."""
         try:
-            with suppress(EOFError, OSError):  # the client left
-                connection.send_bytes(self._greeting)
-                if connection.poll(ORDER_SECONDS):
-                    self._follow_order(connection)
-        finally:
-            if connection not in self._stoppers:
-                connection.close()
-            with self._changed:
-                self._connections -= 1
-                self._used_at = time.monotonic()
-                self._changed.notify_all()
-
-    def _follow_order(self, connection: Connection) -> None:
-        try:
-            order = messages.decode(connection.recv_bytes(), RunOrder | StopOrder)
-            if isinstance(order, StopOrder):
-                self._stoppers.append(connection)
-                self._stopping.set()
-            elif self._connections > JOBS_MAX:
+            if self.connections > JOBS_MAX:
                 raise Unavailable(f"the code worker has {JOBS_MAX} jobs", "try again", retry_after_ms=1_000)
-            else:
-                self._supervise(connection, order)
+            self._supervise(connection, messages.decode(order, RunOrder))
         except CortexError as error:
             connection.send_bytes(messages.encode(JobFailure.from_error(error)))
+        return True
 
     def _supervise(self, connection: Connection, order: RunOrder) -> None:
         """Run a job, pass on its progress and outcome, and cancel it if the client leaves."""
-        self._idle_seconds, self._memory.limit_mb = order.settings.idle_seconds, order.settings.memory_mb
+        self.idle_seconds, self._memory.limit_mb = order.settings.idle_seconds, order.settings.memory_mb
         job, sent, finished = _RunningJob(), None, False
         thread = threading.Thread(target=self._run, args=(order, job), daemon=True)
         thread.start()

@@ -2,8 +2,10 @@
 
 import subprocess
 import sys
+import threading
 from pathlib import Path
 
+from cortex.system.invocation import ENVIRON
 from cortex.system.python_command import build_python_command
 
 
@@ -18,6 +20,14 @@ def start_command(folder: Path, *arguments: str, output: int = subprocess.DEVNUL
     nowhere, flags = subprocess.DEVNULL, 0
     if sys.platform == "win32":  # it has no sessions
         flags = subprocess.DETACHED_PROCESS | subprocess.CREATE_NEW_PROCESS_GROUP
-    subprocess.Popen(  # noqa: S603 - our own words
-        words, cwd=folder, stdin=nowhere, stdout=output, stderr=nowhere, start_new_session=True, creationflags=flags
+    process = subprocess.Popen(  # noqa: S603 - our own words
+        words,
+        cwd=folder,
+        env=ENVIRON,
+        stdin=nowhere,
+        stdout=output,
+        stderr=nowhere,
+        start_new_session=True,
+        creationflags=flags,
     )
+    threading.Thread(target=process.wait, name="cortex-reaper", daemon=True).start()  # the resident process stays

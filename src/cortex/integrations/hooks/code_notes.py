@@ -113,7 +113,7 @@ def _read_late_map(path: Path) -> str | None:
 
 
 def _session_state(event: Event) -> AbstractContextManager[sessions.Session]:
-    return sessions.session_state(settings.home(), event.session and f"code {event.session} {event.subagent}")
+    return sessions.session_state(settings.home(), sessions.name_code_session(event.session, event.subagent))
 
 
 def _open_questions(event: Event, folder: Path, flags: dict[str, str], deadline: float) -> "HookQuestions | None":

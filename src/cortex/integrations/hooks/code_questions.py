@@ -1,5 +1,6 @@
 """The questions that hooks put to code memory, without ever waiting for an index."""
 
+import contextvars
 import queue
 import threading
 import time
@@ -100,7 +101,7 @@ class HookQuestions:
 
     def _ask(self, job: Job[R], *, detached: bool) -> R | None:
         """The result; None in a plain folder that is no workspace. Raises TimeoutError."""
-        outcomes: queue.SimpleQueue[R | Exception] = queue.SimpleQueue()
+        outcomes: queue.SimpleQueue[R | BaseException] = queue.SimpleQueue()
 
         def leave_if_long(done: int, total: int, _label: str) -> None:
             if total - done > AWAITED_FILES_MAX:
@@ -109,16 +110,16 @@ class HookQuestions:
         def run() -> None:
             try:
                 outcomes.put(self._client.run(job, self._caller, leave_if_long, detached=detached))
-            except Exception as error:  # noqa: BLE001 - raised again in the thread that waits
+            except BaseException as error:  # noqa: BLE001 - raised again in the thread that waits
                 outcomes.put(error)
 
-        threading.Thread(target=run, daemon=True).start()
+        threading.Thread(target=contextvars.copy_context().run, args=(run,), daemon=True).start()
         try:
             outcome = outcomes.get(timeout=max(0, self._deadline - time.monotonic()))
         except queue.Empty:
             raise TimeoutError from None
         if isinstance(outcome, NotFound | Forbidden | Invalid) and not self._caller.may_register:
             return None
-        if isinstance(outcome, Exception):
+        if isinstance(outcome, BaseException):
             raise outcome
         return outcome

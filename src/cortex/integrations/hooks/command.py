@@ -4,9 +4,9 @@ A host waits for this process. It starts without click and without the operation
 that is done here.
 """
 
+import contextvars
 import gc
 import os
-import sys
 import threading
 import time
 from collections.abc import Callable, Iterable
@@ -14,10 +14,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NoReturn
 
-from cortex import limits, settings
+from cortex import limits, resident, settings
 from cortex.errors import CortexError, Invalid
 from cortex.integrations import clients
 from cortex.integrations.hooks import error_log, events, hub_sync, output, save_queue, sessions
+from cortex.system import invocation
 from cortex.transcripts import cues
 
 # What is read of what a host says.
@@ -43,24 +44,47 @@ def run(words: list[str]) -> NoReturn:
 
     `words` are those after `cortex hook`.
     """
-    if home := split_options(words)[1].get("home"):
-        os.environ["CORTEX_HOME"] = home  # for all that is done here, and for the process that saves
-    code = 0
-    if words[:1] == ["--waiting"]:
-        _try(words, lambda: _save_waiting(patient="--unless-busy" not in words))
-    elif any(events.action_for(word) == "shell" for word in split_options(words)[0][1:2]):
-        code = answer_shell(words, _standard_input)
-    else:
-        _tell(words)
+    code = answer(words)
+    if "--waiting" not in words and invocation.OWN.wants_resident:  # afterwards, so that the answer is not delayed
+        with suppress(CortexError):  # bad settings were reported
+            resident.start_if_wanted(settings.load(flags=split_options(words)[1]))
     # Python would first take apart all that it imported, and abort where a thread still reads standard input.
     os._exit(code)
+
+
+def answer(words: list[str]) -> int:
+    """As `run`, but return the exit code."""
+    current, (plain, flags) = invocation.CURRENT.get(), split_options(words)
+    if home := flags.get("home"):
+        current.environ["CORTEX_HOME"] = home  # for all that is done here, and for the process that saves
+    is_shell = any(events.action_for(word) == "shell" for word in plain[1:2])
+    if current.is_forwarded:
+        _admit(flags, is_shell=is_shell)
+    if words[:1] == ["--waiting"]:
+        _try(words, lambda: _save_waiting(patient="--unless-busy" not in words))
+    elif is_shell:
+        return answer_shell(words, _standard_input)
+    else:
+        _tell(words)
+    return 0
+
+
+def _admit(flags: dict[str, str], *, is_shell: bool) -> None:
+    """Accept a hook in the resident process, or raise RunLocally."""
+    # The temporary folder is never adopted as a workspace, and Python keeps it for the whole process.
+    if is_shell and invocation.ENVIRON.get("TMPDIR") != os.environ.get("TMPDIR"):
+        raise invocation.RunLocally
+    try:
+        resident.admit(settings.load(flags=flags))
+    except CortexError:
+        raise invocation.RunLocally from None
 
 
 def answer_shell(words: list[str], read_input: Callable[[], bytes], seconds: float = limits.HOOK_SECONDS) -> int:
     """Keep the uncommitted files before a shell command, and return the exit code. Prints nothing."""
     plain, flags = split_options(words)
     deadline = time.monotonic() + seconds
-    hosts = ["cursor" if "CURSOR_VERSION" in os.environ else plain[0]]
+    hosts = ["cursor" if "CURSOR_VERSION" in invocation.ENVIRON else plain[0]]
     finished = threading.Event()
 
     def keep() -> None:
@@ -79,17 +103,27 @@ def _tell(words: list[str]) -> None:
     """Print the answer to an event."""
     said: list[str] = []
     _run_bounded(words, lambda: said.extend(_answer(words)), limits.HOOK_SECONDS)
-    if said and sys.stdout is not None:
+    if said and (stdout := invocation.get_stream("stdout")) is not None:
         with suppress(OSError):  # the host has gone
-            sys.stdout.buffer.write(said[0].encode("utf-8", "replace") + b"\n")
-            sys.stdout.buffer.flush()
+            stdout.buffer.write(said[0].encode("utf-8", "replace") + b"\n")
+            stdout.buffer.flush()
 
 
 def _run_bounded(words: list[str], work: Callable[[], None], seconds: float) -> None:
     """Run `work` in a thread, since standard input, a lock or a disk may block it for ever."""
-    thread = threading.Thread(target=_try, args=(words, work), daemon=True)
+    is_handed_back = threading.Event()
+
+    def attempt() -> None:
+        try:
+            _try(words, work)
+        except invocation.RunLocally:
+            is_handed_back.set()
+
+    thread = threading.Thread(target=contextvars.copy_context().run, args=(attempt,), daemon=True)
     thread.start()
     thread.join(seconds)
+    if is_handed_back.is_set():
+        raise invocation.RunLocally
     if thread.is_alive():
         _write_down(words, f"no answer within {seconds} s")
 
@@ -110,6 +144,9 @@ def _write_down(words: list[str], told: str) -> None:
 def _save_waiting(*, patient: bool) -> None:
     """Save what waits. Where another process is at it, that one saves it all; who is `patient` waits until it has."""
     gc.enable()  # it may read long transcripts
+    from cortex.embed.choose import share_resident_model  # other hooks embed nothing themselves
+
+    share_resident_model()
     home = settings.home()
     failed: set[Path] = set()
     left = True
@@ -130,6 +167,8 @@ def _answer(words: list[str]) -> list[str]:
     plain, flags = split_options(words)
     event = _read_event(plain, _standard_input)._replace(keeps=NO_KEEP not in words)
     deed = events.action_for(event.name) or ""
+    if invocation.CURRENT.get().is_retry:
+        _try(words, lambda: sessions.forget_answers(settings.home(), event.session, event.subagent))
     texts: list[str] = []
     notices: list[str] = []
     notes: list[str] = []
@@ -152,7 +191,7 @@ def _read_event(plain: list[str], read_input: Callable[[], bytes]) -> events.Eve
     host, name = plain if len(plain) == 2 else ("", "")
     if host not in clients.BY_NAME or events.action_for(name) is None:
         raise Invalid("no such host or event", "`cortex install --hooks` writes those that there are")
-    return events.read(host, name, read_input(), os.environ)
+    return events.read(host, name, read_input(), invocation.ENVIRON)
 
 
 def _note_miss(flags: dict[str, str]) -> None:
@@ -238,6 +277,5 @@ def split_options(words: Iterable[str]) -> tuple[list[str], dict[str, str]]:
 
 
 def _standard_input() -> bytes:
-    if sys.stdin is None or sys.stdin.isatty():
-        return b""
-    return sys.stdin.buffer.read(HOOK_EVENT_BYTES_MAX)
+    stdin = invocation.get_stream("stdin")
+    return b"" if stdin is None or stdin.isatty() else stdin.buffer.read(HOOK_EVENT_BYTES_MAX)

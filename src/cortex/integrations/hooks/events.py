@@ -9,6 +9,7 @@ import msgspec
 
 from cortex.errors import Invalid
 from cortex.system.files import BOM
+from cortex.system.invocation import make_absolute
 
 # recall tells the model what is known, prompt what fits a prompt; save keeps what happened; compact does so too, and
 # notes that the model loses what it was told; turn saves, but not after every turn; edit follows a tool;
@@ -76,13 +77,14 @@ def read(named: str, event: str, said: bytes, environ: Mapping[str, str]) -> Eve
         ) from None
     if not isinstance(told, dict):
         raise Invalid("the host's words are no JSON object", "`cortex hook` is run by hosts, not by people")
+    transcript = text_of(told, "transcript_path", "transcriptPath")
     return Event(
         host=_caller(named, told, environ),
         name=event,
         session=text_of(told, "session_id", "conversation_id", "sessionId"),
         folder=_folder(told, environ),
         source=text_of(told, "source"),
-        transcript=text_of(told, "transcript_path", "transcriptPath"),
+        transcript=str(make_absolute(Path(transcript))) if transcript else "",
         prompt=text_of(told, "prompt"),
         answer=text_of(told, "last_assistant_message", "prompt_response"),
         tool=text_of(told, "tool_name", "toolName"),
@@ -109,8 +111,8 @@ def _folder(told: Mapping[str, Any], environ: Mapping[str, str]) -> Path:
     roots = told.get("workspace_roots")
     root = roots[0] if isinstance(roots, list) and roots and isinstance(roots[0], str) else None
     if root is not None:
-        return Path(_DRIVE.sub("", root, count=1) if _DRIVE.match(root) else root)
-    return Path(text_of(told, "cwd") or environ.get("CLAUDE_PROJECT_DIR") or Path.cwd())
+        return Path(_DRIVE.sub("", root, count=1)) if _DRIVE.match(root) else make_absolute(Path(root))
+    return make_absolute(Path(text_of(told, "cwd") or environ.get("CLAUDE_PROJECT_DIR") or ""))
 
 
 def text_of(told: Mapping[str, Any], *names: str) -> str:

@@ -28,6 +28,7 @@ from cortex.memory.recall.arranging import Arrangement
 from cortex.serving import node_file
 from cortex.settings import Settings, document_naming
 from cortex.settings.project_detection import USER
+from cortex.system import invocation
 from cortex.system.files import stat_or_none
 
 PROMPT_FACTS_MAX = 3
@@ -239,6 +240,8 @@ def _ask_shared(
     chosen: Settings, files: HookFiles, query: HookQuery, *, hides_user: bool, links: bool = True
 ) -> HookFacts:
     """Ask the node that the settings name; for a prompt also one that serves the file, since it has the model."""
+    if query.prompt and invocation.CURRENT.get().is_forwarded and (found := _match_meaning(chosen, files, query)):
+        return found
     local = node_file.find_node(chosen.db) if chosen.url is None and query.prompt else None
     if chosen.url is None and local is None:
         return files.select_facts(query, hides_user=hides_user, links=links)
@@ -251,6 +254,20 @@ def _ask_shared(
             raise
         error_log.write_line(settings.home(), f"a prompt was matched by words alone: {error.message}")
         return files.select_facts(query, hides_user=hides_user, links=links)
+
+
+def _match_meaning(chosen: Settings, files: HookFiles, query: HookQuery) -> HookFacts | None:
+    """Select with the model of the resident process; None where words alone have to do."""
+    from cortex.embed import choose  # the resident process has imported both
+    from cortex.integrations.hooks import recall_by_meaning
+
+    if chosen.embedder_kind != "local" or choose.why_unavailable(chosen) or not files.is_migrated():
+        return None
+    try:
+        return recall_by_meaning.select_facts(chosen, query)
+    except CortexError as error:
+        error_log.write_line(settings.home(), f"a prompt was matched by words alone: {error.message}")
+        return None
 
 
 def _checksum(fact: Fact, passage: str | None = None) -> int:

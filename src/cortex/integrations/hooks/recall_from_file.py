@@ -60,6 +60,16 @@ class HookFiles:
         with self.read_private() as tx:
             return tx is not None and private_facts.keeps_user(tx)
 
+    def is_migrated(self) -> bool:
+        """Whether the files have the newest schema, so that opening them for writing takes no time."""
+        from cortex.db import migrate  # only the resident process asks
+
+        for path in [self._settings.db, *[self._settings.private_db] * self.has_private()]:
+            with self._read(path) as tx:
+                if migrate.version(tx) != len(migrate.load_migrations()):
+                    return False
+        return True
+
     def has_private(self) -> bool:
         """Whether there is a private file to read."""
         with self.read_private() as tx:

@@ -96,6 +96,18 @@ def reset_context(remembered: Session, transcript: str) -> None:
             remembered.context_start = Path(transcript).stat().st_size
 
 
+def forget_answers(home: Path, session: str, subagent: str) -> None:
+    """Note that the last answer may not have reached the model. Telling a fact twice is better than never."""
+    for name in (session, name_code_session(session, subagent)):
+        with session_state(home, name) as remembered:
+            remembered.told, remembered.source, remembered.last_cue = [], "", (0, 0.0)
+
+
+def name_code_session(session: str, subagent: str) -> str:
+    """The name under which the hooks of code memory remember a session or one of its subagents."""
+    return session and f"code {session} {subagent}"
+
+
 def forget_old(home: Path) -> None:
     """Delete the files of all but the sessions that were looked at last."""
     with suppress(OSError):  # another hook is deleting them, or nothing can be written

@@ -5,8 +5,8 @@ import logging
 import os
 import sys
 from contextlib import suppress
-from pathlib import Path
 
+from cortex.embed.choose import share_resident_model
 from cortex.errors import CortexError
 from cortex.mcp.client_folder import client_folder
 from cortex.mcp.connection import identify_stdio
@@ -17,16 +17,18 @@ from cortex.mcp.transports.descriptors import LineSource
 from cortex.mcp.transports.stdio_lines import Transport
 from cortex.settings import Settings
 from cortex.system.files import stat_or_none
+from cortex.system.invocation import current_folder
 
 
 def serve(settings: Settings, lines: LineSource, outgoing: int, first: bytes, *, answered: bool) -> None:
     """Serve one client until it goes; `first` is its first line, `answered` whether it has its answer already."""
     logging.basicConfig(stream=sys.stderr, level=logging.WARNING, format="cortex mcp: %(levelname)s: %(message)s")
+    share_resident_model()
     asyncio.run(_serve(settings, lines, outgoing, first, answered))
 
 
 async def _serve(settings: Settings, lines: LineSource, outgoing: int, first: bytes, answered: bool) -> None:
-    resolver, file = ProjectResolver(client_folder(os.environ) or Path.cwd()), LazyApp(settings)
+    resolver, file = ProjectResolver(client_folder(os.environ) or current_folder()), LazyApp(settings)
     session = ClientSession(settings, file.app, owner(settings, resolver), resolver, connection=identify_stdio())
     transport = Transport(lines, outgoing, first, answered=answered)
     try:

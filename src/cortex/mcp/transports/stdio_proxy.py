@@ -35,6 +35,7 @@ from cortex.serving.headers import AGENT, FOLDER, PROJECT
 from cortex.serving.node_file import NodeAddress
 from cortex.settings import Settings, project_detection
 from cortex.system.http_post import is_here
+from cortex.system.invocation import current_folder
 
 # How long a server that was started for one client waits for a node: the first one there waits until the SDK is loaded.
 MCP_ATTACH_SECONDS = 30
@@ -222,7 +223,7 @@ def connection_to(
         "structured": settings.mcp_structured,
     }
     headers = {"authorization": f"Bearer {there.secret}", CONNECTION_HEADER: format_header(identify_stdio())}
-    folder = client_folder(environ) or Path.cwd()
+    folder = client_folder(environ) or current_folder()
     if settings.project is not None or settings.url is not None:
         # A node elsewhere cannot look into a folder of this machine.
         project = settings.project or project_detection.detect(

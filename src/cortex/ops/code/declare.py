@@ -1,9 +1,11 @@
 """From a job to an operation: running it for the caller of a context, and declaring it for all faces."""
 
 import asyncio
+import contextvars
 import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import Any, TypeVar
 
 from msgspec import Struct
@@ -68,10 +70,9 @@ async def run_jobs(ctx: Context, work: Callable[[Callable[[Job[Any]], Any]], T])
         raise Unavailable("code memory is turned off", "set code.enabled (CORTEX_CODE_ENABLED) to on")
     cancelled = threading.Event()
     client, caller = open_client(ctx), describe_caller(ctx.caller)
+    run = partial(client.run, caller=caller, progress=ctx.progress, is_cancelled=cancelled.is_set)
     try:
-        return await asyncio.get_running_loop().run_in_executor(
-            _threads, work, lambda job: client.run(job, caller, ctx.progress, cancelled.is_set)
-        )
+        return await asyncio.get_running_loop().run_in_executor(_threads, contextvars.copy_context().run, work, run)
     finally:
         cancelled.set()
 

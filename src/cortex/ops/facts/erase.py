@@ -7,6 +7,7 @@ from typing import ClassVar, Literal
 
 from msgspec import Struct, structs
 
+from cortex import resident
 from cortex.activity.record import list_records
 from cortex.db.connect import Tx
 from cortex.errors import Unavailable
@@ -165,9 +166,18 @@ async def scrub(ctx: Context) -> bool:
 
     False where a reader of another process holds the log, or a graph cannot be deleted.
     """
+    await asyncio.to_thread(_stop_resident, ctx.settings)
     dropped = await asyncio.to_thread(ctx.semantic_index.drop_sidecars)
     await ctx.database.write(_sweep)
     return await asyncio.to_thread(ctx.database.empty_log) and dropped
+
+
+def _stop_resident(settings: Settings) -> None:
+    """End the resident process. It keeps no facts, but words of them stay in its caches and freed memory."""
+    try:
+        resident.stop(settings.home)
+    except (OSError, Unavailable):  # a sandbox without sockets, or a process that hangs
+        resident.dismiss(settings.home)
 
 
 def _sweep(tx: Tx) -> None:

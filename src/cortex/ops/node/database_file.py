@@ -8,7 +8,7 @@ from typing import Annotated, Any, Literal
 import apsw
 from msgspec import Meta, Struct, structs
 
-from cortex import times
+from cortex import resident, times
 from cortex._version import __version__
 from cortex.background import backlog
 from cortex.db import backup, migrate
@@ -163,6 +163,7 @@ class Status(Struct, frozen=True, kw_only=True):
     clients: list[ClientActivity] = []
     last_activity_at: Annotated[str | None, Meta(description="The last change, or the last use by a client.")] = None
     review_waiting: Annotated[int, Meta(description="Items of the current project that wait for review.")] = 0
+    resident_pid: Annotated[int | None, Meta(description="The resident process; only a command is told.")] = None
 
 
 class ReadStatus(Request[Status], frozen=True, kw_only=True):
@@ -215,6 +216,7 @@ async def read_figures(ctx: Context) -> Status:
             suggestion=model_advice.suggest_multilingual(tx, ctx),
             workspaces=code_files.measure_workspaces(ctx.settings),
             backup=read_backup_status(ctx.settings),
+            resident_pid=resident.find_pid(ctx.settings.home) if ctx.caller.face == "cli" else None,
         )
 
     figures = await ctx.database.read(read)

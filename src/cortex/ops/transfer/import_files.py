@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
-from pathlib import Path
 from typing import cast
 
 from msgspec import structs
@@ -20,6 +19,7 @@ from cortex.ops.private.importing import FileRouter
 from cortex.ops.transfer import document_updates, documents
 from cortex.ops.transfer.import_request import FileImported, ImportFiles, ImportReport, Skipped
 from cortex.ops.transfer.import_sources import import_sources
+from cortex.system.invocation import current_folder
 
 __all__ = ["FileImported", "ImportFiles", "ImportReport", "Skipped", "import_files"]
 
@@ -48,7 +48,7 @@ async def import_files(ctx: Context, request: ImportFiles) -> ImportReport:
     stored again; an interrupted import goes on where it stopped.
     """
     project = fields.project_name(ctx, request.project)
-    here = await asyncio.to_thread(document_names.naming_context, Path.cwd(), project, shared=False)
+    here = await asyncio.to_thread(document_names.naming_context, current_folder(), project, shared=False)
     report = await import_sources(request, _LocalTarget(ctx, project, request), here, ctx.called)
     return report if request.dry_run else structs.replace(report, pending=await embed_imported(ctx))
 

@@ -1,22 +1,27 @@
-"""The worker's private socket, or on Windows its named pipe: listening and connecting."""
+"""The private socket of a background process, or on Windows its named pipe."""
 
 import os
+import socket
 import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from multiprocessing.connection import Client, Connection, Listener
+from multiprocessing.connection import Connection, Listener
 from pathlib import Path
 
-from cortex.code.worker.files import WorkerFiles, read_address
+from cortex.channel import read_address
+from cortex.system.daemon.files import DaemonFiles
 
 BACKLOG = 128
 
 _TEMPORARY_PREFIX = "cortex-worker-"
+# Level, name and size of the socket option with the peer's credentials: SO_PEERCRED, or LOCAL_PEERCRED on macOS.
+# In both the user id is the second 32-bit field.
+_PEER_OPTIONS = {"linux": (socket.SOL_SOCKET, getattr(socket, "SO_PEERCRED", 0), 12), "darwin": (0, 1, 76)}
 
 
 @contextmanager
-def listen(files: WorkerFiles) -> Iterator[Listener]:
+def listen(files: DaemonFiles) -> Iterator[Listener]:
     """Listen at a new address and publish it. The caller holds the listening lock. Raises OSError."""
     if (left_behind := read_address(files.address)) is not None:
         _remove_socket(left_behind)
@@ -34,24 +39,23 @@ def listen(files: WorkerFiles) -> Iterator[Listener]:
         _remove_socket(address)
 
 
-def is_reachable(files: WorkerFiles, listener: Listener) -> bool:
+def is_reachable(files: DaemonFiles, listener: Listener) -> bool:
     """Whether clients still find this listener: its folder, or its socket among temporary files, may be deleted."""
     address = str(listener.address)
     return read_address(files.address) == address and (sys.platform == "win32" or Path(address).exists())
 
 
-def connect(address_file: Path) -> Connection | None:
-    """A connection to the worker; None where none listens. Raises OSError where sockets are not allowed."""
-    address = read_address(address_file)
-    if address is None or "\0" in address:
-        return None
+def is_own_peer(connection: Connection) -> bool:
+    """Whether a process of this user has connected. Where the system does not tell, the permissions have decided."""
+    if sys.platform not in _PEER_OPTIONS:
+        return True
+    level, option, size = _PEER_OPTIONS[sys.platform]
     try:
-        # Another user may have taken the name of a temporary folder that was deleted.
-        if sys.platform != "win32" and Path(address).lstat().st_uid != os.geteuid():
-            return None
-        return Client(address)
-    except (FileNotFoundError, ConnectionError):
-        return None
+        with socket.fromfd(connection.fileno(), socket.AF_UNIX, socket.SOCK_STREAM) as peer:
+            credentials = peer.getsockopt(level, option, size)
+    except OSError:  # it has left
+        return False
+    return int.from_bytes(credentials[4:8], sys.byteorder) == os.geteuid()
 
 
 def _bind(folder: Path) -> Listener:

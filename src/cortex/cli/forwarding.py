@@ -1,0 +1,44 @@
+"""What an operation's command does differently if the resident process runs it, or has failed to."""
+
+import asyncio
+from collections.abc import Awaitable
+from typing import Any, TypeVar
+
+from cortex import resident
+from cortex.errors import Unavailable
+from cortex.ops.operation import Operation, Request
+from cortex.settings import Settings
+from cortex.system import invocation
+
+T = TypeVar("T")
+
+# A store without these fields is recognized as a duplicate when it is repeated.
+_UNREPEATABLE_FIELDS = ("key", "replaces", "valid_from", "valid_until", "at")
+
+
+def admit_operation(settings: Settings, operation: Operation, request: Request[Any]) -> None:
+    """Raise RunLocally in the resident process for a command that it may not run.
+
+    Raise Unavailable for a store that it may have done before it died, unless repeating that store changes nothing.
+    """
+    is_store = operation.name == "fact.store"
+    if operation.destructive or not (is_store or operation.effect == "read"):
+        invocation.require_own_process()
+    resident.admit(settings)
+    if invocation.CURRENT.get().is_retry and is_store and any(getattr(request, name) for name in _UNREPEATABLE_FIELDS):
+        raise Unavailable(
+            "the resident process ended before it answered, so the fact may or may not be stored",
+            "check with `cortex list`, and store it again if it is missing",
+        )
+
+
+async def await_interruptibly(work: Awaitable[T]) -> T:
+    """Await `work`, and raise RunLocally if the client of a forwarded command leaves, as by Ctrl-C."""
+    loop, task, current = asyncio.get_running_loop(), asyncio.current_task(), invocation.CURRENT.get()
+    assert task is not None
+    try:
+        with current.on_interrupt(lambda: loop.call_soon_threadsafe(task.cancel)):
+            return await work
+    except asyncio.CancelledError:
+        invocation.require_own_process()
+        raise

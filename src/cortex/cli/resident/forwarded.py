@@ -1,0 +1,182 @@
+"""A command that the resident process runs for a client, with that client's folder, environment and streams."""
+
+import marshal
+import os
+import queue
+import threading
+from collections.abc import Callable, Iterator, MutableMapping, Sequence
+from contextlib import contextmanager, suppress
+from multiprocessing.connection import Connection
+from pathlib import Path
+from typing import Any, TextIO, cast
+
+from cortex.cli.thin_client import identify_path
+from cortex.system.invocation import Invocation, RunLocally, StreamName
+
+HEARTBEAT_SECONDS = 1.0
+# A client that waits longer for its input runs the command itself, so that it does not keep this process alive.
+REPLY_SECONDS = 60
+_DEFAULT_COLUMNS = 80
+_GONE = object()
+
+
+class ForwardedInvocation(Invocation):
+    """Output is collected and sent with the exit code, so that a command that is run again prints nothing twice."""
+
+    is_forwarded = True
+
+    def __init__(
+        self,
+        connection: Connection,
+        *,
+        folder: str,
+        environ: dict[str, str],
+        streams: dict[StreamName, tuple[bool, str]],
+        columns: int,
+    ) -> None:
+        self.is_accepted = False
+        # How long the client waits for the end of its standard input; -1 for no limit.
+        self.input_seconds = -1.0
+        self.send_progress = self._send_progress
+        self._connection = connection
+        self._folder, self._environ, self._columns = Path(folder), environ, columns
+        self._streams = {name: _ClientStream(self, name, *described) for name, described in streams.items()}
+        self._output: list[tuple[str, bytes]] = []
+        self._sending = threading.Lock()
+        self._replies: queue.SimpleQueue[object] = queue.SimpleQueue()
+        self._awaits_reply = False
+        self._is_interrupted = False
+        self._stops: list[Callable[[], object]] = []
+        self._stopping = threading.Lock()
+
+    @property
+    def environ(self) -> MutableMapping[str, str]:
+        """The client's environment variables."""
+        return self._environ
+
+    def find_folder(self) -> Path:
+        """The client's working directory."""
+        return self._folder
+
+    def get_stream(self, name: StreamName) -> TextIO:
+        """A stand-in for one of the client's standard streams."""
+        return cast("TextIO", self._streams[name])
+
+    def measure_width(self) -> int:
+        """The width of the client's terminal, as `shutil.get_terminal_size` would give it there."""
+        with suppress(KeyError, ValueError):
+            if (columns := int(self._environ["COLUMNS"])) > 0:
+                return columns
+        return self._columns or _DEFAULT_COLUMNS
+
+    def accept(self, paths: Sequence[Path]) -> None:
+        """Let the client open the files, and check that it sees the same ones as this process."""
+        names = [str(path) for path in (self._folder, *paths)]
+        try:
+            # Never opened here: closing a database would release the locks of every other command on it.
+            identities = [identify_path(name) for name in names]
+            os.scandir(self._folder).close()
+        except OSError:
+            raise RunLocally from None
+        is_writable = all(os.access(path, os.W_OK) and os.access(path.parent, os.W_OK) for path in paths)
+        if not is_writable or self._ask("accept", names) != identities:
+            raise RunLocally
+        self.is_accepted = True
+
+    @contextmanager
+    def on_interrupt(self, stop: Callable[[], object]) -> Iterator[None]:
+        """Call `stop` if the client leaves, or has left."""
+        with self._stopping:
+            self._stops.append(stop)
+            if self._is_interrupted:
+                stop()
+        try:
+            yield
+        finally:
+            with self._stopping:
+                self._stops.remove(stop)
+
+    def watch_client(self) -> None:
+        """Pass on the client's replies until it leaves, and interrupt the command if that is still running."""
+        with suppress(EOFError, OSError):
+            while True:
+                if self._connection.poll(HEARTBEAT_SECONDS):
+                    self._replies.put(marshal.loads(self._connection.recv_bytes()))  # noqa: S302  # nosec B302
+                elif not self._awaits_reply:
+                    self._send("alive")
+                    if self._is_finished():
+                        break
+        self._replies.put(_GONE)
+        with self._stopping:
+            self._is_interrupted = True
+            for stop in self._stops:
+                stop()
+
+    def finish(self, code: int | None) -> None:
+        """Send the output and the exit code; for None, hand the command back."""
+        self._send(*(("declined",) if code is None else ("done", code, self._output)))
+        self._awaits_reply, self._output = False, []
+        self._streams.clear()
+
+    def write(self, name: str, data: bytes) -> None:
+        """Add to the output."""
+        if data:
+            self._output.append((name, data))
+
+    def read_input(self, bytes_max: int) -> bytes:
+        """Let the client read its standard input."""
+        data = self._ask("input", bytes_max, self.input_seconds)
+        if not isinstance(data, bytes):
+            raise TimeoutError(f"standard input did not end within {self.input_seconds:g} s")
+        return data
+
+    def _is_finished(self) -> bool:
+        return not self._streams
+
+    def _send_progress(self, done: int, total: int, label: str) -> None:
+        notes, self._output = b"".join(data for _, data in self._output), []  # results come after all progress
+        self._send("progress", notes, done, total, label)
+
+    def _ask(self, *message: Any) -> object:
+        self._awaits_reply = True
+        self._send(*message)
+        try:
+            reply = self._replies.get(timeout=REPLY_SECONDS)
+        except queue.Empty:
+            raise RunLocally from None
+        self._awaits_reply = False
+        if reply is _GONE:
+            raise RunLocally
+        return reply
+
+    def _send(self, *message: Any) -> None:
+        with self._sending, suppress(OSError):  # the client has left, which `watch_client` notices
+            self._connection.send_bytes(marshal.dumps(message))
+
+
+class _ClientStream:
+    """As much of a standard stream as commands use: its `buffer`, its encoding, and whether it is a terminal."""
+
+    closed = False
+
+    def __init__(self, invocation: ForwardedInvocation, name: str, is_terminal: bool, encoding: str) -> None:
+        self.encoding = encoding
+        self._invocation, self._name, self._is_terminal = invocation, name, is_terminal
+
+    @property
+    def buffer(self) -> "_ClientStream":
+        return self
+
+    def isatty(self) -> bool:
+        return self._is_terminal
+
+    def write(self, data: bytes) -> None:
+        self._invocation.write(self._name, data)
+
+    def flush(self) -> None:
+        pass
+
+    def read(self, bytes_max: int) -> bytes:
+        if self._is_terminal:
+            raise RunLocally
+        return self._invocation.read_input(bytes_max)

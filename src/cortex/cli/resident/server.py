@@ -1,0 +1,162 @@
+"""The resident process: runs forwarded commands and hooks, and embeds texts for other processes."""
+
+import contextvars
+import gc
+import importlib
+import logging
+import marshal
+import os
+import sys
+import threading
+import time
+from contextlib import suppress
+from multiprocessing.connection import Connection
+from pathlib import Path
+from typing import Any, NoReturn
+
+from cortex import limits, resident
+from cortex.cli import thin_client
+from cortex.cli.resident.forwarded import ForwardedInvocation
+from cortex.cli.resident.installed_files import InstalledFiles
+from cortex.cli.resident.models import HeldModels
+from cortex.embed import choose, model_files
+from cortex.errors import CortexError
+from cortex.system import invocation, machine, process_memory
+from cortex.system.daemon import endpoint
+from cortex.system.daemon.files import DaemonFiles
+from cortex.system.daemon.server import DaemonServer, run_alone
+
+IDLE_SECONDS = 600
+# Further clients run their commands themselves.
+COMMANDS_MAX = 32
+# For a client of another time zone, home or encoding, this process makes room if it has run no command for so long.
+REPLACEABLE_AFTER_SECONDS = 60
+# Freed memory goes back to the system once no request has come for this long.
+TRIM_AFTER_SECONDS = 0.5
+
+# What the first command, hook and search would otherwise wait for.
+_PRELOADED = (
+    "cortex.cli.main",
+    "cortex.cli.run",
+    "cortex.cli.operation_command",
+    "cortex.integrations.hooks.command",
+    "cortex.integrations.hooks.recall",
+    "cortex.integrations.hooks.recall_by_meaning",
+    "cortex.integrations.hooks.review_notice",
+    "cortex.index.vector_index",
+)
+
+logger = logging.getLogger("cortex.resident")
+
+
+def main(installed: InstalledFiles, idle_seconds: float = IDLE_SECONDS) -> NoReturn:
+    """Serve the home that the first argument names. Two more name the folder and the model to load."""
+    for name in machine.USER_VARIABLES:  # they are the starter's, and a client that lacks them must not get them
+        os.environ.pop(name, None)
+    os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
+    files = resident.locate_files(Path(sys.argv[1]))
+    server = ResidentServer(files, installed, idle_seconds)
+    with run_alone(files):
+        files.listening_lock.write_bytes(b"")
+        with endpoint.listen(files) as listener:
+            threading.Thread(target=server.warm_up, args=(sys.argv[2:],), daemon=True).start()
+            with suppress(KeyboardInterrupt):
+                server.serve(listener)
+            with suppress(OSError):  # the home was deleted
+                os.truncate(files.starting_lock, 0)  # this start was not in vain
+    server.close()
+    os._exit(0)  # threads still wait at their connections
+
+
+class ResidentServer(DaemonServer):
+    """Keeps code and the model loaded, and nothing else: each command opens and closes its own database."""
+
+    def __init__(self, files: DaemonFiles, installed: InstalledFiles, idle_seconds: float) -> None:
+        super().__init__(files, idle_seconds=idle_seconds)
+        self._lock_file = files.listening_lock
+        self._installed = installed
+        self._process = thin_client.describe_process()
+        self._models = HeldModels()
+        self._warm = threading.Event()
+        self._command_at = -float("inf")
+        self._needs_trim = False
+
+    def warm_up(self, model: list[Any]) -> None:
+        """Load the model, for which a client may be waiting, and then the commands."""
+        choose.load_models_with(lambda _settings, folder, chosen: self._models.open(folder, chosen))
+        try:
+            if model:
+                chosen = model_files.MODELS[model[1]]
+                with suppress(CortexError):  # whoever needs it is told why it cannot be loaded
+                    self._models.open(Path(model[0], chosen.version), chosen).embed(["warm"])
+            for name in _PRELOADED:
+                importlib.import_module(name)
+            process_memory.trim()
+            gc.freeze()
+            with self._lock_file.open("r+b") as file:
+                file.write(b"%d" % os.getpid())
+        except Exception:  # as during an upgrade; the clients run their commands themselves
+            logger.exception("cannot start")
+            self.stopping.set()
+        finally:
+            self._warm.set()
+
+    def rest(self, idle_seconds: float) -> None:
+        """Give back the memory that the last requests used."""
+        if self._needs_trim and idle_seconds > TRIM_AFTER_SECONDS:
+            self._needs_trim = False
+            process_memory.trim()
+
+    def follow_order(self, connection: Connection, order: bytes) -> bool:
+        """Run a command, or answer a question about the model."""
+        kind, *details = marshal.loads(order)  # noqa: S302 - from a process of this user  # nosec B302
+        self._needs_trim = True
+        if kind in ("run", "open") and self._installed.have_changed():
+            self.stopping.set()
+            return False  # the client takes a closed connection for a refusal
+        if kind == "run":
+            return self._serve_command(connection, *details)
+        connection.send_bytes(marshal.dumps(self._models.answer(kind, *details)))
+        return True
+
+    def _serve_command(self, connection: Connection, argv: list[str], process: object, details: Any) -> bool:
+        if process != self._process:
+            if time.monotonic() - self._command_at > REPLACEABLE_AFTER_SECONDS:
+                self.stopping.set()
+            return False
+        is_early_hook = argv[:1] == ["hook"] and not self._warm.is_set()
+        if is_early_hook or self.connections > COMMANDS_MAX or not thin_client.is_forwardable(argv):
+            return False
+        forwarded = ForwardedInvocation(connection, **details)
+        thread = threading.Thread(target=contextvars.Context().run, args=(self._run, forwarded, argv), daemon=True)
+        thread.start()
+        forwarded.watch_client()
+        thread.join()
+        if forwarded.is_accepted:
+            self._command_at = time.monotonic()
+        return forwarded.is_accepted
+
+    def _run(self, forwarded: ForwardedInvocation, argv: list[str]) -> None:
+        invocation.CURRENT.set(forwarded)
+        code = None
+        self._warm.wait()
+        try:
+            if not self.stopping.is_set():
+                code = _run_hook(forwarded, argv[1:]) if argv[0] == "hook" else _run_command(argv)
+        except invocation.RunLocally:
+            pass
+        finally:
+            forwarded.finish(code)
+
+
+def _run_command(argv: list[str]) -> int:
+    from cortex.cli.main import main as run_command_line  # imported by `warm_up`, after the model
+
+    return run_command_line(argv)
+
+
+def _run_hook(forwarded: ForwardedInvocation, words: list[str]) -> int:
+    from cortex.integrations.hooks import command  # imported by `warm_up`, after the model
+
+    forwarded.input_seconds = limits.HOOK_SECONDS
+    return command.answer(words)

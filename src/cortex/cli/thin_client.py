@@ -1,0 +1,250 @@
+"""Forwards a command line to the resident process, and prints its answer.
+
+This module uses only what Python has loaded at its start, so that a forwarded command costs little more than that
+start. `cli/resident/DESIGN.md` describes the messages.
+"""
+
+import _thread
+import io
+import marshal
+import os
+import sys
+import time
+
+from cortex import channel
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from contextlib import ExitStack
+    from typing import Any, NoReturn
+
+    from cortex.channel import Channel
+    from cortex.progress import Progress
+
+# The commands that may be forwarded, by their first word. None of them asks, destroys, streams or names a file.
+FORWARDED = {
+    "": "activity entities graph history hook-facts list path projects recall search show status store votes",
+    "code": "callees callers cycles dependencies facts graph hierarchy impact map outline paths references search show"
+    " similar status tests unused",
+    "document": "list",
+    "episode": "list",
+    "lock": "list",
+    "pattern": "list",
+    "session": "list show status",
+    "workspace": "list show",
+}
+# How long the resident process may be silent. It sends a sign of life every second while it works.
+SILENCE_SECONDS = 5.0
+# The same until it has accepted the command, where giving up loses nothing.
+ACCEPT_SECONDS = 2.0
+HOOK_ACCEPT_SECONDS = 0.5
+
+_VALUED_OPTIONS = ("--db", "--project")
+_READ_BYTES = 1 << 16
+
+
+def is_forwardable(argv: list[str]) -> bool:
+    """Whether a command line names a hook or one of the FORWARDED commands."""
+    if not {"-h", "--help"}.isdisjoint(argv):
+        return False
+    if argv[:1] == ["hook"]:
+        return len(argv) > 2 and "--waiting" not in argv
+    words = list(argv)
+    while words and (words[0] == "--json" or words[0].partition("=")[0] in _VALUED_OPTIONS):
+        del words[: 2 if words[0] in _VALUED_OPTIONS else 1]
+    first, second = [*words, "", ""][:2]
+    return first in FORWARDED[""].split() or (bool(first) and second in FORWARDED.get(first, "").split())
+
+
+def describe_process() -> "tuple[Any, ...]":
+    """The properties that Python keeps for a whole process. The resident process serves only clients that match."""
+    home = os.environ.get("HOME"), os.environ.get("USERPROFILE")
+    return *home, os.environ.get("TZ"), time.tzname, time.timezone, sys.getfilesystemencoding()
+
+
+def identify_path(path: str) -> tuple[int, int]:
+    """The device and inode of a file or folder. They differ for a process that sees another one under that name."""
+    status = os.stat(path)
+    return status.st_dev, status.st_ino
+
+
+def forward(argv: list[str]) -> bool:
+    """Let the resident process run a command, and exit with its code. Return if the command has to run here.
+
+    The result says whether the resident process may have done a part of it.
+    """
+    streams = sys.stdin, sys.stdout, sys.stderr
+    if os.environ.get("CORTEX_RESIDENT") == "off" or sys.flags.dev_mode or None in streams:
+        return False
+    exchange = _Exchange(argv)
+    try:
+        answer = exchange.run()
+    except (OSError, EOFError):  # a sandbox, or the process has died or hangs
+        answer = None
+    finally:
+        exchange.close()
+    if answer is not None and answer[0] == "done":
+        _exit_with(*answer[1:], is_hook=exchange.is_hook)
+    if exchange.input is not None:
+        sys.stdin = io.TextIOWrapper(io.BufferedReader(exchange.input))
+    # A command is handed back before it changes anything. A hook may have noted what it was going to tell.
+    return exchange.is_accepted and (answer is None or exchange.is_hook)
+
+
+class _Exchange:
+    """One command's conversation with the resident process."""
+
+    def __init__(self, argv: list[str]) -> None:
+        self.is_hook = argv[0] == "hook"
+        self.is_accepted = False
+        self.input: _PendingInput | None = None
+        self._argv = argv
+        self._connection: Channel | None = None
+        self._bars: tuple[ExitStack, Progress] | None = None
+
+    def run(self) -> "tuple[Any, ...] | None":
+        """Return the last message; None if there is no resident process."""
+        if (home := _find_home(self._argv)) is None:
+            return None
+        address_file = f"{channel.name_files(*channel.locate_resident(home))}.address"
+        os.close(os.open(address_file, os.O_RDWR))  # fails in a sandbox that may not write to the home
+        connection = self._connection = channel.connect(address_file)
+        if connection is None:
+            return None
+        self._receive(connection)  # the greeting
+        connection.send_bytes(marshal.dumps(("run", self._argv, describe_process(), _describe_invocation())))
+        while (message := marshal.loads(self._receive(connection)))[0] not in ("done", "declined"):  # noqa: S302  # nosec B302
+            if message[0] == "accept":
+                connection.send_bytes(marshal.dumps([_probe(path) for path in message[1]]))
+                self.is_accepted = True
+            elif message[0] == "input":
+                self.input = _PendingInput(message[1])
+                connection.send_bytes(marshal.dumps(self.input.wait(message[2])))
+            elif message[0] == "progress":
+                self._draw(*message[1:])
+        last: tuple[Any, ...] = message
+        return last
+
+    def close(self) -> None:
+        if self._connection is not None:
+            self._connection.close()
+        if self._bars is not None:
+            self._bars[0].close()
+
+    def _receive(self, connection: "Channel") -> bytes:
+        waiting = HOOK_ACCEPT_SECONDS if self.is_hook else ACCEPT_SECONDS
+        if not connection.poll(SILENCE_SECONDS if self.is_accepted else waiting):
+            raise TimeoutError
+        return connection.recv_bytes()
+
+    def _draw(self, notes: bytes, done: int, total: int, label: str) -> None:
+        _write_notes(notes)
+        if self._bars is None:
+            from contextlib import ExitStack  # only long work at a terminal pays for these
+
+            from cortex.cli.progress import show_progress
+
+            stack = ExitStack()
+            self._bars = stack, stack.enter_context(show_progress())
+        self._bars[1](done, total, label)
+
+
+class _PendingInput(io.RawIOBase):
+    """Standard input, read by a thread. If the command runs here after all, it reads the same bytes from this."""
+
+    def __init__(self, bytes_max: int) -> None:
+        self._data = bytearray()
+        self._reading = _thread.allocate_lock()
+        self._reading.acquire()
+        _thread.start_new_thread(self._read, (bytes_max,))
+
+    def wait(self, seconds: float) -> bytes | None:
+        """Return the whole input; None if it has not ended within `seconds`, which is -1 for no limit."""
+        if not self._reading.acquire(timeout=seconds):
+            return None
+        self._reading.release()
+        return bytes(self._data)
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: "Any") -> int:
+        with self._reading:
+            count = min(len(buffer), len(self._data))
+            buffer[:count] = self._data[:count]
+            del self._data[:count]
+        return count
+
+    def _read(self, bytes_max: int) -> None:
+        try:
+            while len(self._data) < bytes_max and (block := os.read(0, min(_READ_BYTES, bytes_max - len(self._data)))):
+                self._data += block
+        except OSError:  # half an input must not be taken for the whole
+            self._data.clear()
+        finally:
+            self._reading.release()
+
+
+def _find_home(argv: list[str]) -> str | None:
+    """Cortex's folder, if it can be told without loading the settings."""
+    home = os.environ.get("CORTEX_HOME") or os.path.join("~", ".cortex")
+    if argv[0] == "hook":
+        for word, following in zip(argv, [*argv[1:], ""], strict=True):
+            if word.partition("=")[0] == "--home":
+                home = word.partition("=")[2] or following
+    return None if "$" in home or "%" in home else os.path.expanduser(home)
+
+
+def _describe_invocation() -> "dict[str, Any]":
+    try:
+        columns = os.get_terminal_size(1).columns
+    except OSError:
+        columns = 0
+    streams = {name: getattr(sys, name) for name in ("stdin", "stdout", "stderr")}
+    return {
+        "folder": os.getcwd(),
+        "environ": dict(os.environ),
+        "streams": {name: (stream.isatty(), stream.encoding) for name, stream in streams.items()},
+        "columns": columns,
+    }
+
+
+def _probe(path: str) -> tuple[int, int]:
+    """Identify a folder that this process can list, or a file that it can write. Raises OSError otherwise."""
+    if os.path.isdir(path):
+        os.scandir(path).close()
+    else:
+        os.close(os.open(path, os.O_RDWR))
+    return identify_path(path)
+
+
+def _exit_with(code: int, output: list[tuple[str, bytes]], *, is_hook: bool) -> "NoReturn":
+    """Write the output, and end as the command would have if it could not write it."""
+    for name, data in output:
+        if name == "stderr":
+            _write_notes(data)
+            continue
+        try:
+            sys.stdout.buffer.write(data)
+            sys.stdout.buffer.flush()
+        except OSError as error:
+            os._exit(code if is_hook else _report_write_error(error))
+    os._exit(code)
+
+
+def _report_write_error(error: OSError) -> int:
+    from cortex.cli import exit_codes, terminal  # only a failed write pays for these
+
+    if terminal.is_broken_pipe(error):
+        return exit_codes.BROKEN_PIPE
+    text = exit_codes.text_of_error(terminal.explain_write_error(error, "standard output"))
+    exit_codes.print_error(text, as_json=False)
+    return text.exit_code
+
+
+def _write_notes(data: bytes) -> None:
+    try:
+        sys.stderr.buffer.write(data)
+        sys.stderr.buffer.flush()
+    except OSError:  # notes that cannot be written are no failure
+        pass

@@ -1,0 +1,35 @@
+"""Facts for a prompt, matched by meaning as well. Only the resident process does this, since it has the model."""
+
+import asyncio
+from contextlib import closing
+from dataclasses import replace
+
+import msgspec
+from msgspec import structs
+
+from cortex.app import App, open_app
+from cortex.integrations.hooks.recall_from_file import HOOK_BUSY_MS, HookQuery
+from cortex.memory.prompts.selection import HookFacts
+from cortex.ops.invoke import invoke
+from cortex.ops.search.hook_facts import SelectHookFacts, select_hook_facts
+from cortex.settings import Settings
+
+# Time for embedding the facts that commands have stored since the last search.
+EMBED_PENDING_MS = 100
+
+
+def select_facts(settings: Settings, query: HookQuery) -> HookFacts:
+    """Select from the shared and the private file, as a node does. Raises a CortexError, soon if a file is locked."""
+    hurried = structs.replace(settings, busy_timeout_ms=HOOK_BUSY_MS, project=query.project)
+    with closing(open_app(hurried, face="cli", create=False)) as app:
+        return asyncio.run(_select(app, msgspec.convert(msgspec.to_builtins(query), SelectHookFacts)))
+
+
+async def _select(app: App, request: SelectHookFacts) -> HookFacts:
+    ctx = app.context
+    for opened in [ctx, await ctx.private.open()] if ctx.private.exists() else [ctx]:
+        await opened.semantic_index.settle_if_possible(for_ms=EMBED_PENDING_MS)
+    # A caller that is alone would wait a whole second for a backlog.
+    found = await invoke(replace(ctx, caller=replace(ctx.caller, alone=False)), select_hook_facts, request)
+    assert isinstance(found, HookFacts)
+    return found

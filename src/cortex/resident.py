@@ -1,0 +1,118 @@
+"""The resident process as other processes see it: whether to use it, and how to start, find and stop it."""
+
+import os
+import time
+from contextlib import suppress
+from pathlib import Path
+
+from cortex import channel
+from cortex.errors import Unavailable
+from cortex.settings import Settings
+from cortex.system import file_lock, invocation
+from cortex.system.daemon.files import DaemonFiles
+from cortex.system.files import stat_or_none
+
+# Where the process cannot listen, or is killed with each command as in some sandboxes, starting it is a waste.
+# So it is started this often within the window, not counting the starts that ended in order.
+STARTS_MAX = 3
+STARTS_WINDOW_SECONDS = 300
+# How long a new process may take to get its lock.
+STARTING_SECONDS = 10
+STOP_SECONDS = 10
+
+
+def locate_files(home: Path) -> DaemonFiles:
+    """The files of this installation's resident process for a home."""
+    folder, place, installation = channel.locate_resident(str(home))
+    return DaemonFiles(Path(folder), place, installation, title="the resident process", log_name="resident.log")
+
+
+def is_enabled(settings: Settings) -> bool:
+    """Whether the setting `resident` allows the process here."""
+    if settings.resident == "auto":
+        return settings.edge_mode == "off" and invocation.ENVIRON.get("CI", "").lower() in ("", "0", "false")
+    return settings.resident == "on"
+
+
+def admit(settings: Settings) -> None:
+    """In the resident process, accept the running command for its memory, or raise RunLocally."""
+    current = invocation.CURRENT.get()
+    if current.is_forwarded:
+        if not (paths := _list_served_files(settings)):
+            raise invocation.RunLocally
+        current.accept(paths)
+
+
+def start_if_wanted(settings: Settings) -> None:
+    """After a command that found no resident process, start one for the next. Does not wait for it."""
+    if invocation.CURRENT.get().wants_resident and _list_served_files(settings):
+        start(settings)
+
+
+def start(settings: Settings) -> bool:
+    """Start the process unless it runs, and return at once. False if none runs or is starting."""
+    files = locate_files(settings.home)
+    with suppress(OSError, Unavailable):  # as in a sandbox; everything works without the process
+        if os.name == "posix" and (status := stat_or_none(settings.home)) and status.st_uid != os.geteuid():
+            return False  # under sudo, the owner could no longer use its files
+        with files.open_file(files.starting_lock) as handle, file_lock.try_lock(handle) as is_ours:
+            return not is_ours or files.is_running() or _start_once(settings, files, handle)
+    return False
+
+
+def find_pid(home: Path) -> int | None:
+    """The id of this installation's resident process; None unless it is ready for commands."""
+    files = locate_files(home)
+    with suppress(OSError, ValueError):
+        return int(files.listening_lock.read_bytes()) if files.is_running() else None
+    return None
+
+
+def stop(home: Path) -> list[int]:
+    """End the resident processes of all installations, and return their ids. Raises OSError, TimedOut."""
+    from cortex.system.daemon.launch import stop_processes  # a hook has no time to import it
+
+    return stop_processes(locate_files(home), STOP_SECONDS)
+
+
+def dismiss(home: Path) -> None:
+    """Make the resident processes unreachable without connecting to them. They notice that and end."""
+    for address_file in locate_files(home).list_addresses():
+        with suppress(OSError):  # the home cannot be written, so this process has never used them
+            address_file.unlink()
+
+
+def _list_served_files(settings: Settings) -> list[Path]:
+    """The files that a client must be able to write; none if the resident process does not serve these settings.
+
+    It never uses the network, where the proxies and certificates of each client would count.
+    """
+    if not is_enabled(settings) or settings.url is not None or stat_or_none(settings.roster_path) is not None:
+        return []
+    databases = [path for path in (settings.db, settings.private_db) if stat_or_none(path) is not None]
+    return databases or list(settings.code_folder.glob("[!.]*/work.db"))[:1]
+
+
+def _start_once(settings: Settings, files: DaemonFiles, handle: int) -> bool:
+    """Start the process if the earlier starts, whose times the starting lock lists, allow it."""
+    now, listed = time.time(), files.starting_lock.read_bytes().split()
+    starts = [
+        at for at in (int(word) / 1000 for word in listed if word.isdigit()) if 0 <= now - at < STARTS_WINDOW_SECONDS
+    ]
+    lock = stat_or_none(files.listening_lock)
+    if starts and now - starts[-1] < STARTING_SECONDS and (lock is None or lock.st_mtime < starts[-1]):
+        return True  # the last one has not got to its lock yet
+    if len(starts) >= STARTS_MAX:
+        return False
+    os.ftruncate(handle, 0)
+    os.write(handle, b" ".join(b"%d" % (at * 1000) for at in (*starts, now)))
+    _spawn(settings, files)
+    return True
+
+
+def _spawn(settings: Settings, files: DaemonFiles) -> None:
+    from cortex.system.daemon.launch import spawn_detached  # most commands find the process running
+    from cortex.system.python_command import build_python_command
+
+    model = (str(settings.embedder_folder), settings.embedder_local_model) if settings.embedder_kind == "local" else ()
+    spawn_detached(files, build_python_command("-m", "cortex.cli.resident", str(files.folder.parent), *model))

@@ -1,0 +1,1 @@
+"""How a background process is started, found, authenticated and stopped: the code worker and the resident process."""
