@@ -11,10 +11,26 @@ import cortex
 from cortex.__main__ import LONG_RUNNING, SINGLE_THREADED, names_command
 from cortex.cli.command_tree import lines
 from cortex.cli.main import main
+from cortex.memory.review import waiting
 from cortex.ops.catalog import OPERATIONS, load_module_operations
+from repositories import CodeHome, Repository
 
 ROOT = Path(__file__).parents[2]
 HELP_LINES = [[], ["--help"], ["-h"], ["help"]]
+
+# Each of these brings many others with it, and no everyday command needs it.
+SLOW_MODULES = {
+    "cortex.cli.output.report_renderers",
+    "cortex.importers",
+    "cortex.memory.graph.extract",
+    "cortex.ops.code.operations",
+    "cortex.ops.facts.erase",
+    "cortex.ops.memory_operations",
+    "cortex.ops.verification.schedule",
+    "cortex.ops.votes.ballots",
+    "http.client",
+    "numpy",
+}
 
 RUN_AND_LIST_MODULES = """
 import sys
@@ -31,6 +47,55 @@ def run_command(*arguments: str, cwd: Path | None = None, **environ: str) -> tup
     command = [sys.executable, "-c", RUN_AND_LIST_MODULES, *arguments]
     done = subprocess.run(command, capture_output=True, text=True, check=True, cwd=cwd, env=os.environ | environ)
     return done.stdout, set(done.stderr.rpartition("imported:")[2].split())
+
+
+def count_own(modules: set[str]) -> int:
+    return sum(name.partition(".")[0] == "cortex" for name in modules)
+
+
+@pytest.mark.parametrize("has_private_file", [False, True])
+@pytest.mark.parametrize(
+    ("line", "modules_max"),
+    [("list", 265), ("store Friday", 290), ("search orders --mode text", 265), ("recall", 270), ("status", 310)],
+)
+def test_an_everyday_command_imports_only_its_part(line: str, modules_max: int, has_private_file: bool) -> None:
+    assert 0 == main(["store", "Orders ship on Monday"])
+    assert not has_private_file or 0 == main(["store", "--private", "The door code is in the drawer"])
+
+    _, imported = run_command(*line.split())
+
+    assert set() == imported & SLOW_MODULES
+    assert count_own(imported) <= modules_max
+
+
+def test_a_code_command_imports_only_its_part(tmp_path: Path) -> None:
+    with CodeHome(tmp_path / "home", code_worker="on") as home:
+        shop = Repository(tmp_path / "shop", home).write({"a.py": "def pay(): pass\ndef run(): pay()"}).commit()
+
+        printed, imported = run_command("code", "callers", "pay", cwd=shop.root, **home.environ)
+
+    assert "run" in printed
+    assert set() == imported & {*SLOW_MODULES, "cortex.syntax", "cortex.ops.facts.write"}
+    assert count_own(imported) <= 280
+
+
+def test_embedding_does_not_import_masked_arrays() -> None:
+    program = (
+        "import sys, numpy; before = 'numpy.ma' in sys.modules\n"
+        "from cortex.embed import embedder, stub; embedder.embed_texts(stub.WordEmbedder(), ['orders'])\n"
+        "assert before == ('numpy.ma' in sys.modules)"
+    )
+
+    subprocess.run([sys.executable, "-c", program], check=True)
+
+
+def test_status_counts_the_review_queue_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert 0 == main(["store", "Orders ship on Monday"]) == main(["store", "--private", "The code is in the drawer"])
+    files_counted: list[int] = []
+    monkeypatch.setattr(waiting, "count_cases", lambda sources, *_, **__: files_counted.append(len(sources)) or 0)
+
+    assert 0 == main(["status"])
+    assert [2] == files_counted
 
 
 def test_the_command_table_and_the_help_are_current() -> None:

@@ -1,6 +1,5 @@
 """Exit codes, and how an error is told."""
 
-import difflib
 from dataclasses import dataclass
 
 import click
@@ -54,6 +53,8 @@ def text_of_usage(error: click.ClickException) -> ErrorText:
     context = error.ctx if isinstance(error, click.UsageError) else None
     hints: list[str] = []
     if isinstance(error, click.NoSuchOption):
+        import difflib  # only a mistyped option needs it
+
         message = f"no such option: {error.option_name}"
         # The dashes that all options share would make any two short ones look alike.
         known = {name.lstrip("-"): name for name in _options(context)}

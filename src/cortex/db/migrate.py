@@ -4,7 +4,7 @@ import hashlib
 from contextlib import closing
 from dataclasses import dataclass
 from functools import cache, cached_property
-from importlib import resources
+from pathlib import Path
 
 import apsw
 
@@ -31,7 +31,7 @@ class Migration:
 @cache
 def load_migrations() -> tuple[Migration, ...]:
     """The migrations of this version, in order."""
-    folder = resources.files("cortex.db").joinpath("migrations")
+    folder = Path(__file__).with_name("migrations")  # `importlib.resources` is slow to import
     names = sorted(entry.name for entry in folder.iterdir() if entry.name.endswith(".sql"))
     found = tuple(Migration(int(name[:4]), name, folder.joinpath(name).read_text(encoding="utf-8")) for name in names)
     assert [m.number for m in found] == list(range(1, len(found) + 1)), "migrations are numbered without gaps"

@@ -12,7 +12,7 @@ from cortex.memory import projects
 from cortex.memory.lookup import Filters
 from cortex.memory.prompts import word_match
 from cortex.memory.prompts.word_match import PromptMatch
-from cortex.memory.search import search
+from cortex.memory.search.vector_filter import vector_filter
 from cortex.memory.time_view import TimeView
 
 NEUTRAL_PROMPT = "Please look at the code and change it"
@@ -28,7 +28,7 @@ def match_meaning(
 ) -> list[PromptMatch]:
     """The facts that reach the threshold, the nearest first."""
     numbers = projects.find_numbers(tx, filters.projects, filters.reach)
-    narrow = search.vector_filter(filters, view, numbers)
+    narrow = vector_filter(filters, view, numbers)
     nearest = near_prompt(tx, PASSAGE, NEIGHBOURS, narrow) if numbers else []
     if not nearest:
         return []

@@ -22,6 +22,7 @@ from cortex.memory import lookup, projects
 from cortex.memory.search import ranked_lists, search
 from cortex.memory.search.cache_revalidate import NewFacts
 from cortex.memory.search.search import Hit, Ranking, SearchQuery
+from cortex.memory.search.vector_filter import vector_filter
 from cortex.memory.time_view import TimeView
 
 
@@ -76,7 +77,7 @@ def rerank(
     `added` are facts of which none has a word of the query.
     """
     depth = search.depth_of(wanted, windows=False)
-    narrow = search.vector_filter(filters, view, projects.find_numbers(tx, filters.projects, filters.reach))
+    narrow = vector_filter(filters, view, projects.find_numbers(tx, filters.projects, filters.reach))
     gone = set(added.hidden) - _visible(tx, added.hidden, narrow)
     words = None if kept.words is None else [one for one in _unpacked(kept.words) if one[0] not in gone]
     new = [*added.rows, *kept.due]

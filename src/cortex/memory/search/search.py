@@ -46,6 +46,7 @@ from cortex.memory.search.ranked_lists import ListReader
 from cortex.memory.search.snippets import Snippet
 from cortex.memory.search.speakers import Speakers
 from cortex.memory.search.time_phrases import TimePhrase
+from cortex.memory.search.vector_filter import vector_filter
 from cortex.memory.time_view import TimeView
 from cortex.trust import tally
 
@@ -321,18 +322,6 @@ def _hour(now: str) -> datetime:
 def recency_until(now: str) -> str:
     """When the boost of what is recent next changes."""
     return times.canonical(_hour(now) + timedelta(hours=1))
-
-
-def vector_filter(filters: lookup.Filters, view: TimeView, numbers: tuple[int, ...] | None) -> VectorFilter:
-    chosen, given = filters.condition()
-    visible, bindings = view.condition()
-    return VectorFilter(
-        sql=f"{chosen} AND {visible}",
-        bindings={**given, **bindings},
-        projects=numbers,
-        believed=view.known_at is None and view.before is None,
-        apart=filters.reach.limited,
-    )
 
 
 def _facts(tx: Tx, fused: Sequence[Fused], columns: str) -> dict[int, Fact]:

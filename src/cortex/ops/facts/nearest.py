@@ -16,7 +16,7 @@ from cortex.memory.language_share import is_foreign
 from cortex.memory.model import NEAREST_MAX, ComparedBy, NearbyFact, RevisionContent, StoredFact
 from cortex.memory.nearest import word_overlap
 from cortex.memory.nearest.word_overlap import COMPARED_CHARS
-from cortex.memory.search import search
+from cortex.memory.search.vector_filter import vector_filter
 from cortex.memory.time_view import TimeView, effective_now
 from cortex.ops.context import Context
 from cortex.settings.project_detection import USER
@@ -125,5 +125,5 @@ def _filter_others(tx: Tx, ctx: Context, fact: StoredFact) -> VectorFilter:
     names = (USER, ctx.caller.project if fact.project == USER else fact.project)
     filters = lookup.Filters(projects=names, reach=ctx.reach, sessions="without", hide_false=True)
     view = TimeView(as_of=effective_now(tx, ctx.now()))
-    narrow = search.vector_filter(filters, view, projects.find_numbers(tx, names, ctx.reach))
+    narrow = vector_filter(filters, view, projects.find_numbers(tx, names, ctx.reach))
     return replace(narrow, sql=f"{narrow.sql} AND r.fact_id <> :own", bindings={**narrow.bindings, "own": fact.id})

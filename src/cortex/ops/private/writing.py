@@ -2,7 +2,7 @@
 
 import hashlib
 from contextlib import suppress
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from msgspec import structs
 
@@ -11,13 +11,14 @@ from cortex.memory import projects, slots
 from cortex.memory.changes import bulk_erase
 from cortex.memory.personal_preferences import is_about_person
 from cortex.ops.facts import preferences
-from cortex.ops.facts.projects import RenameProject
 from cortex.ops.facts.read import ShowFact
-from cortex.ops.facts.selection import PREVIEW_FACTS, FactSelector
 from cortex.ops.facts.write import ForgetFact, StoreFact, StoreFacts
 from cortex.ops.private import replacing
 from cortex.ops.private.files import BothFiles, Run
 from cortex.settings.project_detection import USER
+
+if TYPE_CHECKING:
+    from cortex.ops.facts.projects import RenameProject
 
 STORED_NOTE = "Private: it stays on this machine."
 
@@ -84,6 +85,8 @@ async def forget(both: BothFiles, request: ForgetFact) -> Any:
 
 async def remove_many(both: BothFiles, request: Any) -> Any:
     """Preview, retract or erase a selection in both files, under one digest."""
+    from cortex.ops.facts.selection import PREVIEW_FACTS  # a store should not wait for this import
+
     previews = []
     for run, part in await _split_selection(both, structs.replace(request, yes=False, if_digest=None)):
         try:
@@ -115,6 +118,8 @@ async def _forget_shared_copies(both: BothFiles, request: Any) -> None:
 
     A selection by ids or of all projects has them in its shared part.
     """
+    from cortex.ops.facts.selection import FactSelector  # as above
+
     if getattr(request, "ids", None) or not _is_only_private(both, request):
         return
     # The requests that erase a project or a tag have only some of a selector's fields.
@@ -149,7 +154,7 @@ async def _split_selection(both: BothFiles, request: Any) -> list[tuple[Run, Any
     return [(both.shared, request), (both.private, request)]
 
 
-async def rename_project(both: BothFiles, request: RenameProject) -> Any:
+async def rename_project(both: BothFiles, request: "RenameProject") -> Any:
     """The private facts of a project follow its new name."""
     if not await both.ctx.database.read(lambda tx: projects.has_facts(tx, request.old)):
         return await both.shared(request)
