@@ -13,6 +13,7 @@ from cortex.memory.project_access import ProjectAccess
 from cortex.memory.review import updates, waiting
 from cortex.ops.facts.commands import FactRetracted, FactsStored
 from cortex.ops.permissions import Permissions
+from cortex.ops.review.files import ReviewFiles
 from cortex.ops.review.model import ReviewItem, ReviewOutcome
 from cortex.requests import (
     AddAgent,
@@ -242,6 +243,19 @@ def test_bulk_retraction_is_undone_as_a_whole(memory: Memory) -> None:
     assert current(memory) == set()
     undo(memory)
     assert {(fact.content, fact.actor, fact.valid_from) for fact in memory.call(ListFacts()).facts} == before
+
+
+def test_undo_reads_two_snapshots_for_any_number_of_items(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+    for text in (STATUS, "Thanks, looks good", "212 passed"):
+        store(memory, text)
+    decide(memory, "junk", "retract")
+    reads, read = [], ReviewFiles.read
+    monkeypatch.setattr(ReviewFiles, "read", lambda *arguments: reads.append(1) or read(*arguments))
+
+    outcomes = memory.call(UndoReview()).outcomes
+
+    assert (3, 2) == (len(outcomes), len(reads))
+    assert sum("Thanks, looks good" in outcome.summary for outcome in outcomes) == 1
 
 
 def test_duplicates_with_and_without_meta(memory: Memory) -> None:

@@ -65,8 +65,16 @@ async def _undo(ctx: Context, request: UndoReview) -> ReviewOutcome:
     if not steps:
         raise NotFound("there is no decision to undo", "it may have been undone already")
     outcomes = [describe_failure(name, NotFound("there is no such decision to undo", "")) for name in missing]
-    for name, of_item in groupby(steps, key=lambda pair: pair[1].name[:ITEM_DIGITS]):
-        outcomes.append(await _undo_item(files, name, list(of_item)))
+    items = [(name, list(own)) for name, own in groupby(steps, key=lambda pair: pair[1].name[:ITEM_DIGITS])]
+    results = [await _undo_item(files, own) for _, own in items]
+    facts = [own[-1][1].fact_id for _, own in items]
+    quotes = await files.read(None, lambda reader: [_quote_fact(reader, fact_id) for fact_id in facts])
+    for (name, _), fact_id, quote, result in zip(items, facts, quotes, results, strict=True):
+        if isinstance(result, CortexError):
+            outcomes.append(describe_failure(name, result))
+        else:
+            summary = " ".join([f"Undid the decision about {short(fact_id)}{quote}.", *result])
+            outcomes.append(ItemOutcome(item=name, summary=summary))
     return ReviewOutcome(ok=not any(outcome.error for outcome in outcomes), outcomes=outcomes)
 
 
@@ -83,8 +91,11 @@ def _read_steps(reader: RowReader, ctx: Context, names: list[str]) -> tuple[list
     return sorted(steps, key=lambda pair: pair[1].name, reverse=True), [name for name in names if name not in known]
 
 
-async def _undo_item(files: ReviewFiles, name: str, steps: list[tuple[int, ReviewStep]]) -> ItemOutcome:
-    """A step that can never be undone is closed too, so that it does not block the decisions before it."""
+async def _undo_item(files: ReviewFiles, steps: list[tuple[int, ReviewStep]]) -> list[str] | CortexError:
+    """Undo the steps of one item. Returns notes for the user, or the failure.
+
+    A step that can never be undone is closed too, so that it does not block the decisions before it.
+    """
     notes: list[str] = []
     failure: CortexError | None = None
     closed: list[tuple[int, ReviewStep, NewMark | None]] = []
@@ -106,11 +117,7 @@ async def _undo_item(files: ReviewFiles, name: str, steps: list[tuple[int, Revie
                 marks, done = tuple(mark for _, mark in own if mark), tuple(step for step, _ in own)
                 command = ReviewRecorded(actor=ctx.caller.actor, at=ctx.now(), marks=marks, steps=done, is_undo=True)
                 await ctx.journal.commit(command)
-    if failure is not None:
-        return describe_failure(name, failure)
-    first = steps[-1][1].fact_id
-    text = await files.read(None, partial(_quote_fact, fact_id=first))
-    return ItemOutcome(item=name, summary=" ".join([f"Undid the decision about {short(first)}{text}.", *notes]))
+    return notes if failure is None else failure
 
 
 def _quote_fact(reader: RowReader, fact_id: str) -> str:
