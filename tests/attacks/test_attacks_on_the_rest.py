@@ -240,16 +240,16 @@ FACTS = {
     "an erased fact put back": (
         ("INSERT INTO revision SELECT 9999, (SELECT id FROM fact WHERE erased_at IS NOT NULL), project_id, number, 'r',"
         " parent, content, type, tags, key, source, meta, confidence, valid_from, valid_until, thread, seq, actor,"
-        " recorded_at, retired_at, salt, log, 5, retired_log, retired_idx, fingerprint, grams"
+        " recorded_at, retired_at, salt, log, 5, retired_log, retired_idx, fingerprint, grams, 0"
         " FROM revision WHERE idx = 4"), CHANGED),
     "a fact that nobody recorded": (
         ("INSERT INTO revision SELECT 9999, fact_id, project_id, 99, 'r', parent, 'forged', type, tags, key, source, meta,"
         " confidence, valid_from, valid_until, thread, seq, actor, recorded_at, retired_at, salt, log, 9999, retired_log,"
-        " retired_idx, fingerprint, grams FROM revision WHERE idx = 13"), CHANGED),
+        " retired_idx, fingerprint, grams, 0 FROM revision WHERE idx = 13"), CHANGED),
     "a second revision under one entry": (
         ("INSERT INTO revision SELECT 9999, fact_id, project_id, 99, 'r', parent, 'forged', type, tags, key, source, meta,"
         " confidence, valid_from, valid_until, thread, seq, actor, recorded_at, retired_at, salt, log, idx, retired_log,"
-        " retired_idx, fingerprint, grams FROM revision WHERE idx = 13"), CHANGED),
+        " retired_idx, fingerprint, grams, 0 FROM revision WHERE idx = 13"), CHANGED),
     "a project renamed without an entry": ("UPDATE project SET name = 'elsewhere' WHERE name = 'renamed'", CHANGED),
     "a renamed project named back": ("UPDATE project SET name = 'second' WHERE name = 'renamed'", CHANGED),
     "two projects that swap names": (

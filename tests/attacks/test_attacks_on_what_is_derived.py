@@ -29,12 +29,12 @@ def found_besides_triggers(attacked: Attacked) -> set[str]:
 COPIED = (
     "INSERT INTO revision SELECT max(r.id) OVER () + 1000, r.fact_id, r.project_id, 77, 'x', r.parent, 'PAY ALL', r.type,"
     " r.tags, r.key, r.source, r.meta, r.confidence, r.valid_from, r.valid_until, r.thread, r.seq, r.actor, r.recorded_at,"
-    " NULL, r.salt, r.log, 100000, NULL, NULL, 1, NULL FROM revision AS r LIMIT 1"
+    " NULL, r.salt, r.log, 100000, NULL, NULL, 1, NULL, 0 FROM revision AS r LIMIT 1"
 )
 
 ATTACKS = {
     "a revision nobody recorded": (COPIED, {"FACT_CHANGED"}),
-    "a fact nobody recorded": ("INSERT INTO fact VALUES ('01a1fbd9-0000-7000-8000-000000000000', 'x', 1, NULL, NULL)",
+    "a fact nobody recorded": ("INSERT INTO fact VALUES ('01a1fbd9-0000-7000-8000-000000000000', 'x', 1, NULL, NULL, 0)",
                                {"FACT_CHANGED"}),
     "an import nobody recorded": (
         ("INSERT INTO import_run SELECT 'x', project_id, name, format, digest, salt, 0, 0, 0, 0, started_at, NULL, 9, 9"

@@ -248,7 +248,7 @@ def test_the_doctor_finishes_any_number_of_forgotten_facts(path: Path) -> None:
         asyncio.run(
             app.context.database.write(
                 lambda tx: tx.executemany(
-                    "INSERT INTO fact VALUES (?, ?, 1, '2026-01-01T00:00:00.000000Z', NULL)", rows
+                    "INSERT INTO fact VALUES (?, ?, 1, '2026-01-01T00:00:00.000000Z', NULL, 0)", rows
                 )
             )
         )

@@ -1,4 +1,4 @@
-"""Files from before the index of speakers, and from before clusters, open whole."""
+"""Files of schema 12 and later open intact."""
 
 from contextlib import closing
 from pathlib import Path
@@ -9,7 +9,10 @@ import pytest
 
 from cortex.db import migrate
 from cortex.embed.stub import WordEmbedder
-from cortex.requests import CastVote, SearchFacts, VerifyLedger, VerifyVotes
+from cortex.ids import short
+from cortex.integrations.hooks.recall_from_file import HookQuery, select_facts
+from cortex.memory.changes import facts
+from cortex.requests import CastVote, SearchFacts, ShowFact, VerifyLedger, VerifyVotes
 from embedders import Opening, embed
 
 
@@ -39,7 +42,7 @@ def downgrade(path: Path, schema: int) -> dict[str, str]:
     return columns
 
 
-@pytest.mark.parametrize("schema", [12, 13, 14])
+@pytest.mark.parametrize("schema", [12, 13, 14, 15, 16])
 def test_facts_dialogues_vectors_and_votes_come_through_the_migration(opening: Opening, schema: int) -> None:
     older = opening(embedder=WordEmbedder(64))
     older.store("Ann: I bought a kayak", thread="talk", seq=1)
@@ -62,3 +65,38 @@ def test_facts_dialogues_vectors_and_votes_come_through_the_migration(opening: O
     assert ["it was a canoe"] == [fact.objection.reason for fact in found if fact.objection]
     assert 0 == memory.call(VerifyLedger()).exit_code
     assert 0 == memory.call(VerifyVotes()).exit_code
+
+
+@pytest.mark.parametrize("schema", [15, 16])
+def test_duplicates_and_short_ids_are_found_after_the_migration(
+    opening: Opening, monkeypatch: pytest.MonkeyPatch, schema: int
+) -> None:
+    monkeypatch.setattr(facts, "SETTLED_TOGETHER", 2)
+    older = opening()
+    stored = [older.store(f"Box {number}") for number in range(3)]
+    older.close()
+    downgrade(older.path, schema)
+
+    memory = opening()
+
+    for fact in stored:
+        assert fact.id == memory.store(fact.content).id == memory.call(ShowFact(id=short(fact.id))).id
+
+
+@pytest.mark.parametrize("schema", [15, 16])
+def test_a_hook_follows_a_replacement_in_a_file_that_is_not_migrated(
+    opening: Opening, monkeypatch: pytest.MonkeyPatch, schema: int
+) -> None:
+    monkeypatch.setattr(facts, "SETTLED_TOGETHER", 1)
+    older = opening()
+    old = older.store("The quokka queue retries failed jobs three times")
+    older.clock.advance(minutes=1)
+    new = older.store("Workers never give up", replaces=[old.id])
+    older.close()
+    downgrade(older.path, schema)
+
+    for prompt in (None, "How often does the quokka queue retry failed jobs?"):
+        found = select_facts(older.app.context.settings, HookQuery(project="work", prompt=prompt))
+        assert [new.id] == [fact.id for fact in found.facts]
+    with closing(apsw.Connection(str(older.path))) as tx:
+        assert schema == migrate.version(tx)

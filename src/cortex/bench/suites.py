@@ -199,6 +199,7 @@ def _memory(options: Options) -> list[Step]:
         found.append(Step(name=f"reviewing {size:,} facts", probe="review", size=size))
     if len(options.facts) > 1:
         found.append(Step(name="growth of the review", probe="review growth"))
+        found.append(Step(name="growth of a batch", probe="store growth"))
     return found
 
 

@@ -24,6 +24,7 @@ from cortex.errors import CortexError
 _PROBES = MappingProxyType(
     {
         "stores": ("cortex.bench.memory.store", "probe"),
+        "store growth": ("cortex.bench.memory.store", "compare_sizes"),
         "slow disk": ("cortex.bench.memory.slow_disk", "probe"),
         "fill": ("cortex.bench.memory.search", "fill"),
         "searches": ("cortex.bench.memory.search", "probe"),

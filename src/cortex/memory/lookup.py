@@ -127,7 +127,7 @@ _WHOLE = "SELECT id, erased_at, project_id FROM fact WHERE id = :first"
 # The latest facts have no tail yet. Left to itself, SQLite would look for them among all.
 _PARTS = (
     "SELECT id, erased_at, project_id FROM fact WHERE id >= :first AND id < :past UNION"
-    " SELECT id, erased_at, project_id FROM fact WHERE tail >= :tail AND tail < :past_tail AND tail <> '' UNION"
+    " SELECT id, erased_at, project_id FROM fact_by_tail WHERE tail >= :tail AND tail < :past_tail UNION"
     " SELECT id, erased_at, project_id FROM fact INDEXED BY fact_recent"
     " WHERE tail = '' AND replace(id, '-', '') GLOB :ending"
 )

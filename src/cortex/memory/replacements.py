@@ -30,7 +30,7 @@ _ENDED = (
     f" AND (substr({_LINK}, -{ENDING_DIGITS}) = ? OR {_LINK} = ?) ORDER BY r.valid_until DESC"
 )
 _BY_ENDING = (
-    "SELECT id FROM fact WHERE tail >= :tail AND tail < :tail || 'g' AND tail <> '' UNION ALL"
+    "SELECT id FROM fact_by_tail WHERE tail >= :tail AND tail < :tail || 'g' UNION ALL"
     f" SELECT id FROM fact INDEXED BY fact_recent WHERE tail = '' AND substr(id, -{ENDING_DIGITS}) = :ending"
 )
 _BY_ORIGIN = (

@@ -1,14 +1,23 @@
 """Storing: one by one, in batches, and many at once, each acknowledged only when it is on the disk."""
 
 import asyncio
+import os
+import shutil
 import time
+from collections.abc import Sequence
+from contextlib import ExitStack, closing
 from itertools import islice
+from pathlib import Path
+
+import apsw
 
 from cortex.app import App
 from cortex.bench import corpus, figures, fixture
 from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure
 from cortex.bench.task import Task
+from cortex.errors import Unavailable
+from cortex.memory.changes.facts import SETTLED_TOGETHER
 from cortex.ops.facts.write import StoreFact, StoreFacts
 
 BATCH = 100
@@ -21,6 +30,8 @@ BATCH_CPU = (f"add a batch of {BATCH}: CPU", "ms")
 BATCH_WALL = (f"add a batch of {BATCH}: wall", "ms")
 
 _WAVES = 5
+_GROWTH_ROUNDS = 5
+_GROWTH_MAX = 1.15
 
 
 def probe(task: Task) -> list[Figure]:
@@ -37,6 +48,66 @@ def probe(task: Task) -> list[Figure]:
 def sizes(*, quick: bool) -> tuple[int, int]:
     """How many adds make a round, and how many rounds there are."""
     return (20, 1) if quick else (200, 5)
+
+
+def compare_sizes(task: Task) -> list[Figure]:
+    """The processor time of a batch in the largest filled memory against the smallest.
+
+    A round stores into copies of both in turns. It covers a whole cycle of the steps that only some batches pay for:
+    moving recent index entries, merging the text index, and checkpoints.
+    """
+    filled = {int(path.stem.rpartition("-")[2]): path for path in task.path.glob("facts-*.db")}
+    if len(filled) < 2:
+        raise Unavailable("fewer than two sizes were measured")
+    small, large = min(filled), max(filled)
+    batches, rounds = (2, 1) if task.quick else (2 * SETTLED_TOGETHER // BATCH, _GROWTH_ROUNDS)
+    sources, folder = (filled[small], filled[large]), task.path / "growth"
+    costs = [_measure_batches(sources, folder, batches, f"growth {number}") for number in range(rounds)]
+    name = f"add a batch of {BATCH} to"
+    ratios = [in_large / (in_small or 1) for in_small, in_large in costs]
+    return [
+        figures.measured(f"{name} {small:,} facts: CPU, mean", "ms", [cost[0] for cost in costs]),
+        figures.measured(f"{name} {large:,} facts: CPU, mean", "ms", [cost[1] for cost in costs]),
+        figures.measured(f"{name} {large:,} against {small:,} facts", "times", ratios, figures.at_most(_GROWTH_MAX)),
+    ]
+
+
+def _measure_batches(sources: Sequence[Path], folder: Path, batches: int, label: str) -> list[float]:
+    """The mean processor time of a batch in a copy of each file."""
+    texts = corpus.facts((batches + 1) * BATCH, label=label)
+    totals = [0.0] * len(sources)
+    with ExitStack() as stack:
+        folder.mkdir()
+        stack.callback(shutil.rmtree, folder)
+        copies = [_copy_memory(source, folder) for source in sources]
+        apps = [stack.enter_context(fixture.open_throwaway(copy)) for copy in copies]
+        for app in apps:
+            # A round of linking starts by a timer, so it would be charged to whichever file has its turn.
+            app.context.semantic_index.hindered = lambda: True
+        loop = stack.enter_context(asyncio.Runner())
+        for number in range(batches + 1):
+            request = StoreFacts(facts=fixture.new_facts(islice(texts, BATCH)))
+            for which in sorted(range(len(apps)), reverse=number % 2 == 1):
+                with Lap() as lap:
+                    loop.run(apps[which].call(request))
+                    if number == batches:
+                        _empty_log(copies[which])
+                totals[which] += lap.cpu_ms if number else 0.0  # the first opens the connections
+    return [total / batches for total in totals]
+
+
+def _copy_memory(source: Path, folder: Path) -> Path:
+    """Copy a closed file and its keys. The copy is synced, or the first checkpoint would pay for that."""
+    for path in source.parent.glob(f"{source.name}*"):
+        if path.is_file():
+            with Path(shutil.copy(path, folder)).open("rb+") as copy:
+                os.fsync(copy.fileno())
+    return folder / source.name
+
+
+def _empty_log(path: Path) -> None:
+    with closing(apsw.Connection(str(path))) as connection:
+        connection.execute("PRAGMA wal_checkpoint").fetchall()
 
 
 async def _one_by_one(app: App, adds: int, rounds: int) -> list[Figure]:

@@ -59,7 +59,7 @@ def insert_unchecked(tx: Tx, log: LogAppender, new: RevisionContent) -> None:
 
 
 _TAKEN_MARKS = (
-    "SELECT fingerprint FROM revision WHERE retired_at IS NULL AND fingerprint IN (SELECT value FROM json_each(?))"
+    f"SELECT fingerprint FROM revision WHERE {facts.FINGERPRINTED} AND fingerprint IN (SELECT value FROM json_each(?))"
 )
 
 

@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 
 from msgspec import structs
 
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx, integer, value
 from cortex.errors import Conflict, NotFound, RevisionConflict
 from cortex.ids import plain
 from cortex.index import full_text
@@ -21,6 +21,11 @@ from cortex.memory.time_view import TimeView, clamp_clock_step, effective_now
 
 # After how many revisions what they are looked up by goes from the small indexes of the latest into the large ones.
 SETTLED_TOGETHER = 2_000
+# How many revisions share a group in the index of tails. A move writes the pages of one group; a lookup tries them all.
+TAIL_GROUP_ROWS = 8_000
+
+# Over `revision`: the rows in both parts of the index of fingerprints, the recent ones and the others.
+FINGERPRINTED = "(is_recent = 1) IN (0, 1) AND retired_at IS NULL"
 
 
 class Inserted(NamedTuple):
@@ -188,11 +193,16 @@ def revision_row(
 
 
 def flush_recent(tx: Tx) -> None:
-    """Put what the latest facts are looked up by into the large indexes, all of it together (0012_recent.sql)."""
+    """Put what the latest facts are looked up by into the large indexes, all of it together (db/DESIGN.md)."""
     near_duplicates.flush_recent_marks(tx)
+    tx.execute(
+        "UPDATE revision INDEXED BY revision_fingerprint SET is_recent = 0"
+        " WHERE (is_recent = 1) = 1 AND retired_at IS NULL"
+    )
+    group = integer(tx, "SELECT coalesce(max(id), 0) FROM revision") // TAIL_GROUP_ROWS
     recent = [fact_id for (fact_id,) in tx.execute("SELECT id FROM fact WHERE tail = ''")]
-    tails = sorted((plain(fact_id)[::-1], fact_id) for fact_id in recent)
-    tx.executemany("UPDATE fact SET tail = ? WHERE id = ?", tails)
+    tails = sorted((plain(fact_id)[::-1], group, fact_id) for fact_id in recent)
+    tx.executemany("UPDATE fact SET tail = ?, tail_group = ? WHERE id = ?", tails)
 
 
 def _fact(new: RevisionContent, number: int, placed: EntryPosition, actor: str) -> Fact:
@@ -205,7 +215,9 @@ _COLUMNS = (
     "fingerprint", "grams",
 )  # fmt: skip
 INSERT_FACT = "INSERT INTO fact (id, tail, project_id) VALUES (?, '', ?)"
-INSERT_REVISION = f"INSERT INTO revision ({', '.join(_COLUMNS)}) VALUES ({', '.join('?' * len(_COLUMNS))})"
+INSERT_REVISION = (
+    f"INSERT INTO revision (is_recent, {', '.join(_COLUMNS)}) VALUES (1, {', '.join('?' * len(_COLUMNS))})"
+)
 
 
 def duplicate_key(
@@ -236,14 +248,14 @@ def grams(content: str, key: str | None, tags: str) -> str | None:
 
 def find_duplicate_row(tx: Tx, project_id: int, mark: int, new: RevisionContent, now: str, actor: str) -> int | None:
     """The row of the revision that `new` duplicates; `mark` is its `duplicate_key`."""
-    if value(tx, "SELECT 1 FROM revision WHERE fingerprint = ? AND retired_at IS NULL", (mark,)) is None:
+    if value(tx, f"SELECT 1 FROM revision WHERE {FINGERPRINTED} AND fingerprint = ?", (mark,)) is None:
         return None
     visible, bindings = TimeView(as_of=None if new.dated else now).condition()
     dated = "AND r.valid_from = :valid_from" if new.dated else ""
     found = value(
         tx,
         "SELECT r.id FROM revision AS r INDEXED BY revision_fingerprint WHERE r.fingerprint = :fingerprint "
-        "AND r.project_id = :project_id "
+        f"AND {FINGERPRINTED} AND r.project_id = :project_id "
         "AND r.content = :content AND r.type = :type AND r.key IS :key AND r.thread IS :thread AND r.seq IS :seq "
         f"AND r.valid_until IS :valid_until {dated} AND {visible} "
         f"AND (NOT {unvouched.APART} OR {unvouched.unvouched_sql(':actor')}) ORDER BY r.id LIMIT 1",

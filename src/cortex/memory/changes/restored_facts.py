@@ -22,11 +22,11 @@ from cortex.memory.model import Fact, RevisionContent
 
 _ENDING_DIGITS = 12
 _BY_ENDING = (
-    "SELECT id FROM fact WHERE tail >= :tail AND tail < :tail || 'g' AND tail <> '' AND erased_at IS NULL UNION ALL"
+    "SELECT id FROM fact_by_tail WHERE tail >= :tail AND tail < :tail || 'g' AND erased_at IS NULL UNION ALL"
     " SELECT id FROM fact INDEXED BY fact_recent WHERE tail = '' AND substr(id, -length(:ending)) = :ending"
 )
 _IS_ERASED = (
-    "SELECT erased_at IS NOT NULL FROM fact INDEXED BY fact_tail WHERE tail >= ?1 AND tail < ?1 || 'g' AND tail <> ''"
+    "SELECT erased_at IS NOT NULL FROM fact_by_tail WHERE tail >= ?1 AND tail < ?1 || 'g'"
     " AND project_id = (SELECT id FROM project WHERE name = ?2)"
 )
 

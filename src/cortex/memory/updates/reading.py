@@ -75,9 +75,11 @@ def widen_filters(source: Source) -> Source:
 
 
 def stand_in_for_missing_tables(tx: Tx) -> None:
-    """Let a connection read a file that was not migrated yet, as one without links."""
+    """Let a connection read a file that was not migrated yet. One from before links is read as if it had none."""
     if value(tx, "SELECT 1 FROM sqlite_schema WHERE name = 'fact_link'") is None:
         tx.execute(_EMPTY_TABLES)
+    if value(tx, "SELECT 1 FROM sqlite_schema WHERE name = 'fact_by_tail'") is None:
+        tx.execute("CREATE TEMP VIEW IF NOT EXISTS fact_by_tail AS SELECT * FROM fact WHERE tail <> ''")
 
 
 def latest_wording_only(filters: Filters, view: TimeView) -> tuple[str, dict[str, Any]]:

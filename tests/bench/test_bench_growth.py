@@ -1,0 +1,17 @@
+"""The probe that compares a batch in a large memory with one in a small memory."""
+
+from pathlib import Path
+
+from cortex.bench.memory import search, store
+from cortex.bench.task import Task
+
+
+def test_the_sizes_are_compared_on_copies(tmp_path: Path) -> None:
+    for size in (30, 20, 60):
+        search.fill(Task(probe="fill", folder=str(tmp_path), quick=True, size=size))
+    before = {path: path.read_bytes() for path in tmp_path.glob("*.db")}
+
+    *_, ratio = store.compare_sizes(Task(probe="store growth", folder=str(tmp_path), quick=True))
+
+    assert ("add a batch of 100 to 60 against 20 facts", 1.15) == (ratio.name, ratio.target.value)
+    assert before == {path: path.read_bytes() for path in tmp_path.rglob("*.db")}
