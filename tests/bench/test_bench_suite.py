@@ -56,6 +56,7 @@ NAMES = [
     "search 60 facts, all projects, frequent words: p95",
     "search 60 facts, all projects, frequent words: CPU, mean",
     "memory of the process that searched 60 facts",
+    *(f"search 60 facts, API key for {count} of 10 projects against no limit: CPU" for count in (1, 5, 10)),
     "recall from 60 facts, by a query",
     "recall from 60 facts, without a query",
     "verify 60 facts, text included: CPU",

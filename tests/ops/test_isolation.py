@@ -27,7 +27,7 @@ from cortex.activity.record import ActivityRecord
 from cortex.embed.stub import WordEmbedder
 from cortex.errors import CortexError
 from cortex.memory.project_access import ProjectAccess
-from cortex.memory.search import scoped_bm25
+from cortex.memory.search import word_counts
 from cortex.ops.activity.model import ListActivity, LookUpToldFacts, ToldRevision
 from cortex.ops.agents.agents import ListAgents
 from cortex.ops.catalog import MEMORY_OPERATIONS
@@ -394,8 +394,7 @@ def test_no_text_of_another_project_moves_a_score(
     pair.ask(Recall(query=" ".join(asked)))
 
 
-def test_a_search_with_very_many_matches_tells_nothing_either(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(scoped_bm25, "SEEN_WORDS_MAX", 12)
+def test_a_search_with_many_matches_tells_nothing_either(pair: Pair) -> None:
     facts = [NewFact(content=f"note {number} on invoices", project="billing") for number in range(40)]
     wanted = NewFact(content="a zebra among the invoices", project="billing")
     for memory in pair.both:
@@ -409,7 +408,7 @@ def test_a_search_with_very_many_matches_tells_nothing_either(pair: Pair, monkey
 def test_scores_are_the_same_however_many_projects_are_in_reach(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
     request = SearchFacts(query="invoices Redis", explain=True, **EVERY)
     before = pair.ask(request)
-    monkeypatch.setattr(scoped_bm25, "SEEN_PROJECTS_NAMED", 1)
+    monkeypatch.setattr(word_counts, "PROJECTS_NAMED_MAX", 1)
 
     for memory in pair.both:
         memory.app.context.answers.clear()

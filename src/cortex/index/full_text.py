@@ -53,6 +53,9 @@ FACTS = _index("revision_fts", "revision_text", ("content", "labels", "grams"), 
 # A turn of a dialogue with its neighbours.
 WINDOWS = _index("window_fts", "window_text", ("content", "grams"), "1.0, 1.0, 0.0")
 
+# As the migrations declare it for both indexes.
+TOKENIZER = "porter unicode61 remove_diacritics 2"
+
 _TERM_CHARS_MAX = 256
 # Pairs of characters are many more than words.
 _PHRASES_MAX = 2 * limits.QUERY_TERMS_MAX
@@ -118,6 +121,11 @@ def match_word(word: str, project_ids: tuple[int, ...] | None) -> str | None:
         return Query(f'"{word}"', _narrow_to(project_ids), (word,), ()).expression(FACTS)
     query = parse(word, project_ids)
     return None if query is None else query.expression(FACTS)
+
+
+def match_phrases(phrases: list[str], project_ids: tuple[int, ...] | None, index: Index) -> str:
+    """The expression for any of these phrases of a query, within the given projects (None: all)."""
+    return Query(" OR ".join(phrases), _narrow_to(project_ids), (), ()).expression(index)
 
 
 def _choose_terms(words: str) -> tuple[tuple[str, ...], dict[str, None], languages.Language | None]:

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from itertools import islice
 
 from cortex.app import App
@@ -9,7 +10,9 @@ from cortex.bench import clock, corpus, figures, fixture
 from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Target
 from cortex.bench.task import Task
+from cortex.memory.project_access import ProjectAccess
 from cortex.ops.ledger.ledger import VerifyLedger
+from cortex.ops.permissions import Permissions
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
 
@@ -19,6 +22,11 @@ SCOPES = ("one project", "all projects")
 _EXPECTED = {10_000: 5.0, 100_000: 15.0}
 _SAMPLE = 2_000
 _RECALLS = 20
+# How many projects a limited API key reaches, and how much more its search may cost.
+_REACHED = (1, corpus.PROJECTS // 2, corpus.PROJECTS)
+_LIMITED_MAX = 1.3
+# On Windows, a short round can end within one step of the processor clock.
+_CLOCK_STEP_MS = 1.0
 
 
 def fill(task: Task) -> list[Figure]:
@@ -98,6 +106,7 @@ def _figures(app: App, loop: asyncio.Runner, task: Task) -> list[Figure]:
     everywhere = _search(app, loop, everywhere=True)
     found += latencies(task.size, "all projects, frequent words", frequent, everywhere, target=_target(task.size))
     found.append(memory_figure(task.size))
+    found += [_compare_limited(app, loop, task.size, rounds, reached) for reached in _REACHED]
     name = f"recall from {task.size:,} facts"
     found.append(_recall(app, loop, f"{name}, by a query", rounds[0][:_RECALLS]))
     found.append(_recall(app, loop, f"{name}, without a query", [None] * (_RECALLS // 2)))
@@ -110,6 +119,26 @@ def _figures(app: App, loop: asyncio.Runner, task: Task) -> list[Figure]:
 
 def _search(app: App, loop: asyncio.Runner, *, everywhere: bool) -> Callable[[str], object]:
     return lambda query: loop.run(app.call(SearchFacts(query=query, all_projects=everywhere)))
+
+
+def _compare_limited(app: App, loop: asyncio.Runner, size: int, rounds: list[list[str]], reached: int) -> Figure:
+    """The processor time of a search with a project-limited API key, against the same search without a limit."""
+    own = app.current_context()
+    reach = ProjectAccess(tuple(map(corpus.project, range(reached))))
+    contexts = own, replace(own, caller=replace(own.caller, grant=Permissions(reach=reach)))
+    ratios = []
+    for queries in rounds:
+        totals = [0.0, 0.0]
+        for number, query in enumerate(queries):
+            request = SearchFacts(query=query, all_projects=reached > 1, use_cache=False)
+            # Each goes first in turn: the second finds the pages in the cache.
+            for which in (number % 2, 1 - number % 2):
+                with Lap() as lap:
+                    loop.run(app.call(request, context=contexts[which]))
+                totals[which] += lap.cpu_ms
+        ratios.append(totals[1] / max(totals[0], _CLOCK_STEP_MS))
+    name = f"search {size:,} facts, API key for {reached} of {corpus.PROJECTS} projects against no limit: CPU"
+    return figures.measured(name, "times", ratios, figures.at_most(_LIMITED_MAX))
 
 
 def _recall(app: App, loop: asyncio.Runner, name: str, queries: Sequence[str | None]) -> Figure:

@@ -57,21 +57,19 @@ def facts_added_if_still_valid(tx: Tx, shown: CachedAnswer, narrow: lookup.Filte
     if shown.always is not None and shown.always in {row[1] for row in rows} | {row[2] for row in slots}:
         return None
     added = NewFacts([row[0] for row in rows], [row[0] for row in slots])
-    if added.rows and (_has_a_word(tx, shown, narrow, numbers, last, added.hidden) or _alike(tx, shown.hits, last)):
+    if added.rows and (_has_a_word(tx, shown, numbers, last, added.hidden) or _alike(tx, shown.hits, last)):
         return None
     return added
 
 
-def _has_a_word(
-    tx: Tx, shown: CachedAnswer, narrow: lookup.Filters, numbers: tuple[int, ...] | None, last: int, hidden: list[int]
-) -> bool:
+def _has_a_word(tx: Tx, shown: CachedAnswer, numbers: tuple[int, ...] | None, last: int, hidden: list[int]) -> bool:
     """Whether a fact that came has a word of the query, or one that went where that counts."""
     parsed = spellings.parse_search(tx, shown.query, numbers)
     if parsed is None:
         return False
     if tx.execute(_HAS_A_WORD, (parsed.expression(full_text.FACTS), last)).fetchone() is not None:
         return True
-    if not hidden or not (shown.counted or narrow.reach.limited or search.has_turns(tx, numbers)):
+    if not hidden or not (shown.counted or search.has_turns(tx, numbers)):
         return False
     return tx.execute(_ONE_HAS_A_WORD, (parsed.expression(full_text.FACTS), json.dumps(hidden))).fetchone() is not None
 

@@ -63,7 +63,7 @@ def rank_by_text(
     if parsed is None:
         return []
     if narrow.apart:
-        return scoped_bm25.ranked(tx, parsed, index, narrow, depth)
+        return scoped_bm25.ranked(tx, parsed, index, narrow, depth, facts_alone=facts_alone)
     if facts_alone and (facts := scoped_bm25.count_facts_among_sessions(tx)) is not None:
         return scoped_bm25.rank_among(tx, parsed, index, narrow, facts)[:depth]
     merged = change_order.is_merged(tx)
