@@ -8,6 +8,7 @@ suite in bold. Rows that a run does not have stay as they are, and are named.
 """
 
 import json
+import re
 import sys
 from collections.abc import Mapping
 from pathlib import Path
@@ -24,6 +25,8 @@ SCORES = ROOT / "src" / "cortex" / "bench" / "data" / published_scores.FILE
 
 # What a row of the README says in words, by the page's names.
 HEADLINES = {
+    "`cortex list`, 5,000 facts": "cortex list",
+    "`cortex search`, hybrid, 5,000 facts": "cortex search",
     "first search of 100,000 facts in a new process": "first answer from 100,000 facts: from the start of the process",
     "hybrid search of 100,000 facts in a running server": "search 100,000 facts, all projects, hybrid: p50",
     "recall@10 on our own dialogues, on which the ranking was tuned": "dialogues, hybrid: recall@10",
@@ -31,11 +34,16 @@ HEADLINES = {
     "verify the hashes of 10,000 ledger entries, processor time": "integrity of 10,000 entries: CPU",
     "verify 10,000 votes with all signatures, processor time": "integrity and all signatures of 10,000 votes: CPU",
     "repeated searches over HTTP on one core, from the cache": "kept search, 32 clients: rate",
-    "memory of the MCP server, with the model": "MCP server on 100,000 facts, with the embedder: memory",
+    "memory of each MCP server after a hybrid search, 5,000 facts": "MCP server: memory",
+    "memory of the resident process, with the model": "resident process: memory",
     "first `cortex code callers` in a generated project of 1,500 files": "1,500 files, first answer in a fresh clone",
-    "each later `cortex code callers` command": "1,500 files, callers as a command: p50",
+    "each later `cortex code callers` command": "cortex code callers",
     "callers after an edit, in a running server": "1,500 files, edit to answer: p50",
 }
+
+# The table of whole commands is for 5,000 facts. It has one row for all figures of a command.
+COMMAND_FIGURE = re.compile(r"(.+), 5,000 facts, (with|without) resident: (CPU|wall|memory)")
+COMMANDS_HEADING = "| **commands** |"
 
 # By the name of a row, then by the head of a column.
 Cells = Mapping[str, Mapping[str, str]]
@@ -57,6 +65,8 @@ def cells_of(result: Benchmark | RetrievalSets) -> Cells:
             for mode, values in modes.items()
             for name, value in values.items()
         }
+    if result.suite == "commands":
+        return run | _list_command_cells(result.figures)
     found: dict[str, dict[str, str]] = {one.name: _figure(one) for one in result.figures if one.value is not None}
     for peer in result.peers:
         for one in peer.figures:
@@ -64,6 +74,22 @@ def cells_of(result: Benchmark | RetrievalSets) -> Cells:
                 # The figure of Cortex beside others is that of the same run.
                 found[one.name] |= {"cortex": found[one.name]["figure"], peer.name: _figure(one)["figure"]}
     return found | run
+
+
+def _list_command_cells(figures: list[Figure]) -> Cells:
+    cells: dict[str, dict[str, str]] = {}
+    for figure in figures:
+        if figure.value is None or not (match := COMMAND_FIGURE.fullmatch(figure.name)):
+            continue
+        name, variant, measure = match.groups()
+        row = cells.setdefault(f"{name}: memory" if measure == "memory" else name, {})
+        if measure == "wall":
+            row[f"wall {variant}"] = _figure(figure)["figure"]
+            continue
+        value = f"{figure.value:.1f}" if measure == "CPU" else _figure(figure)["figure"]
+        row[variant] = f"**{value}**" if figure.verdict == "missed" else value
+        row[f"target {variant}"] = "" if figure.target is None else f"{figure.target.value:g}"
+    return cells
 
 
 def filled(page: str, suite: str, cells: Cells) -> tuple[str, list[str]]:
@@ -92,6 +118,10 @@ def filled(page: str, suite: str, cells: Cells) -> tuple[str, list[str]]:
 def with_headlines(readme: str, page: str) -> str:
     """The README with the figures that the page has."""
     known = {row[0]: row[1] for row in map(_row, page.split("\n")) if len(row) == 3}
+    commands = page.partition(COMMANDS_HEADING)[2].partition("\n\n")[0].split("\n")[1:]
+    for name, with_resident, _, without, _, wall_with, wall_without in map(_row, commands):
+        first, second = (cell.strip("*") for cell in (wall_with or with_resident, wall_without or without))
+        known[name] = f"{first} ({second} without the resident process)" if second else first
     lines = [
         _line([row[0], known[HEADLINES[row[0]]]]) if (row := _row(line)) and row[0] in HEADLINES else line
         for line in readme.split("\n")

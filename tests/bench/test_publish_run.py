@@ -7,8 +7,9 @@ from pathlib import Path
 from types import ModuleType
 
 import pytest
+from msgspec import structs
 
-from cortex.bench.figures import Benchmark, Machine, PeerProduct, below, measured
+from cortex.bench.figures import Benchmark, Machine, PeerProduct, at_most, below, measured
 
 ROOT = Path(__file__).parents[2]
 PAGE = """\
@@ -70,6 +71,24 @@ def test_figures_beside_others_stay_where_a_run_has_no_others(publishing: Module
     page, _ = publishing.filled(PAGE, "memory", publishing.cells_of(run_of()))
 
     assert page.endswith("| search: p50 | | | 5 ms |\n")
+
+
+def test_the_figures_of_a_command_share_a_row_and_reach_the_readme(publishing: ModuleType) -> None:
+    figures = [
+        measured("cortex list, 5,000 facts, with resident: CPU", "times", [2.54], at_most(4)),
+        measured("cortex list, 5,000 facts, with resident: wall", "ms", [41]),
+        measured("cortex list, 5,000 facts, without resident: CPU", "times", [27], at_most(26)),
+        measured("cortex list, 5,000 facts, without resident: wall", "ms", [420]),
+        measured("cortex list, 200 facts, with resident: CPU", "times", [1]),
+    ]
+    cells = publishing.cells_of(structs.replace(run_of(), suite="commands", figures=figures))
+
+    page, _ = publishing.filled(publishing.PAGE.read_text(), "commands", cells)
+
+    assert "| cortex list | 2.5 | 4 | **27.0** | 26 | 41 ms | 420 ms |\n" in page
+    assert "| 41 ms (420 ms without the resident process) |" in publishing.with_headlines(
+        publishing.README.read_text(), page
+    )
 
 
 def test_the_readme_has_the_figures_of_the_page(publishing: ModuleType) -> None:

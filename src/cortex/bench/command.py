@@ -30,7 +30,7 @@ class _Sizes(click.ParamType[tuple[int, ...]]):
     "--suite",
     default="memory",
     metavar="NAME",
-    help="What to measure: memory, vectors, retrieval, month, trust, ledger, edge, cluster, code.",
+    help="What to measure: memory, commands, vectors, retrieval, month, trust, ledger, edge, cluster, code.",
 )
 @click.option(
     "--against",

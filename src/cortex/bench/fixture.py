@@ -45,7 +45,7 @@ def meant(path: Path, embedder: Any = None) -> Iterator[App]:
 def chosen(path: Path, flags: dict[str, object]) -> Settings:
     """The settings for a throwaway file: only what the environment says of the embedder is taken from outside."""
     own: dict[str, object] = {"db": path, "project": "project-0", "agent": "benchmark", "home": path.parent / "home"}
-    outside = {"HOME": str(path.parent), "USERPROFILE": str(path.parent)}
+    outside = {"HOME": str(path.parent), "USERPROFILE": str(path.parent), **probe_process.NO_RESIDENT}
     return settings.load(flags=own | flags, environ=outside | probe_process.embedder(), cwd=path.parent)
 
 

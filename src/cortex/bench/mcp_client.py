@@ -19,7 +19,8 @@ def send_message(process: Process, message: dict[str, Any]) -> None:
     process.stdin.write(json.dumps({"jsonrpc": "2.0"} | message).encode() + b"\n")
 
 
-async def send_request(process: Process, method: str, params: dict[str, Any]) -> None:
+async def send_request(process: Process, method: str, params: dict[str, Any]) -> Any:
+    """Return the result. Raises Unavailable for an error."""
     assert process.stdout is not None
     send_message(process, {"id": method, "method": method, "params": params})
     while line := await process.stdout.readline():
@@ -28,5 +29,5 @@ async def send_request(process: Process, method: str, params: dict[str, Any]) ->
             continue
         if "error" in answer or answer["result"].get("isError"):
             raise Unavailable(f"the MCP server refused {method}: {line.decode()[:200]}")
-        return
+        return answer["result"]
     raise Unavailable("the MCP server ended before it answered")

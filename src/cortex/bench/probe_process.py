@@ -6,12 +6,16 @@ import signal
 import site
 import subprocess
 from pathlib import Path
+from types import MappingProxyType
 
 import msgspec
 
 from cortex import settings
 from cortex.bench.task import Answer, Task
 from cortex.system.python_command import build_python_command
+
+# Only the suite `commands` measures the resident process. Elsewhere it would hide work and outlive the probe.
+NO_RESIDENT = MappingProxyType({"CORTEX_RESIDENT": "off"})
 
 _HOMES = ("HOME", "USERPROFILE", "XDG_CACHE_HOME", "LOCALAPPDATA")
 _REASON_CHARS = 200
@@ -63,6 +67,7 @@ def environment(folder: Path) -> dict[str, str]:
         kept
         | embedder()
         | {
+            **NO_RESIDENT,
             "HOME": str(folder),
             "USERPROFILE": str(folder),
             "TMPDIR": str(folder),

@@ -28,6 +28,7 @@ BENCH_SIZES_MAX = 4
 BENCH_SIMULATION_SECONDS = 3_600
 BENCH_ATTACKS_SECONDS = 3_600
 BENCH_LINKING_SECONDS = 3_600
+BENCH_COMMANDS_SECONDS = 3_600
 # What the disk must have free for each fact, in Cortex's file and in each peer's.
 BENCH_VECTOR_BYTES = 4 << 10
 BENCH_VOTE_BYTES = 2 << 10
@@ -41,7 +42,7 @@ BENCH_CODE_FILE_BYTES = 64 << 10
 _FACTS, _FACTS_QUICK = (10_000, 100_000), (200,)
 _FILES, _FILES_QUICK = (1_500, 15_000), (60,)
 # By suite, where they are not the usual ones: which sizes are searched, and which are verified.
-_FACTS_OF = MappingProxyType({"edge": (10_000,)})
+_FACTS_OF = MappingProxyType({"commands": (5_000,), "edge": (10_000,)})
 _ENTRIES, _ENTRIES_QUICK = (10_000, 100_000), (200,)
 _ENTRIES_OF = MappingProxyType({"ledger": (10_000, 1_000_000), "edge": (1_000_000,)})
 # What appending is measured at, beside the sizes that are verified: does it stay as fast?
@@ -51,6 +52,7 @@ _PEERS = MappingProxyType({"memory": peers.PEERS, "vectors": peers.VECTOR_PEERS}
 _BELONGS = MappingProxyType(
     {
         "memory": {"against", "facts", "entries"},
+        "commands": {"facts"},
         "vectors": {"against", "facts"},
         "retrieval": {"data", "results"},
         "month": {"data", "results", "agent"},
@@ -161,6 +163,8 @@ def _bytes(options: Options) -> int:
         return BENCH_CLUSTER_BYTES
     if options.suite == "code":
         return BENCH_CODE_FILE_BYTES * sum(options.files)
+    if options.suite == "commands":  # three copies of the memory; the repository fits into the spare space
+        return 3 * (limits.BENCH_FACT_BYTES + BENCH_VECTOR_BYTES) * sum(options.facts)
     if options.suite == "ledger":
         return BENCH_VOTE_BYTES * sum(_filled(options))
     own = limits.BENCH_FACT_BYTES * sum({*options.facts, *options.entries})
@@ -206,6 +210,13 @@ def _memory(options: Options) -> list[Step]:
 def _memory_peer(options: Options, peer: str) -> list[Step]:
     searched = (Step(name=f"searching {n:,} facts", probe="peer searches", size=n, peer=peer) for n in options.facts)
     return list(chain([Step(name="storing", probe="peer stores", peer=peer)], searched))
+
+
+def _list_command_steps(options: Options) -> list[Step]:
+    return [
+        Step(name=f"commands on {size:,} facts", probe="commands", size=size, seconds=BENCH_COMMANDS_SECONDS)
+        for size in options.facts
+    ]
 
 
 def _vectors(options: Options) -> list[Step]:
@@ -323,6 +334,7 @@ def _attacked(folder: Path) -> list[AttackRow]:
 _OWN: MappingProxyType[str, Callable[[Options], list[Step]]] = MappingProxyType(
     {
         "memory": _memory,
+        "commands": _list_command_steps,
         "vectors": _vectors,
         "trust": _trust,
         "ledger": _ledger,

@@ -36,6 +36,7 @@ _PROBES = MappingProxyType(
         "hook": ("cortex.bench.memory.startup", "hook"),
         "prompt hook": ("cortex.bench.memory.startup", "prompt_hook"),
         "store command": ("cortex.bench.memory.startup", "store"),
+        "commands": ("cortex.bench.commands", "probe"),
         "fill review": ("cortex.bench.memory.review", "fill"),
         "review": ("cortex.bench.memory.review", "probe"),
         "review growth": ("cortex.bench.memory.review", "compare_sizes"),

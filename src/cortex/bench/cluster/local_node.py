@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, TypeVar
 
+from cortex.bench.probe_process import NO_RESIDENT
 from cortex.errors import BY_KIND, CortexError, Unavailable
 from cortex.system.python_command import build_python_command
 
@@ -185,6 +186,6 @@ class LocalNode:
             [*self.launcher, *build_python_command("-m", "cortex", "--db", str(self.db), *command)],
             stdin=subprocess.DEVNULL,
             cwd=self.folder,
-            env={**inherited, **own, **self.environment},
+            env={**inherited, **NO_RESIDENT, **own, **self.environment},
             **streams,
         )

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from cortex.bench.month import launcher
+from cortex.bench.probe_process import NO_RESIDENT
 from cortex.errors import Unavailable
 from cortex.system.python_command import build_python_command
 
@@ -100,7 +101,7 @@ class SimulatedUser:
         self.shift_seconds = 0
         inherited = {name: value for name, value in os.environ.items() if name.upper().startswith(_INHERITED)}
         folders = dict.fromkeys(("HOME", "USERPROFILE", "APPDATA", "LOCALAPPDATA", "TMPDIR", "TEMP"), str(home))
-        self.env = inherited | folders | {"TZ": "UTC0", "GIT_CONFIG_NOSYSTEM": "1"}
+        self.env = inherited | folders | {"TZ": "UTC0", "GIT_CONFIG_NOSYSTEM": "1", **NO_RESIDENT}
 
     def set_clock(self, moment: datetime) -> None:
         """Set the clock of the processes that start from now on. It keeps running."""

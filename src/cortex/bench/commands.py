@@ -1,0 +1,326 @@
+"""The suite `commands`: whole commands as multiples of a bare Python start, with and without the resident process."""
+
+import asyncio
+import json
+import os
+import re
+import shutil
+import subprocess
+import sysconfig
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from msgspec import structs
+
+from cortex.app import App
+from cortex.bench import clock, corpus, figures, fixture, process_tree
+from cortex.bench.clock import Lap
+from cortex.bench.code import fixture as code_fixture
+from cortex.bench.code.fixture import CORTEX, SampledFunction
+from cortex.bench.figures import Figure
+from cortex.bench.mcp_client import HANDSHAKE, LINE_BYTES_MAX, send_message, send_request
+from cortex.bench.task import Task
+from cortex.embed import choose
+from cortex.errors import Unavailable
+from cortex.integrations.hooks import error_log
+from cortex.ops.search.embed import EmbedFacts
+from cortex.system.python_command import build_python_command
+
+_FILES, _FILES_QUICK = 1_500, 6
+_ROUNDS, _ROUNDS_QUICK = 20, 1
+# The code worker starts its deferred work after a second without requests.
+_IDLE_SECONDS, _IDLE_SECONDS_QUICK = 2.0, 0.05
+_START_SECONDS_MAX = 60
+_COMMAND_SECONDS_MAX = 300
+_MCP_MB_MAX, _RESIDENT_MB_MAX = 110, 160
+_MB_PER_MIB = 1.048576
+# A client that imports one of these has done the work itself.
+_LOCAL_IMPORT = re.compile(rb"\| +(apsw|click)$", re.MULTILINE)
+_MERGED_FILES = {
+    "ours.py": "import os\nimport re\n\n\ndef total():\n    return 1\n",
+    "base.py": "import os\n\n\ndef total():\n    return 1\n",
+    "theirs.py": "import os\nimport sys\n\n\ndef total():\n    return 2\n",
+}
+
+
+@dataclass(frozen=True)
+class _Row:
+    """A command to measure. Its words and input depend on the number of the run, so that no cache answers it."""
+
+    name: str
+    build_words: Callable[[int], Sequence[str]]
+    # The most bare starts that it may cost, with and without the resident process.
+    targets: tuple[float, float] | None = None
+    is_forwarded: bool = True
+    needs_model: bool = False
+    # The output of the first run must contain this.
+    expected: bytes = b""
+    build_input: Callable[[int], bytes] = lambda _: b""
+
+
+@dataclass(frozen=True)
+class _User:
+    """A Cortex home, used from the root of a repository."""
+
+    root: Path
+    home: Path
+    has_resident: bool
+
+    @property
+    def environ(self) -> dict[str, str]:
+        # An editor or git hook that runs the benchmark sets variables that would lead to its own repository.
+        inherited = {name: value for name, value in os.environ.items() if not name.startswith(("GIT_", "CLAUDE_"))}
+        return inherited | {"CORTEX_HOME": str(self.home), "CORTEX_RESIDENT": "on" if self.has_resident else "off"}
+
+    def run(self, words: Sequence[str], data: bytes = b"", **variables: str) -> subprocess.CompletedProcess[bytes]:
+        """Raises Unavailable if the command fails."""
+        try:
+            done = subprocess.run(  # noqa: S603 - our own words
+                words, input=data, cwd=self.root, env=self.environ | variables, capture_output=True, check=False,
+                timeout=_COMMAND_SECONDS_MAX,
+            )  # fmt: skip
+        except subprocess.TimeoutExpired:
+            raise Unavailable(f"the command took longer than {_COMMAND_SECONDS_MAX} s") from None
+        if done.returncode:
+            message = (done.stderr or done.stdout).decode(errors="replace").strip().rpartition("\n")[2]
+            raise Unavailable(f"the command exited with {done.returncode}: {message}")
+        return done
+
+    def read_json(self, *words: str) -> Any:
+        return json.loads(self.run([*CORTEX, *words, "--json"]).stdout)
+
+
+def probe(task: Task) -> list[Figure]:
+    """Measure every command on `task.size` facts, first without the resident process and then with it."""
+    process_tree.adopt_orphans()
+    folder = task.path / f"commands-{task.size}"
+    folder.mkdir()
+    repository = structs.replace(task, folder=str(folder), size=_FILES_QUICK if task.quick else _FILES)
+    code_fixture.prepare(repository)
+    for name, text in _MERGED_FILES.items():
+        (folder / name).write_text(text)
+    with code_fixture.open_clone(repository) as clone:
+        template = _User(clone.root, folder / "template", has_resident=False)
+        no_model = _fill_memory(template, task.size)
+        rounds = _ROUNDS_QUICK if task.quick else _ROUNDS
+        rows = _list_rows(task.size, rounds + 2, clone.root, clone.functions, folder)
+        results = []
+        for has_resident in (False, True):
+            label = f"{task.size:,} facts, {'with' if has_resident else 'without'} resident"
+            with _copy_user(template, folder / f"home-{has_resident:d}", has_resident=has_resident) as user:
+                results += _measure_user(user, rows, label, rounds, no_model)
+    return results
+
+
+def _fill_memory(user: _User, size: int) -> str | None:
+    """Store and embed facts, a tenth of them in the repository's project. Returns why there is no model, or None."""
+    user.run([*CORTEX, "init"])
+    status = user.read_json("status")
+    path, projects = Path(status["path"]), {corpus.project(0): status["project"]}
+    texts = [replace(text, project=projects.get(text.project, text.project)) for text in corpus.facts(size)]
+
+    async def store(app: App) -> None:
+        await fixture.store(app, texts)
+        while await app.context.semantic_index.extract():
+            pass
+
+    fixture.run(path, store, home=user.home)
+    settings = fixture.chosen(path, {})
+    no_model = choose.why_unavailable(settings) if settings.embedder_kind == "local" else "it needs the local model"
+    if no_model is None:
+        with fixture.meant(path) as app:
+            fixture.go(app, lambda app: app.call(EmbedFacts()))
+    return no_model
+
+
+@contextmanager
+def _copy_user(template: _User, home: Path, *, has_resident: bool) -> Iterator[_User]:
+    """A user with a copy of the memory. Its background processes are stopped afterwards."""
+    shutil.copytree(template.home, home)
+    user = _User(template.root, home, has_resident)
+    try:
+        yield user
+    finally:
+        user.run([*CORTEX, "stop"])
+
+
+def _list_rows(size: int, count: int, root: Path, functions: list[SampledFunction], folder: Path) -> list[_Row]:
+    """The commands, each with `count` different arguments."""
+    script = shutil.which("cortex", path=sysconfig.get_path("scripts"))
+    cortex = [script] if script else CORTEX
+    known = [text.content for text in corpus.facts(size) if text.project == corpus.project(0)] or ["deploy"]
+    new = [text.content for text in corpus.facts(count, label="stored by a command")]
+    text, recall, hybrid, prompts = (
+        corpus.queries(count, known, label=label) for label in ("text", "recall", "hybrid", "prompts")
+    )
+    prompts[0] = known[0]  # the hook shows only close matches
+
+    def pick_function(number: int) -> SampledFunction:
+        return functions[number % len(functions)]
+
+    def build_hook_row(name: str, event: str) -> _Row:
+        def build_input(number: int) -> bytes:
+            session = {"session_id": f"{event}-{number}", "cwd": str(root), "transcript_path": ""}
+            return json.dumps(session | {"prompt": prompts[number]}).encode()
+
+        words = [*CORTEX, "hook", "claude-code", event]  # as `cortex install` writes it
+        return _Row(name, lambda _: words, (4.5, 8), expected=b"Recalled facts", build_input=build_input)
+
+    merge = [*cortex, "merge-file", "-p", *(str(folder / name) for name in _MERGED_FILES)]
+    return [
+        _Row("cortex --help", lambda _: [*cortex, "--help"], (2.5, 2.5), is_forwarded=False),
+        _Row("cortex list", lambda _: [*cortex, "list"], (4, 26)),
+        _Row("cortex store", lambda n: [*cortex, "store", new[n]], (4, 26)),
+        _Row("cortex search --mode text", lambda n: [*cortex, "search", "--mode", "text", text[n]], (4, 26)),
+        _Row("cortex recall", lambda _: [*cortex, "recall"], (4, 26), expected=b"Recalled facts"),
+        _Row("cortex recall QUERY", lambda n: [*cortex, "recall", recall[n]], (5, 48), needs_model=True),
+        _Row("cortex status", lambda _: [*cortex, "status"], (4, 36)),
+        _Row("cortex search", lambda n: [*cortex, "search", hybrid[n]], (5, 48), needs_model=True),
+        _Row("cortex code callers", lambda n: [*cortex, "code", "callers", pick_function(n).address], (4, 26)),
+        build_hook_row("start hook", "SessionStart"),
+        build_hook_row("prompt hook", "UserPromptSubmit"),
+        _Row("cortex merge-file", lambda _: merge, (11, 11), is_forwarded=False, expected=b"import re\nimport sys"),
+        _Row("git status", lambda _: ["git", "status"], is_forwarded=False),
+        _Row(
+            "git grep",
+            lambda n: ["git", "grep", "-nwF", "-e", pick_function(n).qualified_name.rpartition(".")[2]],
+            is_forwarded=False,
+        ),
+        _Row("python -c pass", lambda _: build_python_command("-c", "pass"), is_forwarded=False),
+    ]
+
+
+def _measure_user(user: _User, rows: list[_Row], label: str, rounds: int, no_model: str | None) -> list[Figure]:
+    """Measure all rows, then memory. A failure costs only the figures that depend on it."""
+    try:
+        resident = _start_resident(user) if user.has_resident else None
+    except Unavailable as error:
+        return [figures.not_measured(label, "", error.message)]
+    results = []
+    for row in rows:
+        name = f"{row.name}, {label}"
+        try:
+            if row.needs_model:
+                _require_hybrid_search(user, no_model)
+            results += _measure_row(user, row, name, rounds, resident)
+        except Unavailable as error:
+            results.append(figures.not_measured(f"{name}: CPU", "times", error.message))
+    name = f"MCP server, {label}: memory"
+    try:
+        _require_hybrid_search(user, no_model)
+        target = figures.at_most(_MCP_MB_MAX) if resident else None
+        results.append(figures.measured(name, "MB", [asyncio.run(_weigh_mcp_server(user))], target))
+        if resident:
+            name, target = f"resident process, {label}: memory", figures.at_most(_RESIDENT_MB_MAX)
+            results.append(figures.measured(name, "MB", [_read_memory_mb(resident)], target))
+    except Unavailable as error:
+        results.append(figures.not_measured(name, "MB", error.message))
+    return results
+
+
+def _start_resident(user: _User) -> int:
+    """Return the id of the resident process once it is ready. The first command starts it."""
+    deadline = time.monotonic() + _START_SECONDS_MAX
+    while (pid := user.read_json("status")["resident_pid"]) is None:
+        if time.monotonic() > deadline:
+            raise Unavailable(f"the resident process did not start within {_START_SECONDS_MAX} s")
+        time.sleep(0.2)
+    return int(pid)
+
+
+def _require_hybrid_search(user: _User, no_model: str | None) -> None:
+    """A search silently falls back to full text, which would flatter the figure."""
+    if no_model:
+        raise Unavailable(no_model)
+    result = user.read_json("search", "is the model loaded")
+    if result["mode"] != "hybrid":
+        raise Unavailable(f"the search ran as {result['mode']}: {' '.join(result['notes'])}")
+
+
+def _measure_row(user: _User, row: _Row, name: str, rounds: int, resident: int | None) -> list[Figure]:
+    """Run the command in turns with a bare Python, between two runs that are checked but not measured."""
+    if row.expected not in _run_checked(user, row, 0, resident):
+        raise Unavailable(f"the output lacks {row.expected.decode()!r}")
+
+    def read_background_ms() -> float:
+        if row.targets is None:  # git and the bare start are not charged for Cortex's processes
+            return 0.0
+        return process_tree.wait_until_idle(_IDLE_SECONDS_QUICK if rounds == _ROUNDS_QUICK else _IDLE_SECONDS)
+
+    background_before_ms = read_background_ms()
+    bare_ms, client_ms, walls_ms = [], [], []
+    for number in range(1, rounds + 1):
+        bare_ms.append(_time_command(user, build_python_command("-c", "pass"), b"")[0])
+        cpu_ms, wall_ms = _time_command(user, row.build_words(number), row.build_input(number))
+        client_ms.append(cpu_ms)
+        walls_ms.append(wall_ms)
+    # The mean, because a background process may put work off and then do it for several commands at once.
+    background_ms = (read_background_ms() - background_before_ms) / rounds
+    _run_checked(user, row, rounds + 1, resident)
+    multiples = [(client + background_ms) / bare for client, bare in zip(client_ms, bare_ms, strict=True)]
+    target = None if row.targets is None else figures.at_most(row.targets[0 if resident else 1])
+    return [
+        figures.measured(f"{name}: CPU", "times", multiples, target),
+        figures.measured(f"{name}: wall", "ms", walls_ms),
+    ]
+
+
+def _run_checked(user: _User, row: _Row, number: int, resident: int | None) -> bytes:
+    """Return the command's output. Raises Unavailable unless the process that the figure names has answered."""
+    done = user.run(row.build_words(number), row.build_input(number), PYTHONPROFILEIMPORTTIME="1")
+    if trouble := error_log.read_lines(user.home):  # hooks fail silently
+        error_log.log_path(user.home).unlink()
+        raise Unavailable(f"the hook failed: {trouble[-1]}")
+    if row.is_forwarded and bool(_LOCAL_IMPORT.search(done.stderr)) == user.has_resident:
+        raise Unavailable(f"the resident process {'did not answer' if user.has_resident else 'answered'}")
+    if resident and row.is_forwarded and user.read_json("status")["resident_pid"] != resident:
+        raise Unavailable("the resident process has ended")
+    return done.stdout
+
+
+def _time_command(user: _User, words: Sequence[str], data: bytes) -> tuple[float, float]:
+    """The processor time and the wall time in ms, including the children that the command waits for."""
+    before_ms = clock.read_children_cpu_ms() or 0.0
+    with Lap() as lap:
+        user.run(words, data)
+    return (clock.read_children_cpu_ms() or 0.0) - before_ms, lap.wall_ms
+
+
+async def _weigh_mcp_server(user: _User) -> float:
+    """The memory in MB of an MCP server that has answered a hybrid search."""
+    server = await asyncio.create_subprocess_exec(
+        *CORTEX, "mcp", "start", cwd=user.root, env=user.environ, limit=LINE_BYTES_MAX,
+        stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
+    )  # fmt: skip
+    try:
+        async with asyncio.timeout(_START_SECONDS_MAX):
+            await send_request(server, "initialize", HANDSHAKE)
+            send_message(server, {"method": "notifications/initialized"})
+            await send_request(server, "tools/list", {})
+            search = {"name": "cortex_search", "arguments": {"query": "when do we deploy the server"}}
+            mode = (await send_request(server, "tools/call", search))["structuredContent"]["mode"]
+        if mode != "hybrid":
+            raise Unavailable(f"the MCP server's search ran as {mode}")
+        if user.has_resident and _has_loaded_model(server.pid):
+            raise Unavailable("the MCP server loaded the model instead of using the resident process")
+        return _read_memory_mb(server.pid)
+    except TimeoutError:
+        raise Unavailable(f"the MCP server did not answer within {_START_SECONDS_MAX} s") from None
+    finally:
+        if server.returncode is None:
+            server.kill()
+        await server.wait()
+
+
+def _has_loaded_model(pid: int) -> bool:
+    return b"/onnxruntime/" in Path(f"/proc/{pid}/maps").read_bytes()
+
+
+def _read_memory_mb(pid: int) -> float:
+    if (mib := clock.resident_mib(pid)) is None:
+        raise Unavailable("the process has ended")
+    return mib * _MB_PER_MIB
