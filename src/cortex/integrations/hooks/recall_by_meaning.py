@@ -8,14 +8,17 @@ import msgspec
 from msgspec import structs
 
 from cortex.app import App, open_app
+from cortex.background import backlog
 from cortex.integrations.hooks.recall_from_file import HOOK_BUSY_MS, HookQuery
 from cortex.memory.prompts.selection import HookFacts
 from cortex.ops.invoke import invoke
 from cortex.ops.search.hook_facts import SelectHookFacts, select_hook_facts
 from cortex.settings import Settings
 
-# Time for embedding the facts that commands have stored since the last search.
-EMBED_PENDING_MS = 100
+# The most time for embedding the facts that commands have stored since the last search. A large backlog would not be
+# done in time anyway, so it only gets a little.
+EMBED_FEW_MS = 500
+EMBED_BACKLOG_MS = 50
 
 
 def select_facts(settings: Settings, query: HookQuery) -> HookFacts:
@@ -28,7 +31,8 @@ def select_facts(settings: Settings, query: HookQuery) -> HookFacts:
 async def _select(app: App, request: SelectHookFacts) -> HookFacts:
     ctx = app.context
     for opened in [ctx, await ctx.private.open()] if ctx.private.exists() else [ctx]:
-        await opened.semantic_index.settle_if_possible(for_ms=EMBED_PENDING_MS)
+        are_few = await opened.database.read(backlog.has_few_pending)
+        await opened.semantic_index.settle_if_possible(for_ms=EMBED_FEW_MS if are_few else EMBED_BACKLOG_MS)
     # A caller that is alone would wait a whole second for a backlog.
     found = await invoke(replace(ctx, caller=replace(ctx.caller, alone=False)), select_hook_facts, request)
     assert isinstance(found, HookFacts)

@@ -1,0 +1,158 @@
+"""A user's home in which real `cortex` processes run, with and without the resident process."""
+
+import json
+import os
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import local_model
+from cortex import resident, settings, times
+from cortex.cli.commands.stop import stop_background
+from opened import Clock, Memory
+
+SECONDS = 120
+# The entry point, with a record of what it imports. A loaded machine must not make the client give up waiting.
+CORTEX = """
+import os, sys
+
+class Recorder:
+    handle = os.open(sys.argv.pop(1), os.O_WRONLY)
+
+    def find_spec(self, name, *_):
+        os.write(self.handle, name.encode() + b" ")
+
+sys.meta_path.insert(0, Recorder())
+from cortex.__main__ import main
+from cortex.cli import thin_client
+seconds = float(os.environ.pop("PATIENCE", 100))
+thin_client.ACCEPT_SECONDS = thin_client.HOOK_ACCEPT_SECONDS = thin_client.SILENCE_SECONDS = seconds
+exec(os.environ.pop("BEFORE", ""))
+sys.exit(main())
+"""
+
+
+def wait_until(condition: Callable[[], Any]) -> Any:
+    deadline = time.monotonic() + SECONDS
+    while not (result := condition()):
+        assert time.monotonic() < deadline
+        time.sleep(0.02)
+    return result
+
+
+def is_gone(pid: int) -> bool:
+    """Whether a process has ended. Nothing may reap an orphan in a container."""
+    state = subprocess.run(["ps", "-o", "stat=", "-p", str(pid)], capture_output=True, text=True, check=False).stdout
+    return state.strip()[:1] in ("", "Z")
+
+
+@dataclass(frozen=True)
+class Outcome:
+    code: int
+    out: bytes
+    err: bytes
+    modules: frozenset[str] = field(compare=False, repr=False)
+
+    @property
+    def was_forwarded(self) -> bool:
+        return "msgspec" not in self.modules
+
+    def read_json(self) -> Any:
+        assert 0 == self.code, self
+        return json.loads(self.out)
+
+
+class Machine:
+    """`folder` is the user's home. Commands run in `work` unless a test names another folder."""
+
+    def __init__(self, folder: Path, *, model: bool = False) -> None:
+        self.folder, self.home, self.work = folder, folder / ".cortex", folder / "work"
+        self.work.mkdir()
+        self.home.mkdir(mode=0o700)
+        self.db = self.home / "cortex.db"
+        dropped = ("CORTEX_", "CURSOR_", "NO_COLOR", "COLUMNS", "LINES", "PYTHONDONTWRITEBYTECODE")
+        self.environ = {name: value for name, value in os.environ.items() if not name.startswith(dropped)}
+        self.environ |= {"HOME": str(folder), "TERM": "xterm", "CORTEX_RESIDENT": "on", "CORTEX_PROJECT": "work"}
+        self.environ |= {"CORTEX_CODE_DEADLINE_MS": "120000", "CORTEX_EMBEDDER_TIMEOUT_MS": "120000"}
+        self.environ |= (
+            {"CORTEX_EMBEDDER_FOLDER": str(local_model.MODELS)} if model else {"CORTEX_EMBEDDER_KIND": "none"}
+        )
+
+    @contextmanager
+    def open(self, db: Path | None = None) -> Iterator[Memory]:
+        """The memory, with a clock two days ago: the ages that commands print do not change during a test."""
+        with Memory(db or self.db, self.home, Clock(times.later(times.now(), seconds=-2.5 * 86_400)), embedder_kind="none") as memory:
+            memory.hold_background()
+            yield memory
+
+    @contextmanager
+    def start(self, *words: str, cwd: Path | None = None, env: Any = None, **streams: Any) -> Iterator[Any]:
+        """A running command. Its `finish` takes its input and returns its outcome."""
+        with tempfile.NamedTemporaryFile() as record:
+            command = [sys.executable, "-P", "-c", CORTEX, record.name, *words]
+            streams = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE) | streams
+            environ = {name: value for name, value in (self.environ | (env or {})).items() if value is not None}
+            with subprocess.Popen(command, cwd=cwd or self.work, env=environ, **streams) as process:
+
+                def finish(data: bytes | None = None) -> Outcome:
+                    out, err = process.communicate(data, SECONDS)
+                    modules = frozenset(Path(record.name).read_text().split())
+                    return Outcome(process.returncode, out or b"", err or b"", modules)
+
+                process.finish = finish
+                try:
+                    yield process
+                finally:
+                    process.kill()
+
+    def run(self, *words: str, data: bytes | None = None, **options: Any) -> Outcome:
+        with self.start(*words, **options) as process:
+            return process.finish(data)
+
+    def run_alone(self, *words: str, env: Any = None, **options: Any) -> Outcome:
+        return self.run(*words, env={**(env or {}), "CORTEX_RESIDENT": "off"}, **options)
+
+    def run_at_terminal(self, *words: str, columns: int = 80, typed: bytes = b"", **options: Any) -> Outcome:
+        """All three streams are one terminal; `out` is what it shows."""
+        import termios
+
+        screen, terminal = os.openpty()
+        termios.tcsetwinsize(terminal, (24, columns))
+        shown = b""
+        with self.start(*words, stdin=terminal, stdout=terminal, stderr=terminal, **options) as process:
+            os.close(terminal)
+            os.write(screen, typed)
+            with suppress(OSError):  # Linux reports the end of a terminal so
+                while block := os.read(screen, 65_536):
+                    shown += block
+            os.close(screen)
+            outcome = process.finish()
+        return Outcome(outcome.code, shown, b"", outcome.modules)
+
+    def hook(self, event: str, *options: str, env: Any = None, **fields: Any) -> Outcome:
+        payload = {"session_id": "one", "transcript_path": "/missing", "cwd": str(self.work), **fields}
+        return self.run("hook", "claude-code", event, *options, data=json.dumps(payload).encode(), env=env)
+
+    def start_resident(self) -> int:
+        """Start it as a user does, by a command, and wait until it is ready."""
+        assert 0 == self.run("projects").code
+        return wait_until(self.find_pid)
+
+    def find_pid(self) -> int | None:
+        return resident.find_pid(self.home)
+
+    def list_contents(self) -> list[str]:
+        return [fact["content"] for fact in self.run_alone("list", "--json", "--limit=1000").read_json()["facts"]]
+
+    def close(self) -> None:
+        """Stop the background processes, also one that is still starting."""
+        stop_background(settings.load(environ=self.environ, cwd=self.folder))
+        files = resident.locate_files(self.home)
+        if files.folder.exists():
+            files.folder.rename(self.home / "unreachable")

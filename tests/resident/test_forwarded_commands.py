@@ -1,0 +1,324 @@
+"""A forwarded command prints and exits as it does in a process of its own, and the others are never forwarded."""
+
+import json
+import os
+import re
+import shlex
+import subprocess
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from tests.resident.conftest import FACT
+from tests.resident.machines import Machine, Outcome, wait_until
+
+import local_model
+from cortex.cli.command_tree import lines
+from cortex.cli.thin_client import FORWARDED, is_forwardable
+from cortex.cli.usage import parse_usage
+from cortex.ops.catalog import OPERATIONS
+from cortex.ops.file_fields import file_fields
+
+pytestmark = pytest.mark.xdist_group("forwarded")
+
+SOURCE = "class Card:\n    pass\n\n\ndef charge():\n    return Card()\n\n\ndef pay():\n    charge()\n"
+EXAMPLES = [
+    "activity",
+    "entities",
+    "graph Berlin",
+    "history {id}",
+    "hook-facts --prompt invoices",
+    "list",
+    "path Berlin Ana",
+    "projects",
+    "recall",
+    "recall 'when are bills mailed'",
+    "search 'when are bills mailed'",
+    "show {id}",
+    "status",
+    f"store '{FACT}'",
+    "votes {id}",
+    "document list",
+    "episode list",
+    "pattern list",
+    "lock list",
+    "session list",
+    "session show missing",
+    "session status missing",
+    "workspace list",
+    "workspace show",
+    "code callees pay",
+    "code callers charge",
+    "code cycles",
+    "code dependencies .",
+    "code facts",
+    "code graph pay",
+    "code hierarchy Card",
+    "code impact charge",
+    "code map",
+    "code outline pay.py",
+    "code paths pay charge",
+    "code references Card",
+    "code search charge",
+    "code show charge",
+    "code similar charge",
+    "code status",
+    "code tests charge",
+    "code unused",
+]
+MISTAKES = [
+    "show ffffffff",
+    "show ffffffff --json",
+    "list --limt 3",
+    "list --limit 1 --limit 2",
+    "search",
+    "search nothing-like-this --mode text",
+    "store ''",
+    "code callers missing",
+    "--json --project '' list",
+]
+
+
+def make_repository(folder: Path, files: dict[str, str]) -> Path:
+    folder.mkdir(exist_ok=True)
+    for name, text in files.items():
+        (folder / name).write_text(text)
+    for words in ("init -q --template=", "add -A", "commit -q --allow-empty -m First"):
+        subprocess.run(
+            ["git", "-c", "user.name=A", "-c", "user.email=a@example.org", *words.split()], cwd=folder, check=True
+        )
+    return folder
+
+
+@pytest.fixture(scope="module")
+def served(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Machine]:
+    """A memory, an indexed repository, and a resident process with the model if that is installed."""
+    with closing(Machine(tmp_path_factory.mktemp("served"), model=True)) as machine:
+        make_repository(machine.work, {"pay.py": SOURCE})
+        with machine.open() as memory:
+            machine.fact_id = memory.store(FACT).id
+            memory.store(
+                "Ana works in Berlin, on the café's 支付 service, whose description is longer than a narrow line"
+            )
+        for words in ("code index", "code embed", "embed", "search bills"):
+            machine.run_alone(*words.split())
+        machine.start_resident()
+        yield machine
+
+
+def hide_timings(outcome: Outcome) -> Outcome:
+    """Durations, and the sizes of files that the worker has open, differ between any two runs."""
+    varying = rb'("\w*(?:_ms|ms|seconds|_bytes|_mb)": ?)[\d.]+|[\d.]+ (?:m?s|MB)\b|\b\d+s ago'
+    return Outcome(outcome.code, re.sub(varying, rb"\1", outcome.out), outcome.err, outcome.modules)
+
+
+def assert_same(forwarded: Outcome, alone: Outcome) -> None:
+    assert (True, False) == (forwarded.was_forwarded, alone.was_forwarded)
+    assert hide_timings(alone) == hide_timings(forwarded)
+
+
+def test_only_commands_that_read_and_store_are_forwarded() -> None:
+    listed = {f"{group} {word}".strip() for group, words in FORWARDED.items() for word in words.split()}
+    operations = {" ".join(parse_usage(line.usage).words): each for each in OPERATIONS for line in each.cli}
+
+    assert listed == {" ".join(line.words) for line in lines() if is_forwardable(list(line.words))}
+    assert ["store"] == [name for name in listed if operations[name].effect != "read"]
+    assert [] == [name for name in listed if operations[name].destructive or file_fields(operations[name].request)]
+    assert [] == [name for name in listed if not any(f"{line} ".startswith(f"{name} ") for line in EXAMPLES)]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("line", EXAMPLES)
+def test_a_command_prints_the_same_json_and_the_same_text_on_a_narrow_terminal(served: Machine, line: str) -> None:
+    words = shlex.split(line.format(id=served.fact_id))
+
+    assert_same(served.run(*words, "--json"), served.run_alone(*words, "--json"))
+    assert_same(*(served.run_at_terminal(*words, columns=42, env={"CORTEX_RESIDENT": on}) for on in ("on", "off")))
+
+
+@pytest.mark.parametrize("line", MISTAKES)
+def test_errors_and_warnings_are_the_same(served: Machine, line: str) -> None:
+    forwarded = served.run(*shlex.split(line))
+
+    assert_same(forwarded, served.run_alone(*shlex.split(line)))
+    assert forwarded.code or forwarded.err
+
+
+@pytest.mark.parametrize(
+    "env",
+    [{}, {"NO_COLOR": "1"}, {"COLUMNS": "30"}, {"PYTHONIOENCODING": "ascii"}, {"CORTEX_PROJEKT": "x"}],
+    ids=str,
+)
+def test_the_clients_environment_decides_colour_width_and_encoding(served: Machine, env: dict[str, str]) -> None:
+    forwarded, alone = (
+        served.run_at_terminal("search", "Berlin", columns=70, env={**env, "CORTEX_RESIDENT": on})
+        for on in ("on", "off")
+    )
+
+    assert_same(forwarded, alone)
+    assert ("NO_COLOR" not in env and "COLUMNS" not in env) <= (b"\x1b[1m" in forwarded.out)
+
+
+def test_another_folder_and_database_are_the_clients(served: Machine, tmp_path: Path) -> None:
+    with served.open(tmp_path / "other.db") as memory:
+        memory.store("The other database has this")
+    (served.work / "below").mkdir(exist_ok=True)
+
+    for words, cwd in (
+        (["--db", "other.db", "list"], tmp_path),
+        (["code", "outline", "../pay.py"], served.work / "below"),
+    ):
+        forwarded = served.run(*words, cwd=cwd)
+        assert_same(forwarded, served.run_alone(*words, cwd=cwd))
+        assert re.search(b"other database|charge", forwarded.out)
+
+
+@pytest.mark.skipif(not Path("/dev/full").exists(), reason="needs a device that is always full")
+def test_an_output_that_cannot_be_written_fails_the_same(served: Machine) -> None:
+    reading, closed_pipe = os.pipe()
+    os.close(reading)
+    with Path("/dev/full").open("wb") as full, os.fdopen(closed_pipe, "wb") as pipe:
+        for stdout, code in ((full, 3), (pipe, 141)):
+            forwarded, alone = served.run("list", stdout=stdout), served.run_alone("list", stdout=stdout)
+            assert (code, alone, False) == (forwarded.code, forwarded, "cortex.app" in forwarded.modules)
+
+
+def test_the_thin_client_imports_five_of_our_modules_and_nothing_slow(served: Machine) -> None:
+    ours = {"cortex", "cortex.__main__", "cortex.cli", "cortex.cli.thin_client", "cortex.channel"}
+
+    for outcome in (served.run("list"), served.run("code", "callers", "charge"), served.hook("SessionStart")):
+        assert outcome.out
+        assert outcome.modules <= ours | {"gc", "zlib", "_socket"}
+
+
+def test_a_store_takes_standard_input_and_the_clients_name(machine: Machine) -> None:
+    machine.start_resident()
+    text = "Grüße " * 5_000 + "end"
+
+    stored = machine.run("store", "-", "--json", data=text.encode(), env={"LOGNAME": "ana"})
+
+    assert (True, "ana") == (stored.was_forwarded, stored.read_json()["actor"])
+    assert text in machine.list_contents()
+
+
+def test_standard_input_is_not_lost_when_the_command_is_handed_back(machine: Machine) -> None:
+    machine.start_resident()
+
+    stored = machine.run("--db", "new.db", "store", "-", "--json", data=b"From a pipe\n")
+
+    assert (False, "From a pipe") == (stored.was_forwarded, stored.read_json()["content"])
+
+
+def test_a_command_that_destroys_still_asks_at_a_terminal(served: Machine) -> None:
+    outcome = served.run_at_terminal("forget", served.fact_id, typed=b"n\n")
+
+    assert (False, True) == (outcome.was_forwarded, b"[y/N]" in outcome.out)
+    assert FACT in served.list_contents()
+
+
+def test_a_read_that_needs_consent_asks_in_its_own_process(machine: Machine) -> None:
+    env = {"CORTEX_PROJECT": None}
+    owner = make_repository(machine.folder / "owner", {})
+    project = machine.run_alone("store", "A fact of the owner", "--json", cwd=owner, env=env).read_json()["project"]
+    clone = make_repository(machine.folder / "clone", {".cortex.toml": f'project = "{project}"\n'})
+    machine.start_resident()
+
+    outcome = machine.run_at_terminal("list", typed=b"y\n", cwd=clone, env=env)
+
+    assert (False, 1) == (outcome.was_forwarded, outcome.out.count(b"[y/N]"))
+    assert b"A fact of the owner" in outcome.out
+
+
+def test_a_value_from_a_file_is_read_by_the_client(machine: Machine) -> None:
+    machine.start_resident()
+    (machine.work / "meta.json").write_text('{"from": "a file"}')
+
+    stored = machine.run("store", "With meta", "--meta", "@meta.json", "--json")
+
+    assert (False, {"from": "a file"}) == (stored.was_forwarded, stored.read_json()["meta"])
+
+
+def test_progress_is_drawn_on_the_clients_terminal(served: Machine, tmp_path: Path) -> None:
+    folder = make_repository(tmp_path / "many", {f"m{number}.py": f"def f{number}(): pass\n" for number in range(30)})
+
+    outcome = served.run_at_terminal("code", "callers", "f1", cwd=folder)
+
+    assert (0, False) == (outcome.code, "cortex.app" in outcome.modules)
+    assert re.search(rb"30/30.*No callers", re.sub(rb"\x1b\[[\d;?]*\w", b"", outcome.out), re.DOTALL)
+
+
+def test_twenty_clients_at_once_each_get_their_own_project(machine: Machine) -> None:
+    machine.start_resident()
+    folders = [make_repository(machine.folder / f"repo{number}", {}) for number in range(20)]
+
+    def store_and_list(folder: Path) -> tuple[bool, list[tuple[str, str]]]:
+        options = {"cwd": folder, "env": {"CORTEX_PROJECT": None, "CORTEX_AGENT": folder.name}}
+        stored, listed = (
+            machine.run("store", f"A fact of {folder.name}", **options),
+            machine.run("list", "--json", **options),
+        )
+        facts = [
+            (fact["content"], fact["actor"], fact["project"].partition("-")[0]) for fact in listed.read_json()["facts"]
+        ]
+        return stored.was_forwarded and listed.was_forwarded, facts
+
+    with ThreadPoolExecutor(20) as threads:
+        answers = list(threads.map(store_and_list, folders))
+
+    assert [(True, [(f"A fact of {each.name}", each.name, each.name)]) for each in folders] == answers
+
+
+def test_hooks_answer_the_same(served: Machine) -> None:
+    for event, fields in (
+        ("SessionStart", {"source": "startup"}),
+        ("UserPromptSubmit", {"prompt": "are invoices sent each month?"}),
+    ):
+        forwarded, alone = (
+            served.hook(event, session_id=f"{event} {on}", env={"CORTEX_RESIDENT": on}, **fields)
+            for on in ("on", "off")
+        )
+        assert_same(forwarded, alone)
+        assert FACT.encode() in forwarded.out
+
+
+def test_a_hook_finds_the_resident_process_of_the_home_that_it_is_given(served: Machine, tmp_path: Path) -> None:
+    outcome = served.hook("SessionStart", f"--home={served.home}", session_id="x", env={"CORTEX_HOME": str(tmp_path)})
+
+    assert (True, True) == (outcome.was_forwarded, FACT.encode() in outcome.out)
+
+
+def test_a_hook_whose_input_never_ends_does_not_wait_for_ever(machine: Machine) -> None:
+    machine.start_resident()
+
+    with machine.start("hook", "claude-code", "SessionStart") as process:
+        assert 0 == process.wait(100)
+
+    assert "within 2" in (machine.home / "hooks" / "trouble.log").read_text()
+
+
+def test_a_forwarded_hook_saves_with_the_clients_environment(machine: Machine) -> None:
+    machine.start_resident()
+
+    outcome = machine.hook(
+        "UserPromptSubmit", prompt="Remember that we always deploy on Tuesdays.", env={"CORTEX_PROJECT": "own"}
+    )
+
+    assert outcome.was_forwarded
+    wait_until(lambda: b"Tuesdays" in machine.run_alone("list", "--project", "own").out)
+
+
+@local_model.needs_model
+def test_the_prompt_hook_matches_by_meaning_also_a_fact_that_was_just_stored(tmp_path: Path) -> None:
+    with closing(Machine(tmp_path, model=True)) as machine:
+        machine.run_alone("init")
+        machine.start_resident()
+        machine.run("store", FACT)
+        prompt = "what day are bills mailed out to customers?"
+
+        forwarded = wait_until(lambda: machine.hook("UserPromptSubmit", prompt=prompt).out)  # it gives up under load
+        alone = machine.hook("UserPromptSubmit", prompt=prompt, session_id="two", env={"CORTEX_RESIDENT": "off"})
+
+    assert FACT in json.loads(forwarded)["hookSpecificOutput"]["additionalContext"]
+    assert b"" == alone.out

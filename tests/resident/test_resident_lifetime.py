@@ -1,0 +1,298 @@
+"""The resident process starts on demand, can be killed or upgraded at any time, and is private."""
+
+import os
+import random
+import shutil
+import signal
+import stat
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+import pytest
+from tests.resident import scripted_resident
+from tests.resident.conftest import FACT
+from tests.resident.machines import Machine, is_gone, wait_until
+
+import cortex
+from cortex import resident
+from cortex.cli.resident.server import IDLE_SECONDS
+from suites import skip_for_privilege
+
+NO_SOCKETS = """
+import _socket
+def refuse(*_):
+    raise PermissionError(1, "Operation not permitted")
+sys.addaudithook(lambda event, _: event in ("socket.connect", "socket.bind") and refuse())
+"""
+READ_ONLY = """
+def refuse(event, arguments):
+    if event == "open" and str(arguments[0]).endswith({!r}) and arguments[2] & os.O_RDWR:
+        raise PermissionError(13, "Permission denied")
+sys.addaudithook(refuse)
+"""
+
+
+@contextmanager
+def run_scripted(machine: Machine, script: str) -> Iterator[subprocess.Popen[bytes]]:
+    resident.locate_files(machine.home).folder.mkdir(mode=0o700, exist_ok=True)
+    command = [sys.executable, "-P", scripted_resident.__file__, str(machine.home), script]
+    with subprocess.Popen(command, env=machine.environ) as process:
+        try:
+            wait_until(lambda: machine.find_pid() == process.pid or process.poll() is not None)
+            yield process
+        finally:
+            process.kill()
+
+
+def count_starts(machine: Machine) -> int:
+    path = resident.locate_files(machine.home).starting_lock
+    return len(path.read_bytes().split()) if path.exists() else 0
+
+
+def test_commands_that_start_together_start_one_process_which_status_shows_and_stop_ends(machine: Machine) -> None:
+    with ThreadPoolExecutor(4) as threads:
+        assert [0] * 4 == [each.code for each in threads.map(lambda _: machine.run("list"), range(4))]
+    pid = wait_until(machine.find_pid)
+
+    assert (1, pid) == (count_starts(machine), machine.run("status", "--json").read_json()["resident_pid"])
+    assert f"resident process  {pid};".encode() in machine.run("status").out
+    assert {"resident": [pid], "code_worker": []} == machine.run("stop", "--json").read_json()
+    wait_until(lambda: is_gone(pid))
+    assert b"no background process was running\n" == machine.run("stop").out
+
+
+def test_stop_and_uninstall_end_the_code_worker_too(machine: Machine) -> None:
+    for command in ("stop", "uninstall"):
+        machine.start_resident()
+        machine.run("workspace", "list")
+
+        outcome = machine.run(command)
+
+        assert [b"resident process", b"code worker"] == [
+            line.removeprefix(b"stopped the ").partition(b" (")[0]
+            for line in (outcome.out + outcome.err).splitlines()
+            if line.startswith(b"stopped")
+        ]
+
+
+def test_a_hook_starts_it_without_waiting(machine: Machine) -> None:
+    outcome = machine.hook("SessionStart")
+
+    assert (False, True) == (outcome.was_forwarded, FACT.encode() in outcome.out)
+    wait_until(machine.find_pid)
+
+
+@pytest.mark.parametrize(
+    "env",
+    [
+        {"CORTEX_RESIDENT": "off"},
+        {"CORTEX_RESIDENT": None, "CI": "true"},
+        {"CORTEX_RESIDENT": None, "CI": None, "CORTEX_EDGE_MODE": "on"},
+    ],
+    ids=["off", "CI", "edge mode"],
+)
+def test_it_is_neither_started_nor_used_where_it_is_off(machine: Machine, env: dict[str, str | None]) -> None:
+    assert (0, 0) == (machine.run("list", env=env).code, count_starts(machine))
+
+    machine.start_resident()
+
+    assert not machine.run("list", env=env).was_forwarded
+    assert machine.run("list", env={"CORTEX_RESIDENT": None, "CI": None}).was_forwarded
+
+
+def test_the_config_file_turns_a_running_one_off(machine: Machine) -> None:
+    machine.start_resident()
+    (machine.home / "config.toml").write_text('resident = "off"\n')
+
+    assert not machine.run("list", env={"CORTEX_RESIDENT": None, "CI": None}).was_forwarded
+
+
+def test_it_ends_when_idle(machine: Machine) -> None:
+    with run_scripted(machine, "1") as process:
+        assert 0 == process.wait(100)
+
+    assert IDLE_SECONDS < 15 * 60
+    assert not resident.locate_files(machine.home).address.exists()
+
+
+def test_it_ends_when_its_home_is_deleted(machine: Machine) -> None:
+    pid = machine.start_resident()
+
+    shutil.rmtree(machine.home, ignore_errors=True)
+
+    wait_until(lambda: is_gone(pid))
+    assert not machine.home.exists()
+
+
+def test_a_process_that_is_always_killed_is_not_started_for_every_command(machine: Machine) -> None:
+    for _ in range(resident.STARTS_MAX):
+        os.kill(pid := machine.start_resident(), signal.SIGKILL)
+        wait_until(lambda pid=pid: is_gone(pid))
+    starts = resident.locate_files(machine.home).starting_lock.read_bytes()
+
+    outcome = machine.run("list")
+
+    assert (0, b"", True) == (outcome.code, outcome.err, FACT.encode() in outcome.out)
+    assert starts == resident.locate_files(machine.home).starting_lock.read_bytes()
+
+
+@pytest.mark.parametrize("step", scripted_resident.STEPS)
+def test_a_store_survives_a_kill_exactly_once(machine: Machine, step: str) -> None:
+    with run_scripted(machine, step) as process:
+        outcome = machine.run("store", "-", data=b"Stored once")
+        assert -signal.SIGKILL == process.wait(100)
+
+    assert (0, ["Stored once", FACT]) == (outcome.code, machine.list_contents())
+
+
+def test_a_store_that_cannot_be_repeated_says_so_after_a_kill(machine: Machine) -> None:
+    with run_scripted(machine, "before answering"):
+        outcome = machine.run("store", "Frozen for a week", "--valid-until", "2999-01-01", "--key", "freeze")
+
+    assert (3, True) == (outcome.code, b"may or may not be stored" in outcome.err)
+    assert ["Frozen for a week", FACT] == machine.list_contents()
+
+
+def test_a_read_and_a_briefing_survive_a_kill(machine: Machine) -> None:
+    for run in (lambda: machine.run("list"), lambda: machine.hook("SessionStart", source="startup")):
+        resident.locate_files(machine.home).folder.mkdir(exist_ok=True)
+        resident.locate_files(machine.home).starting_lock.write_text(f"{time.time() * 1000:.0f} " * resident.STARTS_MAX)
+        with run_scripted(machine, "before answering"):
+            outcome = run()
+
+        assert (0, 1, b"") == (outcome.code, outcome.out.count(FACT.encode()), outcome.err)
+
+
+@pytest.mark.soak
+def test_stores_survive_kills_at_random_moments(machine: Machine) -> None:
+    chance, texts = random.Random(1), []
+    for round_ in range(100):
+        batch = [f"Fact {round_} {number}" for number in range(4)]
+        with run_scripted(machine, "120") as process, ThreadPoolExecutor(4) as threads:
+            resident.locate_files(machine.home).starting_lock.write_text(f"{time.time() * 1000:.0f} " * 3)
+            assert machine.run("store", FACT).was_forwarded
+            outcomes = threads.map(lambda text: machine.run("store", text), batch)
+            time.sleep(chance.uniform(0, 0.3))
+            process.kill()
+            assert [0] * 4 == [outcome.code for outcome in outcomes]
+        texts += batch
+
+    assert sorted([FACT, *texts]) == sorted(machine.list_contents())
+    assert 0 == machine.run_alone("ledger", "verify").code
+
+
+def test_a_process_that_hangs_is_not_waited_for(machine: Machine) -> None:
+    pid = machine.start_resident()
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        outcome = machine.run("store", "Stored once", env={"PATIENCE": "0.1"})
+    finally:
+        os.kill(pid, signal.SIGCONT)
+
+    assert (0, False) == (outcome.code, outcome.was_forwarded)
+    assert ["Stored once", FACT] == machine.list_contents()
+
+
+def test_an_upgrade_never_gets_an_answer_from_old_code(machine: Machine, tmp_path: Path) -> None:
+    installed = shutil.copytree(Path(cortex.__file__).parent, tmp_path / "installed" / "cortex")
+    machine.environ["PYTHONPATH"] = str(installed.parent)
+    wait_until(lambda: machine.run("list").was_forwarded)
+    version = installed / "_version.py"
+    version.write_text(version.read_text().replace(cortex.__version__, "99.0.0.1"))
+
+    assert "99.0.0.1" == machine.run("status", "--json").read_json()["version"]
+    wait_until(lambda: machine.run("list").was_forwarded)
+    assert "99.0.0.1" == machine.run("status", "--json").read_json()["version"]
+
+
+def test_a_client_in_another_time_zone_gets_its_own_times(machine: Machine) -> None:
+    machine.start_resident()
+    env = {"TZ": "XXX-13"}
+
+    outcome = machine.run("search", "invoices yesterday", "--json", env=env)
+
+    assert (False, 0) == (outcome.was_forwarded, outcome.code)
+
+
+def test_forget_ends_the_process_that_has_seen_the_fact(machine: Machine) -> None:
+    pid = machine.start_resident()
+    (fact,) = machine.run("list", "--json").read_json()["facts"]
+
+    assert "scrubbed" == machine.run("forget", fact["id"], "--json").read_json()["state"]
+
+    assert machine.find_pid() is None
+    wait_until(lambda: is_gone(pid))
+    machine.start_resident()
+    assert b"Invoices" not in machine.run("search", "invoices").out + machine.run("recall").out
+
+
+def test_forget_reaches_it_from_a_sandbox_without_sockets(machine: Machine) -> None:
+    pid = machine.start_resident()
+    (fact,) = machine.run("list", "--json").read_json()["facts"]
+
+    assert 0 == machine.run("forget", fact["id"], env={"BEFORE": NO_SOCKETS}).code
+
+    wait_until(lambda: is_gone(pid))
+
+
+def test_a_restore_finds_the_database_closed(machine: Machine) -> None:
+    machine.start_resident()
+    machine.run("backup", "copy.db")
+    assert machine.run("store", "After the backup").was_forwarded
+
+    assert 0 == machine.run("restore", "copy.db").code
+
+    listed = machine.run("list", "--json")
+    assert (True, [FACT]) == (listed.was_forwarded, [fact["content"] for fact in listed.read_json()["facts"]])
+
+
+@pytest.mark.parametrize(
+    "sandbox",
+    [NO_SOCKETS, READ_ONLY.format(".address"), READ_ONLY.format("cortex.db")],
+    ids=["sockets", "home", "file"],
+)
+def test_it_does_not_work_for_a_client_in_a_sandbox(machine: Machine, sandbox: str) -> None:
+    machine.start_resident()
+
+    outcome = machine.run("store", "Stored once", env={"BEFORE": sandbox})
+
+    assert (0, b"", False) == (outcome.code, outcome.err, outcome.was_forwarded)
+    assert (True, ["Stored once", FACT]) == (outcome.out.startswith(b"stored"), machine.list_contents())
+
+
+def test_its_socket_is_in_a_private_folder_and_its_environment_has_no_key(machine: Machine) -> None:
+    machine.environ["CORTEX_BACKUP_PASSPHRASE"] = "only for this client"
+    pid = machine.start_resident()
+
+    address = Path(resident.locate_files(machine.home).address.read_text())
+
+    assert 0o700 == stat.S_IMODE(address.parent.stat().st_mode)
+    with suppress(FileNotFoundError):  # only Linux shows it
+        assert b"CORTEX_" not in Path(f"/proc/{pid}/environ").read_bytes()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="reaches the socket through /proc")
+def test_another_user_gets_no_greeting_even_if_the_permissions_are_opened(machine: Machine) -> None:
+    if os.geteuid() != 0:
+        skip_for_privilege("acting as another user needs root")
+    machine.start_resident()
+    address = Path(resident.locate_files(machine.home).address.read_text())
+    address.chmod(0o777)
+    handle = os.open(address, os.O_PATH)
+    program = (
+        "import os, socket, sys; peer = socket.socket(socket.AF_UNIX); os.seteuid(int(sys.argv[1]));"
+        f" peer.connect('/proc/self/fd/{handle}'); print(len(peer.recv(100)))"
+    )
+
+    own, other = (
+        int(subprocess.check_output([sys.executable, "-c", program, user], pass_fds=[handle]))
+        for user in ("0", "65534")
+    )
+
+    os.close(handle)
+    assert (True, 0) == (own > 0, other)
