@@ -8,7 +8,7 @@ from statement_scores import PAIRS, audit_pairs, fold_pairs, score
 from tests.conftest import Opening
 
 from cortex.embed.embedder import Vectors
-from cortex.memory.statements.normal_form import normalize_statement
+from cortex.memory.statements.normal_form import list_fixed_words, normalize_statement
 from cortex.ops.facts.audit import AuditFacts
 from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.recall import Recall
@@ -35,6 +35,19 @@ def test_one_word_keeps_facts_apart_and_other_wording_does_not(memory: Memory) -
 
 def test_no_labelled_pair_that_differs_is_folded() -> None:
     assert {"same"} == {PAIRS[place]["label"] for place in fold_pairs()}
+
+
+def test_texts_with_the_same_normal_form_have_the_same_fixed_words() -> None:
+    written = """
+        Ana can’t ship it|Ana cannot ship it; It won't run|It will not run; It doesn't work|It does not work
+        On Mondays, all releases are approved by Ana.|Ana approves all releases on Mondays; Send one e-mail|Send 1 email
+        We have to use k8s every day|We must use Kubernetes daily; Logs are kept in the DB|Logs get stored in a db
+    """
+    pairs = [pair.split("|") for pair in written.strip().replace("\n", ";").split(";")]
+    pairs += [[PAIRS[place]["one"], PAIRS[place]["other"]] for place in fold_pairs()]
+
+    assert [] == [one for one, other in pairs if list_fixed_words(one) != list_fixed_words(other)]
+    assert list_fixed_words("It uses port Alpha") != list_fixed_words("It uses port Beta")
 
 
 def test_symbols_small_words_and_names_keep_statements_apart() -> None:

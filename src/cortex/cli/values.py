@@ -5,6 +5,7 @@ import math
 import re
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -92,6 +93,7 @@ class Inputs:
         return _text(data, "standard input").removesuffix("\n").removesuffix("\r")
 
 
+@cache
 def fields_of(request: type[msgspec.Struct]) -> tuple[Field, ...]:
     """The fields of a request."""
     described = inspect.type_info(request)

@@ -104,8 +104,12 @@ def is_bulk_entry(tx: Tx, log: int, idx: int) -> bool:
 
 def is_import_entry(tx: Tx, log: int, idx: int) -> bool:
     """Whether a ledger entry belongs to a command that ends with the entry of an import."""
-    query = (
+    return value(tx, select_is_import("?", "?"), (log, idx)) == 1
+
+
+def select_is_import(log: str, idx: str) -> str:
+    """The query of `is_import_entry`, for two SQL expressions."""
+    return (
         f"SELECT {_IS_IMPORT} FROM transactions AS t JOIN transactions AS e ON e.log = t.log"
-        " AND e.idx = t.batch + t.batch_n - 1 WHERE t.log = ? AND t.idx = ?"
+        f" AND e.idx = t.batch + t.batch_n - 1 WHERE t.log = {log} AND t.idx = {idx}"
     )
-    return value(tx, query, (log, idx)) == 1

@@ -15,6 +15,7 @@ FOREIGN_FACTS_MIN = 3
 _WORD = re.compile(r"[^\W\d_]+")
 # Code and addresses are in no language.
 _CODE = re.compile(r"`[^`]*`|[!-~]*[/_=][!-~]*")
+_CODE_SIGN = re.compile("[`/_=]")
 _NOT_LATIN = re.compile("[^\0-\u036f\u1e00-\u1eff]")
 # Its multiples spread evenly, and fall in step with no pattern in which facts were stored.
 _GOLDEN_RATIO = (math.sqrt(5) - 1) / 2
@@ -36,11 +37,13 @@ def estimate_foreign_share(tx: Tx) -> float:
 
 def is_foreign(text: str) -> bool:
     """Whether a text shows another language than English: by its script, its stop words, or its accents."""
-    words = _WORD.findall(_CODE.sub(" ", text))
+    words = _WORD.findall(_CODE.sub(" ", text) if _CODE_SIGN.search(text) else text)
     letters = "".join(words)
     if 4 * len(_NOT_LATIN.findall(letters)) > len(letters):
         return True
     if languages.detect_latin(words, full_text.STOP_WORDS) is not None:
         return True
+    if letters.isascii():
+        return False
     accented = sum(word.islower() and not word.isascii() for word in words)
     return accented > sum(word.lower() in full_text.STOP_WORDS for word in words)

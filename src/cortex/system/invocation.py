@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping, MutableMapping, Sequenc
 from contextlib import AbstractContextManager, nullcontext
 from contextvars import ContextVar
 from pathlib import Path
-from typing import Literal, TextIO
+from typing import Any, Literal, TextIO
 
 from cortex.progress import Progress
 
@@ -67,6 +67,9 @@ CURRENT: ContextVar[Invocation] = ContextVar("invocation", default=OWN)
 class _Environ(Mapping[str, str]):
     def __getitem__(self, name: str) -> str:
         return CURRENT.get().environ[name]
+
+    def get(self, name: str, default: Any = None, /) -> Any:  # the settings ask for a hundred that are not set
+        return CURRENT.get().environ.get(name, default)
 
     def __iter__(self) -> Iterator[str]:
         return iter(CURRENT.get().environ)

@@ -33,6 +33,8 @@ COMMANDS_MAX = 32
 REPLACEABLE_AFTER_SECONDS = 60
 # Freed memory goes back to the system once no request has come for this long.
 TRIM_AFTER_SECONDS = 0.5
+# Allocations between two collections; the default is 700. Most of a command's objects are freed without one.
+GC_THRESHOLD = 50_000
 
 # What the first command, hook and search would otherwise wait for.
 _PRELOADED = (
@@ -93,6 +95,7 @@ class ResidentServer(DaemonServer):
                 importlib.import_module(name)
             process_memory.trim()
             gc.freeze()
+            gc.set_threshold(GC_THRESHOLD)
             with self._lock_file.open("r+b") as file:
                 file.write(b"%d" % os.getpid())
         except Exception:  # as during an upgrade; the clients run their commands themselves

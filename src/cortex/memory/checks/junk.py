@@ -10,7 +10,7 @@ _POLITE = frozenset(
     that the
     """.split()  # noqa: SIM905 - a list of quoted words is harder to read
 )
-_POLITE_WORDS_MAX = 8
+POLITE_WORDS_MAX = 8
 
 _BEGUN = re.compile(
     r"(?:ok(?:ay)?|now|next|first|so|then|great|alright)?[,.!]? *"
@@ -24,17 +24,19 @@ _PASSING = re.compile(
     r"(?:running|failing|passing|green|red|broken))\b",
     re.IGNORECASE,
 )
+# Every match of _PASSING has one of these. Looking for them takes a tenth of its time.
+_PASSING_CUES = re.compile(r" now| moment| speak|currently |still |running|failing|passing|green| red|broken")
 
 
 def why_junk(text: str, said: Sequence[str], words: Collection[str], *, named: bool) -> str | None:
     """Why a text has nothing to say to whoever reads it later; None where it has.
 
-    `said` are all of its words in their order, `words` those that count. One that is `named`, by a key or a thread, may
-    be short: the name says the rest.
+    `said` are its words in their order, of which the first POLITE_WORDS_MAX + 1 are enough; `words` are those that
+    count. One that is `named`, by a key or a thread, may be short: the name says the rest.
     """
-    if not named and len(said) <= _POLITE_WORDS_MAX and _POLITE.issuperset(said):
+    if not named and len(said) <= POLITE_WORDS_MAX and _POLITE.issuperset(said):
         return "it is politeness alone"
-    if _BEGUN.match(text) or _PASSING.search(text):
+    if _BEGUN.match(text) or (_PASSING_CUES.search(text.lower()) and _PASSING.search(text)):
         return "it tells of a moment that has passed"
     if named:
         return None

@@ -1,6 +1,6 @@
 """How recalled facts overlap: which only repeat one placed before them, and which contradict each other. Pure."""
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Sequence
 from itertools import combinations
 
@@ -39,13 +39,22 @@ def find_repeats(facts: Sequence[Fact]) -> dict[str, Fact]:
 def _list_alike(facts: Sequence[Fact]) -> Sequence[Fact]:
     """The facts that share half of their words with another, or are short. Only these need the costly normal form."""
     if len(facts) > _COMPARED_MAX:
-        return facts
+        return _list_with_same_words(facts)
     words = [{word.strip(".,;:!")[:_STEM_CHARS] for word in fact.content.lower().split()} for fact in facts]
     alike = set()
     for (one, first), (other, second) in combinations(enumerate(words), 2):
         if max(len(first), len(second)) <= _SHORT_WORDS or 2 * len(first & second) >= min(len(first), len(second)):
             alike |= {one, other}
     return [facts[place] for place in sorted(alike)]
+
+
+def _list_with_same_words(facts: Sequence[Fact]) -> list[Fact]:
+    """The facts that can have the normal form of another. This takes linear time, but has to import the word lists."""
+    from cortex.memory.statements.normal_form import list_fixed_words
+
+    words = [list_fixed_words(fact.content) for fact in facts]
+    counts = Counter(words)
+    return [fact for fact, own in zip(facts, words, strict=True) if counts[own] > 1]
 
 
 def _has_same_scope(fact: Fact, earlier: Fact) -> bool:

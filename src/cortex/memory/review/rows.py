@@ -9,7 +9,7 @@ import msgspec
 from cortex.db.connect import Tx, value
 from cortex.errors import Invalid
 from cortex.ledger.mark_entries import DECISION
-from cortex.memory import captured, kept_sessions, lookup, pins, projects
+from cortex.memory import captured, import_marks, kept_sessions, lookup, pins, projects
 from cortex.memory.anchors.stored import META_KEY
 from cortex.memory.replacements import REPLACED_BY
 from cortex.memory.review import decisions
@@ -35,7 +35,8 @@ _COLUMNS = (
     f""" ifnull(instr(r.meta, '"{META_KEY}"'), 0) > 0,"""
     f""" iif(r.valid_until IS NULL, NULL, r.meta ->> '$."{REPLACED_BY}"'),"""
     " (SELECT trait FROM revision_trait WHERE revision_id = r.id),"
-    " (SELECT group_id FROM fact_repeat WHERE fact_id = r.fact_id)"
+    " (SELECT group_id FROM fact_repeat WHERE fact_id = r.fact_id),"
+    f" ({import_marks.select_is_import('r.log', 'r.idx')}) IS 1"
 )
 _BY_ROW = "json_each(:wanted) AS j CROSS JOIN revision AS r ON r.id = j.value"
 _BY_FACT = (
@@ -80,6 +81,7 @@ class FactRow(NamedTuple):
     successor: str | None
     trait: int | None
     group: str | None
+    is_imported: bool
 
     @property
     def order(self) -> tuple[str, int]:
@@ -135,7 +137,8 @@ class RowReader:
 
     def get(self, fact_id: str) -> FactRow | None:
         """A fact that is neither retracted nor out of reach."""
-        self.load([fact_id])
+        if fact_id not in self._rows:
+            self.load([fact_id])
         return self._rows[fact_id]
 
     def list_projects(self) -> set[str]:
@@ -170,11 +173,12 @@ class RowReader:
         not_false, _ = lookup.Filters(projects=None, hide_false=True).condition()
         valid, bindings = TimeView(self.now).condition()
         records: Any = tx.execute(
-            f"SELECT {valid} AND {not_false}, {_COLUMNS} FROM {source} CROSS JOIN project AS p ON p.id = r.project_id"
+            f"SELECT {file:d}, {valid} AND {not_false}, {_COLUMNS} FROM {source}"
+            " CROSS JOIN project AS p ON p.id = r.project_id"
             f" WHERE r.retired_at IS NULL AND {narrow} LIMIT {limit:d}",
             {**given, **bindings, "wanted": msgspec.json.encode(wanted).decode()},
         )
-        rows = [FactRow(file, *record) for record in records]
+        rows = [*map(FactRow._make, records)]
         self._rows |= {row.id: row for row in rows}
         self._load_decided(file, [row.id for row in rows])
         return rows

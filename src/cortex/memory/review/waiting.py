@@ -1,10 +1,11 @@
 """Finding what waits for review. Hooks import this, so it needs no model and no code memory."""
 
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import islice
 from typing import NamedTuple
 
 from cortex import times
-from cortex.memory import captured, import_marks, lookup
+from cortex.memory import captured, lookup
 from cortex.memory.checks import junk
 from cortex.memory.recall import fading
 from cortex.memory.review import decisions, undo_log, updates
@@ -26,6 +27,10 @@ _WHY_TRAIT = {
 }
 # A cursor has a part for each file. `_DONE` stands for a file without older revisions.
 _SEPARATOR, _DONE = "~", "-"
+# Judging the texts is a third of a scan, and a long-running process scans the same ones again and again. The key is a
+# hash, so that no forgotten text stays here.
+VERDICTS_MAX = 4 * REVIEW_REVISIONS_MAX
+_verdicts: dict[tuple[int, bool], str] = {}
 
 
 class WaitingCases(NamedTuple):
@@ -74,11 +79,11 @@ def find_cases(reader: RowReader, rows: Sequence[FactRow], reviewer: str) -> Ite
     for row in undecided:
         is_recent = row.recorded_at >= new_since
         changed = _find_change(reader, row, reviewer) if is_recent and row.revision > 1 else None
-        if case := changed or _classify_fact(reader, row, tasks_fade, is_recent=is_recent):
+        if case := changed or _classify_fact(row, tasks_fade, is_recent=is_recent):
             yield case
 
 
-def _classify_fact(reader: RowReader, row: FactRow, tasks_fade: str, *, is_recent: bool) -> ReviewCase | None:
+def _classify_fact(row: FactRow, tasks_fade: str, *, is_recent: bool) -> ReviewCase | None:
     if row.is_candidate:
         return make_case("unconfirmed", row, "You wrote this in a prompt. Agents see it once you accept it.")
     if not row.holds:
@@ -87,8 +92,7 @@ def _classify_fact(reader: RowReader, row: FactRow, tasks_fade: str, *, is_recen
         return make_case("unconfirmed", row, "An agent found this. Others see it as unconfirmed.")
     if why := _explain_junk(row, tasks_fade):
         return make_case("junk", row, why)
-    is_new = is_recent and not import_marks.is_import_entry(reader.sources[row.file].tx, row.log, row.idx)
-    return make_case("new", row, "") if is_new else None
+    return make_case("new", row, "") if is_recent and not row.is_imported else None
 
 
 def find_disputed(reader: RowReader, rows: Iterable[FactRow]) -> Iterator[ReviewCase]:
@@ -155,6 +159,15 @@ def _explain_junk(row: FactRow, tasks_fade: str) -> str | None:
         return f"The task is more than {fading.TASK_DAYS} days old."
     if row.type in ("episode", "task"):
         return None
-    text = row.text.strip()
-    why = junk.why_junk(text, [*near_duplicates.tokens(text)], near_duplicates.words(text), named=row.key is not None)
+    key = hash(row.text), row.key is not None
+    if (verdict := _verdicts.get(key)) is None:
+        if len(_verdicts) >= VERDICTS_MAX:
+            _verdicts.clear()
+        verdict = _verdicts[key] = _judge_text(row.text.strip(), named=row.key is not None) or ""
+    return verdict or None
+
+
+def _judge_text(text: str, *, named: bool) -> str | None:
+    first_words = [*islice(near_duplicates.tokens(text), junk.POLITE_WORDS_MAX + 1)]
+    why = junk.why_junk(text, first_words, near_duplicates.words(text), named=named)
     return why and f"{why.capitalize()}."
