@@ -18,6 +18,7 @@ SLOW_PATHS = (
     "tests/bench/",
     "tests/deploy/",
     "tests/faces/",
+    "tests/resident/",
     "tests/system/",
     "tests/cli/test_cli_discover.py",
     "tests/cli/test_cli_doctor.py",

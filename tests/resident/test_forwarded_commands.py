@@ -129,7 +129,6 @@ def test_only_commands_that_read_and_store_are_forwarded() -> None:
     assert [] == [name for name in listed if not any(f"{line} ".startswith(f"{name} ") for line in EXAMPLES)]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("line", EXAMPLES)
 def test_a_command_prints_the_same_json_and_the_same_text_on_a_narrow_terminal(served: Machine, line: str) -> None:
     words = shlex.split(line.format(id=served.fact_id))

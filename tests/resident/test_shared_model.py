@@ -44,7 +44,9 @@ def serve_mcp(machine: Machine, before: str = "", **env: str) -> Iterator[Client
 
 
 def search(client: Client, query: str) -> list[str]:
-    return [hit["fact"]["content"] for hit in client.call("cortex_search", {"query": query, "mode": "semantic"})["hits"]]
+    return [
+        hit["fact"]["content"] for hit in client.call("cortex_search", {"query": query, "mode": "semantic"})["hits"]
+    ]
 
 
 def has_model(client: Client) -> bool:
