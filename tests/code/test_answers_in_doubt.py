@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from cortex.code.answers import mentions
 from cortex.code.answers import questions as ask
 from cortex.code.answers.text import format_answer
 from cortex.code.languages.registry import lower_file
@@ -133,3 +134,20 @@ def test_a_call_graph_that_is_cut_fails_its_command(shop: Repository) -> None:
     whole, cut = (shop.ask(ask.DrawCodeGraph(calls=True, deadline_ms=deadline)) for deadline in (None, 0))
 
     assert [0, 3] == [whole.exit_code, cut.exit_code]
+
+
+def test_mentions_are_searched_once_and_again_after_a_change(
+    repository: Repository, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    searched, describe = [], mentions._describe_mentions
+    monkeypatch.setattr(mentions, "_describe_mentions", lambda *given: searched.append(1) or describe(*given))
+
+    def list_notes() -> str:
+        return " ".join(repository.ask(ask.FindCallers(name="banner")).notes)
+
+    repository.write({"other.py": "def banner(): pass"})
+    assert ("", "", 1) == (list_notes(), list_notes(), len(searched))
+    repository.write({"page.erb": "<%= banner %>"})
+    assert "page.erb:1" in list_notes()
+    repository.write({"page.erb": None})
+    assert "" == list_notes()

@@ -19,9 +19,12 @@ def compress(data: bytes, base: bytes = b"") -> bytes:
 def decompress(data: bytes, base: bytes = b"") -> bytes | None:
     """The original bytes; None if the data is damaged."""
     try:
-        return zstd.decompress(data, zstd_dict=_make_prefix(base))
+        # A value is one frame. `zstd.decompress` looks for more, which takes longer than a small value itself.
+        decompressor = zstd.ZstdDecompressor(_make_prefix(base))
+        content = decompressor.decompress(data)
     except (zstd.ZstdError, TypeError):
         return None
+    return content if decompressor.eof and not decompressor.unused_data else None
 
 
 def _make_prefix(base: bytes) -> tuple[zstd.ZstdDict, int] | None:

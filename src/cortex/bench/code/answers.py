@@ -31,6 +31,7 @@ _CALLER_SOURCES = {
 }
 
 _FIRST_ANSWER, _UNITS, _DISK = "first answer in a fresh clone", "units", "index on disk"
+_ANSWER_SIZE = "callers, edges in an answer: p95"
 
 
 def probe(task: Task) -> list[Figure]:
@@ -68,6 +69,8 @@ def compare_sizes(task: Task) -> list[Figure]:
     label, scale = f"{max(runs):,} against {min(runs):,} files", _MILLION / large[_UNITS]
     return [
         *(measured(f"{label}, {name}", "times", [large[name] / small[name]], aim) for name, aim in targets.items()),
+        # Part of the growth in time is growth of the answers: a common name has more possible callers.
+        measured(f"{label}, {_ANSWER_SIZE}", "times", [large[_ANSWER_SIZE] / max(small[_ANSWER_SIZE], 1)]),
         measured(f"a million units, extrapolated: {_FIRST_ANSWER}", "s", [large[_FIRST_ANSWER] * scale]),
         measured(f"a million units, extrapolated: {_DISK}", "MB", [large[_DISK] * scale]),
     ]
@@ -99,14 +102,20 @@ def _measure_questions(
     """Ask about every function, and then about every one again."""
     found, partial = [], 0
     for state, target in (("first asked", first_target), ("warm", warm_target)):
-        walls = []
+        walls, edges = [], []
         for function in functions:
             with Lap() as lap:
-                partial += ask(function.address).partial
+                report = ask(function.address)
+            partial += report.partial
             walls.append(lap.wall_ms)
+            edges.append(sum(msgspec.structs.astuple(report.edges)))
         found.append(measured(f"{name}, {state}: p50", "ms", walls))
         found.append(measured(f"{name}, {state}: p95", "ms", [figures.percentile(walls, 95)], target))
-    return [*found, measured(f"{name}: partial", "answers", [partial], at_most(0))]
+    return [
+        *found,
+        measured(f"{name}, edges in an answer: p95", "", [figures.percentile(edges, 95)]),
+        measured(f"{name}: partial", "answers", [partial], at_most(0)),
+    ]
 
 
 def _measure_commands(clone: ScratchClone, runs: int) -> list[Figure]:

@@ -142,12 +142,6 @@ class Inquiry:
                 inside.add(ordinal)
         return [UnitId(root.path, ordinal) for ordinal in sorted(inside)]
 
-    def list_paths(self, pattern: re.Pattern[str]) -> list[str]:
-        """The paths of the tree in which the pattern occurs."""
-        if pattern not in self.view.memo:
-            self.view.memo[pattern] = sorted(filter(pattern.search, self.view.files))
-        return list(self.view.memo[pattern])
-
     def list_broken(self) -> dict[str, str]:
         """The files with code that the index lacks, each with the reason."""
         broken = {file.path: file.reason.replace("_", " ") for file in self.view.skipped()}
@@ -180,7 +174,7 @@ class Inquiry:
 
     def _check_components(self, units: Collection[UnitId]) -> None:
         names = {(self.get_unit(unit).name or _get_stem(unit.path)).encode(errors="replace") for unit in units}
-        for path in self.until_deadline(self.list_paths(_COMPONENT_FILE) if names else ()):
+        for path in self.until_deadline(self.view.files_matching(_COMPONENT_FILE) if names else ()):
             content = self.view.read_file(path) or b""
             if any(name in content for name in names):
                 self.unparsed[path] = "contains the name; its script is not followed"

@@ -33,13 +33,23 @@ def note_mentions(inquiry: Inquiry, unit: UnitId) -> bool:
     """Say where the name of a unit without edges occurs nevertheless. Returns whether it does."""
     if unit.ordinal == MODULE_UNIT or not inquiry.has_edges(unit.path):
         return False
+    # The check reads every file that has the name, so its result is kept until the tree changes.
+    key = note_mentions, unit
+    note = inquiry.view.memo[key] if key in inquiry.view.memo else _describe_mentions(inquiry, unit)
+    if not inquiry.partial:
+        inquiry.view.memo[key] = note
+    if note:
+        inquiry.notes.append(note)
+    return bool(note)
+
+
+def _describe_mentions(inquiry: Inquiry, unit: UnitId) -> str:
     mentions = chain(find_code_mentions(inquiry, unit), _find_unfollowed_mentions(inquiry, unit))
     for verb, found in (("occurs", mentions), ("may be computed", _find_computed_mentions(inquiry, unit))):
         if places := list(islice(found, _NOTED_PLACES_MAX + 1)):
             shown = ", ".join(places[:_NOTED_PLACES_MAX]) + " and elsewhere" * (len(places) > _NOTED_PLACES_MAX)
-            inquiry.notes.append(f"The name of {inquiry.locate(unit).address} {verb} at {shown}: check for a use.")
-            return True
-    return False
+            return f"The name of {inquiry.locate(unit).address} {verb} at {shown}: check for a use."
+    return ""
 
 
 def find_name_prefixes(text: str) -> Iterator[re.Match[str]]:
@@ -66,7 +76,7 @@ def find_code_mentions(inquiry: Inquiry, unit: UnitId) -> Iterator[str]:
 def _find_unfollowed_mentions(inquiry: Inquiry, unit: UnitId) -> Iterator[str]:
     spellings = _list_spellings(inquiry, unit)
     containing = _list_files_with_terms(inquiry, spellings)
-    for path in inquiry.until_deadline(inquiry.list_paths(UNFOLLOWED_FILE)):
+    for path in inquiry.until_deadline(inquiry.view.files_matching(UNFOLLOWED_FILE)):
         if path in containing or path not in inquiry.view.sources:
             yield from (f"{path}:{number}" for number, _ in _find_lines(inquiry, path, spellings))
 

@@ -20,6 +20,7 @@ from cortex.code.form.access_paths import access_path, key_step, last_name
 from cortex.code.form.encoding import encode_form
 from cortex.code.form.expression_builder import ExpressionBuilder
 from cortex.code.form.expressions import OPAQUE
+from cortex.code.form.own_calls import list_own_call_keys
 from cortex.code.form.scopes import (
     FormBlock,
     FormParameter,
@@ -263,8 +264,9 @@ class FormBuilder(ExpressionBuilder):
             unit.docstring = unit.docstring[:DOCSTRING_LENGTH_MAX]
             units.append(FormUnit(unit.name, unit.qualified_name, unit.name_line, declaration))
         form = encode_form(self.expressions, self.scopes, self._blocks, units, self._lists, self._links)
-        mentions = sorted([key for key in self._lists if not key.startswith(keys.PRIVATE)])
-        return ParsedFile(self.units, mentions, form, list(error_lines))
+        mentions = {key for key in self._lists if not key.startswith(keys.PRIVATE)}
+        mentions.update(list_own_call_keys(self.expressions, self.scopes, self._lists))
+        return ParsedFile(self.units, sorted(mentions), form, list(error_lines))
 
     def _list_scope(self, scope: FormScope) -> None:
         if scope.namespace is not None:

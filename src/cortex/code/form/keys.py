@@ -16,6 +16,8 @@ FILE_MEMBER = ";"  # those that only their own file sees, and the files that inc
 NAMESPACE = "{"  # declarations of the shared namespace, or of one inside it
 RECEIVER = "&"  # extension functions of the name
 REQUIREMENT = "?"  # methods of the name in structural interfaces
+OWN_CALLS = "~"  # nothing; the file uses the name only for methods of its own classes (see own_calls.py)
+ADDED_MEMBER = "%"  # nothing; an extension in the file adds a member of the name
 GLOBAL_IMPORTS = "*"  # without a name: wildcard imports that hold in all files
 
 # Keys that begin with a space are only looked up within a file, and are not mentions.

@@ -1,5 +1,6 @@
 """One tree as the index sees it: what answers and the resolver read."""
 
+import re
 from collections.abc import Collection, Hashable, Iterable, Mapping
 from contextlib import suppress
 from typing import Any
@@ -157,6 +158,10 @@ class IndexedTree:
     def files_defining(self, name: str) -> list[str]:
         """The files that have a unit with exactly this name."""
         return self._list_paths(names.find_blobs(self.db, names.DEFINED, name))
+
+    def files_matching(self, pattern: re.Pattern[str]) -> list[str]:
+        """The files in whose name the pattern occurs."""
+        return self._folders.match_names(pattern)
 
     def skipped(self) -> list[SkippedPath]:
         """The paths whose code is missing from answers."""

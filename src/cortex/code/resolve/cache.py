@@ -12,6 +12,8 @@ from cortex.code.resolve.edges import CodeEdge
 FORM_BYTES_MAX = 24 * 1024 * 1024
 MEMO_BYTES_MAX = 28 * 1024 * 1024
 _RECOUNTS_PER_TURNOVER = 8
+# Between two trims of the memos, the loaded forms grow by about the size of this many new ones.
+_ADDITIONS_PER_TRIM = 8
 _ENTRY_BYTES = 200
 _RESULT_BYTES = 260
 _ITEM_BYTES = 90
@@ -76,25 +78,21 @@ class ResolverCache:
             if self.forms.setdefault(key, form) is form:
                 self.form_bytes += form.size_bytes
                 self._counted_bytes[key] = form.size_bytes
-            self._additions += 1
-            if self._additions * _RECOUNTS_PER_TURNOVER >= len(self.forms):
-                self._recount_forms()
-            self._evict_forms()
+            self._evict_forms(1)
 
-    def _recount_forms(self) -> None:
-        """Forms grow while they are read."""
-        self._counted_bytes = {key: form.size_bytes for key, form in self.forms.items()}
-        self.form_bytes, self._additions = sum(self._counted_bytes.values()), 0
-
-    def _evict_forms(self) -> None:
+    def _evict_forms(self, additions: int) -> None:
+        """Forms grow while they are read. Counting them again takes long, so it waits for enough additions."""
+        self._additions += additions
+        if self._additions * _RECOUNTS_PER_TURNOVER >= len(self.forms):
+            self._counted_bytes = {key: form.size_bytes for key, form in self.forms.items()}
+            self.form_bytes, self._additions = sum(self._counted_bytes.values()), 0
         while self.form_bytes > self.form_bytes_max and len(self.forms) > 1:
             self.form_bytes -= self._counted_bytes.pop(self.forms.popitem(last=False)[0])
 
     def trim_memos(self, current: MemoTable) -> None:
         """Empty memo tables until the rest fit: the least recently grown first, `current` last."""
         with self._lock:
-            self._recount_forms()
-            self._evict_forms()
+            self._evict_forms(_ADDITIONS_PER_TRIM)
             self._tables.pop(current, None)
             self._tables[current] = None
             tables = list(self._tables)

@@ -4,12 +4,20 @@ from collections.abc import Iterator, Sequence
 from itertools import chain
 
 from cortex.code.form import expressions as ex
+from cortex.code.form import keys
 from cortex.code.form.access_paths import last_name
 from cortex.code.form.encoding import Form
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.bindings import is_computed_variable, reads_top_level
 from cortex.code.resolve.evaluate.calls import names_own_class
-from cortex.code.resolve.evaluate.classes import find_owners, list_common_heirs, list_descendants, list_parts
+from cortex.code.resolve.evaluate.classes import (
+    find_owners,
+    list_ancestors,
+    list_common_heirs,
+    list_descendants,
+    list_few_descendants,
+    list_parts,
+)
 from cortex.code.resolve.evaluate.flow import ValueFlow
 from cortex.code.resolve.evaluate.functions import evaluate_bindings
 from cortex.code.resolve.evaluate.members import find_members
@@ -73,10 +81,12 @@ def find_uses(
     """The expressions of the tree that spell a name or one of its aliases, those of the file `path` first.
 
     Without `guesses`, other files' uses on an unknown receiver are left out, unless arguments can tell namesakes apart.
-    With `only_of`, so are the plain names and the calls through `super` that certainly mean another function.
+    With `only_of`, so are the plain names, the calls through `super` and the calls of a file's own methods that
+    certainly mean another function.
     """
     for alias in list_aliases(solver, path, name):
-        for file in dict.fromkeys([path, *solver.files_mentioning(alias, path)]):
+        files = _list_candidate_files(solver, alias, only_of) if only_of else solver.files_mentioning(alias, path)
+        for file in dict.fromkeys([path, *files]):
             solver.check_deadline()
             if only_of and _means_other_constructor(solver, file, alias, only_of):
                 continue
@@ -87,6 +97,35 @@ def find_uses(
                 uses = _list_uses(solver, file, alias, wants_all)
             for index in uses:
                 yield file, index
+
+
+@structure_query
+def _list_candidate_files(solver: Solver, name: str, definition: Definition) -> tuple[str, ...]:
+    """The files that spell a name, except those that use it only on their own, unrelated classes."""
+    tree, rules, path = solver.tree, solver.rules(definition.path), definition.path
+    is_plain = name == solver.scope(definition).name and name not in rules.constructors
+    skipped = set(tree.files_mentioning(keys.OWN_CALLS + name)) if is_plain else set()
+    if (
+        not skipped
+        or rules.overloads
+        or rules.implicit_receiver
+        # An extension may replace a class's own method, and a structural interface relates classes without a base.
+        or any(solver.files_mentioning(key + name, path) for key in (keys.ADDED_MEMBER, keys.REQUIREMENT))
+        or (related := _find_related_files(solver, definition)) is None
+    ):
+        return solver.files_mentioning(name, path)
+    files = set(tree.files_mentioning(name)) - (skipped - related)
+    return tuple(sorted([file for file in files if solver.rules(file).family == rules.family]))
+
+
+def _find_related_files(solver: Solver, method: Definition) -> set[str] | None:
+    """The files with a class whose instances may be of a subclass that has the method; None if there are too many."""
+    family: list[v.ClassValue] = []
+    for cls in list_declaring_classes(solver, method):
+        if (descendants := list_few_descendants(solver, cls)) is None:
+            return None
+        family += [cls, *descendants]
+    return {one.path for heir in family for one in list_ancestors(solver, heir) if isinstance(one, v.ClassValue)}
 
 
 def _list_uses(solver: Solver, path: str, name: str, wants_all: bool) -> Sequence[int]:
