@@ -55,10 +55,10 @@ def _read_index(root: Path, folders: GitFolders, written_ns: int, shares_clock: 
         changed_ns = int(ctime) * 1_000_000_000 + int(ctime_ns)
         # A file that changed in the same tick as the index was written may have changed again with the same times.
         is_settled = changed_ns < written_ns if shares_clock else blobs.has_tick_passed(changed_ns, written_ns)
-        if is_settled and int(size) == blob_size <= blobs.CONTENT_BYTES_MAX:
+        if is_settled and blob_size == int(size) <= blobs.CONTENT_BYTES_MAX:
             modified_ns = int(mtime) * 1_000_000_000 + int(mtime_ns)
             file_mode = int(mode, 8)
             fingerprints.append(
-                blobs.combine_fingerprint(blob, file_mode, (file_mode, int(inode), blob_size, modified_ns, changed_ns))
+                blobs.combine_fingerprint(blob, file_mode, (file_mode, int(inode), int(size), modified_ns, changed_ns))
             )
     return fingerprints
