@@ -57,7 +57,7 @@ def _try_resident(arguments: list[str]) -> None:
         is_retry = thin_client.forward(arguments)
         from cortex.system.invocation import OWN
 
-        OWN.wants_resident, OWN.is_retry = True, is_retry
+        OWN.wants_resident, OWN.is_retry = os.environ.get("CORTEX_RESIDENT") != "off", is_retry
 
 
 def _print_generated_help() -> bool:

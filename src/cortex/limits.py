@@ -205,3 +205,6 @@ assert NOTE_BYTES_MAX + 64 * WITNESS_PROOF_LINES_MAX < WITNESS_BODY_BYTES_MAX, "
 assert RECEIPT_LINE_BYTES_MAX > 4 * (BUNDLE_LINE_BYTES_MAX + NOTE_BYTES_MAX), "a full receipt fits its line"
 assert 1 << PROOF_HASHES_MAX > SEQ_MAX, "a proof reaches every leaf that can be counted"
 assert MCP_DRAIN_MS < MCP_EXIT_MS, "calls under way are answered before the process is ended"
+
+# From this many items on, `status` and the start hook mention the review queue.
+REVIEW_MENTION_ITEMS = 5

@@ -61,11 +61,11 @@ def resolve(
     file names another folder's project, unless the user `consents` now or has done so before.
     """
     here, person = _working_folder(cwd), project_detection.user_home(environ)
-    from_environment = _from_environment(environ, here, person)
+    from_environment = _from_environment(environ, here, person, _list_set_variables(environ))
     from_flags = _from_flags(flags, environ, here, person, written)
     home, home_origin = (from_environment | from_flags).get("home") or (_default_home(person), "default")
     assert isinstance(home, Path), "the home setting is a path"
-    defaults = {s.name: home / s.default if isinstance(s.default, Path) else s.default for s in SETTINGS}
+    defaults = {name: home / s.default if isinstance(s.default, Path) else s.default for name, s in _BY_NAME.items()}
     if (cache := _cache_folder(environ, person)) is not None:
         # What can be fetched again is no part of the home: it is not copied when that is.
         defaults["embedder_folder"] = cache / "cortex" / "models"
@@ -172,9 +172,13 @@ def _working_folder(cwd: Path | None) -> Path:
         raise Unavailable("the working directory is gone", "change to a folder that exists") from None
 
 
-def _from_environment(
-    environ: Mapping[str, str], here: Path, person: Path | None, wanted: Iterable[Setting] = SETTINGS
-) -> Chosen:
+def _list_set_variables(environ: Mapping[str, str]) -> list[Setting]:
+    """The settings whose variables exist, in the order of the table. Few do, and a hook asks several times."""
+    names = set(environ)
+    return [setting for variable, setting in _BY_VARIABLE.items() if variable in names]
+
+
+def _from_environment(environ: Mapping[str, str], here: Path, person: Path | None, wanted: Iterable[Setting]) -> Chosen:
     chosen: Chosen = {}
     for setting in wanted:
         variable, is_path = setting.environment, setting.kind is value_types.PATH
@@ -218,8 +222,8 @@ def _warnings(environ: Mapping[str, str]) -> tuple[str, ...]:
 def _placeholder_warnings(environ: Mapping[str, str], read: Chosen, here: Path) -> list[str]:
     """Variables that were ignored as unfilled, and files that earlier versions made under a placeholder's own name."""
     warnings = []
-    for variable, setting in _BY_VARIABLE.items():
-        text = environ.get(variable, "")
+    for setting in _list_set_variables(environ):
+        variable, text = setting.environment, environ[setting.environment]
         if text.strip() and setting.name not in read:
             warnings.append(f"{variable} is ignored: it holds a placeholder that was not filled in")
         elif setting.kind is value_types.PATH and text.startswith(("$", "%")) and os.path.lexists(here / text):

@@ -8,7 +8,6 @@ from cortex import limits
 from cortex.cli.output import activity, hub, plain
 from cortex.cli.terminal import Screen, one_line
 from cortex.memory.recall.fact_lines import age
-from cortex.memory.review.waiting import MENTION_FROM_ITEMS
 from cortex.ops.node.database_file import Status, VotesFigures
 from cortex.ops.verification.run_history import LastRun
 from cortex.plurals import counted
@@ -62,7 +61,7 @@ def _list_leading(found: Status, screen: Screen) -> Iterator[tuple[str, str]]:
     yield "facts", f"{found.facts:,}{private}"
     last = found.last_activity_at
     yield "last activity", "none yet" if last is None else f"{age(last, screen.now)} ago"
-    if found.review_waiting >= MENTION_FROM_ITEMS:
+    if found.review_waiting >= limits.REVIEW_MENTION_ITEMS:
         yield "review", f"{found.review_waiting:,} items wait: run `cortex review`"
 
 

@@ -4,14 +4,14 @@ import time
 from contextlib import closing, suppress
 from pathlib import Path
 
-from cortex import ids, settings
+from cortex import ids, limits, settings
+from cortex.db.connect import integer
 from cortex.errors import CortexError, Forbidden
 from cortex.integrations.hooks import folders
 from cortex.integrations.hooks.events import Event
 from cortex.integrations.hooks.recall_from_file import HookFiles, HookQuery
 from cortex.memory.project_location import locate_project
-from cortex.memory.review import waiting
-from cortex.memory.review.rows import REVIEW_REVISIONS_MAX
+from cortex.memory.updates.reading import Source
 from cortex.settings import Settings
 from cortex.system import machine
 
@@ -20,6 +20,8 @@ MENTION_SECONDS = 7 * 86_400
 NODE_ASKED_SECONDS = 86_400
 # Most sessions find a short queue, and they look no further than this.
 QUICK_REVISIONS = 200
+# For this long a short queue is counted again only if enough facts were stored to make it long.
+RECOUNT_SECONDS = 3_600
 
 
 def describe_queue(event: Event, flags: dict[str, str]) -> str | None:
@@ -32,7 +34,7 @@ def describe_queue(event: Event, flags: dict[str, str]) -> str | None:
     if 0 < _read_due(path) - time.time() <= MENTION_SECONDS:
         return None
     count = _count_waiting(chosen, locate_project(chosen, event.folder).name)
-    is_long = count >= waiting.MENTION_FROM_ITEMS
+    is_long = count >= limits.REVIEW_MENTION_ITEMS
     if is_long or chosen.url is not None:
         try:
             folders.make_folder(settings.home(), "review")
@@ -59,8 +61,32 @@ def _count_waiting(chosen: Settings, project: str) -> int:
     with closing(HookFiles(chosen)) as files, files.read_sources(HookQuery(project=project)) as reading:
         if reading is None:
             return count
-        for size in (QUICK_REVISIONS, REVIEW_REVISIONS_MAX):
-            own = waiting.count_cases(*reading, reviewer=chosen.agent or machine.user_name(), size=size)
-            if count + own < waiting.MENTION_FROM_ITEMS:
-                break
-    return count + own
+        sources, now = reading
+        record = settings.home() / "hooks" / "review-counts" / ids.uuid8(f"{chosen.db} {project}")
+        revisions = sum(integer(source.tx, "SELECT coalesce(max(id), 0) FROM revision") for source in sources)
+        if chosen.url is None and _is_still_short(record, revisions):
+            return 0
+        count += _count_in_files(sources, now, chosen.agent or machine.user_name(), count)
+    with suppress(OSError):  # the next session counts again
+        folders.make_folder(settings.home(), "review-counts")
+        record.write_text(f"{time.time():.0f} {count} {revisions}", encoding="ascii")
+    return count
+
+
+def _is_still_short(record: Path, revisions: int) -> bool:
+    try:
+        counted_at, count, earlier_revisions = map(int, record.read_bytes().split())
+    except (OSError, ValueError):
+        return False
+    is_recent = abs(time.time() - counted_at) < RECOUNT_SECONDS
+    return is_recent and 0 <= revisions - earlier_revisions < limits.REVIEW_MENTION_ITEMS - count
+
+
+def _count_in_files(sources: list[Source], now: str, reviewer: str, on_node: int) -> int:
+    from cortex.memory.review import waiting  # most sessions do not count
+    from cortex.memory.review.rows import REVIEW_REVISIONS_MAX
+
+    count = waiting.count_cases(sources, now, reviewer=reviewer, size=QUICK_REVISIONS)
+    if on_node + count < limits.REVIEW_MENTION_ITEMS:
+        return count
+    return waiting.count_cases(sources, now, reviewer=reviewer, size=REVIEW_REVISIONS_MAX)

@@ -50,7 +50,7 @@ def _list_alike(facts: Sequence[Fact]) -> Sequence[Fact]:
 
 def _list_with_same_words(facts: Sequence[Fact]) -> list[Fact]:
     """The facts that can have the normal form of another. This takes linear time, but has to import the word lists."""
-    from cortex.memory.statements.normal_form import list_fixed_words
+    from cortex.memory.statements.fixed_words import list_fixed_words
 
     words = [list_fixed_words(fact.content) for fact in facts]
     counts = Counter(words)

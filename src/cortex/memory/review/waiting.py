@@ -15,8 +15,6 @@ from cortex.memory.search import near_duplicates
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates.reading import BOILERPLATE, MAYBE_STATUS, STATUS, Source
 
-# From this many items on, `status` and the start hook mention the queue.
-MENTION_FROM_ITEMS = 5
 # An undecided fact is new for this long, or since the last review if that is longer ago.
 NEW_DAYS = 45
 _HISTORY_MAX = 20

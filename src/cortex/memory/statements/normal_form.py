@@ -18,18 +18,6 @@ _UNIT = re.compile(r"[KMGTkmgt]i?[BbW](?:ps)?")
 _CONTRACTIONS = {"can't": "can", "cannot": "can", "won't": "will"}
 _PASSIVE_VERBS = frozenset({"is", "are", "get", "gets"})
 _OPENERS = frozenset({"on", "in", "at", "before", "after", "during", "every", "daily", "nightly", "weekly", "monthly"})
-_LETTERS = re.compile(r"[^\W\d_]+")
-# Every run of letters that a rewrite can add or remove. "ca" and "wo" are what is left of "can't" and "won't".
-_REWRITTEN = frozenset(
-    _LETTERS.findall(
-        repr([lists.NUMBERS, lists.SPELLINGS, lists.PHRASES, lists.SAME_VERBS, lists.PARTICIPLES, lists.PRESENT_FORMS])
-    )
-).union(lists.ARTICLES, _PASSIVE_VERBS, ("by", "not", "ca", "can", "cannot", "wo", "will"))
-
-
-def list_fixed_words(text: str) -> frozenset[str]:
-    """The words that no rewrite touches. Texts with the same normal form have the same, and these cost much less."""
-    return frozenset(_LETTERS.findall(text.lower().replace("’", "'").replace("n't", " "))) - _REWRITTEN
 
 
 def normalize_statement(text: str) -> tuple[str, ...]:
