@@ -18,7 +18,9 @@ STARTS_MAX = 3
 STARTS_WINDOW_SECONDS = 300
 # How long a new process may take to get its lock.
 STARTING_SECONDS = 10
-STOP_SECONDS = 10
+# The process waits for a store that is under way, and that may wait for the database's lock.
+STOP_SECONDS = 40
+_POLL_SECONDS = 0.02
 
 
 def locate_files(home: Path) -> DaemonFiles:
@@ -68,11 +70,22 @@ def find_pid(home: Path) -> int | None:
     return None
 
 
-def stop(home: Path) -> list[int]:
+def stop(home: Path, seconds: float = STOP_SECONDS) -> list[int]:
     """End the resident processes of all installations, and return their ids. Raises OSError, TimedOut."""
     from cortex.system.daemon.launch import stop_processes  # a hook has no time to import it
 
-    return stop_processes(locate_files(home), STOP_SECONDS)
+    return stop_processes(locate_files(home), seconds)
+
+
+def await_start(home: Path) -> None:
+    """Wait until a process that is starting can be reached, so that it can be stopped."""
+    files, deadline = locate_files(home), time.monotonic() + STARTING_SECONDS
+    with suppress(OSError):  # none was ever started
+        while time.monotonic() < deadline:
+            is_running = files.is_running()
+            if (is_running and files.address.exists()) or not (is_running or _is_starting(files, _list_starts(files))):
+                return
+            time.sleep(_POLL_SECONDS)
 
 
 def dismiss(home: Path) -> None:
@@ -85,29 +98,41 @@ def dismiss(home: Path) -> None:
 def _list_served_files(settings: Settings) -> list[Path]:
     """The files that a client must be able to write; none if the resident process does not serve these settings.
 
-    It never uses the network, where the proxies and certificates of each client would count.
+    It does not call other machines, where the proxies and certificates of each client would count.
     """
     if not is_enabled(settings) or settings.url is not None or stat_or_none(settings.roster_path) is not None:
         return []
+    if settings.code_worker == "off" and stat_or_none(settings.code_folder) is not None:
+        return []  # a store or a hook may come to a question about code when it is too late to hand it back
     databases = [path for path in (settings.db, settings.private_db) if stat_or_none(path) is not None]
     return databases or list(settings.code_folder.glob("[!.]*/work.db"))[:1]
 
 
 def _start_once(settings: Settings, files: DaemonFiles, handle: int) -> bool:
-    """Start the process if the earlier starts, whose times the starting lock lists, allow it."""
-    now, listed = time.time(), files.starting_lock.read_bytes().split()
-    starts = [
-        at for at in (int(word) / 1000 for word in listed if word.isdigit()) if 0 <= now - at < STARTS_WINDOW_SECONDS
-    ]
-    lock = stat_or_none(files.listening_lock)
-    if starts and now - starts[-1] < STARTING_SECONDS and (lock is None or lock.st_mtime < starts[-1]):
-        return True  # the last one has not got to its lock yet
+    """Start the process if the earlier starts allow it. `handle` is that of the starting lock."""
+    starts = _list_starts(files)
+    if _is_starting(files, starts):
+        return True
     if len(starts) >= STARTS_MAX:
         return False
     os.ftruncate(handle, 0)
-    os.write(handle, b" ".join(b"%d" % (at * 1000) for at in (*starts, now)))
+    os.write(handle, b" ".join(b"%d" % (at * 1000) for at in (*starts, time.time())))
     _spawn(settings, files)
     return True
+
+
+def _list_starts(files: DaemonFiles) -> list[float]:
+    """The times of the recent starts. The starting lock lists them, in milliseconds."""
+    listed = [int(word) / 1000 for word in files.starting_lock.read_bytes().split() if word.isdigit()]
+    return [at for at in listed if abs(time.time() - at) < STARTS_WINDOW_SECONDS]
+
+
+def _is_starting(files: DaemonFiles, starts: list[float]) -> bool:
+    """Whether the process of the last start has yet to get to its lock."""
+    if not starts or time.time() - starts[-1] > STARTING_SECONDS:
+        return False
+    lock = stat_or_none(files.listening_lock)
+    return lock is None or lock.st_mtime < starts[-1]
 
 
 def _spawn(settings: Settings, files: DaemonFiles) -> None:

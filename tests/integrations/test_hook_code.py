@@ -1,7 +1,6 @@
 """What hooks tell about the code: the map, and the lines after an edit."""
 
 import json
-import os
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -63,8 +62,8 @@ def test_a_session_gets_the_map_once_for_each_context(hook: Hook) -> None:
 def test_a_map_that_was_not_ready_comes_with_the_next_prompt(
     hook: Hook, shop: Repository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def run_command(_folder: Path, *words: str, output: int) -> None:
-        os.write(output, shop.run_cli(*words).stdout.encode())
+    def run_command(_folder: Path, *words: str, output: Path) -> None:
+        output.write_text(shop.run_cli(*words).stdout)
 
     with monkeypatch.context() as late:
         late.setattr(

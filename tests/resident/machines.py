@@ -141,6 +141,15 @@ class Machine:
         payload = {"session_id": "one", "transcript_path": "/missing", "cwd": str(self.work), **fields}
         return self.run("hook", "claude-code", event, *options, data=json.dumps(payload).encode(), env=env)
 
+    def hook_in_time(self, event: str, *options: str, **fields: Any) -> Outcome:
+        """The first answer to an event in a new session. A hook gives up after two seconds, as on a loaded machine."""
+
+        def answer() -> Outcome | None:
+            outcome = self.hook(event, *options, session_id=os.urandom(8).hex(), **fields)
+            return outcome if outcome.out else None
+
+        return wait_until(answer)
+
     def start_resident(self) -> int:
         """Start it as a user does, by a command, and wait until it is ready."""
         assert 0 == self.run("projects").code
@@ -153,8 +162,4 @@ class Machine:
         return [fact["content"] for fact in self.run_alone("list", "--json", "--limit=1000").read_json()["facts"]]
 
     def close(self) -> None:
-        """Stop the background processes, also one that is still starting."""
         stop_background(settings.load(environ=self.environ, cwd=self.folder))
-        files = resident.locate_files(self.home)
-        if files.folder.exists():
-            files.folder.rename(self.home / "unreachable")

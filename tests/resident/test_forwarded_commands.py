@@ -1,5 +1,6 @@
 """A forwarded command prints and exits as it does in a process of its own, and the others are never forwarded."""
 
+import fcntl
 import json
 import os
 import re
@@ -15,6 +16,7 @@ from tests.resident.conftest import FACT
 from tests.resident.machines import Machine, Outcome, wait_until
 
 import local_model
+from cortex import ids
 from cortex.cli.command_tree import lines
 from cortex.cli.thin_client import FORWARDED, is_forwardable
 from cortex.cli.usage import parse_usage
@@ -45,8 +47,8 @@ EXAMPLES = [
     "pattern list",
     "lock list",
     "session list",
-    "session show missing",
-    "session status missing",
+    "session show fix",
+    "session status fix",
     "workspace list",
     "workspace show",
     "code callees pay",
@@ -102,7 +104,7 @@ def served(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Machine]:
             memory.store(
                 "Ana works in Berlin, on the café's 支付 service, whose description is longer than a narrow line"
             )
-        for words in ("code index", "code embed", "embed", "search bills"):
+        for words in ("session start fix", "code index", "code embed", "embed", "search bills"):
             machine.run_alone(*words.split())
         machine.start_resident()
         yield machine
@@ -133,7 +135,9 @@ def test_only_commands_that_read_and_store_are_forwarded() -> None:
 def test_a_command_prints_the_same_json_and_the_same_text_on_a_narrow_terminal(served: Machine, line: str) -> None:
     words = shlex.split(line.format(id=served.fact_id))
 
-    assert_same(served.run(*words, "--json"), served.run_alone(*words, "--json"))
+    forwarded = served.run(*words, "--json")
+    assert_same(forwarded, served.run_alone(*words, "--json"))
+    assert 0 == forwarded.code
     assert_same(*(served.run_at_terminal(*words, columns=42, env={"CORTEX_RESIDENT": on}) for on in ("on", "off")))
 
 
@@ -146,18 +150,26 @@ def test_errors_and_warnings_are_the_same(served: Machine, line: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "env",
-    [{}, {"NO_COLOR": "1"}, {"COLUMNS": "30"}, {"PYTHONIOENCODING": "ascii"}, {"CORTEX_PROJEKT": "x"}],
+    ("env", "is_bold"),
+    [
+        ({}, True),
+        ({"NO_COLOR": "1"}, False),
+        ({"COLUMNS": "20"}, False),
+        ({"PYTHONIOENCODING": "ascii"}, True),
+        ({"CORTEX_PROJEKT": "x"}, True),
+    ],
     ids=str,
 )
-def test_the_clients_environment_decides_colour_width_and_encoding(served: Machine, env: dict[str, str]) -> None:
+def test_the_clients_environment_decides_colour_width_and_encoding(
+    served: Machine, env: dict[str, str], is_bold: bool
+) -> None:
     forwarded, alone = (
         served.run_at_terminal("search", "Berlin", columns=70, env={**env, "CORTEX_RESIDENT": on})
         for on in ("on", "off")
     )
 
     assert_same(forwarded, alone)
-    assert ("NO_COLOR" not in env and "COLUMNS" not in env) <= (b"\x1b[1m" in forwarded.out)
+    assert is_bold == (b"\x1b[1m" in forwarded.out)
 
 
 def test_another_folder_and_database_are_the_clients(served: Machine, tmp_path: Path) -> None:
@@ -187,7 +199,7 @@ def test_an_output_that_cannot_be_written_fails_the_same(served: Machine) -> Non
 def test_the_thin_client_imports_five_of_our_modules_and_nothing_slow(served: Machine) -> None:
     ours = {"cortex", "cortex.__main__", "cortex.cli", "cortex.cli.thin_client", "cortex.channel"}
 
-    for outcome in (served.run("list"), served.run("code", "callers", "charge"), served.hook("SessionStart")):
+    for outcome in (served.run("list"), served.run("code", "callers", "charge"), served.hook_in_time("SessionStart")):
         assert outcome.out
         assert outcome.modules <= ours | {"gc", "zlib", "_socket"}
 
@@ -274,16 +286,13 @@ def test_hooks_answer_the_same(served: Machine) -> None:
         ("SessionStart", {"source": "startup"}),
         ("UserPromptSubmit", {"prompt": "are invoices sent each month?"}),
     ):
-        forwarded, alone = (
-            served.hook(event, session_id=f"{event} {on}", env={"CORTEX_RESIDENT": on}, **fields)
-            for on in ("on", "off")
-        )
+        forwarded, alone = (served.hook_in_time(event, env={"CORTEX_RESIDENT": on}, **fields) for on in ("on", "off"))
         assert_same(forwarded, alone)
         assert FACT.encode() in forwarded.out
 
 
 def test_a_hook_finds_the_resident_process_of_the_home_that_it_is_given(served: Machine, tmp_path: Path) -> None:
-    outcome = served.hook("SessionStart", f"--home={served.home}", session_id="x", env={"CORTEX_HOME": str(tmp_path)})
+    outcome = served.hook_in_time("SessionStart", f"--home={served.home}", env={"CORTEX_HOME": str(tmp_path)})
 
     assert (True, True) == (outcome.was_forwarded, FACT.encode() in outcome.out)
 
@@ -316,8 +325,44 @@ def test_the_prompt_hook_matches_by_meaning_also_a_fact_that_was_just_stored(tmp
         machine.run("store", FACT)
         prompt = "what day are bills mailed out to customers?"
 
-        forwarded = wait_until(lambda: machine.hook("UserPromptSubmit", prompt=prompt).out)  # it gives up under load
+        forwarded = machine.hook_in_time("UserPromptSubmit", prompt=prompt).out
         alone = machine.hook("UserPromptSubmit", prompt=prompt, session_id="two", env={"CORTEX_RESIDENT": "off"})
 
     assert FACT in json.loads(forwarded)["hookSpecificOutput"]["additionalContext"]
     assert b"" == alone.out
+
+
+def test_a_forwarded_hook_records_the_parent_of_its_client(machine: Machine) -> None:
+    machine.start_resident()
+
+    assert machine.hook_in_time("SessionStart").was_forwarded
+
+    records = b"".join(path.read_bytes() for path in machine.home.glob("*activity*/**/*") if path.is_file())
+    assert f'"processes":[{os.getpid()}'.encode() in records
+
+
+@pytest.mark.skipif(not Path("/proc/self").exists(), reason="looks into /proc")
+def test_a_hook_that_was_too_late_does_not_count_its_facts_as_told(machine: Machine) -> None:
+    pid = machine.start_resident()
+    machine.hook_in_time("SessionStart")
+    state = machine.home / "hooks" / "sessions" / f"{ids.uuid8('one')}.json"
+
+    def has_state_open() -> bool:
+        return any(os.path.realpath(link) == str(state) for link in Path(f"/proc/{pid}/fd").glob("*"))
+
+    with state.open("wb") as held:
+        fcntl.flock(held, fcntl.LOCK_EX)
+        assert b"" == machine.hook("SessionStart").out
+    wait_until(lambda: not has_state_open())
+
+    assert b"" == state.read_bytes()
+
+
+def test_a_database_beside_a_workspace_is_created_by_the_client(served: Machine) -> None:
+    assert not served.run("--db", str(served.home / "new.db"), "store", "In a new file").was_forwarded
+
+
+def test_without_the_code_worker_hooks_run_once_in_their_own_process(served: Machine) -> None:
+    outcome = served.hook_in_time("SessionStart", env={"CORTEX_CODE_WORKER": "off"})
+
+    assert not outcome.was_forwarded

@@ -2,6 +2,7 @@
 
 import os
 import random
+import re
 import shutil
 import signal
 import stat
@@ -9,8 +10,8 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -19,8 +20,10 @@ from tests.resident.conftest import FACT
 from tests.resident.machines import Machine, is_gone, wait_until
 
 import cortex
-from cortex import resident
+from cortex import resident, settings
+from cortex.cli.commands.stop import stop_background
 from cortex.cli.resident.server import IDLE_SECONDS
+from cortex.system.daemon.server import CLOSE_SECONDS
 from suites import skip_for_privilege
 
 NO_SOCKETS = """
@@ -112,10 +115,11 @@ def test_the_config_file_turns_a_running_one_off(machine: Machine) -> None:
     assert not machine.run("list", env={"CORTEX_RESIDENT": None, "CI": None}).was_forwarded
 
 
-def test_it_ends_when_idle(machine: Machine) -> None:
+def test_it_ends_when_idle(machine: Machine, capfd: pytest.CaptureFixture[str]) -> None:
     with run_scripted(machine, "1") as process:
         assert 0 == process.wait(100)
 
+    assert b"cannot start" not in capfd.readouterr().err.encode()
     assert IDLE_SECONDS < 15 * 60
     assert not resident.locate_files(machine.home).address.exists()
 
@@ -186,6 +190,41 @@ def test_stores_survive_kills_at_random_moments(machine: Machine) -> None:
     assert 0 == machine.run_alone("ledger", "verify").code
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="looks into /proc")
+def test_stop_waits_for_a_store_that_is_under_way(machine: Machine) -> None:
+    pid, files = machine.start_resident(), resident.locate_files(machine.home)
+    with machine.open() as memory, closing(memory.sql()) as writer:
+        writer.execute("BEGIN IMMEDIATE")
+        with machine.start("store", "Frozen", "--key", "freeze") as store, ThreadPoolExecutor(1) as threads:
+            wait_until(lambda: str(machine.db) in map(os.path.realpath, Path(f"/proc/{pid}/fd").glob("*")))
+            stopping = threads.submit(resident.stop, machine.home)
+            wait_until(lambda: not files.address.exists())
+            assert not wait([stopping], 2 * CLOSE_SECONDS).done
+            writer.execute("COMMIT")
+            outcome = store.finish()
+
+    assert (0, True, [pid]) == (outcome.code, outcome.was_forwarded, stopping.result())
+
+
+def test_stop_ends_a_process_that_is_still_starting(machine: Machine) -> None:
+    machine.run("list")
+
+    assert 1 == len(stop_background(settings.load(environ=machine.environ)).resident)
+
+
+def test_a_process_that_cannot_start_is_not_started_for_every_command(machine: Machine, tmp_path: Path) -> None:
+    installed = shutil.copytree(Path(cortex.__file__).parent, tmp_path / "installed" / "cortex")
+    (installed / "index" / "vector_index.py").write_text("raise ImportError")
+    machine.environ["PYTHONPATH"] = str(installed.parent)
+
+    assert 0 == machine.run("list").code
+
+    log = resident.locate_files(machine.home).log
+    pid = int(wait_until(lambda: re.search(r"process (\d+): cannot start", log.read_text()))[1])
+    wait_until(lambda: is_gone(pid))
+    assert [1] == [len(path.read_bytes().split()) for path in log.parent.glob("*.starting")]
+
+
 def test_a_process_that_hangs_is_not_waited_for(machine: Machine) -> None:
     pid = machine.start_resident()
     os.kill(pid, signal.SIGSTOP)
@@ -210,13 +249,14 @@ def test_an_upgrade_never_gets_an_answer_from_old_code(machine: Machine, tmp_pat
     assert "99.0.0.1" == machine.run("status", "--json").read_json()["version"]
 
 
-def test_a_client_in_another_time_zone_gets_its_own_times(machine: Machine) -> None:
+def test_a_client_in_another_time_zone_runs_its_own_command_and_then_gets_a_process(machine: Machine) -> None:
     machine.start_resident()
     env = {"TZ": "XXX-13"}
 
-    outcome = machine.run("search", "invoices yesterday", "--json", env=env)
+    outcome = machine.run("store", "Frozen", "--valid-until", "2999-01-02", "--json", env=env)
 
-    assert (False, 0) == (outcome.was_forwarded, outcome.code)
+    assert (False, "2999-01-02T11:00") == (outcome.was_forwarded, outcome.read_json()["valid_until"][:16])
+    wait_until(lambda: machine.run("list", env=env).was_forwarded)
 
 
 def test_forget_ends_the_process_that_has_seen_the_fact(machine: Machine) -> None:
@@ -265,7 +305,7 @@ def test_it_does_not_work_for_a_client_in_a_sandbox(machine: Machine, sandbox: s
     assert (True, ["Stored once", FACT]) == (outcome.out.startswith(b"stored"), machine.list_contents())
 
 
-def test_its_socket_is_in_a_private_folder_and_its_environment_has_no_key(machine: Machine) -> None:
+def test_its_socket_is_in_a_private_folder_and_its_environment_has_no_setting(machine: Machine) -> None:
     machine.environ["CORTEX_BACKUP_PASSPHRASE"] = "only for this client"
     pid = machine.start_resident()
 

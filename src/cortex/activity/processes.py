@@ -1,15 +1,16 @@
 """The process ids by which a hook and an MCP server are recognised as children of the same client."""
 
-import os
 from pathlib import Path
+
+from cortex.system import invocation
 
 # A client starts a hook through a shell, and perhaps a launcher.
 _ANCESTORS_MAX = 3
 
 
 def list_ancestors() -> tuple[int, ...]:
-    """The parent of this process and, on Linux, its next ancestors."""
-    ancestors = [os.getppid()]
+    """The parent of the running command and, on Linux, its next ancestors."""
+    ancestors = [invocation.CURRENT.get().parent_pid]
     while len(ancestors) < _ANCESTORS_MAX and ancestors[-1] > 1:
         try:
             # The command's name is in brackets and may contain any character. State and parent follow it.

@@ -1,6 +1,7 @@
 """What an operation's command does differently if the resident process runs it, or has failed to."""
 
 import asyncio
+import os
 from collections.abc import Awaitable
 from typing import Any, TypeVar
 
@@ -22,9 +23,13 @@ def admit_operation(settings: Settings, operation: Operation, request: Request[A
     Raise Unavailable for a store that it may have done before it died, unless repeating that store changes nothing.
     """
     is_store = operation.name == "fact.store"
-    if operation.destructive or not (is_store or operation.effect == "read"):
+    opens_database = request.opens(operation.file) not in ("unused", "beside")
+    is_permitted = not operation.destructive and (is_store or operation.effect == "read")
+    if not is_permitted or (opens_database and not os.access(settings.db, os.F_OK)):
         invocation.require_own_process()
     resident.admit(settings)
+    if opens_database:
+        invocation.CURRENT.get().wait_for_turn()
     if invocation.CURRENT.get().is_retry and is_store and any(getattr(request, name) for name in _UNREPEATABLE_FIELDS):
         raise Unavailable(
             "the resident process ended before it answered, so the fact may or may not be stored",

@@ -87,8 +87,8 @@ def forward(argv: list[str]) -> bool:
         _exit_with(*answer[1:], is_hook=exchange.is_hook)
     if exchange.input is not None:
         sys.stdin = io.TextIOWrapper(io.BufferedReader(exchange.input))
-    # A command is handed back before it changes anything. A hook may have noted what it was going to tell.
-    return exchange.is_accepted and (answer is None or exchange.is_hook)
+    # A command is handed back before it changes anything. An accepted hook may have noted what it was going to tell.
+    return exchange.is_accepted if answer is None else exchange.is_hook and answer[1]
 
 
 class _Exchange:
@@ -122,6 +122,8 @@ class _Exchange:
                 connection.send_bytes(marshal.dumps(self.input.wait(message[2])))
             elif message[0] == "progress":
                 self._draw(*message[1:])
+            elif message[0] == "launch":
+                _launch_commands(message[1])
         last: tuple[Any, ...] = message
         return last
 
@@ -206,6 +208,7 @@ def _describe_invocation() -> "dict[str, Any]":
         "environ": dict(os.environ),
         "streams": {name: (stream.isatty(), stream.encoding) for name, stream in streams.items()},
         "columns": columns,
+        "parent_pid": os.getppid(),
     }
 
 
@@ -216,6 +219,16 @@ def _probe(path: str) -> tuple[int, int]:
     else:
         os.close(os.open(path, os.O_RDWR))
     return identify_path(path)
+
+
+def _launch_commands(launches: "list[Any]") -> None:
+    from contextlib import suppress  # few hooks start a process
+
+    from cortex.integrations.hooks.background import launch_command
+
+    for launch in launches:
+        with suppress(OSError):  # what it was to save stays queued for the next hook
+            launch_command(*launch)
 
 
 def _exit_with(code: int, output: list[tuple[str, bytes]], *, is_hook: bool) -> "NoReturn":

@@ -31,6 +31,17 @@ class Invocation:
     is_retry = False
     # Draws progress on the client's terminal; None where this process draws it.
     send_progress: Progress | None = None
+    # Whether a forwarded command's client has its answer, or has left. A process of its own would have ended.
+    is_over = False
+
+    def __init__(self) -> None:
+        # The arguments of each process that the client of a forwarded hook is to start.
+        self.launches: list[tuple[Any, ...]] = []
+
+    @property
+    def parent_pid(self) -> int:
+        """The id of the process that started the command."""
+        return os.getppid()
 
     @property
     def environ(self) -> MutableMapping[str, str]:
@@ -54,6 +65,9 @@ class Invocation:
 
     def accept(self, paths: Sequence[Path]) -> None:
         """Begin work on these files. Raises RunLocally unless the client may write them itself."""
+
+    def wait_for_turn(self) -> None:
+        """Wait until few other commands have a database open in this process."""
 
     def on_interrupt(self, stop: Callable[[], object]) -> AbstractContextManager[None]:
         """Call `stop` from another thread if the client leaves. A process of its own gets Ctrl-C instead."""
@@ -100,6 +114,12 @@ def make_absolute(path: Path) -> Path:
 def get_stream(name: StreamName) -> TextIO | None:
     """A standard stream of the command; None if it is closed."""
     return CURRENT.get().get_stream(name)
+
+
+def require_client() -> None:
+    """Stop a thread that has outlived its forwarded command, before it records an answer that was never given."""
+    if CURRENT.get().is_over:
+        raise RunLocally
 
 
 def require_own_process() -> None:

@@ -44,7 +44,12 @@ def stop_background(settings: Settings) -> StoppedProcesses:
     """End both processes and wait for that. Raises Unavailable if one cannot be reached."""
     try:
         # In this order, since a command in the resident process would start the worker again.
-        return StoppedProcesses(resident=resident.stop(settings.home), code_worker=stop_workers(settings.code_folder))
+        resident.await_start(settings.home)
+        try:
+            residents = resident.stop(settings.home)
+        finally:
+            workers = stop_workers(settings.code_folder)
+        return StoppedProcesses(resident=residents, code_worker=workers)
     except OSError as error:
         reason = f"cannot reach the background processes: {error.strerror}"
         raise Unavailable(reason, "run `cortex stop` outside the sandbox") from None

@@ -16,7 +16,12 @@ from cortex.system.invocation import Invocation, RunLocally, StreamName
 HEARTBEAT_SECONDS = 1.0
 # A client that waits longer for its input runs the command itself, so that it does not keep this process alive.
 REPLY_SECONDS = 60
+# Each command with an open database needs about 3 MB, and the interpreter runs only one at a time anyway.
+TURNS_MAX = 3
+# Those that have the turns may be waiting for a lock or for the code worker.
+TURN_SECONDS = 2
 _DEFAULT_COLUMNS = 80
+_turns = threading.Semaphore(TURNS_MAX)
 _GONE = object()
 
 
@@ -33,19 +38,21 @@ class ForwardedInvocation(Invocation):
         environ: dict[str, str],
         streams: dict[StreamName, tuple[bool, str]],
         columns: int,
+        parent_pid: int,
     ) -> None:
+        super().__init__()
         self.is_accepted = False
         # How long the client waits for the end of its standard input; -1 for no limit.
         self.input_seconds = -1.0
         self.send_progress = self._send_progress
         self._connection = connection
-        self._folder, self._environ, self._columns = Path(folder), environ, columns
+        self._folder, self._environ, self._columns, self._parent_pid = Path(folder), environ, columns, parent_pid
+        self._has_turn = False
         self._streams = {name: _ClientStream(self, name, *described) for name, described in streams.items()}
         self._output: list[tuple[str, bytes]] = []
         self._sending = threading.Lock()
         self._replies: queue.SimpleQueue[object] = queue.SimpleQueue()
         self._awaits_reply = False
-        self._is_interrupted = False
         self._stops: list[Callable[[], object]] = []
         self._stopping = threading.Lock()
 
@@ -53,6 +60,11 @@ class ForwardedInvocation(Invocation):
     def environ(self) -> MutableMapping[str, str]:
         """The client's environment variables."""
         return self._environ
+
+    @property
+    def parent_pid(self) -> int:
+        """The id of the client's parent."""
+        return self._parent_pid
 
     def find_folder(self) -> Path:
         """The client's working directory."""
@@ -83,12 +95,16 @@ class ForwardedInvocation(Invocation):
             raise RunLocally
         self.is_accepted = True
 
+    def wait_for_turn(self) -> None:
+        """Wait for a turn, which lasts until the command ends. After TURN_SECONDS, go on without."""
+        self._has_turn = self._has_turn or _turns.acquire(timeout=TURN_SECONDS)
+
     @contextmanager
     def on_interrupt(self, stop: Callable[[], object]) -> Iterator[None]:
         """Call `stop` if the client leaves, or has left."""
         with self._stopping:
             self._stops.append(stop)
-            if self._is_interrupted:
+            if self.is_over:
                 stop()
         try:
             yield
@@ -103,19 +119,24 @@ class ForwardedInvocation(Invocation):
                 if self._connection.poll(HEARTBEAT_SECONDS):
                     self._replies.put(marshal.loads(self._connection.recv_bytes()))  # noqa: S302  # nosec B302
                 elif not self._awaits_reply:
-                    self._send("alive")
-                    if self._is_finished():
+                    if self.is_over:
                         break
+                    self._send("alive")
         self._replies.put(_GONE)
         with self._stopping:
-            self._is_interrupted = True
+            self.is_over = True
             for stop in self._stops:
                 stop()
 
     def finish(self, code: int | None) -> None:
         """Send the output and the exit code; for None, hand the command back."""
-        self._send(*(("declined",) if code is None else ("done", code, self._output)))
-        self._awaits_reply, self._output = False, []
+        if self._has_turn:
+            _turns.release()
+        outcome = ("declined", self.is_accepted) if code is None else ("done", code, self._output)
+        if self.launches:
+            self._send("launch", self.launches)
+        self._send(*outcome)
+        self.is_over, self._awaits_reply, self._output = True, False, []
         self._streams.clear()
 
     def write(self, name: str, data: bytes) -> None:
@@ -129,9 +150,6 @@ class ForwardedInvocation(Invocation):
         if not isinstance(data, bytes):
             raise TimeoutError(f"standard input did not end within {self.input_seconds:g} s")
         return data
-
-    def _is_finished(self) -> bool:
-        return not self._streams
 
     def _send_progress(self, done: int, total: int, label: str) -> None:
         notes, self._output = b"".join(data for _, data in self._output), []  # results come after all progress

@@ -24,7 +24,7 @@ from cortex.errors import CortexError
 from cortex.system import invocation, machine, process_memory
 from cortex.system.daemon import endpoint
 from cortex.system.daemon.files import DaemonFiles
-from cortex.system.daemon.server import DaemonServer, run_alone
+from cortex.system.daemon.server import CLOSE_SECONDS, DaemonServer, run_alone
 
 IDLE_SECONDS = 600
 # Further clients run their commands themselves.
@@ -64,8 +64,9 @@ def main(installed: InstalledFiles, idle_seconds: float = IDLE_SECONDS) -> NoRet
             threading.Thread(target=server.warm_up, args=(sys.argv[2:],), daemon=True).start()
             with suppress(KeyboardInterrupt):
                 server.serve(listener)
-            with suppress(OSError):  # the home was deleted
-                os.truncate(files.starting_lock, 0)  # this start was not in vain
+            if not server.has_failed:
+                with suppress(OSError):  # the home was deleted
+                    os.truncate(files.starting_lock, 0)  # this start was not in vain
     server.close()
     os._exit(0)  # threads still wait at their connections
 
@@ -82,6 +83,8 @@ class ResidentServer(DaemonServer):
         self._warm = threading.Event()
         self._command_at = -float("inf")
         self._needs_trim = False
+        self._storing: dict[threading.Thread, ForwardedInvocation] = {}
+        self.has_failed = False
 
     def warm_up(self, model: list[Any]) -> None:
         """Load the model, for which a client may be waiting, and then the commands."""
@@ -100,9 +103,18 @@ class ResidentServer(DaemonServer):
                 file.write(b"%d" % os.getpid())
         except Exception:  # as during an upgrade; the clients run their commands themselves
             logger.exception("cannot start")
+            self.has_failed = True
             self.stopping.set()
         finally:
             self._warm.set()
+
+    def close(self) -> None:
+        """Let the stores that are under way finish. The clients of other commands run them again."""
+        super().close()
+        deadline = time.monotonic() + resident.STOP_SECONDS - 2 * CLOSE_SECONDS
+        for thread, forwarded in self._storing.copy().items():
+            if forwarded.is_accepted:
+                thread.join(max(0, deadline - time.monotonic()))
 
     def rest(self, idle_seconds: float) -> None:
         """Give back the memory that the last requests used."""
@@ -132,11 +144,13 @@ class ResidentServer(DaemonServer):
             return False
         forwarded = ForwardedInvocation(connection, **details)
         thread = threading.Thread(target=contextvars.Context().run, args=(self._run, forwarded, argv), daemon=True)
+        self._command_at = time.monotonic()
         thread.start()
+        if "store" in argv:
+            self._storing[thread] = forwarded
         forwarded.watch_client()
         thread.join()
-        if forwarded.is_accepted:
-            self._command_at = time.monotonic()
+        self._storing.pop(thread, None)
         return forwarded.is_accepted
 
     def _run(self, forwarded: ForwardedInvocation, argv: list[str]) -> None:

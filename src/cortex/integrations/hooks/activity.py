@@ -11,6 +11,7 @@ from cortex.activity.record import ActivityRecord
 from cortex.integrations import clients
 from cortex.integrations.hooks.events import Event
 from cortex.settings import Settings
+from cortex.system import invocation
 
 
 def note_use(chosen: Settings, event: Event, project: str) -> None:
@@ -25,6 +26,7 @@ def record_reply(
     chosen: Settings, event: Event, project: str, kind: EventKind, text: str, facts: Iterable[Revised] = ()
 ) -> None:
     """Record the facts and the size of a text that goes to the model, unless the hook keeps nothing."""
+    invocation.require_client()
     if event.keeps:
         reply = RecordedEvent(
             at=times.now(),

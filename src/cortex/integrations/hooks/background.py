@@ -1,11 +1,12 @@
 """Processes that go on when the hook and its host have ended."""
 
+import os
 import subprocess
 import sys
-import threading
+from collections.abc import Mapping
 from pathlib import Path
 
-from cortex.system.invocation import ENVIRON
+from cortex.system import invocation
 from cortex.system.python_command import build_python_command
 
 
@@ -14,20 +15,32 @@ def save(home: Path) -> None:
     start_command(home, "hook", "--waiting", "--unless-busy")
 
 
-def start_command(folder: Path, *arguments: str, output: int = subprocess.DEVNULL) -> None:
-    """Start `cortex` with these arguments in a folder."""
-    words = build_python_command("-m", "cortex", *arguments)
-    nowhere, flags = subprocess.DEVNULL, 0
+def start_command(folder: Path, *arguments: str, output: Path | None = None) -> None:
+    """Start `cortex` with these arguments in a folder, with its standard output in the file `output`.
+
+    The client of a forwarded hook starts it, so that it gets the client's sandbox and not the resident process's.
+    """
+    current = invocation.CURRENT.get()
+    launch = str(folder), arguments, dict(current.environ), str(output or os.devnull)
+    if current.is_forwarded:
+        current.launches.append(launch)
+    else:
+        launch_command(*launch)
+
+
+def launch_command(folder: str, arguments: tuple[str, ...], environ: Mapping[str, str], output: str) -> None:
+    """Start the process of `start_command` as a child of this one."""
+    words, nowhere, flags = build_python_command("-m", "cortex", *arguments), subprocess.DEVNULL, 0
     if sys.platform == "win32":  # it has no sessions
         flags = subprocess.DETACHED_PROCESS | subprocess.CREATE_NEW_PROCESS_GROUP
-    process = subprocess.Popen(  # noqa: S603 - our own words
-        words,
-        cwd=folder,
-        env=ENVIRON,
-        stdin=nowhere,
-        stdout=output,
-        stderr=nowhere,
-        start_new_session=True,
-        creationflags=flags,
-    )
-    threading.Thread(target=process.wait, name="cortex-reaper", daemon=True).start()  # the resident process stays
+    with Path(output).open("wb") as file:
+        subprocess.Popen(  # noqa: S603 - our own words
+            words,
+            cwd=folder,
+            env=environ,
+            stdin=nowhere,
+            stdout=file,
+            stderr=nowhere,
+            start_new_session=True,
+            creationflags=flags,
+        )

@@ -54,8 +54,7 @@ class HookQuestions:
             is_worker_indexing = isinstance(error, _IndexingTakesLong) and self._client.uses_worker
             if self._caller.may_register and not is_worker_indexing:  # the command would adopt any folder
                 options = f"--db={self._settings.db}", f"--project={self._caller.project}", "--json"
-                with late_map.open("wb") as file:
-                    background.start_command(self._folder, "code", "map", *options, output=file.fileno())
+                background.start_command(self._folder, "code", "map", *options, output=late_map)
             return None
         return answer.text if answer else ""
 

@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from cortex import ids
 from cortex.integrations.hooks import folders
-from cortex.system import file_lock
+from cortex.system import file_lock, invocation
 
 # Within how long the same start of a session, told again, is the same.
 HOOK_TWICE_SECONDS = 10
@@ -61,6 +61,7 @@ def session_state(home: Path, session: str) -> Iterator[Session]:
             held = os.read(handle, HOOK_SESSION_BYTES_MAX)
             remembered = _read(held)
             yield remembered
+            invocation.require_client()
             if (changed := msgspec.json.encode(remembered)) != held:
                 os.lseek(handle, 0, os.SEEK_SET)
                 os.ftruncate(handle, 0)

@@ -31,6 +31,7 @@ from cortex.trust.receipts.comparison import drop_reasons
 # Facts erased in one transaction; other writers get their turn in between.
 ERASE_BATCH_FACTS = 250
 # Of many facts, so many are searched for in the raw files afterwards: each sample costs a pass over the file.
+RESIDENT_STOP_SECONDS = 3
 SAMPLED_FACTS = 8
 
 
@@ -175,8 +176,8 @@ async def scrub(ctx: Context) -> bool:
 def _stop_resident(settings: Settings) -> None:
     """End the resident process. It keeps no facts, but words of them stay in its caches and freed memory."""
     try:
-        resident.stop(settings.home)
-    except (OSError, Unavailable):  # a sandbox without sockets, or a process that hangs
+        resident.stop(settings.home, RESIDENT_STOP_SECONDS)
+    except (OSError, Unavailable):  # a sandbox without sockets, or a process that hangs or still stores
         resident.dismiss(settings.home)
 
 
