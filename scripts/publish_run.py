@@ -73,7 +73,19 @@ def cells_of(result: Benchmark | RetrievalSets) -> Cells:
             if one.value is not None and one.name in found:
                 # The figure of Cortex beside others is that of the same run.
                 found[one.name] |= {"cortex": found[one.name]["figure"], peer.name: _figure(one)["figure"]}
-    return found | run
+    return found | run | _describe_comparison(result)
+
+
+def _describe_comparison(result: Benchmark) -> Cells:
+    """The rows that say what was compared and when. A run without peers leaves them as they are."""
+    versions = {peer.name: peer.version for peer in result.peers if peer.version}
+    if not versions:
+        return {"version": {}, "date and loop of the run": {}}
+    run = _run(result.machine, result.started_at, result.seconds)
+    return {
+        "version": {"cortex": result.machine.cortex, **versions},
+        "date and loop of the run": {"cortex": f"{run['date']}, {run['loop']}"},
+    }
 
 
 def _list_command_cells(figures: list[Figure]) -> Cells:
@@ -107,7 +119,7 @@ def filled(page: str, suite: str, cells: Cells) -> tuple[str, list[str]]:
             section = row[0].strip("*")
         elif section == suite or row[0] == f"`{suite}`":
             new = cells.get(row[0].strip("`"), {})
-            if not new:
+            if row[0].strip("`") not in cells:
                 lacking.append(row[0])
             lines[index] = _line([new.get(name.lower(), old) for name, old in zip(head, row, strict=True)])
         if not row:

@@ -67,6 +67,17 @@ def test_a_run_fills_the_rows_of_its_suite_and_names_those_that_it_lacks(publish
     assert ["gone"] == lacking
 
 
+def test_only_a_run_with_others_names_their_versions(publishing: ModuleType) -> None:
+    page = f"{PAGE}| version | | | |\n"
+    chroma = PeerProduct(name="chromadb", version="1.5", figures=[], ratios=[])
+
+    compared, _ = publishing.filled(page, "memory", publishing.cells_of(run_of(chroma)))
+    alone, lacking = publishing.filled(compared, "memory", publishing.cells_of(run_of()))
+
+    assert alone.endswith("| version | 0.1.0 | 1.5 | |\n")
+    assert "version" not in lacking
+
+
 def test_figures_beside_others_stay_where_a_run_has_no_others(publishing: ModuleType) -> None:
     page, _ = publishing.filled(PAGE, "memory", publishing.cells_of(run_of()))
 
