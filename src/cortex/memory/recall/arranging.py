@@ -1,5 +1,6 @@
 """Prepares ranked facts for a briefing: one wording of each statement, and each older fact after its later ones."""
 
+import functools
 from collections.abc import Collection, Mapping, Sequence
 
 from msgspec import Struct, structs
@@ -86,29 +87,30 @@ def attach_later(
     """Put each fact's later facts before it, without folding anything."""
     sources = list(map(reading.widen_filters, sources))
     direct: dict[str, list[Fact]] = {}
-    waiting = facts
+    waiting, cache = facts, reading.LinkCache()
     for _ in range(_ROUNDS_MAX):
-        found = reading.find_later(sources, view, waiting) if waiting else {}
+        found = reading.find_later(sources, view, waiting, cache=cache) if waiting else {}
         brought = list({one.id: one for group in found.values() for one in group}.values())
         lasting = {one.id: one for one in fading.keep_as_later(sources, view, brought)} if brought else {}
         direct |= {fact.id: [one for one in found.get(fact.id, ()) if one.id in lasting] for fact in waiting}
         waiting = [one for one in lasting.values() if one.id not in direct]
+    collect_later = functools.cache(lambda fact_id: _collect_later(fact_id, direct))
     ordered: dict[str, Fact] = {}
     later: dict[str, list[str]] = {}
     for fact in facts:
-        group = [*_collect_later(fact, direct), fact]
+        group = [*collect_later(fact.id), fact]
         for place, each in enumerate(group):
             ordered.setdefault(each.id, each)
-            own = {one.id for one in _collect_later(each, direct)}
+            own = {one.id for one in collect_later(each.id)}
             if ids := [one.id for one in group[:place] if one.id in own]:
                 later.setdefault(each.id, ids)
     return Arrangement(facts=sorted(ordered.values(), key=lambda fact: fact.id in apart), later=later)
 
 
-def _collect_later(fact: Fact, direct: Mapping[str, list[Fact]]) -> list[Fact]:
+def _collect_later(fact_id: str, direct: Mapping[str, list[Fact]]) -> list[Fact]:
     """The later facts of a fact and theirs, newest first."""
     found: dict[str, Fact] = {}
-    waiting = [*direct.get(fact.id, ())]
+    waiting = [*direct.get(fact_id, ())]
     while waiting:
         if (each := waiting.pop()).id not in found:
             found[each.id] = each

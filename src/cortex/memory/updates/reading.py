@@ -102,15 +102,30 @@ def read_wordings(sources: Sequence[Source], view: TimeView, facts: Sequence[Fac
     return {fact_id: Wordings(group[0], len(group)) for fact_id, group in groups.items()}
 
 
+class LinkCache:
+    """What several calls of `find_later` with the same sources and `reworded` need not read again."""
+
+    def __init__(self) -> None:
+        self.statements: dict[str, _Statement] = {}
+        self.first_revs: dict[str, str] = {}
+        # For each fact, its likely predecessors that another fact repeats.
+        self.repeated: dict[str, set[str]] = {}
+
+
 def find_later(
-    sources: Sequence[Source], view: TimeView, facts: Sequence[Fact], *, reworded: bool = False
+    sources: Sequence[Source],
+    view: TimeView,
+    facts: Sequence[Fact],
+    *,
+    reworded: bool = False,
+    cache: LinkCache | None = None,
 ) -> dict[str, list[Fact]]:
     """The visible facts on the same subject that are dated after each of these, the newest first.
 
     `reworded` is for search. It adds the less likely links, and a fact's own latest wording if that has other words.
     Facts without any are not in the result.
     """
-    graph = _Graph(sources, view, facts, float("-inf") if reworded else BRIEFING_SCORE_MIN)
+    graph = _Graph(sources, view, facts, float("-inf") if reworded else BRIEFING_SCORE_MIN, cache)
     found = {}
     for fact in facts:
         near = graph.follow(fact.id)
@@ -173,15 +188,22 @@ _REPEATED = (
     " OR EXISTS (SELECT 1 FROM fact_link WHERE later = j.value AND repeats)"
 )
 _FIRST_REV_OF = "SELECT ifnull(min(rev), '') FROM revision WHERE fact_id = ?"
+_FIRST_REVS = (
+    "SELECT j.value, (SELECT ifnull(min(rev), '') FROM revision WHERE fact_id = j.value) FROM json_each(?) AS j"
+)
+# Fewer facts are read one by one, which prepares fewer statements.
+_LOADED_TOGETHER_MIN = 10
 _GROUP = (
     "SELECT fact_id FROM fact_repeat WHERE group_id = (SELECT group_id FROM fact_repeat WHERE fact_id = ?)"
     f" ORDER BY since DESC LIMIT {WORDINGS_MAX}"
 )
 _STANDS = f"(l.score >= {REPLACED_SCORE} OR NOT {decisions.is_dismissed_sql('l.earlier', 'l.later')})"
 _LINKS = (
-    "SELECT l.later, l.score, l.repeats, 1 FROM json_each(?1) AS j CROSS JOIN fact_link AS l ON l.earlier = j.value"
+    "SELECT l.later, l.score, l.repeats, 1, j.value FROM json_each(?1) AS j"
+    " CROSS JOIN fact_link AS l ON l.earlier = j.value"
     f" WHERE {_STANDS} UNION ALL"
-    " SELECT l.earlier, l.score, l.repeats, 0 FROM json_each(?1) AS j CROSS JOIN fact_link AS l ON l.later = j.value"
+    " SELECT l.earlier, l.score, l.repeats, 0, j.value FROM json_each(?1) AS j"
+    " CROSS JOIN fact_link AS l ON l.later = j.value"
     f" WHERE {_STANDS}"
 )
 
@@ -198,15 +220,22 @@ class _Graph:
     """The links of all files, read as they are needed. A walk passes through facts that the reader may not see."""
 
     def __init__(
-        self, sources: Sequence[Source], view: TimeView, facts: Sequence[Fact], score_min: float = BRIEFING_SCORE_MIN
+        self,
+        sources: Sequence[Source],
+        view: TimeView,
+        facts: Sequence[Fact],
+        score_min: float = BRIEFING_SCORE_MIN,
+        cache: LinkCache | None = None,
     ) -> None:
         self._score_min = score_min
         self._sources = [(source.tx, *_visible(source.filters, view)) for source in sources]
         self._facts: dict[str, Fact | None] = {fact.id: fact for fact in facts}
-        self._first_revs: dict[str, str] = {}
+        cache = cache or LinkCache()
+        self._statements, self._first_revs, self._repeated = cache.statements, cache.first_revs, cache.repeated
         ids = _as_json(self._facts)
         connected = {fact_id for source in sources for (fact_id,) in source.tx.execute(_CONNECTED, (ids,))}
-        self._statements = {one: _Statement(frozenset([one]), {}, {}) for one in self._facts if one not in connected}
+        self._statements |= {one: _Statement(frozenset([one]), {}, {}) for one in self._facts if one not in connected}
+        self._load_links(connected)
         # The reader may have been given facts that are set apart. They are never the later fact or wording of another.
         if linked := [fact for fact in facts if fact.id in connected]:
             for tx, filters in sources:
@@ -250,8 +279,12 @@ class _Graph:
     def _step(self, fact_id: str, seen: set[str], most: int) -> list[Fact]:
         """The likeliest visible successors that are not in `seen`, which grows."""
         own = self._read_statement(fact_id)
-        likely = [earlier for earlier, score in own.predecessors.items() if score >= WAY_BACK_SCORE_MIN]
-        repeated = {earlier for (earlier,) in self._query(_REPEATED, _as_json(likely))} if likely else ()
+        if (repeated := self._repeated.get(fact_id)) is None:
+            likely = [earlier for earlier, score in own.predecessors.items() if score >= WAY_BACK_SCORE_MIN]
+            rows = self._query(_REPEATED, _as_json(likely)) if likely else []
+            repeated = self._repeated[fact_id] = {earlier for (earlier,) in rows}
+        if not (own.successors or repeated):
+            return []
         waiting = own.successors | {
             earlier: own.predecessors[earlier] for earlier in repeated if self._was_said_again(earlier, after=fact_id)
         }
@@ -275,6 +308,20 @@ class _Graph:
         theirs, ours = self.list_wordings(fact_id), self.list_wordings(after)
         return bool(theirs and ours) and self.order(theirs[0]) > self.order(ours[0])
 
+    def _load_links(self, fact_ids: set[str]) -> None:
+        """Read the statements of those facts that have only one wording, as most do, in a few queries for all."""
+        if len(unread := fact_ids.difference(self._statements)) < _LOADED_TOGETHER_MIN:
+            return
+        single = unread.difference(one for (one,) in self._query(_REPEATED, _as_json(unread)))
+        statements = {one: _Statement(frozenset([one]), {}, {}) for one in single}
+        for other, score, _, is_later, own in self._query(_LINKS, _as_json(single)):
+            if score >= self._score_min:
+                linked = statements[own].successors if is_later else statements[own].predecessors
+                linked[other] = max(score, linked.get(other, score))
+        self._statements |= statements
+        for one, rev in self._query(_FIRST_REVS, _as_json(single)):
+            self._first_revs[one] = max(rev, self._first_revs.get(one, ""))
+
     def _read_statement(self, fact_id: str) -> _Statement:
         if fact_id in self._statements:
             return self._statements[fact_id]
@@ -286,7 +333,7 @@ class _Graph:
                 continue
             group = {member, *(other for (other,) in self._query(_GROUP, member))} - members
             members |= group
-            for other, score, repeats, is_later in self._query(_LINKS, _as_json(group)):
+            for other, score, repeats, is_later, _ in self._query(_LINKS, _as_json(group)):
                 if repeats:
                     waiting.append(other)
                 elif score >= self._score_min:
