@@ -1,6 +1,7 @@
 """The resident process as other processes see it: whether to use it, and how to start, find and stop it."""
 
 import os
+import sys
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -13,13 +14,14 @@ from cortex.system.daemon.files import DaemonFiles
 from cortex.system.files import stat_or_none
 
 # Where the process cannot listen, or is killed with each command as in some sandboxes, starting it is a waste.
-# So it is started this often within the window, not counting the starts that ended in order.
+# So it is started this often within the window, not counting the starts that succeeded.
 STARTS_MAX = 3
 STARTS_WINDOW_SECONDS = 300
 # How long a new process may take to get its lock.
 STARTING_SECONDS = 10
 # The process waits for a store that is under way, and that may wait for the database's lock.
 STOP_SECONDS = 40
+OPEN_FILES_MIN = 1_024
 _POLL_SECONDS = 0.02
 
 
@@ -51,14 +53,20 @@ def start_if_wanted(settings: Settings) -> None:
         start(settings)
 
 
-def start(settings: Settings) -> bool:
-    """Start the process unless it runs, and return at once. False if none runs or is starting."""
+def start(settings: Settings, *, may_spawn: bool = True) -> bool:
+    """Start the process unless it runs or `may_spawn` is false, and return at once. False if none runs or starts."""
     files = locate_files(settings.home)
     with suppress(OSError, Unavailable):  # as in a sandbox; everything works without the process
         if os.name == "posix" and (status := stat_or_none(settings.home)) and status.st_uid != os.geteuid():
             return False  # under sudo, the owner could no longer use its files
         with files.open_file(files.starting_lock) as handle, file_lock.try_lock(handle) as is_ours:
-            return not is_ours or files.is_running() or _start_once(settings, files, handle)
+            if not is_ours or files.is_running() or _is_starting(files, starts := _list_starts(files)):
+                return True
+            if may_spawn and len(starts) < STARTS_MAX and not _is_limited():
+                os.ftruncate(handle, 0)
+                os.write(handle, b" ".join(b"%d" % (at * 1000) for at in (*starts, time.time())))
+                _spawn(settings, files)
+                return True
     return False
 
 
@@ -108,17 +116,15 @@ def _list_served_files(settings: Settings) -> list[Path]:
     return databases or list(settings.code_folder.glob("[!.]*/work.db"))[:1]
 
 
-def _start_once(settings: Settings, files: DaemonFiles, handle: int) -> bool:
-    """Start the process if the earlier starts allow it. `handle` is that of the starting lock."""
-    starts = _list_starts(files)
-    if _is_starting(files, starts):
-        return True
-    if len(starts) >= STARTS_MAX:
+def _is_limited() -> bool:
+    """Whether this process has resource limits that would make the commands of other clients fail."""
+    if sys.platform == "win32":
         return False
-    os.ftruncate(handle, 0)
-    os.write(handle, b" ".join(b"%d" % (at * 1000) for at in (*starts, time.time())))
-    _spawn(settings, files)
-    return True
+    import resource
+
+    limits = (resource.RLIMIT_CPU, resource.RLIMIT_FSIZE, resource.RLIMIT_AS, resource.RLIMIT_DATA)
+    is_bounded = any(resource.getrlimit(limit)[0] != resource.RLIM_INFINITY for limit in limits)
+    return is_bounded or 0 <= resource.getrlimit(resource.RLIMIT_NOFILE)[1] < OPEN_FILES_MIN
 
 
 def _list_starts(files: DaemonFiles) -> list[float]:

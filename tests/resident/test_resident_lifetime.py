@@ -42,6 +42,7 @@ sys.addaudithook(refuse)
 
 @contextmanager
 def run_scripted(machine: Machine, script: str) -> Iterator[subprocess.Popen[bytes]]:
+    machine.close()  # a client has started a successor of the last one
     resident.locate_files(machine.home).folder.mkdir(mode=0o700, exist_ok=True)
     command = [sys.executable, "-P", scripted_resident.__file__, str(machine.home), script]
     with subprocess.Popen(command, env=machine.environ) as process:
@@ -52,9 +53,8 @@ def run_scripted(machine: Machine, script: str) -> Iterator[subprocess.Popen[byt
             process.kill()
 
 
-def count_starts(machine: Machine) -> int:
-    path = resident.locate_files(machine.home).starting_lock
-    return len(path.read_bytes().split()) if path.exists() else 0
+def was_started(machine: Machine) -> bool:
+    return resident.locate_files(machine.home).log.exists()
 
 
 def test_commands_that_start_together_start_one_process_which_status_shows_and_stop_ends(machine: Machine) -> None:
@@ -62,7 +62,8 @@ def test_commands_that_start_together_start_one_process_which_status_shows_and_s
         assert [0] * 4 == [each.code for each in threads.map(lambda _: machine.run("list"), range(4))]
     pid = wait_until(machine.find_pid)
 
-    assert (1, pid) == (count_starts(machine), machine.run("status", "--json").read_json()["resident_pid"])
+    starts = resident.locate_files(machine.home).log.read_text().count("started")
+    assert (1, pid) == (starts, machine.run("status", "--json").read_json()["resident_pid"])
     assert f"resident process  {pid};".encode() in machine.run("status").out
     assert {"resident": [pid], "code_worker": []} == machine.run("stop", "--json").read_json()
     wait_until(lambda: is_gone(pid))
@@ -100,7 +101,7 @@ def test_a_hook_starts_it_without_waiting(machine: Machine) -> None:
     ids=["off", "CI", "edge mode"],
 )
 def test_it_is_neither_started_nor_used_where_it_is_off(machine: Machine, env: dict[str, str | None]) -> None:
-    assert (0, 0) == (machine.run("list", env=env).code, count_starts(machine))
+    assert (0, False) == (machine.run("list", env=env).code, was_started(machine))
 
     machine.start_resident()
 
@@ -133,16 +134,21 @@ def test_it_ends_when_its_home_is_deleted(machine: Machine) -> None:
     assert not machine.home.exists()
 
 
-def test_a_process_that_is_always_killed_is_not_started_for_every_command(machine: Machine) -> None:
-    for _ in range(resident.STARTS_MAX):
+def test_the_next_command_replaces_a_process_that_was_killed(machine: Machine) -> None:
+    for _ in range(resident.STARTS_MAX + 1):
         os.kill(pid := machine.start_resident(), signal.SIGKILL)
         wait_until(lambda pid=pid: is_gone(pid))
-    starts = resident.locate_files(machine.home).starting_lock.read_bytes()
 
-    outcome = machine.run("list")
 
-    assert (0, b"", True) == (outcome.code, outcome.err, FACT.encode() in outcome.out)
-    assert starts == resident.locate_files(machine.home).starting_lock.read_bytes()
+def test_a_shell_with_limits_starts_no_process_and_a_slow_one_is_replaced(machine: Machine) -> None:
+    limited = "import resource; resource.setrlimit(resource.RLIMIT_FSIZE, (1 << 30, 1 << 30))"
+    assert (0, False) == (machine.run("list", env={"BEFORE": limited}).code, was_started(machine))
+    machine.run("list", env={"BEFORE": "os.nice(1)"})
+    wait_until(machine.find_pid)
+
+    wait_until(lambda: machine.run("list").was_forwarded)
+
+    assert os.nice(0) == os.getpriority(os.PRIO_PROCESS, machine.find_pid())
 
 
 @pytest.mark.parametrize("step", scripted_resident.STEPS)
@@ -164,8 +170,6 @@ def test_a_store_that_cannot_be_repeated_says_so_after_a_kill(machine: Machine) 
 
 def test_a_read_and_a_briefing_survive_a_kill(machine: Machine) -> None:
     for run in (lambda: machine.run("list"), lambda: machine.hook("SessionStart", source="startup")):
-        resident.locate_files(machine.home).folder.mkdir(exist_ok=True)
-        resident.locate_files(machine.home).starting_lock.write_text(f"{time.time() * 1000:.0f} " * resident.STARTS_MAX)
         with run_scripted(machine, "before answering"):
             outcome = run()
 
@@ -178,7 +182,6 @@ def test_stores_survive_kills_at_random_moments(machine: Machine) -> None:
     for round_ in range(100):
         batch = [f"Fact {round_} {number}" for number in range(4)]
         with run_scripted(machine, "120") as process, ThreadPoolExecutor(4) as threads:
-            resident.locate_files(machine.home).starting_lock.write_text(f"{time.time() * 1000:.0f} " * 3)
             assert machine.run("store", FACT).was_forwarded
             outcomes = threads.map(lambda text: machine.run("store", text), batch)
             time.sleep(chance.uniform(0, 0.3))
@@ -215,14 +218,29 @@ def test_stop_ends_a_process_that_is_still_starting(machine: Machine) -> None:
 def test_a_process_that_cannot_start_is_not_started_for_every_command(machine: Machine, tmp_path: Path) -> None:
     installed = shutil.copytree(Path(cortex.__file__).parent, tmp_path / "installed" / "cortex")
     (installed / "index" / "vector_index.py").write_text("raise ImportError")
+    log = resident.locate_files(machine.home).log
     machine.environ["PYTHONPATH"] = str(installed.parent)
 
-    assert 0 == machine.run("list").code
+    for start in range(1, resident.STARTS_MAX + 1):
+        assert 0 == machine.run("list").code
+        pids = wait_until(lambda start=start: re.findall(r"process (\d+): cannot start", log.read_text())[start - 1 :])
+        wait_until(lambda pids=pids: is_gone(int(pids[0])))
 
-    log = resident.locate_files(machine.home).log
-    pid = int(wait_until(lambda: re.search(r"process (\d+): cannot start", log.read_text()))[1])
+    outcome = machine.run("list")
+
+    assert (0, b"") == (outcome.code, outcome.err)
+    assert [resident.STARTS_MAX] == [len(path.read_bytes().split()) for path in log.parent.glob("*.starting")]
+
+
+def test_stop_kills_a_process_that_hangs(machine: Machine) -> None:
+    os.kill(pid := machine.start_resident(), signal.SIGSTOP)
+
+    outcome = machine.run(
+        "stop", "--json", env={"BEFORE": "from cortex.system.daemon import launch; launch.GREETING_SECONDS = 0.1"}
+    )
+
+    assert [pid] == outcome.read_json()["resident"]
     wait_until(lambda: is_gone(pid))
-    assert [1] == [len(path.read_bytes().split()) for path in log.parent.glob("*.starting")]
 
 
 def test_a_process_that_hangs_is_not_waited_for(machine: Machine) -> None:

@@ -14,7 +14,7 @@ from tests.resident.machines import Machine, is_gone, wait_until
 from tests.resident.test_resident_lifetime import NO_SOCKETS
 
 import local_model
-from cortex import settings
+from cortex import resident, settings
 from cortex.embed import choose, model_files, shared
 from cortex.errors import Corrupt
 
@@ -110,3 +110,11 @@ def test_a_deep_search_keeps_the_reranker_out_of_it(machine: Machine) -> None:
     outcome = machine.run("search", "bills", "--mode", "deep", "--json")
 
     assert (False, "deep") == (outcome.was_forwarded, outcome.read_json()["mode"])
+
+
+def test_a_background_embedder_does_not_start_it(machine: Machine) -> None:
+    chosen = settings.load(environ=machine.environ)
+
+    embedder = shared.SharedEmbedder(chosen, local_model.FOLDER, model_files.ENGLISH, may_start=False)
+
+    assert (1, False) == (len(embedder.embed(["text"])), resident.locate_files(machine.home).log.exists())

@@ -59,7 +59,12 @@ def is_forwardable(argv: list[str]) -> bool:
 def describe_process() -> "tuple[Any, ...]":
     """The properties that Python keeps for a whole process. The resident process serves only clients that match."""
     home = os.environ.get("HOME"), os.environ.get("USERPROFILE")
-    return *home, os.environ.get("TZ"), time.tzname, time.timezone, sys.getfilesystemencoding()
+    return *home, time.tzname, time.timezone, time.altzone, sys.getfilesystemencoding()
+
+
+def read_niceness() -> int:
+    """How far this process's priority is lowered. A process cannot raise it again."""
+    return 0 if sys.platform == "win32" else os.nice(0)
 
 
 def identify_path(path: str) -> tuple[int, int]:
@@ -112,7 +117,9 @@ class _Exchange:
         if connection is None:
             return None
         self._receive(connection)  # the greeting
-        connection.send_bytes(marshal.dumps(("run", self._argv, describe_process(), _describe_invocation())))
+        connection.send_bytes(
+            marshal.dumps(("run", self._argv, describe_process(), read_niceness(), _describe_invocation()))
+        )
         while (message := marshal.loads(self._receive(connection)))[0] not in ("done", "declined"):  # noqa: S302  # nosec B302
             if message[0] == "accept":
                 connection.send_bytes(marshal.dumps([_probe(path) for path in message[1]]))

@@ -107,15 +107,19 @@ def load_models_with(source: ModelSource) -> None:
     _open_model = source
 
 
-def share_resident_model() -> None:
-    """Let this process get its vectors from the resident process, where the settings allow one."""
+def share_resident_model(*, may_start: bool = True) -> None:
+    """Let this process get its vectors from the resident process, where the settings allow one.
+
+    A process that nobody waits for must not start it: that would undo `cortex stop`.
+    """
 
     def open_shared(settings: Settings, folder: Path, model: LocalModel) -> "Embedder":
         from cortex import resident  # needed only for a vector
 
         if not (resident.is_enabled(settings) and model_files.is_installed(folder, model)):
             return load_model(folder, model)
-        return cast("Embedder", importlib.import_module("cortex.embed.shared").SharedEmbedder(settings, folder, model))
+        shared = importlib.import_module("cortex.embed.shared")
+        return cast("Embedder", shared.SharedEmbedder(settings, folder, model, may_start=may_start))
 
     load_models_with(open_shared)
 

@@ -1,6 +1,7 @@
 """The local model of the resident process, used from another process so that a machine loads it only once."""
 
 import marshal
+import os
 import threading
 import time
 from collections.abc import Sequence
@@ -25,13 +26,14 @@ ANSWER_SECONDS = 7
 
 
 class SharedEmbedder:
-    """Asks the resident process, and starts it if need be. Where that fails, it loads the model itself."""
+    """Asks the resident process, which it starts if `may_start`. Where that fails, it loads the model itself."""
 
-    def __init__(self, settings: Settings, folder: Path, model: LocalModel) -> None:
+    def __init__(self, settings: Settings, folder: Path, model: LocalModel, *, may_start: bool = True) -> None:
         """Raises as loading the model does."""
         self.name = model.version
         self._settings, self._folder, self._model = settings, folder, model
         self._files = resident.locate_files(settings.home)
+        self._may_start = may_start
         self._own: Embedder | None = None
         self._loading = threading.Lock()
         if self._ask("open", None) is None:
@@ -61,11 +63,13 @@ class SharedEmbedder:
         """The answer of the resident process; None if it has none, now or for good."""
         if self._own is not None:
             return None
-        order = marshal.dumps((question, str(self._folder), self._model.version, value))
+        order = marshal.dumps(
+            (question, str(self._folder), self._model.version, value, os.nice(0) if os.name == "posix" else 0)
+        )
         check = launch.limit_wait(self._files, seconds=ANSWER_SECONDS)
         with suppress(OSError, TimedOut):  # a sandbox, or a process that hangs
             while (answer := self._exchange(order, check)) is None:
-                if not resident.start(self._settings):
+                if not resident.start(self._settings, may_spawn=self._may_start):
                     return None
                 check()
                 time.sleep(launch.POLL_SECONDS)

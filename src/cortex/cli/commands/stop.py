@@ -1,5 +1,9 @@
 """`cortex stop`: end the background processes."""
 
+import os
+import signal
+from pathlib import Path
+
 import click
 import msgspec
 from msgspec import Struct
@@ -9,7 +13,7 @@ from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, globals_of
 from cortex.cli.load_settings import load
 from cortex.code.worker.launch import stop_workers
-from cortex.errors import Unavailable
+from cortex.errors import TimedOut, Unavailable
 from cortex.settings import Settings
 
 
@@ -46,10 +50,21 @@ def stop_background(settings: Settings) -> StoppedProcesses:
         # In this order, since a command in the resident process would start the worker again.
         resident.await_start(settings.home)
         try:
-            residents = resident.stop(settings.home)
+            residents = _stop_resident(settings.home)
         finally:
             workers = stop_workers(settings.code_folder)
         return StoppedProcesses(resident=residents, code_worker=workers)
     except OSError as error:
         reason = f"cannot reach the background processes: {error.strerror}"
         raise Unavailable(reason, "run `cortex stop` outside the sandbox") from None
+
+
+def _stop_resident(home: Path) -> list[int]:
+    """Kill a process that hangs. Its id can be trusted, since it still holds the lock in which it wrote it."""
+    try:
+        return resident.stop(home)
+    except TimedOut:
+        if (pid := resident.find_pid(home)) is None:
+            raise
+        os.kill(pid, getattr(signal, "SIGKILL", signal.SIGTERM))
+        return [pid]

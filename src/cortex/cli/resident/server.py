@@ -29,7 +29,7 @@ from cortex.system.daemon.server import CLOSE_SECONDS, DaemonServer, run_alone
 IDLE_SECONDS = 600
 # Further clients run their commands themselves.
 COMMANDS_MAX = 32
-# For a client of another time zone, home or encoding, this process makes room if it has run no command for so long.
+# After this long without a command, this process makes room for a client that it cannot serve.
 REPLACEABLE_AFTER_SECONDS = 60
 # Freed memory goes back to the system once no request has come for this long.
 TRIM_AFTER_SECONDS = 0.5
@@ -56,19 +56,26 @@ def main(installed: InstalledFiles, idle_seconds: float = IDLE_SECONDS) -> NoRet
     for name in machine.USER_VARIABLES:  # they are the starter's, and a client that lacks them must not get them
         os.environ.pop(name, None)
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
+    _allow_open_files()
     files = resident.locate_files(Path(sys.argv[1]))
     server = ResidentServer(files, installed, idle_seconds)
     with run_alone(files):
         files.listening_lock.write_bytes(b"")
         with endpoint.listen(files) as listener:
             threading.Thread(target=server.warm_up, args=(sys.argv[2:],), daemon=True).start()
-            with suppress(KeyboardInterrupt):
-                server.serve(listener)
-            if not server.has_failed:
-                with suppress(OSError):  # the home was deleted
-                    os.truncate(files.starting_lock, 0)  # this start was not in vain
+            server.serve(listener)
     server.close()
     os._exit(0)  # threads still wait at their connections
+
+
+def _allow_open_files() -> None:
+    """Raise the soft limit, which is 256 on macOS: each command has a dozen files open."""
+    if sys.platform != "win32":
+        import resource
+
+        soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+        if 0 <= soft < resident.OPEN_FILES_MIN:
+            resource.setrlimit(resource.RLIMIT_NOFILE, (resident.OPEN_FILES_MIN, hard))
 
 
 class ResidentServer(DaemonServer):
@@ -76,15 +83,14 @@ class ResidentServer(DaemonServer):
 
     def __init__(self, files: DaemonFiles, installed: InstalledFiles, idle_seconds: float) -> None:
         super().__init__(files, idle_seconds=idle_seconds)
-        self._lock_file = files.listening_lock
         self._installed = installed
         self._process = thin_client.describe_process()
+        self._niceness = thin_client.read_niceness()
         self._models = HeldModels()
         self._warm = threading.Event()
         self._command_at = -float("inf")
         self._needs_trim = False
         self._storing: dict[threading.Thread, ForwardedInvocation] = {}
-        self.has_failed = False
 
     def warm_up(self, model: list[Any]) -> None:
         """Load the model, for which a client may be waiting, and then the commands."""
@@ -99,11 +105,12 @@ class ResidentServer(DaemonServer):
             process_memory.trim()
             gc.freeze()
             gc.set_threshold(GC_THRESHOLD)
-            with self._lock_file.open("r+b") as file:
+            with suppress(FileNotFoundError):  # it was started by hand
+                os.truncate(self.files.starting_lock, 0)  # only starts that fail are limited
+            with self.files.listening_lock.open("r+b") as file:
                 file.write(b"%d" % os.getpid())
         except Exception:  # as during an upgrade; the clients run their commands themselves
             logger.exception("cannot start")
-            self.has_failed = True
             self.stopping.set()
         finally:
             self._warm.set()
@@ -131,11 +138,16 @@ class ResidentServer(DaemonServer):
             return False  # the client takes a closed connection for a refusal
         if kind == "run":
             return self._serve_command(connection, *details)
-        connection.send_bytes(marshal.dumps(self._models.answer(kind, *details)))
+        *question, niceness = details
+        if sys.platform == "linux" and niceness > self._niceness:
+            os.setpriority(os.PRIO_PROCESS, 0, niceness)  # on Linux this lowers only the connection's thread
+        connection.send_bytes(marshal.dumps(self._models.answer(kind, *question)))
         return True
 
-    def _serve_command(self, connection: Connection, argv: list[str], process: object, details: Any) -> bool:
-        if process != self._process:
+    def _serve_command(
+        self, connection: Connection, argv: list[str], process: object, niceness: int, details: Any
+    ) -> bool:
+        if process != self._process or niceness < self._niceness:
             if time.monotonic() - self._command_at > REPLACEABLE_AFTER_SECONDS:
                 self.stopping.set()
             return False

@@ -24,7 +24,7 @@ def embed_tree(settings: Settings, caller: JobCaller, job: ExchangeVectors) -> N
     """Embed the job's tree at a low priority."""
     if sys.platform != "win32":
         os.nice(_NICENESS)
-    share_resident_model()
+    share_resident_model(may_start=False)
     files, client = WorkerFiles(settings.code_folder), CodeClient(settings, may_start=False)
     load_embedder = cache(lambda: open_embedder(settings))
 

@@ -121,5 +121,5 @@ class WorkerServer(DaemonServer):
             running.outcome = JobFailure.from_error(error)
         except Exception as error:  # a fault of ours is logged and reported to its caller; other jobs go on
             logger.exception("%s failed", order.kind)
-            fault = Internal(f"{order.kind} failed with {type(error).__name__}", f"{self._files.log} has the details")
+            fault = Internal(f"{order.kind} failed with {type(error).__name__}", f"{self.files.log} has the details")
             running.outcome = JobFailure.from_error(fault)

@@ -146,7 +146,7 @@ def _save_waiting(*, patient: bool) -> None:
     gc.enable()  # it may read long transcripts
     from cortex.embed.choose import share_resident_model  # other hooks embed nothing themselves
 
-    share_resident_model()
+    share_resident_model(may_start=False)
     home = settings.home()
     failed: set[Path] = set()
     left = True

@@ -22,6 +22,8 @@ if TYPE_CHECKING:
     from cortex.channel import Channel
 
 ANSWER_SECONDS = 60
+# A process that is to be stopped and has not greeted by then hangs.
+GREETING_SECONDS = 15
 POLL_SECONDS = 0.02
 
 # Called during every wait; ends it by raising.
@@ -60,11 +62,12 @@ def stop_process(connection: "Channel", check: WaitCheck) -> None:
 
 def stop_processes(files: DaemonFiles, seconds: float = ANSWER_SECONDS) -> list[int]:
     """End the processes of all installations, and wait for that. Returns their ids. Raises OSError, TimedOut."""
-    check, stopped = limit_wait(files, seconds=seconds), []
+    stopped = []
     for address_file in files.list_addresses():
+        check = limit_wait(files, seconds=min(seconds, GREETING_SECONDS))
         if (greeted := await_greeting(address_file, check)) is not None:
             connection, greeting = greeted
-            stop_process(connection, check)
+            stop_process(connection, limit_wait(files, seconds=seconds))
             stopped.append(greeting.pid)
     return stopped
 

@@ -51,7 +51,7 @@ class DaemonServer:
         self.idle_seconds = idle_seconds
         self.connections = 0
         self.stopping = threading.Event()
-        self._files = files
+        self.files = files
         self._greeting = msgspec.msgpack.encode(Greeting(os.getpid(), build))
         self._changed = threading.Condition()
         # Left open until the process ends, which is how their clients learn of it.
@@ -72,7 +72,7 @@ class DaemonServer:
     def serve(self, listener: Listener) -> None:
         """Return when it is time to end."""
         threading.Thread(target=self._accept, args=(listener,), daemon=True).start()
-        while not self.stopping.wait(CHECK_SECONDS) and endpoint.is_reachable(self._files, listener):
+        while not self.stopping.wait(CHECK_SECONDS) and endpoint.is_reachable(self.files, listener):
             with self._changed:
                 is_idle = not self.connections and time.monotonic() - self._used_at > self.idle_seconds
                 if is_idle and not self.is_needed():
