@@ -29,10 +29,11 @@ from cortex.cli.main import main
 assert main(["store", "Orders ship on Friday"]) == main(["search", "orders"]) == 0
 assert not {"cortex.ops.memory_operations", "cortex.importers"} & set(sys.modules)
 import cortex.requests, cortex.node, cortex.mcp.transports.stdio_local, cortex.integrations.hooks.command
-from cortex.mcp.tools import EVERYTHING, ToolCatalog
+from cortex.mcp.tools import ToolCatalog
+from cortex.ops.permissions import EVERYTHING
 with cortex.open() as memory:
     memory.search("orders")
-ToolCatalog().offer(cortex.settings.load(flags={"mcp_tools": "trust"}), EVERYTHING)
+assert ToolCatalog().offer(cortex.settings.load(flags={"mcp_tools": "trust"}), EVERYTHING).listed
 print([name for name in sys.modules if name.startswith(("cortex.code", "cortex.ops.code", "cortex.syntax", "tree_sitter"))])
 """
 

@@ -12,6 +12,7 @@ import apsw
 from msgspec import Meta, Struct
 
 from cortex import settings
+from cortex.mcp.tool_table import TOOL_MODULES
 from cortex.mcp.transports.stdio import run
 from cortex.ops import catalog, memory_operations
 from cortex.ops.context import Context
@@ -104,6 +105,7 @@ ADDED = (hold, count, wait, stuck, break_down)
 if __name__ == "__main__":
     memory_operations.OPERATIONS += ADDED
     catalog.load_operations.cache_clear()
+    TOOL_MODULES.update({operation.tool_name: ("memory", __name__) for operation in ADDED})
     catalog.BY_REQUEST.loaded |= {operation.request: operation for operation in ADDED}
     if sys.argv[1:] == ["node"]:
         from cortex import node

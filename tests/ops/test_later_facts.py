@@ -1,5 +1,6 @@
 """Inferred links, repeats and status: what search, show and audit make of them."""
 
+import threading
 from collections.abc import Callable
 from contextlib import closing
 
@@ -10,7 +11,8 @@ from cortex.background import link_schedule, linker
 from cortex.mcp.output.hits import format_hits
 from cortex.memory import lookup
 from cortex.memory.time_view import TimeView
-from cortex.memory.updates import reading
+from cortex.memory.updates import progress, reading
+from cortex.ops.facts.write import NewFact
 from cortex.requests import (
     AddAgent,
     AuditFacts,
@@ -23,7 +25,9 @@ from cortex.requests import (
     SearchFacts,
     ShowFact,
     StoreFact,
+    StoreFacts,
 )
+from cortex.system import process_memory
 from local_model import MODELS, needs_model
 from opened import Memory
 
@@ -193,6 +197,21 @@ def test_model_links_other_words_and_is_not_trusted_with_russian(opening: Callab
     assert memory.call(AuditFacts(kinds=["duplicate"])).findings == []
 
 
+def test_memory_is_given_back_after_bulk_linking(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+    trimmed = threading.Event()
+    monkeypatch.setattr(process_memory, "trim", trimmed.set)
+    for name in ("IDLE_SECONDS", "BACKLOG_QUIET_SECONDS"):
+        monkeypatch.setattr(link_schedule, name, 0)
+    facts = [NewFact(content=f"Shelf {number} holds spare parts") for number in range(3 * linker.BULK_FACTS)]
+
+    memory.call(StoreFacts(facts=facts))
+    memory.app.context.semantic_index.linking.wake()
+
+    assert trimmed.wait(60)
+    with closing(memory.sql()) as tx:
+        assert progress.count_waiting(tx) == (0, 0)
+
+
 def test_read_on_a_node_ends_the_wait_for_an_idle_moment(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("IDLE_SECONDS", "QUIET_WAIT_SECONDS_MAX", "LINK_BEFORE_READ_SECONDS"):
         monkeypatch.setattr(link_schedule, name, 600)
@@ -202,9 +221,9 @@ def test_read_on_a_node_ends_the_wait_for_an_idle_moment(memory: Memory, monkeyp
     store_all(memory, OLD, MIDDLE)
     run_round = index.linker.run_round
 
-    async def wake_during_round(*, large: bool) -> bool:
+    async def wake_during_round(*, large: bool, most: int) -> bool:
         index.linking.wake()
-        return await run_round(large=large)
+        return await run_round(large=large, most=most)
 
     monkeypatch.setattr(index.linker, "run_round", wake_during_round)
     index.linking.wake()  # as the deriving thread does, at a time of its own

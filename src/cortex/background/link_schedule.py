@@ -4,10 +4,12 @@ import asyncio
 import threading
 import time
 from collections.abc import Callable
+from functools import partial
 
-from cortex.background.linker import Linker
+from cortex.background.linker import ROUND_FACTS, Linker
 from cortex.background.worker import Worker
 from cortex.errors import CortexError
+from cortex.system import process_memory
 
 # Facts are linked once no request came for this long, so that a run of stores is linked in one round. Under a steady
 # load there is still a round after QUIET_WAIT_SECONDS_MAX.
@@ -18,6 +20,8 @@ IDLE_SECONDS = 1
 # A round of a large backlog holds the interpreter for a while, so it needs a longer pause before it.
 BACKLOG_QUIET_SECONDS = 2
 BACKLOG_WAIT_SECONDS_MAX = 60
+# Python keeps most of the memory that a round took. Rounds of this size save 10 MB, and take a third longer in all.
+SMALL_ROUND_FACTS = 64
 CLOSE_SECONDS_MAX = 2
 # How long a search waits for the vectors of facts that were just stored, and again for their links.
 LINK_BEFORE_READ_SECONDS = 0.5
@@ -26,7 +30,10 @@ LINK_SHARE = 0.05
 
 
 class LinkThread:
-    """Runs the rounds of a linker in the background. `asked` counts requests, and `hindered` says not to work now."""
+    """Runs the rounds of a linker in the background. `asked` counts requests, and `hindered` says not to work now.
+
+    In the first pause after bulk work it gives the freed memory back to the system.
+    """
 
     def __init__(
         self,
@@ -43,6 +50,8 @@ class LinkThread:
         self._woken_at = 0.0
         # Whether the next round waits only for QUIET_SECONDS.
         self.is_eager: Callable[[], bool] = lambda: False
+        # Whether rounds are kept to SMALL_ROUND_FACTS.
+        self.saves_memory: Callable[[], bool] = lambda: False
         # Set for as long as a read waits: a wake during one round makes that read wait for the next round too.
         self._hurried = threading.Event()
         self._readers: set[object] = set()
@@ -82,23 +91,29 @@ class LinkThread:
         seconds = QUIET_SECONDS if self.is_eager() else IDLE_SECONDS
         self._wait_for_quiet(seconds, QUIET_WAIT_SECONDS_MAX, self._hurried.wait)
         self._woken = False
+        run_round = partial(self._linker.run_round, most=SMALL_ROUND_FACTS if self.saves_memory() else ROUND_FACTS)
         try:
             if self._stopping.is_set() or self._hindered():
                 return False
-            has_linked = await self._linker.has_work(large=False) and await self._linker.run_round(large=False)
+            has_linked = await self._linker.has_work(large=False) and await run_round(large=False)
         finally:
             with self._waking:
                 if not self._woken:
                     self._caught_up.set()
         has_more = await self._linker.has_work(large=True)
-        if has_linked or not has_more:
+        if (has_linked and has_more) or not (has_more or self._linker.has_run_bulk):
             return has_more
         self._wait_for_quiet(
             BACKLOG_QUIET_SECONDS, BACKLOG_WAIT_SECONDS_MAX, lambda _: self._stopping.wait(QUIET_SECONDS) or self._woken
         )
         if self._woken or self._stopping.is_set() or self._hindered():
             return False
-        return await self._linker.run_round(large=True)
+        if has_more and await run_round(large=True):
+            return True
+        if self._linker.has_run_bulk:
+            self._linker.has_run_bulk = False
+            process_memory.trim()
+        return False
 
     def _wait_for_quiet(self, seconds: float, at_most: float, sleep: Callable[[float], bool]) -> None:
         """Blocks the thread's own event loop, which has nothing else to do. `sleep` returns True to end the wait."""

@@ -32,6 +32,8 @@ ROUND_SESSIONS = 4
 ROUNDS_OF_A_STORE = 3
 # How long a read waits for another writer before it goes on without the newest links.
 LOCK_WAIT_MS = 500
+# A round of so many facts reads much of the file, so it empties the page caches that it filled.
+BULK_FACTS = 48
 
 
 class LinkMethod(NamedTuple):
@@ -52,6 +54,8 @@ class Linker:
     def __init__(self, database: Database, embedder: EmbedderHandle, open_index: Callable[[], "VectorIndex"]) -> None:
         self.database, self._embedder, self._open_index = database, embedder, open_index
         self.shared: Linker | None = None
+        # Whether BULK_FACTS or more were linked or embedded in one go since memory was last given back.
+        self.has_run_bulk = False
 
     async def has_work(self, *, large: bool) -> bool:
         """Whether a fact waits to be linked. Unless `large`, a large backlog does not count."""
@@ -78,11 +82,11 @@ class Linker:
                 break
             rounds += 1
 
-    async def run_round(self, *, large: bool, loads_model: bool = True) -> bool:
-        """Link some of what waits, the latest first. False if nothing is left that can be done now."""
+    async def run_round(self, *, large: bool, loads_model: bool = True, most: int = ROUND_FACTS) -> bool:
+        """Link up to `most` waiting facts, the latest first. False if nothing is left that can be done now."""
         step = None
         if self.database.try_read_now(progress.count_waiting) != (0, 0):
-            step = await self.database.read(partial(self._plan, large=large, loads_model=loads_model))
+            step = await self.database.read(partial(self._plan, large=large, loads_model=loads_model, most=most))
         if step is None and self.shared is not None:
             step = await self.database.read_with(
                 self.shared.database, partial(self._plan_crossing, provisional=False, loads_model=loads_model)
@@ -110,7 +114,7 @@ class Linker:
     async def _is_locked(self) -> bool:
         return await asyncio.to_thread(self.database.is_locked, LOCK_WAIT_MS)
 
-    def _plan(self, tx: Tx, *, large: bool, loads_model: bool) -> Callable[[], Any] | None:
+    def _plan(self, tx: Tx, *, large: bool, loads_model: bool, most: int) -> Callable[[], Any] | None:
         """Do the reading of the next round. Returns the rest of it."""
         waiting = progress.count_waiting(tx)
         if waiting.fresh > progress.SMALL_BACKLOG:
@@ -119,17 +123,28 @@ class Linker:
             if task == tables.BACKLOG and progress.needs_upgrade_step(tx):
                 return partial(self.database.write, progress.take_upgrade_step)
             method = self.choose_method(tx)
-            rows = progress.choose_rows(tx, task, method.round_facts, embedded=method.embeds)
+            rows = progress.choose_rows(tx, task, min(most, method.round_facts), embedded=method.embeds)
             if method.embeds and (sessions := progress.list_unembedded_sessions(tx, method.model, rows)):
                 if loads_model:
                     return partial(self._embed_sessions, method.model, sessions[:ROUND_SESSIONS])
                 rows = [row_id for row_id in rows if row_id not in {session[0] for session in sessions}]
             if rows:
                 judged = _linking().judge_rows(self.open_reader(tx, 0, method.model), rows, method.model)
-                return partial(self.database.write, lambda tx: _linking().write_judgements(tx, judged, rows))  # noqa: B023
+                self._release_pages(tx, len(rows))
+                return partial(self.database.write, partial(self._write_judgements, judged, rows))
             if progress.has_stray_rows(tx, task):
                 return partial(self.database.write, progress.delete_stray_rows)
         return None
+
+    def _write_judgements(self, judged: list[Any], rows: list[int], tx: Tx) -> None:
+        _linking().write_judgements(tx, judged, rows)
+        self._release_pages(tx, len(rows))
+
+    def _release_pages(self, tx: Tx, fact_count: int) -> None:
+        """Empty the page cache after a bulk round. A reader would drop it anyway once the round is committed."""
+        if fact_count >= BULK_FACTS:
+            tx.release_memory()
+            self.has_run_bulk = True
 
     def _plan_provisional(self, tx: Tx, count: int) -> Callable[[], Any] | None:
         rows = progress.choose_rows(tx, tables.FRESH, PROVISIONAL_FACTS, embedded=False)
@@ -139,7 +154,7 @@ class Linker:
         is_final = self.choose_method(tx).model == WORDS
         judged = _linking().judge_rows(self.open_reader(tx, 0, WORDS), rows if is_final else rows[:count], WORDS)
         if is_final:
-            return partial(self.database.write, lambda tx: _linking().write_judgements(tx, judged, rows))
+            return partial(self.database.write, partial(self._write_judgements, judged, rows))
         found = [one for one in judged if one.repeats or one.links or one.text.trait]
         return partial(self.database.write, lambda tx: _linking().add_judgements(tx, found)) if found else None
 
@@ -165,6 +180,8 @@ class Linker:
             self.open_reader(private, linking.PRIVATE, method.model),
         ]
         judged = linking.judge_across(readers, rows, method.model)
+        for snapshot in (shared, private):
+            self._release_pages(snapshot, sum(map(len, rows)))
 
         def write(tx: Tx) -> None:
             linking.write_across(tx, judged, only_adds=provisional)

@@ -39,7 +39,7 @@ def build(at: Callable[[Calling], ClientSession]) -> Server[Any]:
 
     async def call(calling: Calling, params: CallToolRequestParams) -> dict[str, Any]:
         session = at(calling)
-        return await call_tool.call(session, catalog.offer(session.settings, session.grant).tools, calling, params)
+        return await call_tool.call(session, catalog.offer(session.settings, session.grant), calling, params)
 
     async def roots_changed(calling: Calling, _params: NotificationParams) -> None:
         at(calling).resolver.changed()

@@ -1,7 +1,7 @@
 """Which operations are tools, and how they are described to models."""
 
-from collections.abc import Iterable
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping
+from functools import cache, cached_property
 
 from mcp.types import ListToolsResult, Tool, ToolAnnotations
 
@@ -9,12 +9,13 @@ from cortex.mcp.arguments import MCP_ASKED_TOKENS_MIN
 from cortex.mcp.initialize import NAME
 from cortex.mcp.lists import ALWAYS_LOAD, listed_name, marks_default_tools, offered_presets
 from cortex.mcp.output import json_schema
+from cortex.mcp.tool_table import TOOL_MODULES
 from cortex.mcp.tool_texts import TOOL_TEXTS, ToolText
 from cortex.memory.project_access import EVERYWHERE
 from cortex.ops import catalog
 from cortex.ops.invoke import permitted
 from cortex.ops.operation import Operation
-from cortex.ops.permissions import EVERYTHING, Permissions
+from cortex.ops.permissions import Permissions
 from cortex.settings import Settings
 
 MCP_TEXT_CHARS_MAX = 2_047
@@ -28,13 +29,34 @@ EARLIER_TOOLS = frozenset(
 _MAX_TOKENS = {"type": "integer", "minimum": MCP_ASKED_TOKENS_MIN, "description": "The most that the answer may take."}
 
 
-@dataclass(frozen=True)
-class ToolList:
-    """The tools of one client by `tool_name`, and the list of them that it gets."""
+class ToolList(Mapping[str, Operation]):
+    """The tools of one client by `tool_name`. Looking one up imports only its module; all of them take 7 MB."""
 
-    tools: dict[str, Operation]
-    listed: ListToolsResult
-    without_output_schemas: ListToolsResult
+    def __init__(self, settings: Settings, grant: Permissions) -> None:
+        self._settings, self._grant = settings, grant
+        presets = offered_presets(settings)
+        self._names = dict.fromkeys(name for name, (preset, _) in TOOL_MODULES.items() if preset in presets)
+
+    def __getitem__(self, tool_name: str) -> Operation:
+        if tool_name in self._names and permitted(self._grant, operation := _load_tool(tool_name)):
+            return operation
+        raise KeyError(tool_name)
+
+    def __iter__(self) -> Iterator[str]:
+        return (name for name in self._names if name in self)
+
+    def __len__(self) -> int:
+        return sum(name in self for name in self._names)
+
+    @cached_property
+    def listed(self) -> ListToolsResult:
+        """The result of `tools/list`."""
+        return ListToolsResult(tools=[described(operation, self._settings) for operation in self.values()])
+
+    @cached_property
+    def without_output_schemas(self) -> ListToolsResult:
+        """The result of `tools/list` for a client that gets no structured content."""
+        return ListToolsResult(tools=[tool.model_copy(update={"output_schema": None}) for tool in self.listed.tools])
 
 
 class ToolCatalog:
@@ -47,31 +69,19 @@ class ToolCatalog:
         """The tools of the chosen sets that a client with this grant may call."""
         kind = (settings.mcp_tools, settings.mcp_tool_names, grant.scope, grant.reach == EVERYWHERE)
         if (made := self._made.get(kind)) is None:
-            with_code = "code" in offered_presets(settings)
-            tools = offered(catalog.load_operations() if with_code else catalog.MEMORY_OPERATIONS, settings, grant)
-            listed = ListToolsResult(tools=[described(operation, settings) for operation in tools.values()])
-            plain = ListToolsResult(tools=[tool.model_copy(update={"output_schema": None}) for tool in listed.tools])
-            made = self._made[kind] = ToolList(tools, listed, plain)
+            made = self._made[kind] = ToolList(settings, grant)
         return made
 
 
-def offered(
-    operations: Iterable[Operation], settings: Settings, grant: Permissions = EVERYTHING
-) -> dict[str, Operation]:
-    """The tools of the chosen presets by `tool_name`."""
-    presets = offered_presets(settings)
-    return {
-        operation.tool_name: operation
-        for operation in operations
-        if operation.mcp is not None and operation.mcp.preset in presets and permitted(grant, operation)
-    }
+@cache
+def _load_tool(tool_name: str) -> Operation:
+    _, module = TOOL_MODULES[tool_name]
+    return next(each for each in catalog.load_module_operations(module) if each.mcp and each.tool_name == tool_name)
 
 
 def find_unlisted(tool_name: str) -> Operation | None:
     """A tool that can be called whichever sets are listed. Permission is checked when it runs."""
-    if tool_name not in EARLIER_TOOLS:
-        return None
-    return next((each for each in catalog.load_operations() if each.mcp and each.tool_name == tool_name), None)
+    return _load_tool(tool_name) if tool_name in EARLIER_TOOLS else None
 
 
 def called_name(name: str) -> str:

@@ -8,7 +8,7 @@ import msgspec
 from msgspec import Struct
 
 from cortex.ids import short
-from cortex.mcp.output import hits, review, votes
+from cortex.mcp.output import hits
 from cortex.memory.anchors.lines import format_anchors, summarize_anchors
 from cortex.memory.anchors.stored import strip_records
 from cortex.memory.model import (
@@ -27,15 +27,10 @@ from cortex.memory.model import (
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.recall.fact_lines import INTRODUCTION, NO_DEFAULTS, format_facts, format_line, format_objection
 from cortex.memory.replacements import read_link, strip_links
-from cortex.ops.agents.agents import AgentList
 from cortex.ops.catalog import find_output
 from cortex.ops.facts.pin import PinResult
 from cortex.ops.facts.read import FactHistory, FactPage, FactView
 from cortex.ops.search.search import SearchResult
-from cortex.ops.verification.run import VotesReport
-from cortex.ops.votes.ballots import CountedVote, CountedVotes
-from cortex.ops.votes.fact_votes import FactVotes
-from cortex.ops.votes.history_and_proofs import VoteHistory
 from cortex.quoting import label, quote
 
 # Ids, times, hashes and words: what needs no quotes because it cannot be read as a sentence.
@@ -67,8 +62,7 @@ def render(response: Struct, now: datetime) -> str:
         case Fact():
             lines = _fact(response, now)
         case _:
-            lines = _declared_lines(response) or _of_votes(response, now) or review.format_response(response)
-            lines = lines or _fields(response, now, "")
+            lines = _declared_lines(response) or _of_votes_or_review(response, now) or _fields(response, now, "")
     return "\n".join(lines)
 
 
@@ -77,23 +71,10 @@ def _declared_lines(response: Struct) -> list[str]:
     return [] if output is None else [*output.notes(response), *output.text(response)]
 
 
-def _of_votes(response: Struct, now: datetime) -> list[str]:
-    """The lines of a response about votes and agents; none for any other."""
-    match response:
-        case CountedVote():
-            return votes.vote(response)
-        case CountedVotes():
-            return votes.batch(response)
-        case FactVotes():
-            return votes.votes(response, now)
-        case AgentList():
-            return votes.agents(response)
-        case VoteHistory():
-            return votes.history(response)
-        case VotesReport():
-            return votes.verification(response)
-        case _:
-            return []
+def _of_votes_or_review(response: Struct, now: datetime) -> list[str]:
+    from cortex.mcp.output import review, votes  # most servers never show either
+
+    return votes.format_response(response, now) or review.format_response(response)
 
 
 def _search(found: SearchResult, now: datetime) -> list[str]:
@@ -201,6 +182,8 @@ def _voted(fact: FactView, now: datetime) -> list[str]:
     """Where a fact stands by its votes; nothing where nobody said anything of it."""
     if not fact.votes and fact.resolution is None:
         return []
+    from cortex.mcp.output import votes  # most servers never show any
+
     resolved = " (resolved)" if fact.resolved else ""
     lines = [f"Votes: verdict {fact.verdict}{resolved}, score {fact.consensus_score:.2f}"]
     lines += [*votes.missing_lines(fact.missing), *votes.word(fact.resolution, now)]

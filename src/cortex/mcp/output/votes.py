@@ -21,6 +21,25 @@ from cortex.plurals import counted
 from cortex.quoting import label, quote
 
 
+def format_response(response: object, now: datetime) -> list[str]:
+    """The lines of a response about votes and agents; none for any other."""
+    match response:
+        case CountedVote():
+            return vote(response)
+        case CountedVotes():
+            return batch(response)
+        case FactVotes():
+            return votes(response, now)
+        case AgentList():
+            return agents(response)
+        case VoteHistory():
+            return history(response)
+        case VotesReport():
+            return verification(response)
+        case _:
+            return []
+
+
 def vote(done: CountedVote) -> list[str]:
     """A vote, where the fact stands with it, and what to know of it."""
     return [_cast(done), *verdict_lines(done), *_noted(done.notes)]

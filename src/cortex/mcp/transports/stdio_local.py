@@ -1,6 +1,7 @@
 """A server of one client, which opens the file itself."""
 
 import asyncio
+import gc
 import logging
 import os
 import sys
@@ -16,6 +17,7 @@ from cortex.mcp.session import ClientSession, LazyApp, owner
 from cortex.mcp.transports.descriptors import LineSource
 from cortex.mcp.transports.stdio_lines import Transport
 from cortex.settings import Settings
+from cortex.system import machine
 from cortex.system.files import stat_or_none
 from cortex.system.invocation import current_folder
 
@@ -24,7 +26,16 @@ def serve(settings: Settings, lines: LineSource, outgoing: int, first: bytes, *,
     """Serve one client until it goes; `first` is its first line, `answered` whether it has its answer already."""
     logging.basicConfig(stream=sys.stderr, level=logging.WARNING, format="cortex mcp: %(levelname)s: %(message)s")
     share_resident_model()
+    _tune_process()
     asyncio.run(_serve(settings, lines, outgoing, first, answered))
+
+
+def _tune_process() -> None:
+    """Keep the process small: a machine has one for each agent."""
+    machine.save_memory(small=True)  # its threads are mostly idle, so they can share an arena
+    if "OPENBLAS_NUM_THREADS" not in os.environ:
+        os.putenv("OPENBLAS_NUM_THREADS", "1")  # more would spin after each round of linking; children get `os.environ`
+    gc.freeze()  # the modules stay, and looking through them would stall calls at each full collection
 
 
 async def _serve(settings: Settings, lines: LineSource, outgoing: int, first: bytes, answered: bool) -> None:

@@ -2,8 +2,9 @@
 
 import base64
 import json
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
+from itertools import islice
 from typing import Any
 
 import numpy as np
@@ -29,6 +30,8 @@ BULK_TEXTS = 48
 WINDOW = 4_000
 # How many of the latest sessions and lessons are compared.
 OUTCOMES_MAX = 150
+# How many rows of a pool are read and decoded at once. A whole WINDOW would take 8 MB.
+POOL_BLOCK_ROWS = 256
 
 Near = list[tuple[int, float]]
 
@@ -81,9 +84,9 @@ class VectorFinder:
             for text, found in zip(texts, near, strict=True)
         ]
 
-    def _read_pool(self, last: int) -> list[Any]:
+    def _read_pool(self, last: int) -> Iterator[Any]:
         given = {"model": self._model, "last": last}
-        return [row for one in self._projects for row in self._tx.execute(_OF_PROJECT, {**given, "project": one})]
+        return (row for one in self._projects for row in self._tx.execute(_OF_PROJECT, {**given, "project": one}))
 
     def _read_sessions(self) -> list[Any]:
         pool: list[Any] = []
@@ -100,24 +103,37 @@ class VectorFinder:
         return [(hit.revision_id, hit.cosine) for hit in hits]
 
 
-def _find_nearest(texts: Sequence[ComparedText], pool: list[tuple[int, bytes]], most: int) -> list[Near]:
-    """For each text the nearest rows of a pool, by the nearest pair of their vectors."""
-    pool = [one for one in pool if one[1] and len(one[1]) % DIMENSION == 0]
-    if not pool:
+def _find_nearest(texts: Sequence[ComparedText], pool: Iterable[Any], most: int) -> list[Near]:
+    """For each text the nearest of a pool of rows and their codes, by the nearest pair of their vectors."""
+    row_ids, cosines = _compare([text.codes for text in texts], pool)
+    if not row_ids:
         return [[] for _ in texts]
-    cosines = _decode(b"".join(text.codes for text in texts)) @ _decode(b"".join(codes for _, codes in pool)).T
-    for axis, parts in enumerate(([text.codes for text in texts], [codes for _, codes in pool])):
-        if cosines.shape[axis] > len(parts):
-            starts = np.cumsum([0, *(len(codes) // DIMENSION for codes in parts[:-1])])
-            cosines = np.maximum.reduceat(cosines, starts, axis=axis)
-    most = min(most, len(pool))
-    places = np.argpartition(cosines, -most, axis=1)[:, -most:]
-    best = np.take_along_axis(cosines, places, axis=1).tolist()
-    # The passages of a long fact are several rows of the pool: sorted, its best one is kept.
-    return [
-        list({pool[place][0]: cosine for cosine, place in sorted(zip(values, row, strict=True))}.items())
-        for values, row in zip(best, places.tolist(), strict=True)
-    ]
+    most = min(most, len(row_ids))
+    near: list[Near] = []
+    for of_text in cosines:
+        places = np.argpartition(of_text, -most)[-most:]
+        # The passages of a long fact are several rows of the pool: sorted, its best one is kept.
+        ranked = sorted(zip(of_text[places].tolist(), places.tolist(), strict=True))
+        near.append(list({row_ids[place]: cosine for cosine, place in ranked}.items()))
+    return near
+
+
+def _compare(texts: list[bytes], pool: Iterable[Any]) -> tuple[list[int], NDArray[np.float32]]:
+    """The usable rows of a pool, and for each text its cosines with them."""
+    vectors = _decode(b"".join(texts))
+    usable = (one for one in pool if one[1] and len(one[1]) % DIMENSION == 0)
+    row_ids: list[int] = []
+    blocks = [np.empty((len(texts), 0), dtype=np.float32)]
+    while rows := list(islice(usable, POOL_BLOCK_ROWS)):
+        row_ids += [row_id for row_id, _ in rows]
+        others = [codes for _, codes in rows]
+        block = vectors @ _decode(b"".join(others)).T
+        for axis, parts in enumerate((texts, others)):
+            if block.shape[axis] > len(parts):
+                starts = np.cumsum([0, *(len(codes) // DIMENSION for codes in parts[:-1])])
+                block = np.maximum.reduceat(block, starts, axis=axis)
+        blocks.append(block)
+    return row_ids, np.hstack(blocks)
 
 
 def _decode(codes: bytes) -> NDArray[np.float32]:

@@ -1,0 +1,25 @@
+"""A server imports only the tools that are called. Modules are most of its memory, and can be counted exactly."""
+
+from pathlib import Path
+
+import pytest
+from client import START, connected
+
+# With some room: a search loads about 350, and the rest of the catalog over 150 more.
+MODULES_MAX = 380
+LISTING = f"""
+import atexit, pathlib, sys
+atexit.register(lambda: pathlib.Path("modules").write_text(" ".join(sys.modules)))
+{START}
+"""
+UNUSED = ("cortex.importers", "cortex.ops.memory_operations", "cortex.ops.code", "cortex.ops.cluster")
+
+
+@pytest.mark.parametrize("presets", ["memory", "memory,code"])
+def test_a_search_imports_few_modules(tmp_path: Path, presets: str) -> None:
+    with connected(tmp_path, code=LISTING, fresh=True, CORTEX_MCP_TOOLS=presets, CORTEX_EMBEDDER_KIND="none") as client:
+        assert "No facts found" in client.text("cortex_search", {"query": "invoices"})
+
+    modules = [name for name in (tmp_path / "modules").read_text().split() if name.startswith("cortex.")]
+    assert [] == [name for name in modules if name.startswith(UNUSED)]
+    assert len(modules) <= MODULES_MAX
