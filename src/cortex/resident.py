@@ -89,9 +89,9 @@ def await_start(home: Path) -> None:
     """Wait until a process that is starting can be reached, so that it can be stopped."""
     files, deadline = locate_files(home), time.monotonic() + STARTING_SECONDS
     with suppress(OSError):  # none was ever started
-        while time.monotonic() < deadline:
-            is_running = files.is_running()
-            if (is_running and files.address.exists()) or not (is_running or _is_starting(files, _list_starts(files))):
+        while time.monotonic() < deadline and (_is_starting(files, _list_starts(files)) or files.is_running()):
+            if (connection := channel.connect(files.address)) is not None:
+                connection.close()
                 return
             time.sleep(_POLL_SECONDS)
 
