@@ -15,6 +15,7 @@ MAY_NAME_THE_INTERPRETER = {
     "system/python_command.py",
     "integrations/find_installed.py",  # compares an installed command with it
     "cli/commands/install.py",  # a placeholder for uninstalling, which is never run
+    "cli/resident/installed_files.py",  # notices when it is upgraded
     "verify.py",  # a single file for outsiders; it sets PYTHONSAFEPATH
 }
 

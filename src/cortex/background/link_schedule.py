@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from functools import partial
 
-from cortex.background.linker import ROUND_FACTS, Linker
+from cortex.background.linker import BULK_FACTS, ROUND_FACTS, Linker
 from cortex.background.worker import Worker
 from cortex.errors import CortexError
 from cortex.system import process_memory
@@ -101,7 +101,7 @@ class LinkThread:
                 if not self._woken:
                     self._caught_up.set()
         has_more = await self._linker.has_work(large=True)
-        if (has_linked and has_more) or not (has_more or self._linker.has_run_bulk):
+        if (has_linked and has_more) or not (has_more or self._linker.bulk_facts >= BULK_FACTS):
             return has_more
         self._wait_for_quiet(
             BACKLOG_QUIET_SECONDS, BACKLOG_WAIT_SECONDS_MAX, lambda _: self._stopping.wait(QUIET_SECONDS) or self._woken
@@ -110,8 +110,8 @@ class LinkThread:
             return False
         if has_more and await run_round(large=True):
             return True
-        if self._linker.has_run_bulk:
-            self._linker.has_run_bulk = False
+        if self._linker.bulk_facts >= BULK_FACTS:
+            self._linker.bulk_facts = 0
             process_memory.trim()
         return False
 

@@ -54,8 +54,8 @@ class Linker:
     def __init__(self, database: Database, embedder: EmbedderHandle, open_index: Callable[[], "VectorIndex"]) -> None:
         self.database, self._embedder, self._open_index = database, embedder, open_index
         self.shared: Linker | None = None
-        # Whether BULK_FACTS or more were linked or embedded in one go since memory was last given back.
-        self.has_run_bulk = False
+        # The facts that were embedded, or linked in a bulk round, since memory was last given back.
+        self.bulk_facts = 0
 
     async def has_work(self, *, large: bool) -> bool:
         """Whether a fact waits to be linked. Unless `large`, a large backlog does not count."""
@@ -144,7 +144,7 @@ class Linker:
         """Empty the page cache after a bulk round. A reader would drop it anyway once the round is committed."""
         if fact_count >= BULK_FACTS:
             tx.release_memory()
-            self.has_run_bulk = True
+            self.bulk_facts += fact_count
 
     def _plan_provisional(self, tx: Tx, count: int) -> Callable[[], Any] | None:
         rows = progress.choose_rows(tx, tables.FRESH, PROVISIONAL_FACTS, embedded=False)

@@ -16,7 +16,7 @@ from cortex.background.bounded_call import call_with_timeout
 from cortex.background.embedder_handle import EmbedderHandle
 from cortex.background.hnsw_build import HnswBuilder
 from cortex.background.link_schedule import LINK_BEFORE_READ_SECONDS, LINK_SHARE, LinkThread, run_before_close
-from cortex.background.linker import BULK_FACTS, Linker
+from cortex.background.linker import Linker
 from cortex.background.worker import Worker, few_cores
 from cortex.db.connect import Tx
 from cortex.db.database import Database
@@ -76,15 +76,12 @@ class SemanticIndex:
         )
         # Whether a search links what was just stored. On a node, which serves many, it only hurries the thread.
         self.links_before_reads = True
-        # A machine has one node, but a server for each agent.
-        self.linking.saves_memory = lambda: self.links_before_reads
+        self.linking.saves_memory = lambda: self.links_before_reads  # each agent has a server, but few have a node
         self._shared: SemanticIndex | None = None
         self.private: SemanticIndex | None = None
         self._sidecar_from = sidecar_from
         self._building = HnswBuilder(database, self._opened, sidecar_from, self.note)
         self._foreground = 0
-        # How many texts were embedded since the deriving thread last ran out of work.
-        self._embedded_count = 0
         self._index: VectorIndex | None = None
         self._indexing = threading.Lock()
         # Tasks and revisions whose texts the embedder did not take: tried again by the next process.
@@ -330,9 +327,6 @@ class SemanticIndex:
     async def _round_in_background(self) -> bool:
         has_more = await self._round()
         if not has_more:
-            if self._embedded_count >= BULK_FACTS:
-                self.linker.has_run_bulk = True
-            self._embedded_count = 0
             for index in filter(None, (self, self.private)):
                 index.linking.wake()
         return has_more
@@ -361,15 +355,13 @@ class SemanticIndex:
                 self._building.begin()
             return packed > 0 or extracted > 0
         if stopped is None:
-            made = embed_batch.embed_tasks(
-                units, self.embedder, ends
-            )  # on the deriving thread, which has nothing else to do
+            made = embed_batch.embed_tasks(units, self.embedder, ends)  # the deriving thread has nothing else to do
         else:
             made = await call_with_timeout(lambda: embed_batch.embed_tasks(units, self.embedder, ends))
         self._note_refused(made)
         if made.done:
             await self._database.write(lambda tx: backlog.store_vectors(tx, name, made.done))
-            self._embedded_count += len(made.done)
+            self.linker.bulk_facts += len(made.done)
         return bool(made.done or made.refused)
 
     def _note_refused(self, made: embed_batch.EmbedResult) -> None:
