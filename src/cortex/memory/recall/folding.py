@@ -8,7 +8,8 @@ from cortex import limits
 from cortex.memory.model import Fact
 from cortex.settings.project_detection import USER
 
-_COMPARED_MAX = 100
+# Up to this many facts are compared in pairs, which needs no word lists.
+_COMPARED_MAX = 30
 _SHORT_WORDS = 8
 _STEM_CHARS = 4
 _DATE_CHARS = len("2026-01-31")
