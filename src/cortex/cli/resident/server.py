@@ -36,11 +36,11 @@ TRIM_AFTER_SECONDS = 0.5
 # Allocations between two collections; the default is 700. Most of a command's objects are freed without one.
 GC_THRESHOLD = 50_000
 
-# What the first command, hook and search would otherwise wait for.
+# What commands, hooks and searches import besides their operations.
 _PRELOADED = (
     "cortex.cli.main",
     "cortex.cli.run",
-    "cortex.cli.operation_command",
+    "cortex.cli.output.reports",
     "cortex.integrations.hooks.command",
     "cortex.integrations.hooks.recall",
     "cortex.integrations.hooks.recall_by_meaning",
@@ -100,8 +100,7 @@ class ResidentServer(DaemonServer):
                 chosen = model_files.MODELS[model[1]]
                 with suppress(CortexError):  # whoever needs it is told why it cannot be loaded
                     self._models.open(Path(model[0], chosen.version), chosen).embed(["warm"])
-            for name in _PRELOADED:
-                importlib.import_module(name)
+            _import_commands()
             process_memory.trim()
             gc.freeze()
             gc.set_threshold(GC_THRESHOLD)
@@ -176,6 +175,17 @@ class ResidentServer(DaemonServer):
             pass
         finally:
             forwarded.finish(code)
+
+
+def _import_commands() -> None:
+    """Import now what the first clients would otherwise wait for, and import in several threads at once."""
+    from cortex.cli import command_tree  # after the model
+
+    for group, names in thin_client.FORWARDED.items():
+        for name in names.split():
+            command_tree.find([*group.split(), name])
+    for name in _PRELOADED:
+        importlib.import_module(name)
 
 
 def _run_command(argv: list[str]) -> int:
