@@ -1,4 +1,4 @@
-"""What an operation's command does differently if the resident process runs it, or has failed to."""
+"""Admission and interruption of the commands that the resident process runs."""
 
 import asyncio
 import os

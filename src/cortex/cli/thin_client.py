@@ -63,7 +63,7 @@ def describe_process() -> "tuple[Any, ...]":
 
 
 def read_niceness() -> int:
-    """How far this process's priority is lowered. A process cannot raise it again."""
+    """Return this process's nice value. A process cannot lower it again."""
     return 0 if sys.platform == "win32" else os.nice(0)
 
 

@@ -64,10 +64,10 @@ class Invocation:
         return shutil.get_terminal_size().columns
 
     def accept(self, paths: Sequence[Path]) -> None:
-        """Begin work on these files. Raises RunLocally unless the client may write them itself."""
+        """Begin work on these files. A forwarded command raises RunLocally unless its client may write them."""
 
     def wait_for_turn(self) -> None:
-        """Wait until few other commands have a database open in this process."""
+        """Wait until few other commands have a database open. A process of its own has no others."""
 
     def on_interrupt(self, stop: Callable[[], object]) -> AbstractContextManager[None]:
         """Call `stop` from another thread if the client leaves. A process of its own gets Ctrl-C instead."""

@@ -192,7 +192,7 @@ class _ClientStream:
         self._invocation.write(self._name, data)
 
     def flush(self) -> None:
-        pass
+        """Do nothing: all output is sent with the exit code."""
 
     def read(self, bytes_max: int) -> bytes:
         if self._is_terminal:

@@ -98,7 +98,7 @@ class ResidentServer(DaemonServer):
         try:
             if model:
                 chosen = model_files.MODELS[model[1]]
-                with suppress(CortexError):  # whoever needs it is told why it cannot be loaded
+                with suppress(CortexError):  # the first search that needs the model reports the error
                     self._models.open(Path(model[0], chosen.version), chosen).embed(["warm"])
             _import_commands()
             process_memory.trim()

@@ -59,7 +59,7 @@ def _ask_fork(order: MergeOrder) -> tuple[bytes, int]:
             os.close(writing)
         try:
             answer = read_frame(pipe)
-        except BaseException:
+        except BaseException:  # also Ctrl-C: the child must not outlive the command
             with suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
             raise

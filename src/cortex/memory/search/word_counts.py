@@ -39,7 +39,7 @@ _sizes: WeakKeyDictionary[Tx, dict[int, tuple[Versions, int]]] = WeakKeyDictiona
 
 
 class PhraseCounts(NamedTuple):
-    """How often a phrase is in each row that was read, weighted by column, and how many rows have it in all."""
+    """A phrase's weighted count in each row that was read, and the total number of rows that contain it."""
 
     by_row: dict[int, int]
     rows: int

@@ -103,7 +103,7 @@ def read_wordings(sources: Sequence[Source], view: TimeView, facts: Sequence[Fac
 
 
 class LinkCache:
-    """What several calls of `find_later` with the same sources and `reworded` need not read again."""
+    """A cache for several calls of `find_later` that have the same sources and `reworded`."""
 
     def __init__(self) -> None:
         self.statements: dict[str, _Statement] = {}

@@ -163,7 +163,7 @@ class Status(Struct, frozen=True, kw_only=True):
     clients: list[ClientActivity] = []
     last_activity_at: Annotated[str | None, Meta(description="The last change, or the last use by a client.")] = None
     review_waiting: Annotated[int, Meta(description="Items of the current project that wait for review.")] = 0
-    resident_pid: Annotated[int | None, Meta(description="The resident process; only a command is told.")] = None
+    resident_pid: Annotated[int | None, Meta(description="The id of the resident process; command line only.")] = None
 
 
 class ReadStatus(Request[Status], frozen=True, kw_only=True):

@@ -60,14 +60,14 @@ class DaemonServer:
 
     def follow_order(self, connection: Connection, order: bytes) -> bool:
         """Answer the first message of a connection. Returns whether that counts as a use of the process."""
-        raise NotImplementedError
+        raise NotImplementedError  # each kind of process has its own orders
 
     def is_needed(self) -> bool:
         """Whether the process has to stay although it is idle."""
         return False
 
     def rest(self, idle_seconds: float) -> None:
-        """Do housekeeping. It is called twice a second while there is no connection."""
+        """Do housekeeping. It is called twice a second while there is no connection; by default there is none."""
 
     def serve(self, listener: Listener) -> None:
         """Return when it is time to end."""
