@@ -10,6 +10,8 @@ from cortex.cli.output import renderers
 from cortex.cli.terminal import Screen
 from cortex.errors import Conflict, CortexError, Invalid, NotFound, TooLarge
 from cortex.mcp.output import text
+from cortex.memory.changes import derived_data
+from cortex.memory.graph import tables
 from cortex.ops.facts.graph import (
     EntityList,
     EntityPath,
@@ -224,6 +226,7 @@ def test_nothing_to_read_is_no_fault_of_the_graph(memory: Memory) -> None:
 
 
 def test_graph_of_earlier_rules_is_made_again_once(memory: Memory) -> None:
+    memory.hold_background()
     memory.store("we moved to Redis")
     memory.call(ListEntities())
 
@@ -237,3 +240,18 @@ def test_graph_of_earlier_rules_is_made_again_once(memory: Memory) -> None:
 
     assert ["Redis"] == rename_entity()
     assert ["Add"] == rename_entity()
+
+
+def test_extraction_that_overlaps_a_rebuild_loses_no_entities(memory: Memory) -> None:
+    memory.hold_background()
+    memory.store("we moved to Redis")
+    memory.call(ListEntities())
+
+    with closing(memory.sql()) as other_process:
+        row_ids = [other_process.execute("SELECT id FROM revision").get]
+        extracted = tables.find_entities(other_process, row_ids)
+        other_process.execute("DELETE FROM link_progress WHERE name = 'entity_rules'")
+        derived_data.queue_outdated_graph(other_process)
+        derived_data.store_extracted(other_process, row_ids, extracted)
+
+    assert ["Redis"] == [entity.name for entity in memory.call(ListEntities()).entities]

@@ -48,6 +48,9 @@ def index_revisions_after(tx: Tx, last_id: int) -> None:
 def store_extracted(tx: Tx, row_ids: Sequence[int], found: Sequence[tables.RevisionEntities]) -> None:
     """Keep what was found in these revisions after their commit: entities, and marks where they have none yet."""
     tables.store(tx, found)
+    # A revision that was skipped because it had its entities may have lost them to a rebuild since.
+    if skipped := sorted(set(row_ids) - {entities.revision_id for entities in found}):
+        tables.derive(tx, skipped)
     near_duplicates.add_missing_marks(tx, row_ids)
     tx.executemany("DELETE FROM pending WHERE task = ? AND revision_id = ?", [(EXTRACT, row_id) for row_id in row_ids])
 
