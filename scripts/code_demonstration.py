@@ -6,7 +6,7 @@ from pathlib import Path
 
 import cortex
 
-PLURALS = "src/cortex/plurals.py"
+PLURALS = "src/cortex/base/plurals.py"
 UNIT = "src/cortex/ops/invoke.py:validate"
 
 # By session: its agent, its purpose, and the texts that it replaces in files.
@@ -24,7 +24,7 @@ SESSIONS = {
     "ages-in-words": (
         "cursor",
         "Spell out the ages on the dashboard.",
-        [("src/cortex/dashboard/rendering.py", '"just now"', 'counted(int(seconds), "second", "seconds")')],
+        [("src/cortex/server/dashboard/rendering.py", '"just now"', 'counted(int(seconds), "second", "seconds")')],
     ),
 }
 

@@ -6,8 +6,8 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
-from cortex import times
 from cortex.app import App
+from cortex.base import times
 from cortex.ops.agents.agents import AddAgent
 from cortex.ops.facts.graph import RelateEntities
 from cortex.ops.facts.write import ReviseFact, StoreFact

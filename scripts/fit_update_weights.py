@@ -16,10 +16,10 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from cortex import settings
-from cortex.embed import model_files
-from cortex.embed.local import LocalEmbedder
 from cortex.memory.updates import signals, wording
 from cortex.memory.updates.wording import Wording
+from cortex.retrieval.embed import model_files
+from cortex.retrieval.embed.local import LocalEmbedder
 
 EXAMPLES = Path(__file__).with_name("update_examples")
 TARGET = Path(signals.__file__).with_name("weights.py")

@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import cortex
-from cortex.anchors import Anchor
+from cortex.base.anchors import Anchor
 
 RENAME_SIMILARITY_MIN = 0.6
 # Short methods of unrelated classes look alike, so a new name in another file needs more.

@@ -4,8 +4,8 @@ import re
 from pathlib import Path
 
 from cortex.ops.catalog import OPERATIONS
-from cortex.rest.openapi import SUBJECTS, subject
-from cortex.rest.routes import HttpRoute, declared_routes
+from cortex.server.rest.openapi import SUBJECTS, subject
+from cortex.server.rest.routes import HttpRoute, declared_routes
 
 PAGE = Path(__file__).parent.parent / "docs" / "rest.md"
 HEAD = "| Route | What it does | Scope |\n|---|---|---|\n"

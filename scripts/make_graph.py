@@ -1,7 +1,7 @@
-"""Write `src/cortex/embed/*.onnx`, the graphs of the local models, from the layout in `cortex.embed.quantize`.
+"""Write the ONNX graphs of the local models from the layout in `cortex.retrieval.embed.quantize`.
 
 Needs the package `onnx`, which Cortex itself does not: the graph is kept in the project and changes only with this
-script. Afterwards put its size and SHA-256, which are printed, into `cortex.embed.model_files`.
+script. Afterwards put its size and SHA-256, which are printed, into `cortex.retrieval.embed.model_files`.
 
 The graph is a BERT encoder for one text at a time, without padding and so without a mask. It is written the way it is
 to run, and is loaded with the optimizer off: the optimizer would join each addition and normalisation into an operator
@@ -18,9 +18,9 @@ from pathlib import Path
 
 from onnx import ModelProto, NodeProto, TensorProto, helper
 
-from cortex.embed import model_files
-from cortex.embed.model_files import LocalModel
-from cortex.embed.quantize import HEADS, WIDTH, Tensor, layout
+from cortex.retrieval.embed import model_files
+from cortex.retrieval.embed.model_files import LocalModel
+from cortex.retrieval.embed.quantize import HEADS, WIDTH, Tensor, layout
 
 _MICROSOFT = "com.microsoft"
 _OPSET = 17

@@ -18,12 +18,12 @@ from pathlib import Path
 from typing import Any
 
 from cortex import settings
+from cortex.base.progress import silent
 from cortex.code.answers.questions import DescribeEdit, FindCallers
 from cortex.code.jobs import CodeSettings, Job, JobCaller
 from cortex.code.sessions.jobs import ShowSessionStatus, StartSession
 from cortex.code.vfs.jobs import WriteFile
 from cortex.code.worker.runner import JobRunner
-from cortex.progress import silent
 
 OPEN_SESSIONS = 3_000
 WRITING_SESSIONS = 100

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import cortex
-from cortex.api import SyncCortex
+from cortex.client.api import SyncCortex
 from cortex.code.jobs import CodeSettings
 from cortex.code.storage import measure_database
 from cortex.code.trees.blobs import hash_blob

@@ -17,10 +17,10 @@ from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
-from cortex.merge.file import merge_file
-from cortex.merge.resolution import MarkerStyle, render_markers
-from cortex.merge.tokens import count_tokens
-from cortex.syntax.detection import detect_language
+from cortex.code.merge.file import merge_file
+from cortex.code.merge.resolution import MarkerStyle, render_markers
+from cortex.code.merge.tokens import count_tokens
+from cortex.code.syntax.detection import detect_language
 
 
 class Case(NamedTuple):

@@ -12,7 +12,7 @@ import pytest
 from hypothesis import settings
 
 from cortex import verify
-from cortex.trust import events
+from cortex.votes import events
 from nodes import Node, running
 from opened import Clock, Memory
 from repositories import CodeHome, Repository

@@ -4,12 +4,12 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from cortex.embed.stub import WordEmbedder
-from cortex.index.vector_segments import quantise
 from cortex.ops.facts.write import ForgetFact
 from cortex.ops.node.doctor import Diagnose
 from cortex.ops.search.embed import Embedded, EmbedFacts
 from cortex.ops.search.search import SearchFacts, SearchResult
+from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.retrieval.index.vector_segments import quantise
 from opened import Memory
 
 WAIT_SECONDS = 60

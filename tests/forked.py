@@ -13,7 +13,9 @@ class Child:
 
     def __init__(self, run: Callable[..., object], *arguments: Any) -> None:
         context = multiprocessing.get_context("forkserver")
-        context.set_forkserver_preload(["cortex.app", "cortex.cli.main", "cortex.ops.catalog", "cortex.embed.stub"])
+        context.set_forkserver_preload(
+            ["cortex.app", "cortex.cli.main", "cortex.ops.catalog", "cortex.retrieval.embed.stub"]
+        )
         reading, writing = context.Pipe(duplex=False)
         self._arguments = arguments  # a barrier is gone once nobody here holds it
         self._process = context.Process(target=_begin, args=(writing, run, arguments))

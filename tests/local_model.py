@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from cortex import settings
-from cortex.embed import model_files
+from cortex.retrieval.embed import model_files
 from suites import needs
 
 MODELS = settings.load().embedder_folder

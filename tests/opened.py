@@ -13,15 +13,16 @@ from typing import Any, Self, TypeVar
 import apsw
 from msgspec import Struct
 
-from cortex import settings, times
+from cortex import settings
 from cortex.app import App, open_app
+from cortex.base import times
+from cortex.base.progress import Progress, silent
 from cortex.db.connect import create_file
 from cortex.db.database import Database
-from cortex.embed.embedder import Embedder
 from cortex.memory.model import StoredFact
 from cortex.ops.facts.write import StoreFact
 from cortex.ops.operation import Request
-from cortex.progress import Progress, silent
+from cortex.retrieval.embed.embedder import Embedder
 
 R = TypeVar("R", bound=Struct)
 

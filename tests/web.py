@@ -5,12 +5,12 @@ from typing import Any
 import httpx2
 
 from cortex.ops.node.api_keys import CreateKey, NewApiKey
-from cortex.rest.app import Rest
-from cortex.serving.authentication import Authenticator
-from cortex.serving.host_check import HostCheck
-from cortex.serving.observe.access_log import AccessLog
-from cortex.serving.observe.middleware import RequestObserver
-from cortex.serving.router import PathRouter
+from cortex.server.authentication import Authenticator
+from cortex.server.host_check import HostCheck
+from cortex.server.observe.access_log import AccessLog
+from cortex.server.observe.middleware import RequestObserver
+from cortex.server.rest.app import Rest
+from cortex.server.router import PathRouter
 from opened import Memory
 
 

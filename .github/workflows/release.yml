@@ -34,7 +34,7 @@ jobs:
         run: |
           version=${GITHUB_REF_NAME#v}
           if [ ! -f "dist/cortex_memory-$version.tar.gz" ]; then
-            echo "::error::src/cortex/_version.py does not say $version"
+            echo "::error::src/cortex/base/version.py does not say $version"
             exit 1
           fi
           awk -v heading="$version," '/^## / { inside = $2 == heading && $3 != "unreleased"; next } inside' CHANGELOG.md >notes.md

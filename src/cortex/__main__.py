@@ -25,7 +25,7 @@ def main() -> int:
     try:
         if sys.argv[1:] == ["--version"]:
             # Answered before anything is imported: scripts and editors ask this often.
-            from cortex._version import __version__
+            from cortex.base.version import __version__
 
             print(f"cortex {__version__}", flush=True)
             return 0
@@ -55,7 +55,7 @@ def _try_resident(arguments: list[str]) -> None:
 
     if thin_client.is_forwardable(arguments) and "_CORTEX_COMPLETE" not in os.environ:
         is_retry = thin_client.forward(arguments)
-        from cortex.system.invocation import OWN
+        from cortex.base.system.invocation import OWN
 
         OWN.wants_resident, OWN.is_retry = os.environ.get("CORTEX_RESIDENT") != "off", is_retry
 
@@ -122,7 +122,7 @@ def _collect_rarely() -> None:
 
 def _require_memory() -> None:
     """Exit as `unavailable` where loading the command line would stall the node in the same container."""
-    from cortex.system.process_memory import container_room_mb  # only a device waits for this import
+    from cortex.base.system.process_memory import container_room_mb  # only a device waits for this import
 
     room = container_room_mb()
     if room is not None and room < COMMAND_MEMORY_MB:

@@ -8,13 +8,19 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from msgspec import Struct, structs
 
-from cortex import limits
-from cortex.background.embedder_handle import EmbedderHandle
-from cortex.background.semantic_index import SemanticIndex
+from cortex.base import limits
+from cortex.base.progress import Progress, silent
+from cortex.base.system import machine
+from cortex.base.system.invocation import current_folder, locate_folder
 from cortex.db.database import Database
 from cortex.errors import Invalid
 from cortex.ledger.node_key import NodeKey
+from cortex.memory.background.embedder_handle import EmbedderHandle
+from cortex.memory.background.semantic_index import SemanticIndex
 from cortex.memory.project_location import RenameWatcher, locate_project
+from cortex.memory.runtime.alerts import Alerts
+from cortex.memory.runtime.answer_cache import AnswerCache
+from cortex.memory.runtime.resource_guard import ResourceGuard
 from cortex.ops.catalog import BY_REQUEST
 from cortex.ops.context import Caller, Context
 from cortex.ops.invoke import invoke
@@ -22,18 +28,12 @@ from cortex.ops.journal import ClusterOrder, LocalJournal
 from cortex.ops.operation import Request
 from cortex.ops.private.handle import PrivateHandle
 from cortex.ops.sync.handle import Syncing
-from cortex.progress import Progress, silent
-from cortex.runtime.alerts import Alerts
-from cortex.runtime.answer_cache import AnswerCache
-from cortex.runtime.resource_guard import ResourceGuard
 from cortex.settings import Settings, default_project
-from cortex.system import machine
-from cortex.system.invocation import current_folder, locate_folder
-from cortex.trust.keys.keyring import Keyring
+from cortex.votes.keys.keyring import Keyring
 
 if TYPE_CHECKING:
-    from cortex.embed.embedder import Embedder
     from cortex.ops.cluster.membership import MembershipCommands
+    from cortex.retrieval.embed.embedder import Embedder
 
 # SQLite's cache for each connection on a small device.
 SMALL_PAGES_KIB = 1_000

@@ -13,8 +13,9 @@ from typing import Any, Literal, NoReturn, Self, TypeVar, cast
 from anyio.from_thread import start_blocking_portal
 from msgspec import Struct
 
-from cortex import limits, settings
+from cortex import settings
 from cortex.app import open_app
+from cortex.base import limits
 from cortex.errors import Invalid, NotFound
 from cortex.importers.cortex4 import facts as cortex4_facts
 from cortex.memory.anchors.stored import strip_records

@@ -1,3 +1,3 @@
-"""The metrics under the name by which programs may know them: see `cortex.metrics`."""
+"""The metrics under the name by which programs may know them: see `cortex.base.metrics`."""
 
-from cortex.metrics import *  # noqa: F403 - all that stands there
+from cortex.base.metrics import *  # noqa: F403 - all that stands there

@@ -9,7 +9,7 @@ from typing import Any
 
 import apsw
 
-from cortex import limits
+from cortex.base import limits
 from cortex.ledger import chain, checkpoint, encoding, merkle
 from cortex.ledger.findings import Verification
 from cortex.ledger.node_key import NodeKey

@@ -14,11 +14,11 @@ import pytest
 from hypothesis import HealthCheck, assume, given, reject, settings
 from hypothesis import strategies as st
 
+from cortex.base.progress import silent
 from cortex.bench.attacks.attacker import Attacker
 from cortex.bench.attacks.fixture import BuiltLedger
 from cortex.ops.verification import votes_log
 from cortex.ops.verification.votes_log import VoteTask, VoteVerification
-from cortex.progress import silent
 from sampling import examples
 
 COLUMNS = {

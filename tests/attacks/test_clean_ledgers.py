@@ -9,7 +9,7 @@ from attack_kit import Attacked, codes, store_facts
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from cortex import limits
+from cortex.base import limits
 from cortex.ledger.findings import Verification
 from cortex.ops.facts.projects import RenameProject
 from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts

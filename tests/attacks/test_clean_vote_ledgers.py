@@ -10,8 +10,11 @@ from attack_kit import cast_votes
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from cortex import limits, maintenance, times, verify
+from cortex import backup as maintenance
 from cortex import settings as cortex_settings
+from cortex import verify
+from cortex.base import limits, times
+from cortex.base.progress import silent
 from cortex.bench.attacks.fixture import BuiltLedger
 from cortex.errors import CortexError
 from cortex.ops.agents.admin_key import RotateAdmin
@@ -30,7 +33,6 @@ from cortex.ops.votes.policies import ConfirmClock, SetPolicy
 from cortex.ops.votes.resolve import ResolveFact
 from cortex.ops.votes.resubmit import ResubmitVotes
 from cortex.ops.votes.vote_checker import NewVote
-from cortex.progress import silent
 from cortex.verify import Report
 from forked import Child
 from opened import Clock, Memory

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cortex import limits
+from cortex.base import limits
 from cortex.bench.retrieval import datasets, docstrings, suite
 from cortex.bench.retrieval.collection import Collection
 from cortex.errors import Invalid, NotFound

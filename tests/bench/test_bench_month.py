@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from cortex import times
+from cortex.base import times
 from cortex.bench import suites
 from cortex.bench.month import suite
 from cortex.bench.month.records import HookTexts, PlayOrder

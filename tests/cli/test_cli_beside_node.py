@@ -11,8 +11,8 @@ import httpx2
 import pytest
 from tests.cli.argv import run
 
-from cortex.remote.client import Client
-from cortex.serving import node_file
+from cortex.client.client import Client
+from cortex.server import node_file
 from nodes import running
 
 # The key of each request to the embedder. The node and the commands have different ones.

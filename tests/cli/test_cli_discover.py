@@ -12,7 +12,7 @@ from typing import IO
 import pytest
 from argv import drive, run
 
-from cortex import limits
+from cortex.base import limits
 from cortex.cli import terminal
 from nodes import running
 

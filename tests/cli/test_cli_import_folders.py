@@ -12,7 +12,7 @@ from argv import drive, run
 
 from cortex.cli import terminal
 from cortex.cli.commands import import_folders
-from cortex.remote import imports
+from cortex.client import imports
 from nodes import running
 
 

@@ -488,7 +488,7 @@ def test_what_a_program_writes_meanwhile_is_not_lost(home: Path, monkeypatch: py
 
 def test_what_a_killed_install_left_is_removed(home: Path) -> None:
     killed = (
-        "import os, pathlib, sys; from cortex.system import files\n"
+        "import os, pathlib, sys; from cortex.base.system import files\n"
         "with files.replace_file(pathlib.Path(sys.argv[1])): os.kill(os.getpid(), 9)"
     )
     subprocess.run([sys.executable, "-c", killed, str(home / ".claude.json")], check=False)

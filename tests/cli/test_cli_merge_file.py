@@ -203,7 +203,7 @@ def test_an_older_driver_works_and_is_reported_updated_and_removed(scope: str) -
 def run_with_faulty_merger(fault: str) -> subprocess.CompletedProcess[str]:
     """Run the command in a new process, whose forked child runs `fault` instead of the merge."""
     code = (
-        "import os, sys; from cortex.code.merging import merger_process; from cortex.__main__ import main\n"
+        "import os, sys; from cortex.code.merge.worktree import merger_process; from cortex.__main__ import main\n"
         f"def merge_file(**_): {fault}\n"
         "merger_process.merge_file = merge_file; limit = merger_process.limit_time\n"
         "merger_process.limit_time = lambda seconds: limit(seconds / 20); sys.exit(main())"
@@ -242,7 +242,9 @@ def test_the_merger_and_the_command_are_imported_once() -> None:
         [sys.executable, "-c", code, "merge-file", *FILES, "--path=a.py"], capture_output=True, check=True
     )
 
-    assert [1, 1] == [done.stderr.split().count(name) for name in (b"cortex.merge.file", b"cortex.merge.results")]
+    assert [1, 1] == [
+        done.stderr.split().count(name) for name in (b"cortex.code.merge.file", b"cortex.code.merge.results")
+    ]
 
 
 @pytest.mark.parametrize(("config", "flags"), [(None, []), ("# mine\n[merge]\n  ff = only\n", ["--git-merge"])])

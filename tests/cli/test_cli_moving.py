@@ -8,9 +8,9 @@ import pytest
 from tests.cli.argv import drive, run
 
 from cortex import settings
-from cortex.maintenance import archive, back_up_all
-from cortex.maintenance.work_folder import make_work_folder
-from cortex.progress import silent
+from cortex.backup import archive, back_up_all
+from cortex.backup.work_folder import make_work_folder
+from cortex.base.progress import silent
 
 
 def succeed(*lines: str) -> None:

@@ -13,7 +13,7 @@ from tests.cli.conftest import Process
 from tests.mcp.client import connected
 
 import cortex
-from cortex.system import folder_identity
+from cortex.base.system import folder_identity
 from nodes import Node
 
 FACT = "The build needs Node 22"

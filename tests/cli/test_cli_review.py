@@ -13,7 +13,7 @@ import pytest
 from tests.cli.argv import drive
 
 import cortex
-from cortex import times
+from cortex.base import times
 from cortex.bench.month.reviewer import plan_keys
 from nodes import running
 from repositories import Repository

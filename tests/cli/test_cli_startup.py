@@ -75,14 +75,14 @@ def test_a_code_command_imports_only_its_part(tmp_path: Path) -> None:
         printed, imported = run_command("code", "callers", "pay", cwd=shop.root, **home.environ)
 
     assert "run" in printed
-    assert set() == imported & {*SLOW_MODULES, "cortex.syntax", "cortex.ops.facts.write"}
+    assert set() == imported & {*SLOW_MODULES, "cortex.code.syntax", "cortex.ops.facts.write"}
     assert count_own(imported) <= 280
 
 
 def test_embedding_does_not_import_masked_arrays() -> None:
     program = (
         "import sys, numpy; before = 'numpy.ma' in sys.modules\n"
-        "from cortex.embed import embedder, stub; embedder.embed_texts(stub.WordEmbedder(), ['orders'])\n"
+        "from cortex.retrieval.embed import embedder, stub; embedder.embed_texts(stub.WordEmbedder(), ['orders'])\n"
         "assert before == ('numpy.ma' in sys.modules)"
     )
 

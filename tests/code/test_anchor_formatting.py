@@ -6,12 +6,12 @@ from typing import Any
 import pytest
 
 import cortex
-from cortex.api import SyncCortex
+from cortex.client.api import SyncCortex
 from cortex.code.anchors.code_hashes import CodeHasher
 from cortex.code.anchors.reader import UnitReader
 from cortex.code.languages.registry import lower_file
-from cortex.syntax.decoding import normalize_source
-from cortex.syntax.detection import LANGUAGES
+from cortex.code.syntax.decoding import normalize_source
+from cortex.code.syntax.detection import LANGUAGES
 from repositories import Repository
 
 OPTIONS: dict[str, Any] = {

@@ -12,8 +12,8 @@ import pytest
 from tests.mcp.client import spawned
 
 import cortex
-from cortex import token_count
-from cortex.api import SyncCortex
+from cortex.base import token_count
+from cortex.client.api import SyncCortex
 from cortex.code.anchors import reader
 from cortex.integrations.hooks import anchored_facts, command
 from cortex.ledger.encoding import fact_digest

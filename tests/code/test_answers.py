@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from cortex import token_count
+from cortex.base import token_count
 from cortex.code.answers import questions as ask
 from cortex.code.answers.budget import shorten_answer
 from cortex.code.answers.graph_search import find_components, find_shortest_loop

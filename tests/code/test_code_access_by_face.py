@@ -28,13 +28,13 @@ import sys, cortex
 from cortex.cli.main import main
 assert main(["store", "Orders ship on Friday"]) == main(["search", "orders"]) == 0
 assert not {"cortex.ops.memory_operations", "cortex.importers"} & set(sys.modules)
-import cortex.requests, cortex.node, cortex.mcp.transports.stdio_local, cortex.integrations.hooks.command
+import cortex.requests, cortex.cli.node, cortex.mcp.transports.stdio_local, cortex.integrations.hooks.command
 from cortex.mcp.tools import ToolCatalog
 from cortex.ops.permissions import EVERYTHING
 with cortex.open() as memory:
     memory.search("orders")
 assert ToolCatalog().offer(cortex.settings.load(flags={"mcp_tools": "trust"}), EVERYTHING).listed
-print([name for name in sys.modules if name.startswith(("cortex.code", "cortex.ops.code", "cortex.syntax", "tree_sitter"))])
+print([name for name in sys.modules if name.startswith(("cortex.code", "cortex.ops.code", "tree_sitter"))])
 """
 
 

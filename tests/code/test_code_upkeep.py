@@ -11,18 +11,18 @@ import pytest
 from msgspec import structs
 from tests.repositories import CodeHome
 
-from cortex import maintenance
+from cortex import backup as maintenance
 from cortex.app import open_app
+from cortex.backup import backup_schedule
+from cortex.backup.workspace_restore import restore_workspace
+from cortex.base.progress import silent
 from cortex.code.flush.jobs import ListCommands, SetCommand, UnsetCommand
 from cortex.code.trees.blobs import hash_blob
 from cortex.code.workspaces import work_file
 from cortex.code.workspaces.jobs import IndexCode, ListWorkspaces
 from cortex.errors import Corrupt
-from cortex.maintenance import backup_schedule
-from cortex.maintenance.workspace_restore import restore_workspace
 from cortex.ops.node.database_file import Backup
 from cortex.ops.node.doctor import Diagnose
-from cortex.progress import silent
 
 
 @pytest.fixture

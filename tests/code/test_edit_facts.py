@@ -11,7 +11,7 @@ import apsw
 import pytest
 
 import cortex
-from cortex.api import SyncCortex
+from cortex.client.api import SyncCortex
 from cortex.integrations.hooks import command
 from repositories import Repository
 

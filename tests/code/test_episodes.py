@@ -9,7 +9,7 @@ from msgspec import to_builtins
 from tests.mcp.client import connected
 
 import cortex
-from cortex.api import SyncCortex
+from cortex.client.api import SyncCortex
 from cortex.integrations.hooks import session_episode
 from cortex.integrations.hooks.session_summary import summarize
 from cortex.integrations.hooks.transcripts import SessionLog

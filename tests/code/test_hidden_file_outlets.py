@@ -4,12 +4,12 @@ import json
 
 import pytest
 from tests.cli.argv import drive
-from tests.dashboard.visiting import Elements, Visitor
 from tests.deploy.mirrors import Mirror
+from tests.server.dashboard.visiting import Elements, Visitor
 
 from cortex import requests as r
-from cortex.dashboard.code import pages
 from cortex.integrations.hooks import command
+from cortex.server.dashboard.code import pages
 from repositories import CodeHome, Repository
 
 MARK = "marmalade"

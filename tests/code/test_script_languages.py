@@ -5,8 +5,8 @@ import pytest
 from cortex.bench.code.call_cases import build_tree, read_cases
 from cortex.code.languages.registry import lower_file
 from cortex.code.resolve.resolver import Resolver
+from cortex.code.syntax.detection import detect_language
 from cortex.code.units import Unit, UnitId
-from cortex.syntax.detection import detect_language
 
 METHODS = {
     "typescript": ("class Cart {\n/** Adds up. */\n@logged\n%s { if (a && b) f(); } }", "total(a: A, b = 1): number"),

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from db_memories import Gate, contents, kinds, memory, verified
 
-from cortex import times
 from cortex.app import App
+from cortex.base import times
 from cortex.memory.model import Fact
 from cortex.ops.context import Context
 from cortex.ops.facts.read import ShowFact

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 from db_memories import child, opened, said
 
+from cortex.base.system import files
 from cortex.db.database import Database
 from cortex.errors import Conflict, Unavailable
-from cortex.system import files
 
 posix = pytest.mark.skipif(os.name == "nt", reason="needs POSIX")
 
@@ -17,7 +17,7 @@ NOBODY = 65534
 TRIES = f"""
 import os, sys
 from pathlib import Path
-from cortex.system import files
+from cortex.base.system import files
 from cortex.db import migrate
 from cortex.db.connect import connect
 from cortex.db.database import Database

@@ -7,7 +7,7 @@ import apsw
 import pytest
 from db_memories import WAIT_SECONDS, Gate, insert, kinds, names, opened, outcomes
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.db.database import Database
 from cortex.errors import Unavailable

@@ -7,12 +7,12 @@ from typing import Any
 import apsw
 import pytest
 
+from cortex.base.ids import short
 from cortex.db import migrate
-from cortex.embed.stub import WordEmbedder
-from cortex.ids import short
 from cortex.integrations.hooks.recall_from_file import HookQuery, select_facts
 from cortex.memory.changes import facts
 from cortex.requests import CastVote, SearchFacts, ShowFact, VerifyLedger, VerifyVotes
+from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import Opening, embed
 
 

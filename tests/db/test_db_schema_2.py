@@ -7,13 +7,13 @@ import apsw
 import pytest
 
 from cortex.db import migrate
-from cortex.embed.stub import WordEmbedder
 from cortex.ops.facts.read import ShowFact
 from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
 from cortex.ops.ledger.ledger import VerifyLedger
 from cortex.ops.node.database_file import Reindex
 from cortex.ops.node.doctor import Diagnose
 from cortex.ops.search.search import SearchFacts
+from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import Opening, contents, embed, meant
 from opened import Memory
 

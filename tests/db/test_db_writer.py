@@ -11,7 +11,7 @@ import apsw
 import pytest
 from db_memories import WAIT_SECONDS, Gate, insert, kinds, names, opened, outcomes
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db import writer as db_writer
 from cortex.db.connect import Tx, integer
 from cortex.db.database import Database

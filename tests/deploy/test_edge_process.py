@@ -10,6 +10,7 @@ import httpx2
 import pytest
 
 import cortex
+from cortex.base.system.process_memory import container_room_mb
 from cortex.bench import corpus, fixture
 from cortex.bench.cluster.local_node import reserve_port
 from cortex.errors import CortexError
@@ -17,7 +18,6 @@ from cortex.ops.node.api_keys import CreateKey, RevokeKey
 from cortex.ops.sync import hub_file
 from cortex.ops.sync.hub import apply_hub_settings
 from cortex.ops.verification import facts_log, run
-from cortex.system.process_memory import container_room_mb
 from nodes import Node, running
 
 

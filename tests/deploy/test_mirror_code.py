@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 from tests.deploy.mirrors import IMPACT, SIMILAR_CODE, Mirror
 
-from cortex.background.embedder_handle import EmbedderHandle
+from cortex.backup.mirror import commands
 from cortex.code.answers.questions import AssessImpact
 from cortex.code.export import handlers
 from cortex.code.search.embedding import TreeEmbedder
@@ -15,8 +15,8 @@ from cortex.code.search.jobs import ExchangeVectors, VectorSpace
 from cortex.code.workspaces.jobs import CreateWorkspace, DeleteWorkspace
 from cortex.code.workspaces.work_file import WORK_FILE_NAME
 from cortex.db.database import Database
-from cortex.embed.stub import WordEmbedder
-from cortex.mirror import commands
+from cortex.memory.background.embedder_handle import EmbedderHandle
+from cortex.retrieval.embed.stub import WordEmbedder
 from repositories import Repository
 from sampling import mark_cases
 

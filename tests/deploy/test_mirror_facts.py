@@ -8,15 +8,15 @@ from pathlib import Path
 
 import pytest
 from tests.deploy.mirrors import SIMILAR_FACTS, Mirror
+from tests.memory.replication import replicas
 from tests.ops.living import PROJECTS, Life
-from tests.replication import replicas
 
-from cortex.background.embedder_handle import EmbedderHandle
-from cortex.embed.stub import WordEmbedder
-from cortex.maintenance.restore_database import restore
-from cortex.mirror import commands
-from cortex.progress import silent
+from cortex.backup.mirror import commands
+from cortex.backup.restore_database import restore
+from cortex.base.progress import silent
+from cortex.memory.background.embedder_handle import EmbedderHandle
 from cortex.requests import CastVote, ForgetFact, RetractFact, ReviseFact, ShowFact
+from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import Opening, contents, cosine, embed, meant
 from opened import Clock, Memory
 from sampling import mark_cases
@@ -227,8 +227,8 @@ def test_mistakes_are_explained(memory: Memory, mirror: Mirror, monkeypatch: pyt
 
 def test_nothing_is_imported_while_the_mirror_is_off(tmp_path: Path) -> None:
     script = (
-        "import sys, cortex.node; from cortex.cli.main import main; main(['--help']); main(['store', 'x', '--db', 'm.db'])\n"
-        "sys.exit(any(name.startswith(('surrealdb', 'cortex.mirror')) for name in sys.modules))"
+        "import sys, cortex.cli.node; from cortex.cli.main import main; main(['--help']); main(['store', 'x', '--db', 'm.db'])\n"
+        "sys.exit(any(name.startswith(('surrealdb', 'cortex.backup.mirror')) for name in sys.modules))"
     )
 
     assert 0 == subprocess.run([sys.executable, "-c", script], cwd=tmp_path, check=False).returncode

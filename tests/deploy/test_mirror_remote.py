@@ -16,7 +16,7 @@ from tests.deploy.mirrors import Mirror, wait_until
 from tests.deploy.surreal_server import PASSWORD, SurrealServer
 
 import cortex
-from cortex.mirror.schema import WRITE_BATCH
+from cortex.backup.mirror.schema import WRITE_BATCH
 from cortex.ops.facts.write import ForgetFact, NewFact, StoreFacts
 from embedders import Opening
 from nodes import running

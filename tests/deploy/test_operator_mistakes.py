@@ -7,9 +7,9 @@ import pytest
 from tests.cli.argv import run
 
 from cortex import settings
+from cortex.backup.storage.locations import open_location
 from cortex.cluster.membership.discovery import read_peer_list
 from cortex.errors import Invalid
-from cortex.maintenance.storage.locations import open_location
 
 SECRET = "s" * 32
 SAVED_FORMS = ["{}\n", "{}\r\n", "{}\r", "\ufeff{}\r\n"]

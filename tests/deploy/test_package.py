@@ -28,7 +28,7 @@ from installations import (
 )
 
 import local_model
-from cortex._version import __version__
+from cortex.base.version import __version__
 
 pytestmark = SHARES_THE_BUILD
 

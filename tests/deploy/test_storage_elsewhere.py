@@ -23,13 +23,15 @@ from tests import nodes
 from tests.cli.argv import drive, run
 from tests.deploy.seaweed import BUCKET, SECRET, WEED, run_seaweed
 
-from cortex import maintenance, settings, times
+from cortex import backup as maintenance
+from cortex import settings
+from cortex.backup import archive
+from cortex.backup.storage.folder import FolderStorage
+from cortex.base import times
+from cortex.base.progress import silent
+from cortex.base.system import file_lock
 from cortex.code.workspaces.jobs import IndexCode
 from cortex.errors import Conflict, Unavailable
-from cortex.maintenance import archive
-from cortex.maintenance.storage.folder import FolderStorage
-from cortex.progress import silent
-from cortex.system import file_lock
 
 pytestmark = pytest.mark.xdist_group("seaweed")
 IN_S3 = pytest.mark.system("S3")
@@ -219,7 +221,7 @@ def test_wrong_settings_and_places_are_named(prefix, monkeypatch):
 
 
 def test_no_client_is_made_without_an_endpoint_and_a_key(monkeypatch):
-    monkeypatch.setattr("cortex.maintenance.storage.bucket.Minio", lambda *_, **__: pytest.fail("a client was made"))
+    monkeypatch.setattr("cortex.backup.storage.bucket.Minio", lambda *_, **__: pytest.fail("a client was made"))
 
     assert "no S3 server is set" in fail("backup s3://bucket/")
     monkeypatch.setenv("CORTEX_S3_ENDPOINT", "http://127.0.0.1")

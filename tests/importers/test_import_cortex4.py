@@ -7,7 +7,8 @@ import apsw
 import pytest
 from import_entries import items, read, skip
 
-from cortex import importers, limits
+from cortex import importers
+from cortex.base import limits
 from cortex.errors import Corrupt, CortexError, Invalid
 from cortex.importers import Item, Skip
 

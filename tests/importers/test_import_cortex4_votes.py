@@ -16,7 +16,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cortex import importers, limits
+from cortex import importers
+from cortex.base import limits
 from cortex.errors import Corrupt, CortexError, Invalid, NotFound
 from cortex.importers import Item, Skip
 from cortex.importers.cortex4 import hash_chains

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from import_entries import items, notices, read, skip, write
 
-from cortex import limits
+from cortex.base import limits
 from cortex.importers import Item, Skip
 
 CHAT = """\

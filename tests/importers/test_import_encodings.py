@@ -6,7 +6,8 @@ import pytest
 from format_samples import NOON, SAMPLES
 from import_entries import items, notices, read, write
 
-from cortex import importers, times
+from cortex import importers
+from cortex.base import times
 from cortex.errors import Invalid
 from cortex.importers.items import ReadOptions
 

@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 from import_entries import items, notices, read, skip, write
 
-from cortex import importers, limits
+from cortex import importers
+from cortex.base import limits
 from cortex.importers import Item, Skip
 from cortex.importers.items import ReadOptions
 from cortex.importers.records import json_records

@@ -6,7 +6,7 @@ import pytest
 from import_entries import items, read, write
 from markdown_it import MarkdownIt
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import TooLarge
 from cortex.importers import Item, Skip
 from cortex.importers.items import DETECT_ALL

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from import_entries import items, read, write
 
-from cortex import limits
+from cortex.base import limits
 from cortex.importers import Item, Skip, split_text
 from cortex.importers import text as importers_text
 

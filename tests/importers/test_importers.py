@@ -11,7 +11,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from import_entries import read, write
 
-from cortex import importers, limits
+from cortex import importers
+from cortex.base import limits
 from cortex.errors import CortexError, Invalid, NotFound, TooLarge
 from cortex.importers import Item, files
 from cortex.importers.items import check_item

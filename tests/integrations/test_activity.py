@@ -12,10 +12,11 @@ from homes import Home
 from tests.mcp.client import Client, spawned
 
 import cortex
-from cortex import settings, token_count
-from cortex.activity.record import ActivityRecord
-from cortex.activity.shown import can_tell, list_shown
+from cortex import settings
+from cortex.base import token_count
 from cortex.integrations.clients import agent_name
+from cortex.memory.activity.record import ActivityRecord
+from cortex.memory.activity.shown import can_tell, list_shown
 from cortex.ops.activity.model import AgentSession
 from cortex.ops.facts.write import ForgetFact
 from nodes import Node

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from cortex import token_count
+from cortex.base import token_count
 from cortex.integrations.hooks import background, code_questions, command, edits, error_log, events
 from repositories import CodeHome, Repository
 

@@ -11,7 +11,7 @@ import apsw
 import pytest
 from homes import Home
 
-from cortex import token_count
+from cortex.base import token_count
 from cortex.integrations.hooks import session_summary, transcripts
 
 COMMIT = "[main 1a2b3c4] Count blank lines\n 1 file changed"

@@ -6,10 +6,10 @@ from typing import Any
 import pytest
 from homes import Home
 
-from cortex import token_count
+from cortex.base import token_count
+from cortex.importers.transcripts.outcomes import extract_prose, find_lessons
 from cortex.integrations.hooks import session_summary, transcripts
 from cortex.memory.kept_sessions import remove_sentences
-from cortex.transcripts.outcomes import extract_prose, find_lessons
 
 CAUSE = "The root cause was a stale lock file in the cache folder."
 GOTCHA = "It turns out the exporter needs the TZ variable."

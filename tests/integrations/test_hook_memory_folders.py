@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 from homes import Home
 
+from cortex.base.system.client_folders import locate_claude_notes
 from cortex.integrations.hooks import memory_notes
-from cortex.system.client_folders import locate_claude_notes
 
 FOLLOW = "--follow-memory"
 FACT = "Integration tests need a real database."

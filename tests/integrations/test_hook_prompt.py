@@ -11,9 +11,9 @@ from unittest import mock
 import pytest
 from homes import Home
 
-from cortex import token_count
+from cortex.base import token_count
 from cortex.integrations.hooks import command, sessions
-from cortex.serving import node_file
+from cortex.server import node_file
 from cortex.settings import project_detection
 
 FACT = "The staging server listens on port 8443"

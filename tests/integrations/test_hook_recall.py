@@ -7,7 +7,7 @@ import apsw
 import pytest
 from homes import Home
 
-from cortex import limits, token_count
+from cortex.base import limits, token_count
 from cortex.integrations.hooks import error_log
 
 FACT = "Deploys go out on Tuesdays"

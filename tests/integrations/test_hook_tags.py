@@ -3,7 +3,7 @@
 import pytest
 from homes import Home
 
-from cortex.quoting import escape_tags
+from cortex.base.quoting import escape_tags
 
 
 @pytest.mark.parametrize(

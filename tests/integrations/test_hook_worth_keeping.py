@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 from homes import Home
 
+from cortex.importers.transcripts import private_text
 from cortex.integrations.hooks import session_summary, transcripts
-from cortex.transcripts import private_text
 
 FOUND = "The test fails at midnight, because the clock of the server is in UTC."
 

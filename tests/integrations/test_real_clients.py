@@ -14,7 +14,7 @@ from tests.cli.argv import drive
 from tests.cli.argv import run as run_cli
 from tests.integrations.model_apis import ScriptedModel, serve_model
 
-from cortex import token_count
+from cortex.base import token_count
 from cortex.mcp.initialize import INSTRUCTIONS
 from cortex.mcp.tool_texts import TOOL_TEXTS
 from repositories import CodeHome, Repository
@@ -309,7 +309,7 @@ def test_work_that_a_shell_command_destroys_is_restored(
 ) -> None:
     monkeypatch.setenv("CORTEX_CODE_WORKER", "off")
     # A busy machine must not reach the hook's time limit.
-    (home / "sitecustomize.py").write_text("import cortex.limits\ncortex.limits.HOOK_SECONDS = 9\n")
+    (home / "sitecustomize.py").write_text("import cortex.base.limits\ncortex.base.limits.HOOK_SECONDS = 9\n")
     variables = {"CORTEX_CODE_WORKER": "off", "PYTHONPATH": str(home), "NO_PROXY": "127.0.0.1"}
     with CodeHome(home / "git") as git_home:
         shop = Repository(home / "shop", git_home).write({"pay.py": "old"}).commit().write({"pay.py": "edited"})

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from nacl.signing import SigningKey
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import Corrupt, CortexError, Invalid
 from cortex.ledger import checkpoint
 from cortex.ledger.checkpoint import Checkpoint, Signer

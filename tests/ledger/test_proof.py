@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import Corrupt
 from cortex.ledger import checkpoint, merkle, proof
 from cortex.ledger.checkpoint import Checkpoint, Signer

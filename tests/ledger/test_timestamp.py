@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import Corrupt, CortexError, Invalid, Unavailable
 from cortex.ledger import checkpoint
 from cortex.ledger.checkpoint import Checkpoint, Signer

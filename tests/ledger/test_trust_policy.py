@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import Invalid
 from cortex.ledger.checkpoint import Signer
 from cortex.ledger.witnesses import trust_file

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import Conflict, Corrupt, CortexError, Invalid, Unavailable
 from cortex.ledger import checkpoint
 from cortex.ledger.witnesses import client, cosignature, file_witness

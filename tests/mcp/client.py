@@ -20,7 +20,7 @@ from typing import Any
 from tests.mcp.forked_server import Forked
 from tests.mcp.message_streams import message_streams
 
-from cortex import limits
+from cortex.base import limits
 from mcp import ClientSession, StdioServerParameters, stdio_client
 
 START = "import sys; from cortex import settings; from cortex.mcp.transports.stdio import run; sys.exit(run(settings.load()))"

@@ -23,9 +23,9 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from cortex import settings
 from cortex.mcp.transports.authentication import IncomingMessage
 from cortex.mcp.transports.http import McpHttpApp
-from cortex.serving import server as serving
-from cortex.serving.headers import headers_of
-from cortex.serving.host_check import HostCheck
+from cortex.server import server as serving
+from cortex.server.headers import headers_of
+from cortex.server.host_check import HostCheck
 from mcp import types
 
 Calling = ServerRequestContext[Any, Any]

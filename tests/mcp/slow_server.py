@@ -108,7 +108,7 @@ if __name__ == "__main__":
     TOOL_MODULES.update({operation.tool_name: ("memory", __name__) for operation in ADDED})
     catalog.BY_REQUEST.loaded |= {operation.request: operation for operation in ADDED}
     if sys.argv[1:] == ["node"]:
-        from cortex import node
+        from cortex.cli import node
 
         node.run(settings.load(), ready=lambda url: print(url, flush=True))
     else:

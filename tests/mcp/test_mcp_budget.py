@@ -8,11 +8,11 @@ from typing import Any
 import jsonschema
 import msgspec
 import pytest
-from client import Client, connected
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cortex import token_count
+from client import Client, connected
+from cortex.base import token_count
 from cortex.mcp.output import json_schema, text, token_budget
 from cortex.memory.model import Fact, StoredFact
 from cortex.ops.facts.read import FactPage

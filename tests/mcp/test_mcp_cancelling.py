@@ -9,8 +9,9 @@ from pathlib import Path
 
 import httpx2
 import pytest
-from client import environment
 from networked import ACCEPTED, INITIALIZE, begun, events, headers, message
+
+from client import environment
 
 SLOW = Path(__file__).with_name("slow_server.py")
 READ = {"name": "cortex_wait", "arguments": {}}

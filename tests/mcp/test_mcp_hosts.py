@@ -8,11 +8,12 @@ from typing import Any
 
 import jsonschema
 import pytest
-from client import INITIALIZE, Client, Refused, connected, message, spawned
 from networked import TRANSPORTS, session
 from sdk_answers import sdk_answers
 
-from cortex import limits, settings, token_count
+from client import INITIALIZE, Client, Refused, connected, message, spawned
+from cortex import settings
+from cortex.base import limits, token_count
 from cortex.mcp import lists
 from mcp import types
 from nodes import Node

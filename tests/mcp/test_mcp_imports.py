@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pytest
+
 from client import START, connected
 
 # With some room: a search loads about 350, and the rest of the catalog over 150 more.

@@ -10,7 +10,7 @@ import pytest
 import websockets
 from networked import ACCEPTED, INITIALIZE, begun, headers, message
 
-from cortex import limits
+from cortex.base import limits
 from cortex.mcp import jsonrpc
 from nodes import Node
 

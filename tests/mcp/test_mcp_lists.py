@@ -6,11 +6,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from client import INITIALIZE, START, Client, message, run_with, spawned
 from mcp_types.version import HANDSHAKE_PROTOCOL_VERSIONS
 from sdk_answers import sdk_answers
 
-from cortex import limits, settings
+from client import INITIALIZE, START, Client, message, run_with, spawned
+from cortex import settings
+from cortex.base import limits
 from cortex.mcp import lists
 from cortex.settings.value_types import TOOL_NAME_STYLES, TOOL_PRESETS
 

@@ -9,10 +9,10 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from client import INITIALIZE, connected, environment
 from test_mcp_stdio_proxy import MEMORY_KB, memory_kb, serving
 from tests.local_model import MODELS, needs_model
 
+from client import INITIALIZE, connected, environment
 from nodes import running
 
 pytestmark = [

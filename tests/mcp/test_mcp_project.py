@@ -6,8 +6,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from client import START, connected, session
 
+from client import START, connected, session
 from cortex.mcp.project import folder_of
 from mcp import types
 

@@ -5,8 +5,8 @@ from typing import Any
 from urllib.parse import quote
 
 import pytest
-from client import Client, connected
 
+from client import Client, connected
 from cortex.app import App
 from cortex.mcp import resources
 from cortex.mcp.project import ProjectResolver

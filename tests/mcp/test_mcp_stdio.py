@@ -9,10 +9,10 @@ import sys
 from pathlib import Path
 
 import pytest
-from client import INITIALIZE, START, Client, Refused, connected, environment, message, run_with
 from mcp_types import jsonrpc_message_adapter
 
-from cortex import limits
+from client import INITIALIZE, START, Client, Refused, connected, environment, message, run_with
+from cortex.base import limits
 from cortex.mcp.transports import sdk_stream
 
 SLOW = (Path(__file__).parent / "slow_server.py").read_text()

@@ -12,9 +12,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from client import Client, connected, environment
 
-from cortex.serving import node_file
+from client import Client, connected, environment
+from cortex.server import node_file
 from nodes import Node, running
 
 MEMORY_KB = 60_000

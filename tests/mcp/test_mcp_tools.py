@@ -7,12 +7,12 @@ from typing import Any
 
 import jsonschema
 import pytest
-from client import Refused, connected, session, spawned
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from mcp.shared.exceptions import MCPError
 
-from cortex import limits
+from client import Refused, connected, session, spawned
+from cortex.base import limits
 from cortex.mcp import tools as mcp_tools
 from cortex.ops.catalog import OPERATIONS
 from sampling import examples

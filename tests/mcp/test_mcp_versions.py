@@ -9,9 +9,9 @@ from typing import Any
 
 import httpx2
 import pytest
-from client import spawned
 from networked import ACCEPTED, INITIALIZE, begun, events, headers, message
 
+from client import spawned
 from cortex.mcp.batches import BATCH_VERSION, MCP_BATCH_MESSAGES_MAX
 from cortex.mcp.initialize import VERSIONS
 from cortex.mcp.project import project_of

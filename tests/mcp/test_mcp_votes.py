@@ -4,11 +4,11 @@ import json
 from pathlib import Path
 
 import pytest
-from client import connected
 from msgspec import structs
 from tests.opened import Clock, Memory
 
-from cortex import times
+from client import connected
+from cortex.base import times
 from cortex.mcp.output.text import render
 from cortex.ops.agents.trust_level import RevokeAgent
 from cortex.ops.votes.ballots import CastVote, CountedVote, CountedVotes

@@ -4,10 +4,10 @@ from collections.abc import Sequence
 
 import pytest
 
-from cortex.embed.stub import WordEmbedder
 from cortex.memory.search.named_months import Month, find_months
 from cortex.ops.facts.write import NewFact
 from cortex.requests import RetractFact, SearchFacts, StoreFacts
+from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import Opening, contents, embed, forget
 from opened import Memory
 

@@ -11,8 +11,6 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import Bundle, RuleBasedStateMachine, consumes, invariant, multiple, rule
 
-from cortex.embed.stub import WordEmbedder
-from cortex.index.vector_segments import quantise
 from cortex.memory.changes import derived_data
 from cortex.memory.search.search import Explanation
 from cortex.ops.facts.projects import RenameProject
@@ -20,6 +18,8 @@ from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact,
 from cortex.ops.node.database_file import Reindex
 from cortex.ops.node.doctor import Diagnose
 from cortex.ops.search.search import SearchFacts
+from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.retrieval.index.vector_segments import quantise
 from embedders import Opening, embed, forget, meant
 from opened import Clock, Memory
 from sampling import examples

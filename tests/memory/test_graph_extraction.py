@@ -9,7 +9,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from cortex import limits
+from cortex.base import limits
 from cortex.memory.graph import extract as graph_extract
 from cortex.memory.graph import name_patterns, relation_words
 from cortex.memory.graph.extract import Extracted, extract

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.memory.graph import traversal
 from cortex.memory.graph.traversal import GraphPath, Subgraph

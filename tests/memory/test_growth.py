@@ -6,12 +6,12 @@ from contextlib import closing
 
 import pytest
 
-from cortex import maintenance
-from cortex.ids import short
+from cortex import backup as maintenance
+from cortex.base.ids import short
+from cortex.base.progress import silent
 from cortex.memory.changes import facts
 from cortex.memory.model import StoredFact
 from cortex.ops.facts.write import NewFact
-from cortex.progress import silent
 from cortex.requests import ForgetFact, Reindex, RenameProject, ShowFact, StoreFacts, VerifyLedger
 from opened import Memory
 

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import CortexError, Invalid, NotFound, TooLarge
 from cortex.ops.facts.read import ListFacts, ReadHistory, ShowFact
 from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, StoreFact, StoreFacts

@@ -5,16 +5,16 @@ from typing import Any
 
 import pytest
 
+from cortex.base.ids import short
+from cortex.base.times import parse
 from cortex.cli.output import renderers
 from cortex.cli.terminal import Screen
 from cortex.errors import CortexError, Invalid, NotFound
-from cortex.ids import short
 from cortex.mcp.output import text
 from cortex.ops.facts.read import ListFacts, ReadHistory, ShowFact
 from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact, StoreFact
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
-from cortex.times import parse
 from opened import START, Memory
 
 YEAR_1, YEAR_9999 = "0001-01-01T00:00:00.000000Z", "9999-12-31T23:59:59.999999Z"

@@ -8,11 +8,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.ids import short
 from cortex.cli.output import renderers
 from cortex.cli.terminal import Screen
 from cortex.db.connect import Tx
-from cortex.ids import short
 from cortex.mcp.output import text
 from cortex.memory.model import StoredFact
 from cortex.memory.search import near_duplicates

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cortex import limits
+from cortex.base import limits
 from cortex.memory.search import passages
 
 MOST = passages.PASSAGE_CHARS

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cortex.ids import plain
+from cortex.base.ids import plain
 from cortex.memory.changes import facts
 from cortex.memory.lookup import _PARTS, _WHOLE
 from cortex.memory.search import near_duplicates

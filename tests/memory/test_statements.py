@@ -7,12 +7,12 @@ import numpy as np
 from statement_scores import PAIRS, audit_pairs, fold_pairs, score
 from tests.conftest import Opening
 
-from cortex.embed.embedder import Vectors
 from cortex.memory.statements.fixed_words import list_fixed_words
 from cortex.memory.statements.normal_form import normalize_statement
 from cortex.ops.facts.audit import AuditFacts
 from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.recall import Recall
+from cortex.retrieval.embed.embedder import Vectors
 from opened import Memory
 
 

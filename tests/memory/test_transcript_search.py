@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from cortex.embed.stub import WordEmbedder
 from cortex.memory.search.dialogue_roles import classify_speaker, find_asked_role
 from cortex.ops.facts.write import NewFact
 from cortex.requests import ImportFiles, SearchFacts, StoreFacts
+from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import Opening, contents, embed
 from importers.format_samples import chatgpt_node
 from opened import Memory

@@ -4,7 +4,7 @@ from typing import Literal
 
 import pytest
 
-from cortex import limits
+from cortex.base import limits
 from cortex.memory.recall.briefings import Briefing
 from cortex.ops.agents.agents import AddAgent
 from cortex.ops.agents.trust_level import RevokeAgent, TrustAgent

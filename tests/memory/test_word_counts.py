@@ -8,13 +8,13 @@ from typing import Any
 import pytest
 
 from cortex.db.connect import Tx
-from cortex.index import full_text
 from cortex.memory.project_access import ProjectAccess
 from cortex.memory.search import word_counts
 from cortex.memory.search.word_counts import WordCounter
 from cortex.ops.facts.write import ForgetFact, NewFact, StoreFacts
 from cortex.ops.permissions import Permissions
 from cortex.ops.search.search import SearchFacts
+from cortex.retrieval.index import full_text
 from opened import Clock, Memory
 
 TEXTS = (

@@ -7,8 +7,7 @@ from typing import Any
 
 from msgspec import Struct, structs
 
-from cortex import times
-from cortex.embed.stub import WordEmbedder
+from cortex.base import times
 from cortex.errors import CortexError
 from cortex.memory.recall.briefings import Briefing
 from cortex.ops.facts import commands
@@ -19,6 +18,7 @@ from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.search import SearchResult
 from cortex.ops.votes.ballots import CastVote
 from cortex.ops.votes.resolve import ResolveFact
+from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import Opening
 from opened import Clock, Memory
 

@@ -6,16 +6,16 @@ from typing import Any
 
 import pytest
 
-from cortex import times
-from cortex.activity import record as records
-from cortex.activity.client_names import KNOWN_CLIENTS
-from cortex.activity.events import FactRef, RecordedEvent, refer_to
-from cortex.activity.installed import CLIENT_BY_FILE
-from cortex.activity.joining import join_sessions
-from cortex.activity.record import ActivityRecord
-from cortex.activity.shown import can_tell
+from cortex.base import times
 from cortex.errors import NotFound
 from cortex.integrations.clients import HOSTS
+from cortex.memory.activity import record as records
+from cortex.memory.activity.client_names import KNOWN_CLIENTS
+from cortex.memory.activity.events import FactRef, RecordedEvent, refer_to
+from cortex.memory.activity.installed import CLIENT_BY_FILE
+from cortex.memory.activity.joining import join_sessions
+from cortex.memory.activity.record import ActivityRecord
+from cortex.memory.activity.shown import can_tell
 from cortex.memory.project_access import ProjectAccess
 from cortex.ops.activity.model import ListActivity
 from cortex.ops.permissions import Permissions

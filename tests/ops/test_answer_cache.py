@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 from living import PROJECTS, Life, as_counted_then
 
-from cortex import times
+from cortex.base import times
+from cortex.memory.runtime import answer_cache
 from cortex.ops.facts.write import NewFact, StoreFacts
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
-from cortex.runtime import answer_cache
 from embedders import Opening, contents, forget
 from opened import Clock, Memory
 from sampling import mark_cases

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from tests.opened import Clock, Memory
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, RateLimited, Unauthenticated
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.ops.node.api_key_cache import ApiKeyAccess, ApiKeyCache

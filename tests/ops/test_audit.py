@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from cortex.base.times import parse
 from cortex.cli.output import renderers
 from cortex.cli.terminal import Screen
 from cortex.errors import Invalid, NotFound
@@ -18,7 +19,6 @@ from cortex.ops.node.database_file import ReadStatus
 from cortex.ops.operation import Instant
 from cortex.ops.transfer.import_files import ImportFiles
 from cortex.ops.votes.ballots import CastVote
-from cortex.times import parse
 from opened import Memory
 
 

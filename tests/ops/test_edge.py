@@ -4,13 +4,14 @@ from pathlib import Path
 
 import pytest
 
-from cortex import limits, settings
-from cortex.embed import choose
-from cortex.embed.stub import WordEmbedder
+from cortex import settings
+from cortex.base import limits
 from cortex.errors import CortexError
 from cortex.ops.node.edge import InvalidateCache, ReadEdgeHealth, ReadEdgeMetrics
 from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.search import SearchFacts
+from cortex.retrieval.embed import choose
+from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import Ill, Opening
 from opened import Memory
 

@@ -12,7 +12,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cortex import ids, limits
+from cortex.base import ids, limits
 from cortex.importers.records import exported_facts
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory import lookup

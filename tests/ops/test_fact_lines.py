@@ -2,8 +2,8 @@
 
 import pytest
 
-from cortex import times, token_count
-from cortex.ids import short
+from cortex.base import times, token_count
+from cortex.base.ids import short
 from cortex.mcp.output import text
 from cortex.memory.recall import briefings
 from cortex.ops.facts.read import ListFacts

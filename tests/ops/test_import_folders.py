@@ -11,7 +11,7 @@ from typing import Any
 import openpyxl
 import pytest
 
-from cortex import limits
+from cortex.base import limits
 from cortex.importers.sources import archives
 from cortex.ops.facts.graph import ListEntities
 from cortex.ops.facts.read import ListFacts

@@ -21,11 +21,10 @@ from hypothesis import HealthCheck, given
 from hypothesis import settings as hypothesis_settings
 from hypothesis import strategies as st
 
-from cortex import limits, times
-from cortex.activity.events import FactRef, RecordedEvent
-from cortex.activity.record import ActivityRecord
-from cortex.embed.stub import WordEmbedder
+from cortex.base import limits, times
 from cortex.errors import CortexError
+from cortex.memory.activity.events import FactRef, RecordedEvent
+from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.project_access import ProjectAccess
 from cortex.memory.search import word_counts
 from cortex.ops.activity.model import ListActivity, LookUpToldFacts, ToldRevision
@@ -57,6 +56,7 @@ from cortex.ops.transfer.import_files import ImportFiles
 from cortex.ops.votes.ballots import CastVote, CastVotes, NewVote
 from cortex.ops.votes.fact_votes import ReadVotes
 from cortex.ops.votes.history_and_proofs import ProveVote, ReadVoteHistory
+from cortex.retrieval.embed.stub import WordEmbedder
 from opened import Clock, Memory
 from sampling import examples
 

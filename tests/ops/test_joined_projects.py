@@ -5,7 +5,6 @@ from typing import Any
 
 import pytest
 
-from cortex.embed.stub import WordEmbedder
 from cortex.errors import Conflict, TooLarge
 from cortex.memory.changes import derived_data, merge_projects
 from cortex.ops.facts.graph import ListEntities
@@ -16,6 +15,7 @@ from cortex.ops.ledger.ledger import ExportLedger, VerifyLedger
 from cortex.ops.node.database_file import Reindex
 from cortex.ops.node.doctor import Diagnose
 from cortex.ops.search.search import SearchFacts
+from cortex.retrieval.embed.stub import WordEmbedder
 from cortex.verify import verify_path
 from embedders import Opening, contents, embed, meant
 from opened import Memory

@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from test_recall import check, contents, fact, recall
 
-from cortex import token_count
+from cortex.base import token_count
 from cortex.memory.anchors.briefing import BriefingAnchors
 from cortex.memory.lookup import Filters
 from cortex.memory.prompts import word_match

@@ -6,10 +6,11 @@ from contextlib import closing
 
 import pytest
 
-from cortex import times
-from cortex.background import link_schedule, linker
+from cortex.base import times
+from cortex.base.system import process_memory
 from cortex.mcp.output.hits import format_hits
 from cortex.memory import lookup
+from cortex.memory.background import link_schedule, linker
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates import progress, reading
 from cortex.ops.facts.write import NewFact
@@ -27,7 +28,6 @@ from cortex.requests import (
     StoreFact,
     StoreFacts,
 )
-from cortex.system import process_memory
 from local_model import MODELS, needs_model
 from opened import Memory
 

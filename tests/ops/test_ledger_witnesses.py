@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from tests.conftest import Opening
 
+from cortex.base.times import parse
 from cortex.cli.output import ledger
 from cortex.cli.terminal import Screen
 from cortex.ledger import checkpoint
@@ -15,7 +16,6 @@ from cortex.ledger.checkpoint import Checkpoint
 from cortex.ledger.findings import Verification
 from cortex.ops.ledger.ledger import AcceptLedger, MakeCheckpoint, VerifyLedger
 from cortex.ops.node.database_file import InitNode
-from cortex.times import parse
 from opened import START, Memory
 
 

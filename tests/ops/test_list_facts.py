@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import Conflict, CortexError, Invalid
 from cortex.ops.facts.audit import AuditFacts
 from cortex.ops.facts.read import FactPage, ListFacts

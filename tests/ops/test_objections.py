@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from cortex import times
+from cortex.base import times
 from cortex.cli.output import renderers
 from cortex.cli.terminal import Screen
 from cortex.mcp.output import text

@@ -4,7 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import Conflict, CortexError, Invalid, NotFound
 from cortex.ops.context import Context
 from cortex.ops.facts.projects import ListProjects, RenameProject

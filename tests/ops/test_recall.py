@@ -7,7 +7,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from cortex import limits, token_count
+from cortex.base import limits, token_count
 from cortex.errors import CortexError, Invalid, TooLarge
 from cortex.memory.model import Fact
 from cortex.memory.recall import folding

@@ -15,11 +15,11 @@ import pytest
 import redis
 from living import Life, exactly
 
-from cortex import limits, metrics
+from cortex.base import limits, metrics
+from cortex.base.system import circuit_breaker
 from cortex.ops.facts.write import ForgetFact
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
-from cortex.system import circuit_breaker
 from embedders import WAIT_SECONDS, Opening, contents
 from opened import Clock, Memory
 from suites import needs

@@ -6,11 +6,11 @@ from typing import Any
 import pytest
 
 from cortex import requests as ask
-from cortex import times
+from cortex.base import times
+from cortex.base.ids import short
 from cortex.cli.output import renderers
 from cortex.cli.terminal import Screen
 from cortex.errors import Conflict, Invalid, NotFound, TooLarge
-from cortex.ids import short
 from cortex.mcp.arguments import decode_arguments
 from cortex.mcp.output import text
 from cortex.memory.model import StoredFact

@@ -7,10 +7,10 @@ import pytest
 
 from cortex.app import App
 from cortex.errors import Unavailable
+from cortex.memory.runtime import resource_guard
+from cortex.memory.runtime.resource_guard import ResourceGuard, resident_mb
 from cortex.ops.facts.write import ForgetFact
 from cortex.ops.search.search import SearchFacts
-from cortex.runtime import resource_guard
-from cortex.runtime.resource_guard import ResourceGuard, resident_mb
 from opened import Memory
 
 

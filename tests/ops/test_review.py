@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from cortex import times
+from cortex.base import times
 from cortex.errors import Forbidden, Invalid, NotFound
 from cortex.memory import captured
 from cortex.memory.project_access import ProjectAccess

@@ -10,6 +10,8 @@ import pytest
 from msgspec.structs import replace
 from tests.conftest import Opening
 
+from cortex.base.sensitive import credentials
+from cortex.base.sensitive.match import Match
 from cortex.errors import Sensitive
 from cortex.ledger.fact_fields import fields_with
 from cortex.ops.agents.agents import AddAgent
@@ -25,8 +27,6 @@ from cortex.ops.votes.fact_votes import ReadVotes
 from cortex.ops.votes.resolve import ResolveFact
 from cortex.ops.votes.submit_event import SubmitEvent
 from cortex.ops.votes.vote_checker import NewVote
-from cortex.sensitive import credentials
-from cortex.sensitive.match import Match
 from opened import Memory
 
 SECRET = "hunter2"

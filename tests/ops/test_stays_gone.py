@@ -7,9 +7,10 @@ from pathlib import Path
 import pytest
 
 import cortex
-from cortex import maintenance, settings
+from cortex import backup as maintenance
+from cortex import settings
+from cortex.base.progress import silent
 from cortex.ops import catalog
-from cortex.progress import silent
 
 TEXT = "The API listens on port 8080 in Vienna."
 FILES = {

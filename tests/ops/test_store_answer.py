@@ -6,18 +6,18 @@ from typing import Any
 
 import pytest
 
-from cortex import times
+from cortex.base import times
+from cortex.base.ids import short
 from cortex.db.database import Database
 from cortex.errors import Unavailable
-from cortex.ids import short
 from cortex.mcp.output import text
 from cortex.memory.model import StoredFact
 from cortex.memory.project_access import ProjectAccess
+from cortex.memory.runtime.store_pace import BURST_STORES
 from cortex.ops.facts.write import NewFact, RetractFact, ReviseFact, StoreFact, StoreFacts
 from cortex.ops.permissions import Permissions
 from cortex.ops.search.recall import Recall
 from cortex.ops.votes.resolve import ResolveFact
-from cortex.runtime.store_pace import BURST_STORES
 from embedders import Opening, embed
 from local_model import MODELS, needs_model
 from opened import Memory

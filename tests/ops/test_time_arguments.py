@@ -9,12 +9,12 @@ from msgspec import inspect
 from tests.cli import argv
 from tests.mcp import client as mcp
 
-from cortex import times
+from cortex.base import times
+from cortex.base.request_base import Deadline, Instant, LastInstant, decode_custom
 from cortex.code.versions.moments import parse_moment
 from cortex.errors import Invalid
 from cortex.ops.catalog import OPERATIONS
 from cortex.ops.node.api_key_expiry import parse_expiry
-from cortex.request_base import Deadline, Instant, LastInstant, decode_custom
 from cortex.requests import EnablePrivate, ListFacts, SearchFacts
 from embedders import contents
 from web import Web

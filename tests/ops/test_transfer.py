@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import Conflict, Invalid
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ops.facts.read import ListFacts

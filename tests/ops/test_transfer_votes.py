@@ -17,9 +17,9 @@ from typing import Any
 import apsw
 import pytest
 
-from cortex import limits
 from cortex.app import App
-from cortex.ids import uuid8
+from cortex.base import limits
+from cortex.base.ids import uuid8
 from cortex.ops.agents.signing import read_admin_key
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import RetractFact, ReviseFact
@@ -31,10 +31,10 @@ from cortex.ops.transfer.import_files import FileImported, ImportFiles
 from cortex.ops.votes.ballots import CastVote
 from cortex.ops.votes.fact_votes import FactVotes, ReadVotes
 from cortex.ops.votes.log import VerifyVotes
-from cortex.trust import log as logs
-from cortex.trust.events import TrustSet
-from cortex.trust.keys import agent_keys
-from cortex.trust.keys.keyring import sign
+from cortex.votes import log as logs
+from cortex.votes.events import TrustSet
+from cortex.votes.keys import agent_keys
+from cortex.votes.keys.keyring import sign
 from opened import Memory
 from sampling import mark_cases
 

@@ -13,7 +13,8 @@ from pathlib import Path
 from typing import Any
 
 import local_model
-from cortex import resident, settings, times
+from cortex import settings
+from cortex.base import resident, times
 from cortex.cli.commands.stop import stop_background
 from opened import Clock, Memory
 

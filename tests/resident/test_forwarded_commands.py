@@ -16,7 +16,7 @@ from tests.resident.conftest import FACT
 from tests.resident.machines import Machine, Outcome, wait_until
 
 import local_model
-from cortex import ids
+from cortex.base import ids
 from cortex.cli.command_tree import lines
 from cortex.cli.thin_client import FORWARDED, is_forwardable
 from cortex.cli.usage import parse_usage
@@ -197,7 +197,15 @@ def test_an_output_that_cannot_be_written_fails_the_same(served: Machine) -> Non
 
 
 def test_the_thin_client_imports_five_of_our_modules_and_nothing_slow(served: Machine) -> None:
-    ours = {"cortex", "cortex.__main__", "cortex.cli", "cortex.cli.thin_client", "cortex.channel"}
+    ours = {
+        "cortex",
+        "cortex.__main__",
+        "cortex.cli",
+        "cortex.cli.thin_client",
+        "cortex.base",
+        "cortex.base.aliases",
+        "cortex.base.channel",
+    }
 
     for outcome in (served.run("list"), served.run("code", "callers", "charge"), served.hook_in_time("SessionStart")):
         assert outcome.out

@@ -20,10 +20,11 @@ from tests.resident.conftest import FACT
 from tests.resident.machines import Machine, is_gone, wait_until
 
 import cortex
-from cortex import resident, settings
+from cortex import settings
+from cortex.base import resident
+from cortex.base.system.daemon.server import CLOSE_SECONDS
 from cortex.cli.commands.stop import stop_background
 from cortex.cli.resident.server import IDLE_SECONDS
-from cortex.system.daemon.server import CLOSE_SECONDS
 from suites import skip_for_privilege
 
 NO_SOCKETS = """
@@ -236,7 +237,7 @@ def test_stop_kills_a_process_that_hangs(machine: Machine) -> None:
     os.kill(pid := machine.start_resident(), signal.SIGSTOP)
 
     outcome = machine.run(
-        "stop", "--json", env={"BEFORE": "from cortex.system.daemon import launch; launch.GREETING_SECONDS = 0.1"}
+        "stop", "--json", env={"BEFORE": "from cortex.base.system.daemon import launch; launch.GREETING_SECONDS = 0.1"}
     )
 
     assert [pid] == outcome.read_json()["resident"]

@@ -14,14 +14,15 @@ from tests.resident.machines import Machine, is_gone, wait_until
 from tests.resident.test_resident_lifetime import NO_SOCKETS
 
 import local_model
-from cortex import resident, settings
-from cortex.embed import choose, model_files, shared
+from cortex import settings
+from cortex.base import resident
 from cortex.errors import Corrupt
+from cortex.retrieval.embed import choose, model_files, shared
 
 pytestmark = local_model.needs_model
 
 # A loaded machine must not make the server give up waiting for the resident process.
-PATIENT = "from cortex.embed import shared; shared.ANSWER_SECONDS = 100\n"
+PATIENT = "from cortex.retrieval.embed import shared; shared.ANSWER_SECONDS = 100\n"
 
 
 @pytest.fixture

@@ -9,10 +9,10 @@ from writing_child import FatalDisk, say
 from cortex import settings
 from cortex.app import App, app_on
 from cortex.db.database import Database
-from cortex.embed.stub import WordEmbedder
 from cortex.ops.context import Caller
 from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
 from cortex.ops.search.embed import EmbedFacts
+from cortex.retrieval.embed.stub import WordEmbedder
 
 
 def application(path: Path, vfs: str | None = None) -> App:

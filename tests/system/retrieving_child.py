@@ -7,9 +7,9 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Any
 
-from cortex.embed.stub import WordEmbedder
 from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
 from cortex.ops.search.search import SearchFacts
+from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import contents, embed
 from forked import Child
 from opened import Clock, Memory

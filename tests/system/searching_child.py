@@ -7,10 +7,10 @@ search it reads what the other process told in its own.
 import random
 from pathlib import Path
 
-from cortex import times
-from cortex.embed.stub import WordEmbedder
+from cortex.base import times
 from cortex.ops.facts.write import ForgetFact, ReviseFact
 from cortex.ops.search.search import SearchFacts
+from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import contents, embed
 from opened import Clock, Memory
 

@@ -7,13 +7,14 @@ import numpy as np
 import pytest
 from retrieving_child import other_process
 
-from cortex import maintenance, times
-from cortex.embed.stub import WordEmbedder
-from cortex.index import vector_store
+from cortex import backup as maintenance
+from cortex.base import times
+from cortex.base.progress import silent
 from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
 from cortex.ops.node.database_file import Backup
 from cortex.ops.search.search import SearchFacts
-from cortex.progress import silent
+from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.retrieval.index import vector_store
 from embedders import Opening, contents, embed, meant
 from opened import Memory
 

@@ -21,7 +21,7 @@ from cryptography.x509.oid import NameOID
 from tests.cli.argv import drive
 
 import cortex
-from cortex import limits
+from cortex.base import limits
 from cortex.ops.facts.read import ListFacts
 from nodes import running
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from writing_child import application
 
-from cortex.ids import uuid7
+from cortex.base.ids import uuid7
 from cortex.ops.votes.ballots import CastVote
 
 AGENTS = 4

@@ -6,8 +6,8 @@ import sys
 from pathlib import Path
 
 from cortex.errors import CortexError
-from cortex.witness_server import http
-from cortex.witness_server import state as state_file
+from cortex.ledger.witness_server import http
+from cortex.ledger.witness_server import state as state_file
 
 
 def live(state: Path, logs: Path, name: str, bounds: dict[str, int]) -> None:

@@ -17,6 +17,7 @@ from typing import Any
 from msgspec import structs
 
 from cortex.app import App
+from cortex.base.system.python_command import build_python_command
 from cortex.bench import clock, corpus, figures, fixture, process_tree
 from cortex.bench.clock import Lap
 from cortex.bench.code import fixture as code_fixture
@@ -24,11 +25,10 @@ from cortex.bench.code.fixture import CORTEX, SampledFunction
 from cortex.bench.figures import Figure
 from cortex.bench.mcp_client import HANDSHAKE, LINE_BYTES_MAX, send_message, send_request
 from cortex.bench.task import Task
-from cortex.embed import choose
 from cortex.errors import Unavailable
 from cortex.integrations.hooks import error_log
 from cortex.ops.search.embed import EmbedFacts
-from cortex.system.python_command import build_python_command
+from cortex.retrieval.embed import choose
 
 _FILES, _FILES_QUICK = 1_500, 6
 _ROUNDS, _ROUNDS_QUICK = 20, 1

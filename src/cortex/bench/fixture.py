@@ -7,8 +7,9 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, TypeVar
 
-from cortex import limits, settings
+from cortex import settings
 from cortex.app import App, open_app
+from cortex.base import limits
 from cortex.bench import probe_process
 from cortex.bench.corpus import Text
 from cortex.ops.facts.write import NewFact, StoreFacts

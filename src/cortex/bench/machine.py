@@ -7,10 +7,10 @@ from pathlib import Path
 
 import apsw
 
-from cortex._version import __version__
+from cortex.base.system import machine
+from cortex.base.version import __version__
 from cortex.bench import figures
 from cortex.bench.figures import Figure, Machine
-from cortex.system import machine
 
 _BLOCK_BYTES = 4_096
 _BLOCKS = 256

@@ -11,8 +11,8 @@ from types import MappingProxyType
 import msgspec
 
 from cortex import settings
+from cortex.base.system.python_command import build_python_command
 from cortex.bench.task import Answer, Task
-from cortex.system.python_command import build_python_command
 
 # Only the suite `commands` measures the resident process. Elsewhere it would hide work and outlive the probe.
 NO_RESIDENT = MappingProxyType({"CORTEX_RESIDENT": "off"})

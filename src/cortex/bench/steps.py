@@ -10,13 +10,13 @@ from types import MappingProxyType
 
 from msgspec import Struct
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.progress import Progress
 from cortex.bench import figures
 from cortex.bench.figures import Figure, PeerProduct
 from cortex.bench.probe_process import measure
 from cortex.bench.task import Task
 from cortex.errors import Unavailable
-from cortex.progress import Progress
 
 BENCH_SPARE_BYTES = 256 << 20
 

@@ -9,7 +9,9 @@ from types import MappingProxyType
 import msgspec
 from msgspec import structs
 
-from cortex import limits, times
+from cortex.base import limits, times
+from cortex.base.progress import Progress, silent
+from cortex.base.system import files
 from cortex.bench import figures, machine, steps
 from cortex.bench.attacks import matrix
 from cortex.bench.figures import AttackRow, Benchmark, Figure
@@ -21,8 +23,6 @@ from cortex.bench.retrieval.suite import Retrieval, RetrievalSets
 from cortex.bench.steps import Counted, Options, Step
 from cortex.bench.votes import plots, scenarios
 from cortex.errors import CortexError, Invalid
-from cortex.progress import Progress, silent
-from cortex.system import files
 
 BENCH_SIZES_MAX = 4
 BENCH_SIMULATION_SECONDS = 3_600

@@ -4,7 +4,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from cortex import limits
+from cortex.base import limits
 from cortex.bench.figures import Figure
 
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from cortex._version import __version__
+from cortex.base.version import __version__
 from cortex.cli.click_classes import warn_of_repeated_options, with_globals, write_options
 from cortex.cli.command_table import OPERATION_COMMANDS
 from cortex.cli.extra_commands import EXTRAS, ExtraCommand

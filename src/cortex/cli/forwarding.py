@@ -5,11 +5,11 @@ import os
 from collections.abc import Awaitable
 from typing import Any, TypeVar
 
-from cortex import resident
+from cortex.base import resident
+from cortex.base.system import invocation
 from cortex.errors import Unavailable
 from cortex.ops.operation import Operation, Request
 from cortex.settings import Settings
-from cortex.system import invocation
 
 T = TypeVar("T")
 

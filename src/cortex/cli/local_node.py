@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING, Any, cast
 from msgspec import structs
 
 from cortex.app import actor_of
-from cortex.background import backlog
 from cortex.db.connect import connect
-from cortex.embed import choose
 from cortex.integrations.hooks.recall_from_file import keeps_user
+from cortex.memory.background import backlog
 from cortex.ops.catalog import BY_REQUEST
 from cortex.ops.operation import Request
-from cortex.serving import node_file
+from cortex.retrieval.embed import choose
+from cortex.server import node_file
 from cortex.settings import Settings
 from cortex.settings.value_types import Secret
 

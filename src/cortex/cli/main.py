@@ -7,11 +7,11 @@ import traceback
 import click
 from click.shell_completion import shell_complete
 
+from cortex.base.system.invocation import get_stream
 from cortex.cli import exit_codes, terminal
 from cortex.cli.completion import VARIABLE
 from cortex.cli.extra_commands import direct
 from cortex.errors import CortexError
-from cortex.system.invocation import get_stream
 
 
 def main(argv: list[str]) -> int:

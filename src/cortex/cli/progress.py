@@ -5,9 +5,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
+from cortex.base.progress import Progress, silent
+from cortex.base.system import invocation
 from cortex.cli import terminal
-from cortex.progress import Progress, silent
-from cortex.system import invocation
 
 if TYPE_CHECKING:
     from rich.progress import Progress as Bars

@@ -10,8 +10,9 @@ import click
 import msgspec
 from msgspec import Struct, structs
 
-from cortex import resident
 from cortex.app import open_app, without_file
+from cortex.base import resident
+from cortex.base.system.invocation import current_folder, require_own_process
 from cortex.cli import exit_codes, local_node, terminal
 from cortex.cli.click_classes import Globals
 from cortex.cli.forwarding import admit_operation, await_interruptibly
@@ -28,7 +29,6 @@ from cortex.ops.node.code_files import has_only_code
 from cortex.ops.operation import FileUse, Operation, Request
 from cortex.settings import Settings, known_folders
 from cortex.settings.value_types import Secret
-from cortex.system.invocation import current_folder, require_own_process
 
 if TYPE_CHECKING:
     from cortex.ops.transfer.import_files import ImportFiles, ImportReport
@@ -186,7 +186,7 @@ def _run_there(
     settings: Settings, operation: Operation, request: Request[Any], stream: _Stream, *, same_machine: bool = False
 ) -> Struct:
     require_own_process()
-    from cortex.remote.client import Client
+    from cortex.client.client import Client
 
     async def call() -> Struct:
         async with Client(settings, same_machine=same_machine, face="cli") as node:

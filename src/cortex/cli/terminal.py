@@ -11,10 +11,10 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import TextIO
 
-from cortex import times
+from cortex.base import times
+from cortex.base.system import invocation
+from cortex.base.system.invocation import ENVIRON, get_stream
 from cortex.errors import Unavailable
-from cortex.system import invocation
-from cortex.system.invocation import ENVIRON, get_stream
 
 # Text and whether it stands out.
 Spans = list[tuple[str, bool]]

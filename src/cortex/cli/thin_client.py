@@ -11,15 +11,15 @@ import os
 import sys
 import time
 
-from cortex import channel
+from cortex.base import channel
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from contextlib import ExitStack
     from typing import Any, NoReturn
 
-    from cortex.channel import Channel
-    from cortex.progress import Progress
+    from cortex.base.channel import Channel
+    from cortex.base.progress import Progress
 
 # The commands that may be forwarded, by their first word. None of them asks, destroys, streams or names a file.
 FORWARDED = {

@@ -12,11 +12,11 @@ from typing import Any
 import msgspec
 from msgspec import inspect
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.system import invocation
 from cortex.cli.terminal import printable
 from cortex.errors import Invalid, TooLarge
 from cortex.ops.operation import Instant
-from cortex.system import invocation
 
 # What the command line reads of standard input or of a file given as `@FILE`: a full batch with its JSON.
 CLI_INPUT_BYTES_MAX = 4 * limits.BATCH_BYTES_MAX

@@ -10,8 +10,8 @@ from typing import Annotated, Any, ClassVar, TypeVar
 
 from msgspec import Meta, Struct
 
-from cortex.request_base import Request
-from cortex.system.wildcards import match_wildcards
+from cortex.base.request_base import Request
+from cortex.base.system.wildcards import match_wildcards
 
 R = TypeVar("R", bound=Struct)
 

@@ -6,12 +6,12 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from cortex.base.progress import Progress, silent
+from cortex.base.system.file_lock import try_lock
+from cortex.base.system.files import stat_or_none
+from cortex.base.system.private_files import open_private
 from cortex.db.connect import Tx
 from cortex.errors import Unavailable
-from cortex.progress import Progress, silent
-from cortex.system.file_lock import try_lock
-from cortex.system.files import stat_or_none
-from cortex.system.private_files import open_private
 
 BUSY_TIMEOUT_MS = 30_000
 LOCK_SECONDS_MAX = 600

@@ -9,9 +9,9 @@ from typing import BinaryIO
 
 import apsw
 
+from cortex.base.system.files import new_file_at
 from cortex.db.connect import Tx, value
 from cortex.errors import Corrupt
-from cortex.system.files import new_file_at
 
 # With the journal in the main file, a copy is one file.
 _SINGLE_FILE = "PRAGMA journal_mode = DELETE"

@@ -10,11 +10,11 @@ from typing import Any, TypeAlias
 
 import apsw
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.system.files import stat_or_none
 from cortex.db.idle_file import open_if_idle
 from cortex.db.sqlite_errors import translate
 from cortex.errors import Invalid, Unavailable
-from cortex.system.files import stat_or_none
 
 # Pages of the write-ahead log, of 4 KiB, after which they go into the file. Each page that changed meanwhile goes once,
 # however often it did: four times the usual length cost a store a tenth less, and twice that some more.

@@ -10,7 +10,8 @@ from typing import TypeVar
 
 import apsw
 
-from cortex import limits, tracing
+from cortex.base import limits, tracing
+from cortex.base.system.files import stat_or_none
 from cortex.db import migrate
 from cortex.db.backup import check_integrity, copy_to
 from cortex.db.connect import Tx, connect, create_file, enable_wal, integer, writable
@@ -19,7 +20,6 @@ from cortex.db.readers import Readers
 from cortex.db.sqlite_errors import translate
 from cortex.db.writer import Scope, Writer
 from cortex.errors import Unavailable
-from cortex.system.files import stat_or_none
 
 SCRUB_WAIT_MS = 1_000
 SCHEMA_COPIES_MAX = 100

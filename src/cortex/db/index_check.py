@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx
 
 # Page 1 is the root of sqlite_schema itself, which has no row there.

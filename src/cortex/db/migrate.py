@@ -8,10 +8,10 @@ from pathlib import Path
 
 import apsw
 
+from cortex.base.times import now
 from cortex.db.connect import APPLICATION_ID, Tx, integer, value
 from cortex.db.cortex4_file import is_cortex4, migration_needed
 from cortex.errors import Corrupt, Invalid, Unavailable
-from cortex.times import now
 
 
 @dataclass(frozen=True)

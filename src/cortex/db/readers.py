@@ -7,12 +7,12 @@ from typing import Any
 
 import apsw
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.system import machine
 from cortex.db.connect import Tx
 from cortex.db.idle_file import is_outdated
 from cortex.db.sqlite_errors import caller_error
 from cortex.errors import Unavailable
-from cortex.system import machine
 
 READ_TURN_SECONDS = 0.02
 

@@ -22,7 +22,7 @@ from typing import Any, NamedTuple, TypeAlias, TypeVar
 
 import apsw
 
-from cortex import limits, metrics, tracing
+from cortex.base import limits, metrics, tracing
 from cortex.db.connect import Tx, value
 from cortex.db.sqlite_errors import caller_error
 from cortex.errors import CortexError, Unavailable

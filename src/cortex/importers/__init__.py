@@ -10,7 +10,7 @@ from pathlib import Path
 
 from msgspec import structs
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import Invalid, Unavailable
 from cortex.importers import dates, decoding, file_kinds, files
 from cortex.importers.cortex4 import facts as cortex4_facts

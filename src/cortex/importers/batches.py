@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from cortex import limits
+from cortex.base import limits
 from cortex.importers.items import Entry, Item
 
 IMPORT_BATCH_BYTES = 4 << 20

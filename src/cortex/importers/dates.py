@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from functools import cached_property
 
-from cortex import times
+from cortex.base import times
 from cortex.errors import Invalid
 from cortex.importers.items import Notice, ReadOptions, place_name
 

@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import TextIO
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.system.files import BOM
 from cortex.errors import Invalid, NotFound, TooLarge, Unavailable
 from cortex.importers import decoding
-from cortex.system.files import BOM
 
 IMPORT_SNIFF_BYTES = 64 << 10
 

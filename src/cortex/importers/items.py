@@ -4,10 +4,10 @@ from typing import Any, Literal
 
 import msgspec
 
-from cortex import limits, times
+from cortex.base import limits, times
+from cortex.base.sensitive import credentials
+from cortex.base.sensitive.match import redact
 from cortex.errors import Invalid
-from cortex.sensitive import credentials
-from cortex.sensitive.match import redact
 
 _PLACE_CHARS = 200
 _TEXT_CHARS_MAX = {

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import msgspec
 
-from cortex import limits
+from cortex.base import limits
 from cortex.importers import files, split_text
 from cortex.importers.items import Item, ReadOptions, Skip, check_text_item
 

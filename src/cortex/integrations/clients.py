@@ -7,7 +7,7 @@ without lies in the project. Of several files for one thing, each is written who
 from collections.abc import Mapping
 from typing import Literal, NamedTuple, TypeAlias
 
-from cortex.system import machine
+from cortex.base.system import machine
 
 
 class Files(NamedTuple):

@@ -6,11 +6,11 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Literal, NamedTuple, TypeAlias
 
+from cortex.base.system import client_folders
+from cortex.base.system.invocation import current_folder
 from cortex.errors import Unavailable
 from cortex.integrations.clients import Files
 from cortex.settings import project_detection
-from cortex.system import client_folders
-from cortex.system.invocation import current_folder
 
 Scope: TypeAlias = Literal["user", "project"]
 

@@ -8,8 +8,8 @@ from typing import NamedTuple
 import msgspec
 from msgspec import Struct, structs
 
-from cortex.activity.installed import INSTALL_RECORDS_FOLDER as _FOLDER
-from cortex.system import files
+from cortex.base.system import files
+from cortex.memory.activity.installed import INSTALL_RECORDS_FOLDER as _FOLDER
 
 
 class GrantRecord(Struct, frozen=True):

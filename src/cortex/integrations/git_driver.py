@@ -14,10 +14,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Literal
 
+from cortex.base.system import private_files
+from cortex.code.merge.lock_files import list_lock_file_patterns
+from cortex.code.syntax.detection import detect_language, list_name_patterns
 from cortex.errors import Conflict, NotFound, Unavailable
-from cortex.merge.lock_files import list_lock_file_patterns
-from cortex.syntax.detection import detect_language, list_name_patterns
-from cortex.system import private_files
 
 _Scope = Literal["user", "project"]
 

@@ -7,7 +7,7 @@ from collections.abc import Container, Iterator
 from functools import partial
 from pathlib import Path
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import Conflict
 from cortex.integrations import json_edit
 from cortex.integrations.clients import ClientProgram, Hooks

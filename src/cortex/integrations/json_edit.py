@@ -9,7 +9,7 @@ import re
 from functools import lru_cache
 from typing import NamedTuple, TypeAlias
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import Invalid
 from cortex.integrations.clients import Form
 

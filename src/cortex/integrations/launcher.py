@@ -16,9 +16,9 @@ import venv
 from importlib import metadata
 from pathlib import Path
 
+from cortex.base.system import file_lock
+from cortex.base.system.python_command import build_python_command
 from cortex.errors import Unavailable
-from cortex.system import file_lock
-from cortex.system.python_command import build_python_command
 
 COPY_FOLDER = "program"
 _DIGEST_FILE = "packages.sha256"

@@ -14,10 +14,10 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+from cortex.base.system import files
 from cortex.errors import Conflict, CortexError, Invalid, TooLarge, Unavailable
 from cortex.integrations import file_backup
 from cortex.settings import project_detection
-from cortex.system import files
 
 # A configuration file of a program in which agents work. Claude Code keeps its state in the same file.
 HOST_FILE_BYTES_MAX = 64 << 20

@@ -13,14 +13,15 @@ from typing import IO, Any, NamedTuple
 
 import msgspec
 
-from cortex import limits, settings
+from cortex import settings
 from cortex.app import open_app
+from cortex.base import limits
+from cortex.base.system import machine
 from cortex.errors import CortexError, Unavailable
 from cortex.integrations.find_installed import Found, InstalledEntry, SkipReason, TestableCommand
 from cortex.integrations.hooks import error_log
 from cortex.ops.facts.write import StoreFact
 from cortex.ops.node.doctor import Check
-from cortex.system import machine
 
 # How long a server or a hook that is tried may take, how often a hook is tried (it gives up soon, as when nothing of
 # it was read from the disk yet), and what is read of a complaint.

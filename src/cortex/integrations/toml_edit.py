@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from itertools import pairwise
 from typing import cast
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import Conflict, Invalid
 from cortex.integrations.json_edit import Json, get_value, line_end, members_of
 

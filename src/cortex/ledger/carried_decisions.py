@@ -8,8 +8,8 @@ import apsw
 import msgspec
 from msgspec import Meta, Struct
 
-from cortex import limits
-from cortex.ids import dashed
+from cortex.base import limits
+from cortex.base.ids import dashed
 from cortex.ledger.mark_entries import (
     DECISION,
     ENDING_DIGITS,

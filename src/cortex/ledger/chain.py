@@ -10,7 +10,7 @@ from typing import Any
 
 from msgspec import Struct, structs
 
-from cortex import limits, times
+from cortex.base import limits, times
 from cortex.db.bulk_rows import insert_rows
 from cortex.db.connect import Tx, value
 from cortex.errors import Corrupt, Invalid, Unavailable

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from nacl.exceptions import CryptoError
 from nacl.signing import SigningKey, VerifyKey
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import Corrupt, Invalid
 
 SEED_BYTES = 32

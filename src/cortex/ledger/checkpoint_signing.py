@@ -3,7 +3,7 @@
 from datetime import timedelta
 from typing import Any
 
-from cortex import times
+from cortex.base import times
 from cortex.db.connect import Tx
 from cortex.errors import Corrupt
 from cortex.ledger import chain, merkle

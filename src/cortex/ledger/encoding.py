@@ -8,7 +8,7 @@ from collections.abc import Collection
 from json.encoder import encode_basestring
 from typing import Any, TypedDict
 
-from cortex import limits, times
+from cortex.base import limits, times
 from cortex.errors import Invalid, TooLarge
 from cortex.ledger.fact_fields import FACT_FIELDS, FACT_PREFIX
 

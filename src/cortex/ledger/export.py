@@ -10,12 +10,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, BinaryIO, Literal
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.progress import Progress
+from cortex.base.system import files
 from cortex.db.connect import Tx, integer
 from cortex.errors import Invalid, Unavailable
 from cortex.ledger import chain
-from cortex.progress import Progress
-from cortex.system import files
 
 Format = Literal["directory", "zip", "json", "csv"]
 

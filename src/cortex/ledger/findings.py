@@ -9,7 +9,7 @@ import apsw
 from msgspec import Meta, MsgspecError, Struct
 from nacl.exceptions import CryptoError
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import CortexError, Unavailable
 
 # Every code, with what it says. docs/ledger.md and docs/votes.md explain each.

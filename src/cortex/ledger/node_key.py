@@ -9,9 +9,9 @@ import os
 from dataclasses import dataclass
 from pathlib import Path
 
+from cortex.base.system.files import read_start, replace_whole, stat_or_none, write_whole
 from cortex.errors import Conflict, Unavailable
 from cortex.ledger.checkpoint import SEED_BYTES, Signer
-from cortex.system.files import read_start, replace_whole, stat_or_none, write_whole
 
 # The seed of a node's or a witness's key, in base64 behind one word.
 SEED_FILE_BYTES_MAX = 256

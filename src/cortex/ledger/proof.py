@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import Corrupt
 from cortex.ledger import checkpoint as checkpoints
 from cortex.ledger import merkle

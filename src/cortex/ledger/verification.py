@@ -7,15 +7,15 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from cortex import limits, times
+from cortex.base import limits, times
+from cortex.base.plurals import counted
+from cortex.base.progress import Progress
 from cortex.db.connect import Tx, integer
 from cortex.errors import Corrupt, CortexError, Invalid
 from cortex.ledger import chain, checkpoint, encoding, merkle
 from cortex.ledger.chain import LogState
 from cortex.ledger.findings import Findings, LogChecked
 from cortex.ledger.verified_state import VerifiedLog
-from cortex.plurals import counted
-from cortex.progress import Progress
 
 
 @dataclass

@@ -13,10 +13,10 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta, Struct, structs
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.system import files
+from cortex.base.system.file_lock import locked
 from cortex.errors import Unavailable
-from cortex.system import files
-from cortex.system.file_lock import locked
 
 _HASH_CHARS = 64
 

@@ -6,13 +6,13 @@ from typing import Any, NamedTuple
 import msgspec
 from msgspec import Struct, structs
 
-from cortex import times, token_count
-from cortex.activity import keeping
-from cortex.activity.client_names import name_client
-from cortex.activity.events import FactRef, RecordedEvent, refer_to
-from cortex.activity.record import ActivityRecord
-from cortex.anchors import CodeFact
+from cortex.base import times, token_count
+from cortex.base.anchors import CodeFact
 from cortex.mcp.connection import McpConnection
+from cortex.memory.activity import keeping
+from cortex.memory.activity.client_names import name_client
+from cortex.memory.activity.events import FactRef, RecordedEvent, refer_to
+from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.episodes.model import Episode, WorkPattern
 from cortex.memory.model import ChainFact, ChangedFact, Fact, NearbyFact, SlotValue, StoredFact, WrittenFact
 from cortex.memory.recall.briefings import Briefing

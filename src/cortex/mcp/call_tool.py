@@ -10,7 +10,7 @@ from mcp.shared.exceptions import MCPError
 from mcp.types import INVALID_PARAMS, CallToolRequestParams
 from msgspec import Struct, structs
 
-from cortex import limits, times, token_count
+from cortex.base import limits, times, token_count
 from cortex.errors import CortexError, Internal
 from cortex.mcp import arguments, lists, roots, tools
 from cortex.mcp.jsonrpc import error_text

@@ -7,7 +7,7 @@ holds the two answers equal.
 import json
 from typing import Any
 
-from cortex._version import __version__
+from cortex.base.version import __version__
 
 NAME = "cortex"
 TITLE = "Cortex memory"

@@ -16,7 +16,7 @@ from mcp.types import (
     PaginatedRequestParams,
 )
 
-from cortex._version import __version__
+from cortex.base.version import __version__
 from cortex.mcp import call_tool, initialize, prompts, resources, roots, subscriptions, tools
 from cortex.mcp.project import Calling
 from cortex.mcp.session import ClientSession

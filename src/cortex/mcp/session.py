@@ -10,8 +10,8 @@ from mcp.shared.exceptions import MCPError
 from mcp.types import INTERNAL_ERROR, INVALID_PARAMS
 from msgspec import Struct, structs
 
-from cortex import limits
 from cortex.app import App, actor_name, open_app
+from cortex.base import limits
 from cortex.errors import CortexError, Unavailable
 from cortex.mcp import hosts
 from cortex.mcp.activity_recorder import ActivityRecorder
@@ -160,7 +160,7 @@ class LazyApp:
     def _open(self) -> App:
         if self._settings.url is None:
             return open_app(self._settings, face="mcp")
-        from cortex.remote.private_app import NodeApp  # only a client of a node needs an HTTP client
+        from cortex.client.private_app import NodeApp  # only a client of a node needs an HTTP client
 
         return NodeApp(self._settings)
 

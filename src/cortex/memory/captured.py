@@ -6,7 +6,7 @@ An id is derived from what was captured. Forgetting keeps a fact's id, so no oth
 import itertools
 from typing import Any, NamedTuple
 
-from cortex import ids, times
+from cortex.base import ids, times
 from cortex.db.connect import Tx, value
 from cortex.memory.model import Fact
 from cortex.memory.time_view import effective_now

@@ -11,7 +11,7 @@ import msgspec
 from cortex.db.connect import Tx, value
 
 if TYPE_CHECKING:
-    from cortex.index.fuse import Fused
+    from cortex.retrieval.index.fuse import Fused
 
 # Up to so many revisions, or up to this share of all, are sorted. For more, the index of `rev` is walked.
 SORTED_ROWS = 500

@@ -8,11 +8,11 @@ from typing import Literal
 
 import apsw
 
+from cortex.base.system.files import stat_or_none
 from cortex.db.connect import Tx, value
 from cortex.db.sqlite_errors import translate
-from cortex.index.vector_store import WINDOW
 from cortex.ledger.fact_fields import fields_with
-from cortex.system.files import stat_or_none
+from cortex.retrieval.index.vector_store import WINDOW
 
 # The largest page: SQLite itself never reads more at once.
 _CHUNK_BYTES = 1 << 16

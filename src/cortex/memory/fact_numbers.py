@@ -6,9 +6,9 @@ made of the last 52 bits of its id: nothing is stored, and every node computes t
 
 import re
 
+from cortex.base.ids import plain
 from cortex.db.connect import Tx, value
 from cortex.errors import Conflict, NotFound
-from cortex.ids import plain
 from cortex.memory.model import Fact
 from cortex.memory.project_access import ProjectAccess
 

@@ -5,7 +5,7 @@ import re
 from typing import Any
 
 from cortex.db.connect import Tx, integer
-from cortex.index import full_text, languages
+from cortex.retrieval.index import full_text, languages
 
 SAMPLE_FACTS = 200
 SAMPLE_CHARS = 300

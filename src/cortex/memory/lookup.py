@@ -8,10 +8,11 @@ from typing import Any
 
 import msgspec
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.ids import dashed, plain
+from cortex.base.quoting import abridge
 from cortex.db.connect import Tx, integer
 from cortex.errors import Conflict, Invalid, NotFound
-from cortex.ids import dashed, plain
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory import change_order, fact_numbers, kept_sessions, pins
 from cortex.memory.model import Fact, NearbyFact, Objection
@@ -20,8 +21,7 @@ from cortex.memory.staleness import Staleness
 from cortex.memory.tally_sql import SAME_STATEMENT, select_tally
 from cortex.memory.time_view import TimeView
 from cortex.memory.unvouched import APART, unvouched_sql
-from cortex.quoting import abridge
-from cortex.trust import tally
+from cortex.votes import tally
 
 OBJECTION_CHARS_MAX = 200
 NEARBY_CHARS_MAX = 160
@@ -97,7 +97,7 @@ def decode_row(row: tuple[Any, ...]) -> dict[str, Any]:
 
 def _redact_secrets(reason: str) -> str:
     """A reason without the credentials that were let through: it reaches every agent, unasked."""
-    from cortex.sensitive import credentials, match
+    from cortex.base.sensitive import credentials, match
 
     return match.redact(reason, credentials.find(reason))
 

@@ -11,9 +11,9 @@ the kind `import`, which every version syncs and verifies without touching a fac
 
 from typing import TYPE_CHECKING
 
+from cortex.base.ids import dashed, plain
 from cortex.db.connect import Tx, value
 from cortex.errors import Conflict
-from cortex.ids import dashed, plain
 from cortex.ledger import mark_entries
 from cortex.ledger.mark_entries import ENTRY_KIND, PREFIX
 from cortex.memory.unvouched import unvouched_sql

@@ -6,9 +6,9 @@ from typing import Annotated, Any, Generic, Literal, TypeVar
 
 from msgspec import Meta, Struct, structs
 
-from cortex.anchors import Anchor
+from cortex.base.anchors import Anchor
 from cortex.ledger.fact_fields import FACT_FIELDS, fields_with
-from cortex.trust.tally import Verdict
+from cortex.votes.tally import Verdict
 
 # How many other facts the answer to a store names.
 NEAREST_MAX = 3

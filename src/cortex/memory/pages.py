@@ -5,7 +5,7 @@ from typing import Annotated, Any
 
 from msgspec import Meta, Struct
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.memory import change_order, lookup
 from cortex.memory.model import Fact

@@ -4,7 +4,7 @@ import re
 import unicodedata
 from typing import Any
 
-from cortex.system.wildcards import match_wildcards
+from cortex.base.system.wildcards import match_wildcards
 
 
 class ProjectAccess:

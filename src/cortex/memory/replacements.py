@@ -7,11 +7,11 @@ forgotten with the older fact.
 from collections.abc import Mapping
 from typing import Any
 
+from cortex.base.quoting import abridge
 from cortex.db.connect import Tx
 from cortex.memory import lookup
 from cortex.memory.model import ChainFact, Fact
 from cortex.memory.project_access import ProjectAccess
-from cortex.quoting import abridge
 
 REPLACED_BY = "cortex.replaced_by"
 # A shared fact stores this instead of the id of a private successor.

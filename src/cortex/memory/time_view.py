@@ -5,7 +5,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from cortex import limits, times
+from cortex.base import limits, times
 from cortex.db.connect import Tx
 
 

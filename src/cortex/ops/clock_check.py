@@ -1,6 +1,6 @@
 """What a node believes of clocks: its own one, and those of machines that signed elsewhere."""
 
-from cortex import times
+from cortex.base import times
 from cortex.errors import ClockAhead
 
 # How far a clock may be ahead. None is believed from CLOCK_END on, since times in a log never run back.

@@ -6,23 +6,23 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from cortex import ids, times
-from cortex.background.semantic_index import SemanticIndex
+from cortex.base import ids, times
+from cortex.base.progress import Progress, silent
+from cortex.base.system import random_bytes
 from cortex.db.database import Database
 from cortex.errors import Invalid
 from cortex.ledger.node_key import NodeKey
+from cortex.memory.background.semantic_index import SemanticIndex
 from cortex.memory.project_access import ProjectAccess
+from cortex.memory.runtime.alerts import Alerts
+from cortex.memory.runtime.answer_cache import AnswerCache
+from cortex.memory.runtime.resource_guard import ResourceGuard
+from cortex.memory.runtime.store_pace import StorePace
 from cortex.ops.permissions import EVERYTHING, Permissions
 from cortex.ops.private.handle import PrivateHandle
 from cortex.ops.sync.handle import SyncHandle
-from cortex.progress import Progress, silent
-from cortex.runtime.alerts import Alerts
-from cortex.runtime.answer_cache import AnswerCache
-from cortex.runtime.resource_guard import ResourceGuard
-from cortex.runtime.store_pace import StorePace
 from cortex.settings import Settings
-from cortex.system import random_bytes
-from cortex.trust.keys.keyring import Keyring
+from cortex.votes.keys.keyring import Keyring
 
 if TYPE_CHECKING:
     from cortex.code.worker.client import CodeClient

@@ -5,7 +5,7 @@ from typing import Any
 
 import msgspec
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import Invalid, TooLarge
 from cortex.ops.catalog import BY_REQUEST
 from cortex.ops.facts.write import StoreFact, StoreFacts

@@ -8,18 +8,18 @@ from typing import Annotated, Any
 import msgspec
 from msgspec import Meta
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.request_base import Deadline, Instant, LastInstant
+from cortex.base.system import files
 from cortex.errors import Forbidden, Invalid, TooLarge
 from cortex.ledger.fact_fields import FACT_FIELDS, fields_with
 from cortex.memory.lookup import Filters
 from cortex.memory.model import said_by
 from cortex.memory.time_view import TimeView
 from cortex.ops.context import Context
-from cortex.request_base import Deadline, Instant, LastInstant
 from cortex.settings import project_detection
 from cortex.settings.value_types import AGENT_PATTERN
-from cortex.system import files
-from cortex.trust import events
+from cortex.votes import events
 
 _NOT_IN_REASONS = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 

@@ -16,7 +16,8 @@ from typing import Any, ClassVar, TypeVar, cast
 import msgspec
 from msgspec import Struct
 
-from cortex import times
+from cortex.base import times
+from cortex.base.request_base import encode_as_typed
 from cortex.db.connect import Tx, value
 from cortex.errors import Conflict, CortexError, Invalid, KeyReused
 from cortex.ledger.chain import LogAppender
@@ -27,8 +28,7 @@ from cortex.ops.invoke import invoke, permit
 from cortex.ops.journal import Command, Journal, Proposal
 from cortex.ops.operation import Operation, Order, Request
 from cortex.ops.votes.keyed_vote_ids import add_vote_ids
-from cortex.request_base import encode_as_typed
-from cortex.trust.apply import Applied
+from cortex.votes.apply import Applied
 
 # Requests that clients may send again: for how long and how many of them are known, and how long an answer is kept.
 REPEAT_SECONDS = 86_400

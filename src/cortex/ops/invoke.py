@@ -6,7 +6,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from cortex import limits, metrics, tracing
+from cortex.base import limits, metrics, tracing
 from cortex.errors import CortexError, Forbidden, Invalid
 from cortex.ops import consistency, validation_errors
 from cortex.ops.context import Context

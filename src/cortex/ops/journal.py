@@ -20,13 +20,13 @@ from cortex.ops.operation import Order
 from cortex.ops.permissions import ACTING_KEY
 from cortex.ops.sync import write_guard
 from cortex.settings import Settings
-from cortex.trust import apply
-from cortex.trust import checkpoint_signing as votes_signing
-from cortex.trust import log as votes_log
-from cortex.trust.apply import Applied
-from cortex.trust.checkpoint_signing import CheckpointState
-from cortex.trust.events import Genesis, LogRestored, Signed
-from cortex.trust.log import Log
+from cortex.votes import apply
+from cortex.votes import checkpoint_signing as votes_signing
+from cortex.votes import log as votes_log
+from cortex.votes.apply import Applied
+from cortex.votes.checkpoint_signing import CheckpointState
+from cortex.votes.events import Genesis, LogRestored, Signed
+from cortex.votes.log import Log
 
 # How long a caller waits for a cluster to order its command.
 ORDER_SECONDS = 5.0

@@ -13,9 +13,9 @@ from typing import Any, Literal, TypeVar
 
 from msgspec import Struct
 
+from cortex.base.request_base import FileUse, Instant, Request, decode_custom, encode_custom
 from cortex.ops.context import Context
 from cortex.ops.permissions import Scope
-from cortex.request_base import FileUse, Instant, Request, decode_custom, encode_custom
 
 __all__ = [
     "Cli",

@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING, Annotated, ParamSpec, TypeVar
 
 from msgspec import Meta, Struct, json, structs
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.sensitive import credentials, personal
+from cortex.base.sensitive.match import Match, describe_place
 from cortex.errors import Sensitive
 from cortex.memory.model import Fact, RevisionContent
 from cortex.ops.context import Context
-from cortex.sensitive import credentials, personal
-from cortex.sensitive.match import Match, describe_place
 
 if TYPE_CHECKING:
     from cortex.importers import Item

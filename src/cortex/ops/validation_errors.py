@@ -8,10 +8,10 @@ from difflib import get_close_matches
 import msgspec
 from msgspec import inspect
 
-from cortex import times
+from cortex.base import times
+from cortex.base.plurals import counted
 from cortex.errors import CortexError, Invalid, TooLarge
 from cortex.ops.operation import Operation
-from cortex.plurals import counted
 from cortex.settings import value_types
 
 _PLACE = re.compile(r" - at (`key` in )?`\$((?:\.\w+|\[(?:\d+|\.\.\.)\])*)`\Z")

@@ -3,8 +3,8 @@
 import msgspec
 from msgspec import Struct
 
+from cortex.base.system import files
 from cortex.ops import fields
-from cortex.system import files
 
 
 def write_answer(found: Struct, path: str) -> str:

@@ -11,8 +11,8 @@ from pathlib import Path
 
 from msgspec import Struct
 
+from cortex.base.system import machine
 from cortex.settings import project_detection
-from cortex.system import machine
 
 _NOT_PLAIN = re.compile(r"[^\w.-]+")
 

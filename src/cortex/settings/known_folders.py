@@ -12,12 +12,12 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct, structs
 
+from cortex.base.system import file_lock, files
+from cortex.base.system.folder_identity import FolderIdentity, identify_folder
 from cortex.errors import Unavailable
 from cortex.settings import project_detection
 from cortex.settings.project_detection import Checkout
 from cortex.settings.table import Settings
-from cortex.system import file_lock, files
-from cortex.system.folder_identity import FolderIdentity, identify_folder
 
 KNOWN_FOLDERS_MAX = 1_000
 KNOWN_FOLDERS_BYTES_MAX = 8 << 20

@@ -12,13 +12,13 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct, structs
 
+from cortex.base.system import file_lock, files
+from cortex.base.system.folder_identity import FolderIdentity, identify_folder
 from cortex.errors import Forbidden, Unavailable
 from cortex.settings import known_folders, project_detection
 from cortex.settings.known_folders import KnownFolder
 from cortex.settings.project_detection import Checkout
 from cortex.settings.table import Settings
-from cortex.system import file_lock, files
-from cortex.system.folder_identity import FolderIdentity, identify_folder
 
 CONSENTS_MAX = 1_000
 CONSENTS_BYTES_MAX = 8 << 20

@@ -10,11 +10,11 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.sensitive.lazy_pattern import compile_lazily
+from cortex.base.system import files
+from cortex.base.system.invocation import ENVIRON
 from cortex.errors import Invalid, TooLarge
-from cortex.sensitive.lazy_pattern import compile_lazily
-from cortex.system import files
-from cortex.system.invocation import ENVIRON
 
 # What is read of a git repository to name a project.
 GIT_CONFIG_BYTES_MAX = 1 << 20

@@ -9,11 +9,11 @@ from typing import Any, TypeAlias
 
 from msgspec import Struct
 
+from cortex.base.system.invocation import ENVIRON, current_folder, make_absolute
 from cortex.errors import Invalid, TooLarge, Unavailable
 from cortex.settings import placeholders, project_detection, toml_file, value_types
 from cortex.settings.table import ENVIRONMENT_PREFIX, SETTINGS, Setting, Settings
 from cortex.settings.value_types import RawSetting, Value
-from cortex.system.invocation import ENVIRON, current_folder, make_absolute
 
 # A repository's file comes with cloned code, and the parse time grows with the square of the dots in a key: 9 s for
 # 64 KiB of them.

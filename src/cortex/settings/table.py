@@ -5,7 +5,7 @@ from typing import Literal
 
 from msgspec import Struct, structs
 
-from cortex import limits
+from cortex.base import limits
 from cortex.settings import value_types
 from cortex.settings.value_types import SettingType, Value
 

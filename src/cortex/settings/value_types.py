@@ -10,9 +10,9 @@ from urllib.parse import urlsplit
 
 from msgspec import Struct, structs
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.errors import Invalid
-from cortex.sensitive.lazy_pattern import compile_lazily
 from cortex.settings import placeholders, project_detection
 
 SIDECAR_FROM_MAX = 1_000_000_000

@@ -14,10 +14,10 @@ from cortex.code.index.blob_rows import delete_blobs
 from cortex.code.index.parsers import PARSERS
 from cortex.code.search import embedding
 from cortex.code.search.jobs import EmbedCode, ExchangeVectors, FindSimilarCode, SearchCode, SearchSemantic, VectorSpace
-from cortex.embed import choose, model_files
-from cortex.embed.embedder import Vectors
-from cortex.embed.stub import WordEmbedder
 from cortex.errors import Invalid, NotFound, Unavailable
+from cortex.retrieval.embed import choose, model_files
+from cortex.retrieval.embed.embedder import Vectors
+from cortex.retrieval.embed.stub import WordEmbedder
 from local_model import MODELS, needs_model
 from repositories import CodeHome, Repository
 

@@ -1,8 +1,8 @@
 """A changed key or signature stops the merge of a session that newly relies on it in another file."""
 
 import pytest
+from tests.code.merge.merge_cases import expand
 from tests.code.sessions.shop import list_conflicts, merge, start
-from tests.merge.merge_cases import expand
 from tests.repositories import Repository
 
 # The file that the target changes, and the file that the session adds.

@@ -8,7 +8,8 @@ import pytest
 from tests.code.sessions.shop import BILLING, CART, NOTES, list_conflicts, merge, read, start, start_virtual
 from tests.repositories import Repository
 
-from cortex import errors, times
+from cortex import errors
+from cortex.base import times
 from cortex.code.answers.questions import DescribeEdit, ShowCode
 from cortex.code.sessions import jobs
 from cortex.code.vfs.jobs import WriteFile

@@ -6,7 +6,8 @@ import pytest
 from tests.code.sessions.shop import merge, read
 from tests.repositories import Repository
 
-from cortex import errors, requests, times
+from cortex import errors, requests
+from cortex.base import times
 from cortex.ops.permissions import Permissions
 
 PASSWORD = "use postgres://shop:Xk29vLq81mZp@db.internal/shop"

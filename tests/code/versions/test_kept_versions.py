@@ -9,7 +9,8 @@ import pytest
 from tests.kills import describe_folder, run_job, run_until_step
 from tests.repositories import CodeHome, Repository
 
-from cortex import errors, times
+from cortex import errors
+from cortex.base import times
 from cortex.code.answers.questions import DescribeEdit
 from cortex.code.vfs import jobs
 from cortex.code.workspaces.jobs import IndexCode, VerifyWorkspace

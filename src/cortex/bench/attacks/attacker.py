@@ -8,18 +8,18 @@ from typing import Any
 
 import apsw
 
-from cortex import limits
+from cortex.base import limits
 from cortex.bench.attacks.fixture import BuiltLedger, cosigned
 from cortex.db.connect import Tx
 from cortex.errors import Corrupt, CortexError, Invalid
 from cortex.ledger import checkpoint, encoding, merkle
 from cortex.ledger.node_key import NodeKey
-from cortex.trust import apply, events, policy
-from cortex.trust import log as logs
-from cortex.trust.events import AdminRotated, Event, Genesis, LogRestored, PolicySet, Signed
-from cortex.trust.log import Appended, Log
-from cortex.trust.verification import replay_copy
-from cortex.trust.vote_weights import UNIT
+from cortex.votes import apply, events, policy
+from cortex.votes import log as logs
+from cortex.votes.events import AdminRotated, Event, Genesis, LogRestored, PolicySet, Signed
+from cortex.votes.log import Appended, Log
+from cortex.votes.verification import replay_copy
+from cortex.votes.vote_weights import UNIT
 
 # How far an attacker goes after an edit: nothing; everything that needs no key (weights, links, tree, batches, state,
 # what the rules come to); also every checkpoint, signed with a key of the attacker's own, with that of the log, or with

@@ -10,8 +10,8 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
-from cortex import limits, times
 from cortex.app import App
+from cortex.base import limits, times
 from cortex.bench import fixture
 from cortex.ledger import checkpoint, verified_state
 from cortex.ledger.verified_state import VerifiedState
@@ -31,7 +31,7 @@ from cortex.ops.votes.log import InitVoteLog, MakeVoteCheckpoint, VerifyVotes
 from cortex.ops.votes.policies import SetPolicy
 from cortex.ops.votes.resolve import ResolveFact
 from cortex.ops.votes.vote_checker import NewVote
-from cortex.trust.keys import agent_keys
+from cortex.votes.keys import agent_keys
 
 START = "2026-03-02T09:00:00.000000Z"
 # Agents with keys of their own; eve's is kept by the server.

@@ -8,10 +8,10 @@ from typing import Any
 import msgspec
 from nacl.signing import SigningKey
 
-from cortex import ids, times
+from cortex.base import ids, times
 from cortex.bench.attacks.attacker import Attacker
-from cortex.trust import events, policy
-from cortex.trust.events import (
+from cortex.votes import events, policy
+from cortex.votes.events import (
     AdminRotated,
     AgentRegistered,
     Ballot,
@@ -23,8 +23,8 @@ from cortex.trust.events import (
     Signed,
     TrustSet,
 )
-from cortex.trust.keys import agent_keys
-from cortex.trust.keys.admin_key import AdminKeyFile
+from cortex.votes.keys import agent_keys
+from cortex.votes.keys.admin_key import AdminKeyFile
 
 STRANGER = SigningKey(hashlib.sha256(b"a stranger").digest())
 

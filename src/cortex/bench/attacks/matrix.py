@@ -8,6 +8,7 @@ from types import MappingProxyType
 
 import msgspec
 
+from cortex.base.progress import Progress, silent
 from cortex.bench import figures
 from cortex.bench.attacks import fixture, on_entries, on_history, on_tables, verifiers
 from cortex.bench.attacks.attack import Attack
@@ -16,7 +17,6 @@ from cortex.bench.attacks.fixture import BuiltLedger
 from cortex.bench.attacks.verifiers import AttackTold
 from cortex.bench.figures import AttackRow, Figure
 from cortex.bench.task import Task
-from cortex.progress import Progress, silent
 
 ATTACKS: tuple[Attack, ...] = (*on_entries.ATTACKS, *on_history.ATTACKS, *on_tables.ATTACKS)
 BY_NAME = MappingProxyType({attack.name: attack for attack in ATTACKS})

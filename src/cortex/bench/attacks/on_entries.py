@@ -2,7 +2,7 @@
 
 from datetime import timedelta
 
-from cortex import times
+from cortex.base import times
 from cortex.bench.attacks import forgeries
 from cortex.bench.attacks.attack import Attack, Deed
 from cortex.bench.attacks.attacker import EDIT, Attacker

@@ -5,16 +5,16 @@ import shutil
 from collections.abc import Callable
 from functools import partial
 
-from cortex import times
 from cortex.app import App
+from cortex.base import times
 from cortex.bench import fixture
 from cortex.bench.attacks import forgeries
 from cortex.bench.attacks.attack import Attack, Deed
 from cortex.bench.attacks.attacker import EDIT, LOG_KEY, REHASHED, WITNESS_KEYS, Attacker
 from cortex.ops.votes.ballots import CastVote
 from cortex.ops.votes.log import InitVoteLog
-from cortex.trust.events import Signed
-from cortex.trust.keys import agent_keys
+from cortex.votes.events import Signed
+from cortex.votes.keys import agent_keys
 
 _TABLES = (
     "vote_log", "vote_ledger", "vote_tree", "vote_merkle_roots", "vote_agent", "vote_key", "vote_current", "vote_tally",

@@ -14,7 +14,7 @@ from cortex.ledger.witnesses import file_witness
 from cortex.ops.ledger.ledger import VerifyLedger
 from cortex.ops.votes.exports import ExportVotes
 from cortex.ops.votes.log import VerifyVotes
-from cortex.trust.keys import agent_keys
+from cortex.votes.keys import agent_keys
 
 # What a verifier keeps outside the file: nothing; what Cortex remembers of its last verification; a checkpoint that
 # somebody saved, or a witness; the receipts of the agents.

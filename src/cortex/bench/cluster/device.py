@@ -4,6 +4,7 @@ import subprocess
 import time
 from pathlib import Path
 
+from cortex.base.system.python_command import build_python_command
 from cortex.bench import corpus, fixture
 from cortex.bench.figures import Figure, at_most, measured
 from cortex.bench.node import node_process
@@ -12,7 +13,6 @@ from cortex.errors import Unavailable
 from cortex.ops.node.api_keys import CreateKey
 from cortex.ops.node.database_file import ReadStatus
 from cortex.ops.sync.hub import ReadHubStatus, SetHub
-from cortex.system.python_command import build_python_command
 
 FACTS = 5_000
 QUICK_FACTS = 50

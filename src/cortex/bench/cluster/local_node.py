@@ -14,9 +14,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, TypeVar
 
+from cortex.base.system.python_command import build_python_command
 from cortex.bench.probe_process import NO_RESIDENT
 from cortex.errors import BY_KIND, CortexError, Unavailable
-from cortex.system.python_command import build_python_command
 
 WAIT_SECONDS = 120
 REQUEST_SECONDS = 20

@@ -20,8 +20,8 @@ from msgspec import Struct
 from cortex.code.languages.registry import WITH_EDGES, lower_file
 from cortex.code.resolve.resolver import Resolver
 from cortex.code.resolve.tree_view import MemoryTree
+from cortex.code.syntax.detection import detect_language
 from cortex.code.units import UnitId
-from cortex.syntax.detection import detect_language
 
 _FOLDER = files("cortex.bench") / "data" / "code"
 

@@ -16,14 +16,14 @@ from typing import NamedTuple
 import msgspec
 
 import cortex
-from cortex.api import SyncCortex
+from cortex.base.system.python_command import build_python_command
 from cortex.bench.code.project import SEED, generate_project
 from cortex.bench.figures import Figure
 from cortex.bench.task import Task
+from cortex.client.api import SyncCortex
 from cortex.code.languages.registry import WITH_EDGES, lower_file
+from cortex.code.syntax.detection import detect_language
 from cortex.errors import Unavailable
-from cortex.syntax.detection import detect_language
-from cortex.system.python_command import build_python_command
 
 CORTEX = build_python_command("-m", "cortex")
 

@@ -12,7 +12,7 @@ from itertools import count, islice
 from pathlib import Path
 from typing import Any, Protocol
 
-from cortex import limits
+from cortex.base import limits
 from cortex.bench import corpus, figures
 from cortex.bench.clock import Lap
 from cortex.bench.corpus import Text

@@ -7,13 +7,13 @@ import time
 import msgspec
 
 from cortex.app import App
+from cortex.base.system.python_command import build_python_command
 from cortex.bench import corpus, figures, fixture
 from cortex.bench.figures import Figure
 from cortex.bench.task import Task
 from cortex.db.connect import integer
 from cortex.ops.facts.write import StoreFact
 from cortex.ops.ledger.ledger import VerifyLedger
-from cortex.system.python_command import build_python_command
 
 PROCESSES = 8
 _FILE = "processes.db"

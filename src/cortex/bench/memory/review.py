@@ -8,8 +8,8 @@ from typing import TypeVar
 
 import msgspec
 
-from cortex import limits
 from cortex.app import App
+from cortex.base import limits
 from cortex.bench import corpus, figures, fixture
 from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure

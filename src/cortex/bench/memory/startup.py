@@ -9,6 +9,7 @@ from asyncio.subprocess import DEVNULL, PIPE
 from typing import Any
 
 from cortex.app import App
+from cortex.base.system.python_command import build_python_command
 from cortex.bench import clock, corpus, figures, fixture
 from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Target
@@ -17,7 +18,6 @@ from cortex.bench.task import Task
 from cortex.errors import Unavailable
 from cortex.integrations.hooks import error_log
 from cortex.ops.facts.write import StoreFact
-from cortex.system.python_command import build_python_command
 
 _PASTED_LINES = 500
 _ANSWER_SECONDS = 20

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from cortex.__main__ import main
-from cortex.system.python_command import build_python_command
+from cortex.base.system.python_command import build_python_command
 
 
 def run_cortex(shift_seconds: int, spool: Path, arguments: list[str]) -> int:

@@ -23,9 +23,9 @@ from cortex.bench.month.records import HookTexts, PlayRecord
 from cortex.bench.month.reviewer import SimulatedReviewer
 from cortex.bench.month.story import LAST_DAY, StoryStore, StoryTurn
 from cortex.bench.task import Task
-from cortex.embed import choose
 from cortex.errors import Unavailable
 from cortex.integrations.hooks import error_log
+from cortex.retrieval.embed import choose
 
 MONTH_EMBEDDING_SECONDS = 120
 

@@ -16,15 +16,20 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import NoReturn
 
+from cortex.base.system.python_command import build_python_command
 from cortex.bench.month import launcher
 from cortex.bench.probe_process import NO_RESIDENT
 from cortex.errors import Unavailable
-from cortex.system.python_command import build_python_command
 
 # Only these variables are inherited. Others, such as CODEX_HOME, would lead `cortex install` to the user's own files.
 _INHERITED = ("PATH", "SYSTEMROOT", "COMSPEC", "LANG", "LC_", "LD_", "DYLD_", "PYTHON", "SSL_", "CORTEX_EMBEDDER_")
-_PRELOADED_MODULES = ("cortex.cli.main", "cortex.cli.commands.mcp", "cortex.embed.local", "cortex.ops.catalog")
-_PRELOADED_PACKAGES = ("background", "index", "integrations", "mcp", "memory", "ops.private", "transcripts")
+_PRELOADED_MODULES = (
+    "cortex.cli.main",
+    "cortex.cli.commands.mcp",
+    "cortex.retrieval.embed.local",
+    "cortex.ops.catalog",
+)
+_PRELOADED_PACKAGES = ("importers.transcripts", "integrations", "mcp", "memory", "ops.private", "retrieval.index")
 
 
 def preload_modules() -> None:

@@ -7,14 +7,14 @@ from typing import Any
 
 import msgspec
 
-from cortex import times
+from cortex.base import times
+from cortex.base.ids import short
 from cortex.bench.month.processes import SimulatedUser
 from cortex.bench.month.story import Story, StoryStore, has_marker
 from cortex.cli.review import page
 from cortex.cli.review.session import DIGITS, ReviewSession
 from cortex.cli.terminal import Screen
 from cortex.errors import Unavailable
-from cortex.ids import short
 from cortex.memory.model import Fact
 from cortex.ops.operation import Request
 from cortex.ops.review.model import DecideReview, ListReview, ReviewItem, ReviewOutcome, ReviewQueue

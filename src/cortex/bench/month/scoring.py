@@ -6,7 +6,7 @@ from typing import Annotated, Literal, NamedTuple, TypeAlias
 
 from msgspec import Meta, Struct
 
-from cortex import token_count
+from cortex.base import token_count
 from cortex.bench.month.records import HookTexts
 from cortex.bench.month.story import Story, StoryQuestion, StoryStore, has_marker
 

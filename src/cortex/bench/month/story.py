@@ -7,8 +7,8 @@ from typing import Annotated, Literal, TypeAlias
 import msgspec
 from msgspec import Meta, Struct
 
+from cortex.base.quoting import flatten
 from cortex.errors import Invalid
-from cortex.quoting import flatten
 
 STORY_BYTES_MAX = 16 << 20
 STORY_SESSIONS_MAX = 300

@@ -10,7 +10,9 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta, Struct, structs
 
-from cortex import times
+from cortex.base import times
+from cortex.base.progress import Progress
+from cortex.base.system import files
 from cortex.bench import machine
 from cortex.bench.figures import Machine
 from cortex.bench.month import records
@@ -21,8 +23,6 @@ from cortex.bench.probe_process import measure
 from cortex.bench.steps import Counted, Options, throwaway
 from cortex.bench.task import Task
 from cortex.errors import Invalid, Unavailable
-from cortex.progress import Progress
-from cortex.system import files
 
 BENCH_MONTH_SECONDS = 3_600
 BENCH_MONTH_BYTES = 64 << 20

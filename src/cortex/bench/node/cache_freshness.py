@@ -17,8 +17,8 @@ from itertools import accumulate, islice
 
 import msgspec
 
-from cortex import limits
 from cortex.app import App
+from cortex.base import limits
 from cortex.bench import corpus, figures
 from cortex.bench.figures import Figure
 from cortex.bench.node import http_load, node_files, node_process

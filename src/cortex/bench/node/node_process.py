@@ -8,12 +8,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.system.python_command import build_python_command
 from cortex.bench import clock
 from cortex.bench.node import http_load, node_files
 from cortex.bench.node.http_load import LoadReply
 from cortex.errors import Unavailable
-from cortex.system.python_command import build_python_command
 
 
 @dataclass(frozen=True)

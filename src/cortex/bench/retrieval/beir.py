@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from cortex import limits
+from cortex.base import limits
 from cortex.bench.retrieval.collection import Collection, Document, Intake, Question, decoded, shown, text_of
 from cortex.importers import files
 

@@ -6,7 +6,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import Invalid
 
 BENCH_QUESTIONS_MAX = 100_000

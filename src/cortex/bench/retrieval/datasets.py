@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from cortex import limits
+from cortex.base import limits
 from cortex.bench.retrieval import beir, jsonl, locomo
 from cortex.bench.retrieval.collection import Collection, Intake, decoded
 from cortex.errors import Invalid

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import Any
 
-from cortex import times
+from cortex.base import times
 from cortex.bench.retrieval.collection import Collection, Document, Intake, Question, text_of
 from cortex.memory.search.calendar_words import MONTH_NUMBERS
 

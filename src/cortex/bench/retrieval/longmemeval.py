@@ -12,7 +12,7 @@ from typing import Annotated, Any
 import msgspec
 from msgspec import Meta, Struct
 
-from cortex import times
+from cortex.base import times
 from cortex.bench.retrieval.collection import Collection, Document, Intake, Question, readable, shown
 from cortex.errors import Invalid
 from cortex.importers import files

@@ -11,8 +11,8 @@ from typing import cast
 
 import msgspec
 
-from cortex import limits
 from cortex.app import App
+from cortex.base import limits
 from cortex.bench import fixture
 from cortex.bench.figures import Figure
 from cortex.bench.retrieval.collection import Collection, Document, Question, batches

@@ -14,7 +14,10 @@ from typing import Annotated, BinaryIO
 import msgspec
 from msgspec import Meta, Struct, structs
 
-from cortex import limits, times
+from cortex.base import limits, times
+from cortex.base.plurals import counted
+from cortex.base.progress import Progress
+from cortex.base.system import files
 from cortex.bench import fixture, machine
 from cortex.bench.figures import Machine
 from cortex.bench.probe_process import measure
@@ -23,12 +26,9 @@ from cortex.bench.retrieval.collection import Collection, Intake, Question, deco
 from cortex.bench.retrieval.scores import Answered, Judged, Measures, Scores, SessionJudged, SessionScores
 from cortex.bench.steps import Counted, Options, throwaway
 from cortex.bench.task import Task
-from cortex.embed import choose
 from cortex.errors import Unavailable
 from cortex.memory.search.search import Mode
-from cortex.plurals import counted
-from cortex.progress import Progress
-from cortex.system import files
+from cortex.retrieval.embed import choose
 
 BENCH_RETRIEVAL_SECONDS = 6 * 3_600
 

@@ -7,17 +7,17 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from cortex.app import App
+from cortex.base.system.python_command import build_python_command
 from cortex.bench import corpus, figures, fixture
 from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Target
 from cortex.bench.memory import search, startup
 from cortex.bench.task import Task
-from cortex.embed import choose
 from cortex.errors import Unavailable
 from cortex.ops.facts.write import StoreFacts
 from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.search import SearchFacts, SearchResult
-from cortex.system.python_command import build_python_command
+from cortex.retrieval.embed import choose
 
 _BATCH = 100
 

@@ -18,23 +18,23 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from cortex import times
 from cortex.app import App
+from cortex.base import times
 from cortex.bench import clock, corpus, figures, fixture
 from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Target
 from cortex.bench.task import Task
 from cortex.db.connect import Tx, value
-from cortex.embed import choose, model_files
-from cortex.embed.embedder import Embedder, Vectors, embed_texts
-from cortex.embed.stub import WordEmbedder
 from cortex.errors import Unavailable
-from cortex.index.vector_index import VectorIndex
-from cortex.index.vector_query import VectorFilter
-from cortex.index.vector_store import PASSAGE
 from cortex.memory.lookup import Filters
 from cortex.memory.time_view import TimeView
 from cortex.ops.search.embed import EmbedFacts
+from cortex.retrieval.embed import choose, model_files
+from cortex.retrieval.embed.embedder import Embedder, Vectors, embed_texts
+from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.retrieval.index.vector_index import VectorIndex
+from cortex.retrieval.index.vector_query import VectorFilter
+from cortex.retrieval.index.vector_store import PASSAGE
 
 DIMENSION = 384
 TOP_K = 10

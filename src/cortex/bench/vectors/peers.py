@@ -7,7 +7,7 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any, Protocol
 
-from cortex import limits
+from cortex.base import limits
 from cortex.bench import corpus, figures
 from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure

@@ -8,19 +8,19 @@ from pathlib import Path
 
 from nacl.signing import SigningKey
 
-from cortex import ids, limits, times
 from cortex.app import App
+from cortex.base import ids, limits, times
 from cortex.bench import figures, fixture
 from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure
 from cortex.bench.task import Task
 from cortex.db.connect import Tx
 from cortex.ledger.node_key import NodeKey
-from cortex.trust import apply, checkpoint_signing, events
-from cortex.trust import log as logs
-from cortex.trust.events import AgentRegistered, Ballot, Event, Genesis, Signed
-from cortex.trust.log import Log
-from cortex.trust.policy import WEIGHTED
+from cortex.votes import apply, checkpoint_signing, events
+from cortex.votes import log as logs
+from cortex.votes.events import AgentRegistered, Ballot, Event, Genesis, Signed
+from cortex.votes.log import Log
+from cortex.votes.policy import WEIGHTED
 
 AGENTS = 10
 _ORIGIN = "cortex/votes/0123456789abcdef/0123456789abcdef"

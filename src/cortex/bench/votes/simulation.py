@@ -9,16 +9,16 @@ from typing import Any
 import apsw
 from msgspec import Struct
 
-from cortex import ids, times
+from cortex.base import ids, times
 from cortex.bench.votes import scenarios
 from cortex.bench.votes.scenarios import Scenario, Voting, World
 from cortex.db import migrate
 from cortex.db.connect import Tx
-from cortex.trust import apply as rules
-from cortex.trust import events, policy, verdicts, vote_weights
-from cortex.trust import log as logs
-from cortex.trust.events import AgentRegistered, Ballot, Event, Genesis, PolicySet, Signed
-from cortex.trust.log import Log
+from cortex.votes import apply as rules
+from cortex.votes import events, policy, verdicts, vote_weights
+from cortex.votes import log as logs
+from cortex.votes.events import AgentRegistered, Ballot, Event, Genesis, PolicySet, Signed
+from cortex.votes.log import Log
 
 _LOOKS = 48
 _BEGIN = datetime(2026, 1, 1, tzinfo=UTC)

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
 
+from cortex.base.progress import silent
 from cortex.bench import clock, figures
 from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Target
@@ -17,10 +18,9 @@ from cortex.ledger.findings import Findings
 from cortex.ledger.node_key import NodeKey
 from cortex.ledger.verified_state import VerifiedVotesLog
 from cortex.ops.verification.votes_log import TABLES
-from cortex.progress import silent
-from cortex.trust import log as logs
-from cortex.trust.verification import entries, key_validity, replay, replay_copy, signatures
-from cortex.trust.verification.key_validity import KeyHistory
+from cortex.votes import log as logs
+from cortex.votes.verification import entries, key_validity, replay, replay_copy, signatures
+from cortex.votes.verification.key_validity import KeyHistory
 
 _MORE = 1_000
 _MILLION = 1_000_000

@@ -7,6 +7,7 @@ from typing import BinaryIO, cast
 import click
 from msgspec import Struct
 
+from cortex.base.system.files import is_url, names_folder, refuse_existing
 from cortex.cli import terminal
 from cortex.cli.click_classes import globals_of
 from cortex.cli.commands.maintenance import passphrase_option, read_passphrase
@@ -18,7 +19,6 @@ from cortex.errors import Invalid
 from cortex.ops.invoke import decode
 from cortex.ops.operation import Cli, Operation
 from cortex.settings import Settings
-from cortex.system.files import is_url, names_folder, refuse_existing
 
 _ABOUT = "Back up while Cortex is in use: a plain copy of the database, or an encrypted one with keys and settings."
 _ABOUT_TARGET = (
@@ -63,7 +63,7 @@ class BackupCommand(OperationCommand):
                 return print_result(self._copy_database(settings, target, passphrase_file), as_json=given.json)
             refuse_existing(Path(target))
         require_file(loaded)
-        from cortex.maintenance import back_up_all  # loads libsodium, which help and a plain backup do not need
+        from cortex.backup import back_up_all  # loads libsodium, which help and a plain backup do not need
 
         passphrase = read_passphrase(settings, passphrase_file, confirm=True)
         with show_progress() as progress:
@@ -80,7 +80,7 @@ class BackupCommand(OperationCommand):
 
 
 def _print_listing(settings: Settings, target: str, *, as_json: bool) -> int:
-    from cortex.maintenance.stored_backup import list_storage  # as in `_run`
+    from cortex.backup.stored_backup import list_storage  # as in `_run`
 
     listing = list_storage(settings, target)
     if as_json:

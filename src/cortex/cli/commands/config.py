@@ -7,10 +7,10 @@ import click
 from msgspec import Struct
 
 from cortex import settings
+from cortex.base.system.invocation import current_folder
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, globals_of
 from cortex.settings import project_detection
-from cortex.system.invocation import current_folder
 
 _HIDDEN = "(set, not shown)"
 

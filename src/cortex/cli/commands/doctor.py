@@ -6,6 +6,8 @@ import shlex
 import click
 from msgspec import structs
 
+from cortex.base.plurals import counted
+from cortex.base.system.invocation import current_folder
 from cortex.cli.click_classes import globals_of
 from cortex.cli.load_settings import load
 from cortex.cli.operation_command import OperationCommand
@@ -19,9 +21,7 @@ from cortex.ops.node.doctor import Check, Diagnose, Diagnosis
 from cortex.ops.operation import Cli, Operation
 from cortex.ops.private.enable import SHARED_FOUND, SHARED_HINT
 from cortex.ops.sync.repair_clock import RepairClock
-from cortex.plurals import counted
 from cortex.settings import Settings, default_project, project_detection
-from cortex.system.invocation import current_folder
 
 _BESIDES = (
     "Where `cortex install` was used on this machine, it also starts the server and the hooks as those programs do, and"

@@ -6,15 +6,15 @@ from typing import BinaryIO
 
 from msgspec import structs
 
+from cortex.backup import encrypted_export
+from cortex.backup.archive import is_archive
+from cortex.backup.work_folder import make_work_folder
 from cortex.cli.click_classes import Globals
 from cortex.cli.commands.maintenance import read_passphrase
 from cortex.cli.load_settings import load
 from cortex.cli.progress import show_progress
 from cortex.cli.run import call_operation, follow_project, print_result
 from cortex.errors import Invalid
-from cortex.maintenance import encrypted_export
-from cortex.maintenance.archive import is_archive
-from cortex.maintenance.work_folder import make_work_folder
 from cortex.ops.transfer.export import ExportFacts
 from cortex.ops.transfer.import_request import ImportFiles
 

@@ -4,11 +4,11 @@ from typing import TYPE_CHECKING, BinaryIO, cast
 
 import click
 
+from cortex.base.system.files import is_url
 from cortex.cli.click_classes import globals_of
 from cortex.cli.commands.maintenance import passphrase_option
 from cortex.cli.operation_command import OperationCommand
 from cortex.ops.invoke import decode
-from cortex.system.files import is_url
 
 if TYPE_CHECKING:
     from cortex.ops.transfer.export import ExportFacts

@@ -6,6 +6,8 @@ from typing import NamedTuple, cast
 import click
 from msgspec import structs
 
+from cortex.base.ids import short
+from cortex.base.plurals import counted
 from cortex.cli import exit_codes, terminal
 from cortex.cli.click_classes import Globals, globals_of
 from cortex.cli.load_settings import load
@@ -13,13 +15,11 @@ from cortex.cli.operation_command import OperationCommand
 from cortex.cli.run import call_operation, print_result
 from cortex.cli.usage import unmark_dash_values
 from cortex.errors import Invalid
-from cortex.ids import short
 from cortex.ops.facts.forget_many import ForgetFacts, forget_many
 from cortex.ops.facts.read import ShowFact
 from cortex.ops.facts.retract_many import retract_many
 from cortex.ops.invoke import decode
 from cortex.ops.operation import Operation
-from cortex.plurals import counted
 
 SHOWN_TEXT_CHARS = 2_000
 _SELECTORS = ("tags", "source", "types", "agent", "since", "until", "whole_project", "all_projects")

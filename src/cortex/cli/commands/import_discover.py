@@ -8,7 +8,9 @@ from pathlib import Path
 
 from msgspec import Struct, structs
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.plurals import counted
+from cortex.base.system.invocation import current_folder
 from cortex.cli import terminal
 from cortex.cli.click_classes import Globals
 from cortex.cli.commands import watch_files
@@ -23,9 +25,7 @@ from cortex.importers.document_names import NamingContext
 from cortex.importers.sources.folders import SkippedFile
 from cortex.ops.transfer.documents import EndDocuments, ImportedDocument, ListDocuments
 from cortex.ops.transfer.import_request import FileImported, ImportFiles, report_unread
-from cortex.plurals import counted
 from cortex.settings import Settings, project_detection
-from cortex.system.invocation import current_folder
 
 
 class DiscoveredImport(Struct, frozen=True, kw_only=True):

@@ -6,7 +6,8 @@ from pathlib import Path
 
 from msgspec import structs
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.plurals import counted
 from cortex.cli import terminal
 from cortex.cli.click_classes import Globals
 from cortex.cli.commands import watch_files
@@ -19,7 +20,6 @@ from cortex.importers.sources.collect import STANDARD_INPUT
 from cortex.importers.sources.folders import FolderListing, is_markdown
 from cortex.ops.transfer.import_request import ImportFiles
 from cortex.ops.transfer.import_sources import sum_reports
-from cortex.plurals import counted
 
 IMPORT_PLAN_FILES = 200
 IMPORT_PLAN_BYTES = 20 << 20

@@ -9,11 +9,8 @@ import click
 from msgspec import structs
 
 from cortex import settings
-from cortex.activity import keeping
-from cortex.activity.client_names import name_client
-from cortex.activity.installed import list_installed
-from cortex.activity.record import ActivityRecord
 from cortex.app import App, open_app
+from cortex.base.system.invocation import current_folder
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, globals_of
 from cortex.cli.commands.install_consent import ask_for_consent, confirm_clients
@@ -36,13 +33,16 @@ from cortex.integrations.clients import ClientProgram, Files
 from cortex.integrations.find_clients import find_clients
 from cortex.integrations.mcp_entry import LaunchCommand
 from cortex.integrations.reversible_edit import FileChange
+from cortex.memory.activity import keeping
+from cortex.memory.activity.client_names import name_client
+from cortex.memory.activity.installed import list_installed
+from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.project_location import locate_project
 from cortex.ops.agents import persons
 from cortex.ops.agents.agents import AddAgent
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.votes import ballots, client_agents
 from cortex.settings import Loaded, Settings, project_detection
-from cortex.system.invocation import current_folder
 
 _CLIENTS = click.Choice(list(clients.BY_NAME))
 _SCOPES = click.Choice(["user", "project"])

@@ -7,18 +7,18 @@ from typing import TYPE_CHECKING, BinaryIO
 
 import click
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.plurals import counted
+from cortex.base.system.files import is_url, names_folder
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, globals_of
 from cortex.cli.terminal import one_line
 from cortex.errors import Invalid
-from cortex.plurals import counted
-from cortex.system.files import is_url, names_folder
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from cortex.maintenance import Restored
+    from cortex.backup import Restored
     from cortex.settings import Settings
 
 
@@ -62,11 +62,11 @@ def restore(
     backup needs its passphrase, and brings keys and settings too.
     """
     # Imported here, so that help does not wait for the database and the operations.
-    from cortex import maintenance
+    from cortex import backup as maintenance
+    from cortex.backup.archive import is_archive
     from cortex.cli.load_settings import load
     from cortex.cli.progress import show_progress
     from cortex.cli.run import print_result
-    from cortex.maintenance.archive import is_archive
 
     given = globals_of(ctx)
     settings = load(given, file=True).settings
@@ -74,7 +74,7 @@ def restore(
     passphrase = read_passphrase(settings, passphrase_file, confirm=False) if is_encrypted else None
     with show_progress() as progress:
         if workspace is not None:
-            from cortex.maintenance.workspace_restore import restore_workspace  # loads code memory
+            from cortex.backup.workspace_restore import restore_workspace  # loads code memory
 
             if restore_forgotten:
                 raise Invalid("--restore-forgotten cannot be combined with --workspace", "give one of them")
@@ -167,7 +167,7 @@ def migrate(ctx: click.Context) -> int:
     needs this command; any other older file is also migrated when it is opened.
     """
     # Imported here, so that help does not wait for the database and the operations.
-    from cortex import maintenance
+    from cortex import backup as maintenance
     from cortex.cli.load_settings import load
     from cortex.cli.output import plain
     from cortex.cli.progress import show_progress

@@ -41,16 +41,15 @@ def start(
     settings = load(globals_of(ctx), options, file=not alone).settings
     if alone:
         if settings.url is not None and settings.key is None:
-            from cortex.remote.headers import missing_key_error
+            from cortex.client.headers import missing_key_error
 
             raise missing_key_error(settings.url)
         from cortex.mcp.transports.stdio import run
 
         return run(settings)
 
-    from cortex import node
-    from cortex.cli import terminal
-    from cortex.embed.choose import share_resident_model
+    from cortex.cli import node, terminal
+    from cortex.retrieval.embed.choose import share_resident_model
 
     share_resident_model()
     scheme, path = _PLACES[transport]

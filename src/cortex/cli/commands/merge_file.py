@@ -7,16 +7,16 @@ from pathlib import Path
 import click
 import msgspec
 
+from cortex.base.system.files import replace_file
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, globals_of
+from cortex.code.merge.lock_files import advise_on_lock_file
+from cortex.code.merge.resolution import MarkerStyle, render_markers, resolve_all
+from cortex.code.merge.results import FileMerge, MergeConflict, MergeMethod, MergeWarning, Side
+from cortex.code.syntax.decoding import detect_encoding, is_binary
+from cortex.code.syntax.detection import detect_language
 from cortex.errors import Invalid, NotFound, TooLarge, Unavailable
 from cortex.integrations import git_driver
-from cortex.merge.lock_files import advise_on_lock_file
-from cortex.merge.resolution import MarkerStyle, render_markers, resolve_all
-from cortex.merge.results import FileMerge, MergeConflict, MergeMethod, MergeWarning, Side
-from cortex.syntax.decoding import detect_encoding, is_binary
-from cortex.syntax.detection import detect_language
-from cortex.system.files import replace_file
 
 _CONFLICTS_IN_EXIT_CODE_MAX = 127
 _CONFLICTS_SHOWN_MAX = 20
@@ -115,8 +115,8 @@ def _complete_labels(labels: tuple[str, ...], files: tuple[str, str, str]) -> tu
 
 def _run_merge(base: bytes, ours: bytes, theirs: bytes, path: str) -> FileMerge:
     # `cortex --help` imports every command, and must not load the parser.
-    from cortex.code.merging.merge_orders import MergeOrder
-    from cortex.code.merging.single_file import merge_in_child
+    from cortex.code.merge.worktree.merge_orders import MergeOrder
+    from cortex.code.merge.worktree.single_file import merge_in_child
 
     return merge_in_child(MergeOrder(path.encode(errors="replace").decode(), base, ours, theirs))
 

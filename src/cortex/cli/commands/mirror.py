@@ -45,8 +45,8 @@ def follow(ctx: click.Context) -> None:
     `cortex serve` does this by itself when surreal.url is set.
     """
     settings = _load_settings(ctx)
-    from cortex.mirror.commands import open_deriver
-    from cortex.mirror.follower import MirrorFollower
+    from cortex.backup.mirror.commands import open_deriver
+    from cortex.backup.mirror.follower import MirrorFollower
 
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with suppress(KeyboardInterrupt), open_deriver(settings) as derive:
@@ -59,7 +59,7 @@ def follow(ctx: click.Context) -> None:
 def status(ctx: click.Context) -> int:
     """Show what the mirror holds and how far it is behind."""
     settings = _load_settings(ctx)
-    from cortex.mirror.status import read_status
+    from cortex.backup.mirror.status import read_status
 
     Database.open(settings.db, create=False).close()  # checks the file, and migrates an old one
     return print_result(read_status(settings), as_json=globals_of(ctx).json)
@@ -76,7 +76,7 @@ def query(ctx: click.Context, surrealql: str, param: tuple[str, ...], embed: tup
     With - the query is read from standard input.
     """
     settings = _load_settings(ctx)
-    from cortex.mirror.commands import embed_parameters, query_mirror
+    from cortex.backup.mirror.commands import embed_parameters, query_mirror
 
     try:
         text = sys.stdin.read().removeprefix("\ufeff") if surrealql == "-" else surrealql
@@ -90,7 +90,7 @@ def query(ctx: click.Context, surrealql: str, param: tuple[str, ...], embed: tup
 
 def _sync_once(ctx: click.Context, *, rebuild: bool) -> int:
     settings = _load_settings(ctx)
-    from cortex.mirror.commands import open_deriver, sync_mirror
+    from cortex.backup.mirror.commands import open_deriver, sync_mirror
 
     with show_progress() as progress:
         with open_deriver(settings, progress) as derive:
@@ -100,7 +100,7 @@ def _sync_once(ctx: click.Context, *, rebuild: bool) -> int:
 
 
 def _load_settings(ctx: click.Context) -> Settings:
-    from cortex.mirror.requirements import require_mirror
+    from cortex.backup.mirror.requirements import require_mirror
 
     settings = load(globals_of(ctx), file=True).settings
     require_mirror(settings)

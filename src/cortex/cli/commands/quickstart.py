@@ -23,14 +23,16 @@ from msgspec import Struct
 from cortex import settings as settings_module
 from cortex import verify as offline
 from cortex.app import App, open_app
+from cortex.base.ids import short
+from cortex.base.plurals import counted
+from cortex.base.system.invocation import current_folder
+from cortex.base.system.python_command import build_python_command
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, globals_of
 from cortex.cli.load_settings import load
 from cortex.cli.progress import show_progress
 from cortex.cli.run import print_result
-from cortex.embed import choose
 from cortex.errors import Corrupt, CortexError, Invalid, NotFound
-from cortex.ids import short
 from cortex.memory.model import Fact
 from cortex.memory.search.search import Hit
 from cortex.ops.facts.read import ListFacts
@@ -40,10 +42,8 @@ from cortex.ops.search.model import PullModel
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
 from cortex.ops.transfer.import_files import FileImported, ImportFiles
-from cortex.plurals import counted
+from cortex.retrieval.embed import choose
 from cortex.settings import Settings
-from cortex.system.invocation import current_folder
-from cortex.system.python_command import build_python_command
 
 MODEL_QUICKSTART_SECONDS = 60
 

@@ -5,11 +5,11 @@ from typing import TYPE_CHECKING, Any, cast
 
 import click
 
+from cortex.base.plurals import counted
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, globals_of
 from cortex.cli.load_settings import load
 from cortex.errors import Conflict, Invalid
-from cortex.plurals import counted
 
 if TYPE_CHECKING:
     from cortex.ops.review.model import ListReview, ReviewOutcome

@@ -25,7 +25,7 @@ def serve(
     # All of what is loaded now stays: to look for garbage in it would only put off the first answer.
     gc.disable()
     from cortex.cli import terminal
-    from cortex.node import run
+    from cortex.cli.node import run
 
     options = {
         "serve_host": ("--host", host),

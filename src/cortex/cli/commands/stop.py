@@ -8,7 +8,7 @@ import click
 import msgspec
 from msgspec import Struct
 
-from cortex import resident
+from cortex.base import resident
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, globals_of
 from cortex.cli.load_settings import load

@@ -7,10 +7,10 @@ import threading
 import click
 import msgspec
 
+from cortex.base.system import socket_owner
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, globals_of
 from cortex.cli.load_settings import load
-from cortex.system import socket_owner
 
 
 @click.command(cls=CommandLine, remote=True)
@@ -43,8 +43,8 @@ def ui(ctx: click.Context, *, no_open: bool) -> int:
         return 0
 
     # Imported here, so that the help starts fast.
-    from cortex.dashboard.link_login import IDLE_MINUTES, LINK_MINUTES
-    from cortex.dashboard.local_server import serve_dashboard
+    from cortex.server.dashboard.link_login import IDLE_MINUTES, LINK_MINUTES
+    from cortex.server.dashboard.local_server import serve_dashboard
 
     checks_user = socket_owner.can_identify_browser()
 

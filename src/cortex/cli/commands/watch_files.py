@@ -6,9 +6,9 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
+from cortex.base.plurals import counted
 from cortex.cli import terminal
 from cortex.errors import CortexError
-from cortex.plurals import counted
 
 WATCH_PAUSE_SECONDS = 0.5
 # A pause is at least so many times as long as the work before it: a large folder is looked at less often.

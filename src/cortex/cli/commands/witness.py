@@ -37,9 +37,9 @@ def serve(ctx: click.Context, host: str, port: int, state: Path | None, logs: Pa
 
     import msgspec
 
+    from cortex.base.system import private_files
     from cortex.cli import terminal
-    from cortex.system import private_files
-    from cortex.witness_server import http
+    from cortex.ledger.witness_server import http
 
     given = globals_of(ctx)
     home = load(given).settings.home

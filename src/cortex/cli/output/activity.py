@@ -2,14 +2,14 @@
 
 from collections.abc import Iterator, Sequence
 
-from cortex import times
+from cortex.base import times
+from cortex.base.ids import short
+from cortex.base.plurals import counted
 from cortex.cli.output.plain import details
 from cortex.cli.terminal import Screen, cells, one_line, wrap
-from cortex.ids import short
 from cortex.memory.recall.fact_lines import age
 from cortex.ops.activity.labels import describe_event, describe_state
 from cortex.ops.activity.model import Activity, ActivityEvent, ActivityTotal, AgentSession, ClientActivity, ToldFact
-from cortex.plurals import counted
 
 INSTALL_HINT = "`cortex install` connects Claude Code, Codex, Cursor and others"
 

@@ -5,12 +5,12 @@ import shlex
 from collections.abc import Iterator
 from pathlib import Path
 
+from cortex.base.ids import short
+from cortex.base.plurals import counted
+from cortex.base.system.invocation import current_folder
 from cortex.cli.terminal import Screen, one_line
-from cortex.ids import short
 from cortex.importers import document_names
 from cortex.ops.facts.audit import AuditedProject, AuditReport, AuditSuggestion, edit_command
-from cortex.plurals import counted
-from cortex.system.invocation import current_folder
 
 
 def report(found: AuditReport, screen: Screen) -> Iterator[str]:

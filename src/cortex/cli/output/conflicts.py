@@ -3,13 +3,13 @@
 import json
 from collections.abc import Iterator
 
+from cortex.base.ids import short
+from cortex.base.plurals import counted
 from cortex.cli.terminal import Screen, one_line
-from cortex.ids import short
 from cortex.memory.anchors.stored import summarize_records
 from cortex.ops.cluster.check import ClusterCheck, PeerCheck
 from cortex.ops.cluster.conflicts import ConflictList, ConflictSide, SettledConflict
 from cortex.ops.cluster.rejoin import Rejoined
-from cortex.plurals import counted
 
 
 def render_conflicts(page: ConflictList, screen: Screen) -> Iterator[str]:

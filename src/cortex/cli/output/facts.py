@@ -5,11 +5,12 @@ from typing import TYPE_CHECKING
 
 from msgspec import structs
 
+from cortex.base.ids import short
+from cortex.base.plurals import counted
 from cortex.cli.output import votes
 from cortex.cli.output.later_facts import later_lines
 from cortex.cli.output.plain import details
 from cortex.cli.terminal import Screen, Spans, block, cells, one_line, printable, wrap
-from cortex.ids import short
 from cortex.memory.anchors.lines import format_anchors, summarize_anchors
 from cortex.memory.anchors.stored import strip_records
 from cortex.memory.captured import is_candidate
@@ -29,7 +30,6 @@ from cortex.memory.model import (
 from cortex.memory.recall.fact_lines import age
 from cortex.memory.replacements import read_link, strip_links
 from cortex.ops.facts.replacing import describe_undo
-from cortex.plurals import counted
 
 if TYPE_CHECKING:  # a command imports only the operation that it runs
     from cortex.memory.recall.briefings import Briefing

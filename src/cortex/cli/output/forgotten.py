@@ -2,11 +2,11 @@
 
 from collections.abc import Iterator
 
+from cortex.base.plurals import counted
 from cortex.cli.output import facts
 from cortex.cli.terminal import Screen, one_line
 from cortex.ops.facts.forget_many import ForgottenFacts
 from cortex.ops.facts.retract_many import RetractedFacts
-from cortex.plurals import counted
 
 _PREVIEW_CHARS = 300
 

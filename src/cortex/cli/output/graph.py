@@ -2,11 +2,11 @@
 
 from collections.abc import Iterable, Iterator
 
+from cortex.base.ids import short
+from cortex.base.plurals import counted
 from cortex.cli.terminal import Screen, cells, one_line
-from cortex.ids import short
 from cortex.memory.graph.traversal import EntitySummary, GraphEdge
 from cortex.ops.facts.graph import EntityList, EntityPath, Neighbourhood
-from cortex.plurals import counted
 
 
 def entities(found: EntityList, screen: Screen) -> Iterator[str]:

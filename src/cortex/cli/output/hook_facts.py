@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
+from cortex.base.ids import short
 from cortex.cli.terminal import Screen, one_line
-from cortex.ids import short
 from cortex.memory.prompts.selection import HookFacts
 
 

@@ -3,12 +3,12 @@
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
+from cortex.base.ids import short
+from cortex.base.plurals import counted
 from cortex.cli.output import plain
 from cortex.cli.terminal import Screen, one_line
-from cortex.ids import short
 from cortex.ops.sync.devices import describe_device
 from cortex.ops.sync.hub_status import HubStatus, describe_lag
-from cortex.plurals import counted
 
 if TYPE_CHECKING:  # `status` should not import the operations on hubs
     from cortex.ops.sync.hub import HubSynced

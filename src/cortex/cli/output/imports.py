@@ -3,12 +3,12 @@
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.plurals import counted
 from cortex.cli.terminal import Screen, one_line
 from cortex.importers.sources.folders import SkippedFile
 from cortex.ops.transfer.import_cortex4_votes import TrustImported
 from cortex.ops.transfer.import_request import FileImported, ImportReport
-from cortex.plurals import counted
 
 # Of more files than these, only those with a remark have a line.
 _FILES_LISTED = 50

@@ -2,11 +2,11 @@
 
 from collections.abc import Iterator
 
+from cortex.base.ids import short
+from cortex.base.quoting import abridge
 from cortex.cli.terminal import Screen, one_line
-from cortex.ids import short
 from cortex.memory.model import LATER_LABEL, Fact
 from cortex.memory.recall.fact_lines import age
-from cortex.quoting import abridge
 
 _TEXT_CHARS_MAX = 400
 

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from msgspec import structs
 
+from cortex.base.plurals import counted
 from cortex.cli import terminal
 from cortex.cli.output.plain import details
 from cortex.cli.output.votes_log import findings, vouched
@@ -13,7 +14,6 @@ from cortex.memory.recall.fact_lines import age
 from cortex.ops.ledger.ledger import ExportedLedger, LedgerHead, LedgerHistory, ProofOfFact
 from cortex.ops.ledger.verify_external import ExternalReport
 from cortex.ops.node.database_file import Initialized
-from cortex.plurals import counted
 
 
 def verification(report: Verification, screen: Screen) -> Iterator[str]:

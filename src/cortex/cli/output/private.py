@@ -2,10 +2,10 @@
 
 from collections.abc import Iterator
 
+from cortex.base.ids import short
+from cortex.base.quoting import abridge
 from cortex.cli.terminal import Screen, one_line
-from cortex.ids import short
 from cortex.ops.private.sharing import SharedFacts
-from cortex.quoting import abridge
 
 _SHOWN_CHARS = 70
 

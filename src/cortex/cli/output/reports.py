@@ -4,13 +4,13 @@ import shlex
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.plurals import counted
 from cortex.cli.output import activity, hub, plain
 from cortex.cli.terminal import Screen, one_line
 from cortex.memory.recall.fact_lines import age
 from cortex.ops.node.database_file import Status, VotesFigures
 from cortex.ops.verification.run_history import LastRun
-from cortex.plurals import counted
 
 if TYPE_CHECKING:  # `status` should not import these operations
     from cortex.ops.node.doctor import Diagnosis

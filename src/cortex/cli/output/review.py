@@ -3,12 +3,12 @@
 from collections.abc import Iterator
 from itertools import zip_longest
 
+from cortex.base.ids import short
+from cortex.base.plurals import counted
 from cortex.cli import terminal
 from cortex.cli.terminal import Screen
-from cortex.ids import short
 from cortex.memory.recall.fact_lines import age
 from cortex.ops.review.model import ReviewFact, ReviewItem, ReviewOutcome, ReviewQueue
-from cortex.plurals import counted
 
 # Limits of the short form, in which a page has several items.
 FACT_LINES_MAX = 5

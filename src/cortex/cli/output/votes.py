@@ -3,10 +3,10 @@
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Any
 
-from cortex import plurals
+from cortex.base import plurals
+from cortex.base.ids import short
 from cortex.cli.output.plain import details
 from cortex.cli.terminal import Screen, cells, one_line
-from cortex.ids import short
 from cortex.memory.recall.fact_lines import age
 from cortex.ops.votes.last_resolution import WORDS, AdminResolution
 

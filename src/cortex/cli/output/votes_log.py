@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 
+from cortex.base.plurals import counted
 from cortex.cli import terminal
 from cortex.cli.output.plain import details
 from cortex.cli.terminal import Screen, one_line
@@ -15,7 +16,6 @@ from cortex.ops.votes.exports import ExportedVotes, VoteExports
 from cortex.ops.votes.history_and_proofs import ProofOfVote, VoteHistory, VoteLogEntry
 from cortex.ops.votes.log import VoteLogHead
 from cortex.ops.votes.resubmit import LeftBallot, Resubmitted
-from cortex.plurals import counted
 
 _OUTCOMES = {"cosigned": "✓ cosigned by", "kept": "✓ kept by", "seen": "✗ refused by", "failed": "– not had:"}
 

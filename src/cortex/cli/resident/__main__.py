@@ -1,4 +1,4 @@
-"""The entry point of the resident process, which `cortex.resident` starts."""
+"""The entry point of the resident process, which `cortex.base.resident` starts."""
 
 from cortex.cli.resident.installed_files import InstalledFiles
 

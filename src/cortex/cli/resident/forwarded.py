@@ -10,8 +10,8 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Any, TextIO, cast
 
+from cortex.base.system.invocation import Invocation, RunLocally, StreamName
 from cortex.cli.thin_client import identify_path
-from cortex.system.invocation import Invocation, RunLocally, StreamName
 
 HEARTBEAT_SECONDS = 1.0
 # A client that waits longer for its input runs the command itself, so that it does not keep this process alive.

@@ -3,7 +3,7 @@
 import os
 import sys
 
-from cortex.channel import PACKAGE
+from cortex.base.channel import PACKAGE
 
 _UNUSED_FOLDERS = ("__pycache__", "bench", "dashboard")
 

@@ -5,13 +5,13 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from cortex.embed import choose, model_files
-from cortex.embed.model_files import LocalModel
+from cortex.base.system.files import stat_or_none
 from cortex.errors import CortexError
-from cortex.system.files import stat_or_none
+from cortex.retrieval.embed import choose, model_files
+from cortex.retrieval.embed.model_files import LocalModel
 
 if TYPE_CHECKING:
-    from cortex.embed.embedder import Embedder
+    from cortex.retrieval.embed.embedder import Embedder
 
 # While another model is in use, one that was not used for this long is released.
 UNUSED_SECONDS = 60

@@ -14,17 +14,17 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Any, NoReturn
 
-from cortex import limits, resident
+from cortex.base import limits, resident
+from cortex.base.system import invocation, machine, process_memory
+from cortex.base.system.daemon import endpoint
+from cortex.base.system.daemon.files import DaemonFiles
+from cortex.base.system.daemon.server import CLOSE_SECONDS, DaemonServer, run_alone
 from cortex.cli import thin_client
 from cortex.cli.resident.forwarded import ForwardedInvocation
 from cortex.cli.resident.installed_files import InstalledFiles
 from cortex.cli.resident.models import HeldModels
-from cortex.embed import choose, model_files
 from cortex.errors import CortexError
-from cortex.system import invocation, machine, process_memory
-from cortex.system.daemon import endpoint
-from cortex.system.daemon.files import DaemonFiles
-from cortex.system.daemon.server import CLOSE_SECONDS, DaemonServer, run_alone
+from cortex.retrieval.embed import choose, model_files
 
 IDLE_SECONDS = 600
 # Further clients run their commands themselves.
@@ -45,7 +45,7 @@ _PRELOADED = (
     "cortex.integrations.hooks.recall",
     "cortex.integrations.hooks.recall_by_meaning",
     "cortex.integrations.hooks.review_notice",
-    "cortex.index.vector_index",
+    "cortex.retrieval.index.vector_index",
 )
 
 logger = logging.getLogger("cortex.resident")

@@ -6,6 +6,7 @@ from typing import Any
 
 from msgspec import structs
 
+from cortex.base.plurals import counted
 from cortex.cli.review.keyboard import DOWN, ENTER, UP
 from cortex.errors import CortexError
 from cortex.ops.operation import Request
@@ -20,7 +21,6 @@ from cortex.ops.review.model import (
     ReviewQueue,
     UndoReview,
 )
-from cortex.plurals import counted
 
 DIGITS = "1234567890"
 SKIPPED = "Skipped."

@@ -4,13 +4,13 @@ import os
 import shutil
 from typing import Any
 
+from cortex.base.plurals import counted
 from cortex.cli import exit_codes, terminal
 from cortex.cli.review import keyboard, page
 from cortex.cli.review.session import ReviewSession
 from cortex.cli.run import call_operation
 from cortex.ops.operation import Request
 from cortex.ops.review.model import ListReview, ReviewItem
-from cortex.plurals import counted
 from cortex.settings import Settings
 
 _OTHER_SCREEN, _USUAL_SCREEN, _CLEAR = b"\x1b[?1049h", b"\x1b[?1049l", b"\x1b[H\x1b[2J"

@@ -15,10 +15,10 @@ from cortex.errors import Conflict, Forbidden, Invalid, NotFound, Unavailable
 from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered
 from cortex.ops.votes import vote_checker
-from cortex.trust import checkpoint_signing
-from cortex.trust import log as logs
-from cortex.trust.apply import Applied
-from cortex.trust.events import Ballot
+from cortex.votes import checkpoint_signing
+from cortex.votes import log as logs
+from cortex.votes.apply import Applied
+from cortex.votes.events import Ballot
 
 # Facts wait for the same writer.
 TRANSACTION_SECONDS = 0.1

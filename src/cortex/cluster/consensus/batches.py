@@ -10,8 +10,8 @@ from cortex.errors import Conflict, Invalid, TooLarge, Unavailable
 from cortex.ops import clock_check
 from cortex.ops.journal import EventsOrdered
 from cortex.ops.node.api_key_records import ApiKeyRecord, KeysChanged
-from cortex.trust import events
-from cortex.trust.events import AgentRegistered, Ballot, LogRestored, Signed
+from cortex.votes import events
+from cortex.votes.events import AgentRegistered, Ballot, LogRestored, Signed
 
 FORMAT_VERSION: Literal[1] = 1
 BATCH_COMMANDS_MAX = 256

@@ -7,7 +7,8 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
-from cortex import metrics
+from cortex.base import metrics
+from cortex.base.system import private_files
 from cortex.cluster.consensus import snapshot
 from cortex.cluster.consensus.apply import START_ANEW, AnswerReader, HistoryRolledBack, apply_batches
 from cortex.cluster.consensus.batches import CommandBatch, OrderHalted
@@ -17,8 +18,7 @@ from cortex.cluster.consensus.reports import MemberReport, decode_reports
 from cortex.db.connect import Tx, integer
 from cortex.errors import CortexError, Unavailable
 from cortex.ops.context import Context
-from cortex.system import private_files
-from cortex.trust import log as logs
+from cortex.votes import log as logs
 
 FetchSnapshot = Callable[[str, Path], Awaitable[None]]
 ListMembers = Callable[[], Collection[str]]

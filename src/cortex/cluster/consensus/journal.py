@@ -11,7 +11,7 @@ from typing import Literal, TypeVar, cast
 
 from msgspec import Struct
 
-from cortex import metrics
+from cortex.base import metrics
 from cortex.cluster.consensus import batches, lifecycle, reports
 from cortex.cluster.consensus.apply import AnswerReader, StaleDecision
 from cortex.cluster.consensus.batches import OrderHalted

@@ -12,8 +12,8 @@ from cortex.ops.context import Context
 from cortex.ops.journal import ClusterOrder, Proposal
 from cortex.ops.node import api_key_records
 from cortex.ops.node.api_key_records import ApiKeyRecord, KeysChanged
-from cortex.trust import checkpoint_signing
-from cortex.trust import log as logs
+from cortex.votes import checkpoint_signing
+from cortex.votes import log as logs
 
 # So many keys fit a batch, even with the longest lists of projects.
 SHARED_KEYS_MAX = 10

@@ -9,9 +9,9 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
+from cortex.base.system import file_lock, private_files
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Unavailable
-from cortex.system import file_lock, private_files
 
 LOCK_WAIT_SECONDS = 1.0
 

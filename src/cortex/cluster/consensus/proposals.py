@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 from msgspec import Raw
 
-from cortex import limits
+from cortex.base import limits
 from cortex.cluster.consensus import batches
 from cortex.cluster.consensus.apply import AnswerReader, StaleDecision
 from cortex.cluster.consensus.batches import BATCH_BYTES_MAX, BATCH_COMMANDS_MAX, FORMAT_VERSION, CommandBatch

@@ -15,7 +15,7 @@ from typing import Any, Literal, TypeVar, cast
 import msgspec
 from msgspec import Struct
 
-from cortex import times
+from cortex.base import times
 from cortex.cluster.consensus import batches
 from cortex.cluster.consensus.apply import StaleDecision
 from cortex.cluster.consensus.position import is_member_running
@@ -26,7 +26,7 @@ from cortex.errors import BY_KIND, CortexError, Invalid, Unavailable
 from cortex.ops import clock_check, journal
 from cortex.ops.context import Context
 from cortex.ops.journal import ClusterOrder, EventsOrdered, OutcomeUnknown, Proposal
-from cortex.trust.apply import Applied
+from cortex.votes.apply import Applied
 
 IDLE_POLL_SECONDS = 0.1
 BUSY_POLL_SECONDS = 0.003

@@ -7,7 +7,7 @@ from functools import lru_cache
 import msgspec
 from msgspec import Struct
 
-from cortex import times
+from cortex.base import times
 from cortex.cluster.consensus.position import OrderPosition
 from cortex.ops.clock_check import CLOCK_AHEAD_SECONDS
 

@@ -7,15 +7,15 @@ from typing import Annotated, Any
 import msgspec
 from msgspec import Meta, Struct
 
+from cortex.base.system import files, private_files
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
 from cortex.ledger.checkpoint import SEED_BYTES, Signer
 from cortex.ops.agents import signing
 from cortex.ops.context import Context
-from cortex.system import files, private_files
-from cortex.trust import log as logs
-from cortex.trust.keys import agent_keys
-from cortex.trust.keys.agent_keys import AgentKey
+from cortex.votes import log as logs
+from cortex.votes.keys import agent_keys
+from cortex.votes.keys.agent_keys import AgentKey
 
 _Seed = Annotated[bytes, Meta(min_length=SEED_BYTES, max_length=SEED_BYTES)]
 

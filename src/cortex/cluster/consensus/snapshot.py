@@ -14,8 +14,8 @@ from cortex.errors import Conflict, Corrupt, Unavailable
 from cortex.ledger import verified_state
 from cortex.ops.context import Context
 from cortex.ops.node import api_key_records
-from cortex.trust import checkpoint_signing
-from cortex.trust import log as logs
+from cortex.votes import checkpoint_signing
+from cortex.votes import log as logs
 
 # What apply derives from the log. A snapshot replaces these, extends vote_ledger, and is merged into api_key.
 _DERIVED = ("vote_log", "vote_tree", "vote_agent", "vote_key", "vote_current", "vote_tally", "vote_judged")

@@ -6,7 +6,7 @@ from collections.abc import Collection
 from ipaddress import ip_address
 from urllib.parse import urlsplit
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import Invalid, Unavailable
 from cortex.settings import Settings
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from msgspec import Struct
 
+from cortex.base.system import files
 from cortex.errors import Invalid, Unavailable
-from cortex.system import files
 
 try:
     from cryptography import x509

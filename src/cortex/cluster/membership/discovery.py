@@ -12,13 +12,13 @@ import httpx2
 import msgspec
 from msgspec import Struct
 
+from cortex.base.system import files, private_files
 from cortex.cluster.membership import addresses
 from cortex.cluster.membership.client import CONNECT_SECONDS
 from cortex.cluster.membership.messages import PATH_PREFIX, decode_error, decode_message
 from cortex.cluster.membership.roster import Roster, format_address
 from cortex.errors import Conflict, Invalid, TooLarge, Unauthenticated, Unavailable
 from cortex.settings import Settings
-from cortex.system import files, private_files
 
 TOPIC = "discover"
 # Anyone who sees a signed message can try guesses offline.

@@ -8,12 +8,12 @@ from contextlib import ExitStack, contextmanager, suppress
 
 import msgspec
 
+from cortex.base.system import file_lock, files, private_files
 from cortex.cluster.membership import certificates
 from cortex.cluster.membership.certificates import CertificateAuthority
 from cortex.cluster.membership.roster import Roster, RosterEntry
 from cortex.errors import Unavailable
 from cortex.settings import Settings
-from cortex.system import file_lock, files, private_files
 
 REPAIR_HINT = "`cortex cluster leave --force` makes this file a single node, which can join again: docs/runbook.md"
 

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from cortex import times
+from cortex.base import times
 from cortex.cluster.consensus import lifecycle, shared_keys, snapshot
 from cortex.cluster.etcd import external, program
 from cortex.cluster.membership import addresses, certificates, status, tables, tokens

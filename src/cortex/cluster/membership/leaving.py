@@ -17,7 +17,7 @@ from cortex.ops.cluster.membership import LeaveCluster
 from cortex.ops.cluster.model import MembershipChange
 from cortex.ops.cluster.status import read_stored_status
 from cortex.ops.context import Context
-from cortex.trust import checkpoint_signing
+from cortex.votes import checkpoint_signing
 
 # etcd changes its members only after they have been connected for five seconds.
 PATIENCE_SECONDS = 15

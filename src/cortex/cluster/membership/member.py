@@ -12,7 +12,7 @@ from typing import Any
 
 from msgspec import structs
 
-from cortex import metrics
+from cortex.base import metrics
 from cortex.cluster.consensus.journal import ClusterJournal
 from cortex.cluster.etcd import external, members, program
 from cortex.cluster.etcd.client import EtcdClient, EtcdError

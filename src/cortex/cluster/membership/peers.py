@@ -4,7 +4,7 @@ import logging
 import time
 from dataclasses import dataclass
 
-from cortex import times
+from cortex.base import times
 from cortex.cluster.membership.client import MemberClient
 from cortex.cluster.membership.folder import MemberFolder
 from cortex.cluster.membership.messages import Heartbeat, decode_message

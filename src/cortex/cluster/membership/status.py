@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 
-from cortex import metrics
+from cortex.base import metrics
 from cortex.cluster.membership.messages import Heartbeat
 from cortex.cluster.membership.peers import PeerContact
 from cortex.cluster.membership.roster import Roster, RosterEntry

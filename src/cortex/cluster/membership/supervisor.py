@@ -4,14 +4,14 @@ import asyncio
 import logging
 import time
 
-from cortex import metrics
+from cortex.base import metrics
+from cortex.base.system import private_files
 from cortex.cluster.etcd.members import EtcdStatus
 from cortex.cluster.etcd.process import EtcdProcess
 from cortex.cluster.membership.messages import decode_message
 from cortex.cluster.membership.peers import PeerDirectory
 from cortex.cluster.membership.roster import format_address
 from cortex.errors import CortexError, Unavailable
-from cortex.system import private_files
 
 RETRY_SECONDS = 0.5
 RESTART_SECONDS_MAX = 10

@@ -2,12 +2,12 @@
 
 from collections.abc import Sequence
 
-from cortex._version import __version__
+from cortex.base.version import __version__
 from cortex.cluster.membership.messages import Heartbeat
 from cortex.cluster.membership.roster import Roster, RosterEntry
 from cortex.db.connect import Tx, integer
 from cortex.ops.cluster.model import ClusterNode
-from cortex.trust import log as votes_log
+from cortex.votes import log as votes_log
 
 # The random end of an origin is enough to tell it from the others.
 _ORIGIN_CHARS = 16

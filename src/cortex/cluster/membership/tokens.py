@@ -9,9 +9,9 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
+from cortex.base.system import private_files
 from cortex.cluster.membership.roster import RosterEntry
 from cortex.errors import Invalid, TooLarge, Unauthenticated, Unavailable
-from cortex.system import private_files
 
 TOKENS_MAX = 100
 

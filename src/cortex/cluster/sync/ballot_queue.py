@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct, structs
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx, integer, value
 from cortex.errors import CortexError, Forbidden, IdConflict, Unavailable
 from cortex.memory import lookup, vote_target
@@ -22,7 +22,7 @@ from cortex.ops.sync.hub_status import REFUSED_VOTES_MAX
 from cortex.ops.votes import ballots, vote_checker
 from cortex.ops.votes.ballots import CountedVote
 from cortex.ops.votes.vote_checker import NewVote, name_item_in_errors
-from cortex.trust.keys.keyring import EventSigner
+from cortex.votes.keys.keyring import EventSigner
 
 WAITING_MAX = 100_000
 # Votes sent in one request; a larger batch still goes whole.

@@ -9,7 +9,8 @@ from typing import Any
 
 from msgspec import Struct, structs
 
-from cortex import limits, times
+from cortex.base import limits, times
+from cortex.base.system import machine
 from cortex.cluster.sync import ballot_queue, device_log
 from cortex.cluster.sync.ballot_queue import QueuedVote
 from cortex.cluster.sync.loop import SyncLoop
@@ -46,7 +47,6 @@ from cortex.ops.verification.schedule import claim
 from cortex.ops.votes.ballots import CastVote, CastVotes, CountedVote, CountedVotes
 from cortex.ops.votes.fact_votes import ReadVotes
 from cortex.ops.votes.vote_checker import NewVote
-from cortex.system import machine
 
 # How long a vote waits for the hub's answer before it is reported as queued.
 VOTE_SECONDS = 3

@@ -4,13 +4,13 @@ import json
 
 from msgspec import structs
 
+from cortex.base.system import private_files
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
 from cortex.ledger import chain, checkpoint, checkpoint_signing, merkle
 from cortex.ledger.exchange.messages import SyncMessage
 from cortex.ops.context import Context
 from cortex.ops.sync import hub_file, hub_state
-from cortex.system import private_files
 
 # Beside the database, so that putting an older database back does not take it along.
 _POSITION_FILE = "position.json"

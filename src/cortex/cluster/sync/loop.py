@@ -12,7 +12,8 @@ from typing import Any, TypeVar
 
 from msgspec import Struct, structs
 
-from cortex import metrics
+from cortex.base import metrics
+from cortex.base.progress import Progress, silent
 from cortex.cluster.sync import missing_facts
 from cortex.cluster.sync.loop_thread import LoopThread
 from cortex.cluster.sync.peer import Peer, PeerConnection
@@ -25,7 +26,6 @@ from cortex.ops.context import Context
 from cortex.ops.operation import Operation, Request
 from cortex.ops.sync import round_log
 from cortex.ops.sync.handle import Confirmations, PeerState, RoundResult
-from cortex.progress import Progress, silent
 
 POLL_SECONDS = 0.05
 PEER_LIST_SECONDS = 1

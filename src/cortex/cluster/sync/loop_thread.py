@@ -6,8 +6,8 @@ from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
 from typing import Any, TypeVar
 
+from cortex.base.system import invocation
 from cortex.errors import Unavailable
-from cortex.system import invocation
 
 STOP_SECONDS = 5
 

@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 from msgspec import Struct
 
-from cortex import ids
+from cortex.base import ids
 from cortex.db.connect import Tx, value
 from cortex.errors import CortexError, Forgotten, RevisionConflict
 from cortex.ops.context import Context

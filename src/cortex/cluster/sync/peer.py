@@ -8,14 +8,14 @@ import httpx2
 import msgspec
 from msgspec import Struct
 
-from cortex import limits, metrics
-from cortex._version import __version__
+from cortex.base import limits, metrics
+from cortex.base.system.http_post import is_here
+from cortex.base.version import __version__
 from cortex.errors import Invalid, TooLarge, Unavailable
 from cortex.ops.catalog import BY_REQUEST
 from cortex.ops.client import http
 from cortex.ops.operation import Request
 from cortex.ops.sync import compression
-from cortex.system.http_post import is_here
 
 CONNECT_SECONDS = 5
 # How long a peer may stay silent. A large message has to be stored before it is answered.

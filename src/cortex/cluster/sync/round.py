@@ -2,6 +2,7 @@
 
 from collections.abc import Awaitable, Callable
 
+from cortex.base.progress import Progress
 from cortex.cluster.sync.peer import PeerConnection
 from cortex.errors import Corrupt, Forbidden, Invalid, Unavailable
 from cortex.ledger.exchange import heads
@@ -9,7 +10,6 @@ from cortex.ledger.exchange.heads import Comparison
 from cortex.ledger.exchange.messages import SyncMessage
 from cortex.ops.context import Context
 from cortex.ops.sync.exchange import ExchangeSide, decode_message, encode_message, log_sizes
-from cortex.progress import Progress
 
 # Messages in a row that may move nothing before the round is given up.
 IDLE_MESSAGES_MAX = 3

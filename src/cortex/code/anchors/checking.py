@@ -5,7 +5,11 @@ import time
 
 from msgspec.structs import replace
 
-from cortex.anchors import Anchor, AnchorRecord, leave_unchecked
+from cortex.base.anchors import Anchor, AnchorRecord, leave_unchecked
+from cortex.base.progress import silent
+from cortex.base.quoting import abridge
+from cortex.base.sensitive import credentials
+from cortex.base.sensitive.match import redact
 from cortex.code.anchors.comparing import CodeComparer
 from cortex.code.anchors.history import trace_unit
 from cortex.code.anchors.jobs import CheckedAnchor
@@ -14,10 +18,6 @@ from cortex.code.anchors.successors import SCORE_AFTER_DELETION, SuccessorSearch
 from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.worker.context import JobContext
 from cortex.errors import NotFound, TimedOut, TooLarge, Unavailable
-from cortex.progress import silent
-from cortex.quoting import abridge
-from cortex.sensitive import credentials
-from cortex.sensitive.match import redact
 
 DIFF_LINES_MAX = 40
 _DIFF_LINE_CHARS_MAX = 200

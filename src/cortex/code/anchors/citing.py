@@ -4,7 +4,7 @@ import math
 import posixpath
 from collections.abc import Sequence
 
-from cortex.anchors import format_address
+from cortex.base.anchors import format_address
 from cortex.code.anchors.reader import PlacedUnit, UnitReader
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.lookup import find_units

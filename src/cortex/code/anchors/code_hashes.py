@@ -9,9 +9,9 @@ from tree_sitter import Tree
 
 from cortex.code.anchors.syntax_shapes import Shape, read_shape
 from cortex.code.anchors.token_shapes import TOKEN_READERS
+from cortex.code.syntax.parsing import parse_source
 from cortex.code.units import Unit
 from cortex.errors import ParseError
-from cortex.syntax.parsing import parse_source
 
 # A syntax tree takes up to a hundred times the bytes of its source.
 HASHED_BYTES_MAX = 512 << 10

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from functools import cached_property
 from weakref import WeakKeyDictionary
 
-from cortex.anchors import Anchor, AnchorRecord, format_address
+from cortex.base.anchors import Anchor, AnchorRecord, format_address
 from cortex.code.anchors.checking import AnchorChecker
 from cortex.code.anchors.comparing import CodeComparer, UnitVersion
 from cortex.code.anchors.jobs import CheckedAnchor

@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from cortex.anchors import AnchorRecord, leave_unchecked
+from cortex.base.anchors import AnchorRecord, leave_unchecked
 from cortex.code.anchors import citing, edits, jobs
 from cortex.code.anchors.checking import AnchorChecker
 from cortex.code.anchors.comparing import CodeComparer

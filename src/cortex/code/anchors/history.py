@@ -6,7 +6,7 @@ from weakref import WeakKeyDictionary
 
 from msgspec.structs import replace
 
-from cortex.anchors import AnchorRecord
+from cortex.base.anchors import AnchorRecord
 from cortex.code.anchors.reader import UnitReader
 from cortex.code.anchors.successors import SuccessorSearch
 from cortex.code.trees.git import Git

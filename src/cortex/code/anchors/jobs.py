@@ -2,7 +2,7 @@
 
 from msgspec import Struct
 
-from cortex.anchors import Anchor, AnchorRecord
+from cortex.base.anchors import Anchor, AnchorRecord
 from cortex.code.jobs import TreeJob
 
 

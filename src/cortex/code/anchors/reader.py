@@ -7,8 +7,10 @@ from contextlib import suppress
 from functools import lru_cache, partial
 from typing import NamedTuple
 
-from cortex.anchors import AnchorRecord
+from cortex.base.anchors import AnchorRecord
+from cortex.base.progress import Progress, silent
 from cortex.code.index.view import IndexedTree
+from cortex.code.syntax.decoding import normalize_source
 from cortex.code.trees.git import GitHead
 from cortex.code.trees.model import FileEntry
 from cortex.code.trees.tree import Tree
@@ -18,8 +20,6 @@ from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.workspaces.access import JobTarget, OpenedTree
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import TooLarge, Unavailable
-from cortex.progress import Progress, silent
-from cortex.syntax.decoding import normalize_source
 
 # Catching up with this many edited files does not count as building an index.
 EDITED_FILES_MAX = 30

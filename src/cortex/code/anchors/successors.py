@@ -9,7 +9,7 @@ from itertools import pairwise
 
 from msgspec.structs import replace
 
-from cortex.anchors import AnchorRecord
+from cortex.base.anchors import AnchorRecord
 from cortex.code.anchors.reader import PlacedUnit, UnitReader
 from cortex.code.answers.inquiry import is_anonymous
 from cortex.code.search.terms import split_words

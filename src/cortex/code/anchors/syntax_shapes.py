@@ -12,7 +12,7 @@ from typing import TypeAlias
 
 from tree_sitter import Node
 
-from cortex.syntax.parsing import parse_source
+from cortex.code.syntax.parsing import parse_source
 
 # A token, or a node's type followed by its parts.
 Shape: TypeAlias = "str | list[Shape]"

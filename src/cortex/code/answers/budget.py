@@ -7,11 +7,11 @@ from typing import TypeVar
 from msgspec import Struct
 from msgspec.structs import asdict, replace
 
-from cortex import token_count
+from cortex.base import token_count
+from cortex.base.quoting import abridge
 from cortex.code.answers.graph_formats import NOTATIONS
 from cortex.code.answers.results import CodeAnswer, CodeGraph, UnitDetails, UnitListing
 from cortex.code.answers.text import format_uncut
-from cortex.quoting import abridge
 
 A = TypeVar("A", bound=CodeAnswer)
 

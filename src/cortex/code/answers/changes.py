@@ -13,10 +13,10 @@ from cortex.code.answers.results import ChangedUnit, ChangeKind
 from cortex.code.answers.steps import UnitStep, merge_edges
 from cortex.code.resolve.edges import CodeEdge
 from cortex.code.resolve.resolver import Resolver
+from cortex.code.syntax.decoding import decode_source
 from cortex.code.trees import paths
 from cortex.code.trees.tree import Tree
 from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, TYPE_KINDS, VARIABLE_KINDS, Unit, UnitId
-from cortex.syntax.decoding import decode_source
 
 _COMMENT = re.compile(r"\s*(//|/\*|\*/|[#*]( |$))")
 # One line, or several if it opens a bracket.

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from cortex.base.system import process_memory
 from cortex.code.answers.dependencies import list_importers, list_imports
 from cortex.code.answers.graph_formats import NOTATIONS
 from cortex.code.answers.inquiry import Inquiry, file_unit
@@ -19,7 +20,6 @@ from cortex.code.resolve.cache import PROCESS_CACHE
 from cortex.code.resolve.edges import CERTAINTIES, CodeEdge
 from cortex.code.resolve.resolver import choose_graph_level
 from cortex.code.units import MODULE_UNIT, UnitId
-from cortex.system import process_memory
 
 _LARGE_GRAPH_CALLERS = 10_000
 

@@ -3,8 +3,8 @@
 import re
 from collections.abc import Sequence
 
+from cortex.base.quoting import flatten, quote
 from cortex.code.answers.results import CodeLink, CodeNode
-from cortex.quoting import flatten, quote
 
 # Mermaid reads HTML and Markdown even inside quotes, so `__init__` would turn bold.
 _MERMAID_SPECIAL = re.compile(r"[^\w ./-]|(?<![^\W_])_|_(?![^\W_])")

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from cortex.base.plurals import counted
 from cortex.code.answers.changes import UnitChange, find_dangling_uses, list_effective_changes, list_use_edges
 from cortex.code.answers.inquiry import Inquiry, file_unit
 from cortex.code.answers.lookup import find_code_units
@@ -27,7 +28,6 @@ from cortex.code.trees import paths
 from cortex.code.trees.model import name_some
 from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, UnitId
 from cortex.errors import Invalid
-from cortex.plurals import counted
 
 # Each threshold that is reached adds a point of risk.
 _AFFECTED_UNITS = (5, 20, 100)

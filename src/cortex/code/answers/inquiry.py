@@ -13,10 +13,10 @@ from cortex.code.answers.results import CodeAnswer, EdgeCounts, UnitLocation, Un
 from cortex.code.index.view import IndexedTree
 from cortex.code.languages.registry import WITH_EDGES
 from cortex.code.resolve.edges import CodeEdge, EdgeList
+from cortex.code.syntax.decoding import decode_source, is_binary
 from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, TYPE_KINDS, VARIABLE_KINDS, Unit, UnitId
 from cortex.code.workspaces.access import OpenedTree
 from cortex.errors import Invalid
-from cortex.syntax.decoding import decode_source, is_binary
 
 A = TypeVar("A", bound=CodeAnswer)
 T = TypeVar("T")

@@ -5,6 +5,7 @@ from itertools import islice
 
 from msgspec.structs import asdict, replace
 
+from cortex.base.quoting import abridge
 from cortex.code.answers.budget import fit_listing
 from cortex.code.answers.inquiry import Inquiry, is_anonymous
 from cortex.code.answers.lookup import find_units
@@ -13,7 +14,6 @@ from cortex.code.answers.results import UnitDetails, UnitListing
 from cortex.code.sessions.guards import guard_read
 from cortex.code.units import MODULE_UNIT, UnitId
 from cortex.errors import Invalid
-from cortex.quoting import abridge
 
 # The least that the heading of a unit takes.
 _HEADING_TOKENS_MIN = 4

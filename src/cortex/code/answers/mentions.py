@@ -7,8 +7,8 @@ from itertools import chain, islice
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.search import rows
 from cortex.code.search.terms import list_terms
+from cortex.code.syntax.decoding import decode_source
 from cortex.code.units import MODULE_UNIT, UnitId
-from cortex.syntax.decoding import decode_source
 
 # Configuration, templates, and languages whose calls are not followed.
 UNFOLLOWED_FILE = re.compile(

@@ -13,7 +13,8 @@ from typing import NamedTuple
 
 import msgspec
 
-from cortex import token_count
+from cortex.base import token_count
+from cortex.base.quoting import label
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.lookup import find_code_files
 from cortex.code.answers.questions import DrawCodeMap
@@ -24,7 +25,6 @@ from cortex.code.form import keys
 from cortex.code.index import rankings
 from cortex.code.trees import paths
 from cortex.code.units import MODULE_UNIT, TYPE_KINDS, Unit
-from cortex.quoting import label
 
 # Up to this many files are all read. Of more, those that define the most mentioned names.
 _READ_FILES_MAX = 120

@@ -4,7 +4,7 @@ from typing import Annotated, ClassVar, TypeVar
 
 from msgspec import Meta, Struct
 
-from cortex import limits
+from cortex.base import limits
 from cortex.code.answers import results
 from cortex.code.jobs import TreeJob
 from cortex.errors import Invalid

@@ -4,7 +4,7 @@ from typing import Literal, TypeAlias
 
 from msgspec import Struct
 
-from cortex.anchors import CodeFact
+from cortex.base.anchors import CodeFact
 from cortex.code.trees.model import TreeInfo
 
 # How an edge to a unit of the tree is known, the surest first.

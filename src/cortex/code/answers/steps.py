@@ -6,11 +6,11 @@ from typing import NamedTuple, cast
 
 from msgspec.structs import asdict
 
+from cortex.base.quoting import abridge
 from cortex.code.answers.inquiry import Inquiry, is_anonymous
 from cortex.code.answers.results import OutsideName, RelatedUnit, Sureness
 from cortex.code.resolve.edges import CERTAINTIES, CodeEdge
 from cortex.code.units import MODULE_UNIT, TYPE_KINDS, VARIABLE_KINDS, UnitId
-from cortex.quoting import abridge
 
 WALKED_UNITS_MAX = 2_000
 # A name such as `get` has hundreds of possible callers. Following them all would reach the whole tree.

@@ -7,11 +7,11 @@ from typing import Any
 
 import msgspec
 
-from cortex import token_count
+from cortex.base import token_count
+from cortex.base.plurals import counted
+from cortex.base.quoting import label
 from cortex.code.answers import results
 from cortex.code.answers.results import CallReport, CodeAnswer, CodeGraph, RelatedUnit, UnitDetails, UnitListing
-from cortex.plurals import counted
-from cortex.quoting import label
 
 _NAMES_MAX = 8
 _OUTSIDE_NAMES_MAX = 40

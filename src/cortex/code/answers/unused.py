@@ -11,8 +11,8 @@ from cortex.code.answers.questions import FindUnused
 from cortex.code.answers.results import UnusedReport
 from cortex.code.answers.testing import is_test_case, is_test_code
 from cortex.code.resolve.edges import CodeEdge
+from cortex.code.syntax.decoding import decode_source
 from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, TYPE_KINDS, UnitId
-from cortex.syntax.decoding import decode_source
 
 # A name that this many files mention for each file that defines it is taken as used, without resolving them all.
 _MENTIONS_PER_DEFINITION = 4

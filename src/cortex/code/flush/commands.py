@@ -11,7 +11,9 @@ from typing import NamedTuple
 import msgspec
 from msgspec.structs import astuple, replace
 
-from cortex import times
+from cortex.base import times
+from cortex.base.sensitive import credentials
+from cortex.base.sensitive.match import redact
 from cortex.code.flush.isolation import isolate_command
 from cortex.code.flush.model import CommandRun, WorkspaceCommand
 from cortex.code.flush.scratch import make_scratch_folder
@@ -23,8 +25,6 @@ from cortex.code.workspaces.access import use_workspace
 from cortex.code.workspaces.model import WorkspaceRecord
 from cortex.db.connect import Tx
 from cortex.errors import Forbidden, NotFound, TooLarge, Unavailable
-from cortex.sensitive import credentials
-from cortex.sensitive.match import redact
 
 COMMANDS_MAX = 100
 KEPT_RUNS_MAX = 100

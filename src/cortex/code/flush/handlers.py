@@ -7,6 +7,8 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from cortex.base.sensitive import credentials
+from cortex.base.sensitive.match import redact
 from cortex.code.flush import commands, jobs
 from cortex.code.flush.commands import RunPlace
 from cortex.code.flush.destinations import FlushOrder
@@ -21,8 +23,6 @@ from cortex.code.worker.context import JobContext
 from cortex.code.workspaces.access import JobTarget, find_target, open_workspace, use_workspace
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, Forbidden, NotFound, SyncConflict
-from cortex.sensitive import credentials
-from cortex.sensitive.match import redact
 
 
 def preview_flush(ctx: JobContext, job: jobs.PreviewFlush) -> FlushReport:

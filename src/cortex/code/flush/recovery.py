@@ -11,13 +11,13 @@ from pathlib import Path
 
 import msgspec
 
+from cortex.base.progress import Progress, silent
+from cortex.base.system.files import sync_folder
 from cortex.code.flush.staging import StagedWrite
 from cortex.code.storage import hold_lock
 from cortex.code.workspaces.work_file import read_content
 from cortex.db.connect import Tx
 from cortex.errors import Unavailable
-from cortex.progress import Progress, silent
-from cortex.system.files import sync_folder
 
 JOURNAL_NAME = "write.journal"
 # Exists from the first rename until the write is settled. It tells a deleted staging folder from a finished one.

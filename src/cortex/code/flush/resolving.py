@@ -7,8 +7,8 @@ from cortex.code.flush.jobs import ResolveFlush
 from cortex.code.flush.marks import FlushMark
 from cortex.code.flush.model import ResolvedFlush
 from cortex.code.flush.plans import FlushPlan, open_plan
-from cortex.code.merging.file_merger import FileMerger
-from cortex.code.merging.merge_orders import MergeOrder
+from cortex.code.merge.worktree.file_merger import FileMerger
+from cortex.code.merge.worktree.merge_orders import MergeOrder
 from cortex.code.storage import transaction
 from cortex.code.trees.model import LINK, PathChange
 from cortex.code.versions.secret_files import is_secret_file

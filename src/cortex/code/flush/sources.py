@@ -4,8 +4,9 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from cortex.code.merging.decisions import MergeDecisions
-from cortex.code.merging.drafts import DraftTree, read_shareable
+from cortex.code.merge.versions import Three
+from cortex.code.merge.worktree.decisions import MergeDecisions
+from cortex.code.merge.worktree.drafts import DraftTree, read_shareable
 from cortex.code.sessions import flushed, guards, sides
 from cortex.code.sessions.planning import list_stale_reads
 from cortex.code.sessions.results import CodeSession
@@ -23,7 +24,6 @@ from cortex.code.workspaces.access import JobTarget
 from cortex.code.workspaces.workspace import Workspace
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Invalid, OutOfScope, VersionConflict
-from cortex.merge.versions import Three
 
 
 class FlushSource(NamedTuple):

@@ -11,13 +11,13 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
+from cortex.base.system.files import sync_folder
 from cortex.code.flush import targets
 from cortex.code.flush.targets import is_folder, list_missing_folders, read_status
 from cortex.code.trees import paths
 from cortex.code.trees.model import EXECUTABLE, LINK, PathChange, name_some, quote_path
 from cortex.code.trees.tree import ReadBlob
 from cortex.errors import Invalid, NotFound, SyncConflict
-from cortex.system.files import sync_folder
 
 logger = logging.getLogger("cortex.code.flush")
 

@@ -4,9 +4,9 @@ import subprocess
 from contextlib import suppress
 from pathlib import Path
 
+from cortex.base.system.python_command import build_python_command
 from cortex.code.index.frames import read_frame, write_frame
 from cortex.errors import Unavailable
-from cortex.system.python_command import build_python_command
 
 
 def start_child(module: str, *arguments: str) -> subprocess.Popen[bytes]:

@@ -29,7 +29,7 @@ _DERIVING_FILES = (
     "code/versions/secret_files.py",
     "code/form/*.py",
     "code/languages/**/*.py",
-    "syntax/*.py",
+    "code/syntax/*.py",
 )
 _PRAGMAS = """
 PRAGMA foreign_keys = ON;

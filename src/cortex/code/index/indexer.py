@@ -7,19 +7,19 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing, suppress
 from typing import NamedTuple
 
+from cortex.base.progress import Progress
 from cortex.code.index import blob_rows, names
 from cortex.code.index.blob_data import BlobKey, BlobSummary, DerivedBlob, skip_blob
 from cortex.code.index.blob_rows import BlobRow
 from cortex.code.index.index_file import IndexFile
 from cortex.code.index.parsers import LARGE_FILE_BYTES, MEDIUM_FILE_BYTES, PARSERS, PARSERS_MAX
 from cortex.code.storage import LockBusy, hold_lock, transaction
+from cortex.code.syntax.detection import detect_language, needs_head
 from cortex.code.trees.blobs import CONTENT_BYTES_MAX
 from cortex.code.trees.disk_tree import ChangedMeanwhile
 from cortex.code.trees.model import LINK, FileEntry
 from cortex.code.versions.secret_files import is_secret_file
 from cortex.errors import NotFound, TooLarge
-from cortex.progress import Progress
-from cortex.syntax.detection import detect_language, needs_head
 
 _COMMIT_SECONDS = 0.25
 _QUEUED_FILES_MAX = 128

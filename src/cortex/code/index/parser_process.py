@@ -6,12 +6,12 @@ import sys
 
 import msgspec
 
+from cortex.base.system import process_memory
 from cortex.code.index.blob_data import DerivedBlob, skip_blob
 from cortex.code.index.derive import derive_blob
 from cortex.code.index.frames import READY, read_frame, write_frame
 from cortex.code.index.process_limits import limit_memory, limit_time
 from cortex.errors import ParseError
-from cortex.system import process_memory
 
 _TRIM_AFTER_BYTES = 48 << 10
 

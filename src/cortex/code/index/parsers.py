@@ -9,12 +9,12 @@ from contextlib import ExitStack, contextmanager, nullcontext, suppress
 
 import msgspec
 
+from cortex.base.system.machine import cores
+from cortex.base.system.process_memory import resident_mb
 from cortex.code.index.blob_data import DerivedBlob, skip_blob
 from cortex.code.index.child_process import ask_child, start_child
 from cortex.code.index.frames import READY, read_frame
 from cortex.errors import Unavailable
-from cortex.system.machine import cores
-from cortex.system.process_memory import resident_mb
 
 PARSERS_MAX = min(2, cores())
 FILE_SECONDS_MAX = 8.0

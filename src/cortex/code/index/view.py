@@ -5,6 +5,8 @@ from collections.abc import Collection, Hashable, Iterable, Mapping
 from contextlib import suppress
 from typing import Any
 
+from cortex.base.progress import Progress
+from cortex.base.system import process_memory
 from cortex.code.index import blob_rows, names
 from cortex.code.index.blob_data import BlobKey
 from cortex.code.index.blob_rows import BlobRow
@@ -14,13 +16,11 @@ from cortex.code.languages.registry import rules_for
 from cortex.code.resolve.cache import PROCESS_CACHE
 from cortex.code.resolve.resolver import Resolver
 from cortex.code.resolve.rules import LanguageRules
+from cortex.code.syntax.detection import detect_language
 from cortex.code.trees.model import FileEntry, SkippedPath, TreeInfo, name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.units import Unit
 from cortex.errors import Invalid, NotFound, TooLarge
-from cortex.progress import Progress
-from cortex.syntax.detection import detect_language
-from cortex.system import process_memory
 
 _CACHED_UNITS_MAX = 8_000
 _LARGE_RUN_FILES = 200

@@ -16,12 +16,12 @@ from cortex.code.languages.outlines.sql import read_sql
 from cortex.code.languages.outlines.syntax_trees import read_css, read_html, read_keys, read_shell
 from cortex.code.languages.typed.reparsing import has_unmatched_brackets, parse_c, parse_csharp, parse_kotlin
 from cortex.code.resolve.rules import LanguageRules
+from cortex.code.syntax.decoding import normalize_source
+from cortex.code.syntax.detection import detect_language
+from cortex.code.syntax.parsing import parse_source
+from cortex.code.syntax.recovery import has_broken_nesting, recover_tree
 from cortex.code.units import ParsedFile
 from cortex.errors import ParseError
-from cortex.syntax.decoding import normalize_source
-from cortex.syntax.detection import detect_language
-from cortex.syntax.parsing import parse_source
-from cortex.syntax.recovery import has_broken_nesting, recover_tree
 
 DATA_BYTES_MAX = 128 * 1024
 DATA_UNITS_MAX = 100

@@ -6,7 +6,7 @@ from functools import partial
 
 from msgspec.structs import asdict, replace
 
-from cortex import times
+from cortex.base import times
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.lookup import find_units
 from cortex.code.locks import leases

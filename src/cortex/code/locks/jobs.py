@@ -4,8 +4,8 @@ from typing import Annotated, ClassVar, Literal, TypeAlias
 
 from msgspec import Meta, Struct
 
+from cortex.base.quoting import label, quote
 from cortex.code.jobs import TreeJob
-from cortex.quoting import label, quote
 
 TTL_SECONDS_DEFAULT = 600
 TTL_SECONDS_MAX = 24 * 3600

@@ -4,7 +4,7 @@ import math
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
-from cortex import times
+from cortex.base import times
 from cortex.code.locks import clock
 from cortex.code.locks.clock import ClockReading
 from cortex.code.locks.jobs import TTL_SECONDS_DEFAULT, HeldLock, LockMode, TakeLock

@@ -4,8 +4,8 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from cortex.code.locks import leases
-from cortex.code.merging.drafts import DraftTree
-from cortex.code.merging.renames import find_folder_moves, find_renames
+from cortex.code.merge.worktree.drafts import DraftTree
+from cortex.code.merge.worktree.renames import find_folder_moves, find_renames
 from cortex.code.trees import paths
 from cortex.code.trees.blobs import hash_blob
 from cortex.code.trees.model import FileEntry, compare_files

@@ -5,17 +5,17 @@ import pickle  # nosec B403
 import sys
 from functools import cache
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.system import process_memory
 from cortex.code.jobs import JobCaller
 from cortex.code.search.embedding import TreeEmbedder, is_worker_running
 from cortex.code.search.jobs import ExchangeVectors, TextBatch
 from cortex.code.worker.client import CodeClient
 from cortex.code.worker.files import WorkerFiles
-from cortex.embed.choose import open_embedder, share_resident_model
-from cortex.embed.embedder import embed_texts
 from cortex.errors import CortexError
+from cortex.retrieval.embed.choose import open_embedder, share_resident_model
+from cortex.retrieval.embed.embedder import embed_texts
 from cortex.settings import Settings
-from cortex.system import process_memory
 
 _NICENESS = 10
 

@@ -7,18 +7,18 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from cortex import channel, limits
+from cortex.base import channel, limits
+from cortex.base.progress import Progress, silent
+from cortex.base.system.daemon.launch import spawn_detached
+from cortex.base.system.file_lock import try_lock
+from cortex.base.system.python_command import build_python_command
 from cortex.code.jobs import JobCaller
 from cortex.code.search.jobs import ExchangeVectors, SearchCode, TextBatch
 from cortex.code.worker.files import WorkerFiles
-from cortex.progress import Progress, silent
 from cortex.settings import Settings
-from cortex.system.daemon.launch import spawn_detached
-from cortex.system.file_lock import try_lock
-from cortex.system.python_command import build_python_command
 
 if TYPE_CHECKING:
-    from cortex.embed.embedder import Vectors
+    from cortex.retrieval.embed.embedder import Vectors
 
 # What a search embeds before it answers: about half a second with the local model.
 URGENT_TEXTS = 128

@@ -5,12 +5,12 @@ from fnmatch import fnmatchcase
 
 from msgspec.structs import asdict
 
+from cortex.base.quoting import abridge, flatten
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.search.jobs import CodeHit, FilteredSearch, find_languages
 from cortex.code.units import UnitId
 from cortex.code.workspaces.access import OpenedTree
 from cortex.errors import NotFound
-from cortex.quoting import abridge, flatten
 
 _LINE_CHARS_MAX = 200
 

@@ -8,9 +8,9 @@ from msgspec import Meta, Struct
 from cortex.code.answers.questions import CodeQuestion, UnitName
 from cortex.code.answers.results import CodeAnswer, UnitLocation
 from cortex.code.jobs import TreeJob
+from cortex.code.syntax.detection import LANGUAGES, detect_language
 from cortex.code.trees.model import TreeInfo
 from cortex.errors import Invalid
-from cortex.syntax.detection import LANGUAGES, detect_language
 
 QUERY_CHARS_MAX = 4_096
 RESULTS_DEFAULT = 10

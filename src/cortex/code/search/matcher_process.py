@@ -13,7 +13,7 @@ from tree_sitter import Node, Query, QueryCursor, QueryError
 from cortex.code.index.frames import read_frame, write_frame
 from cortex.code.index.process_limits import limit_memory, limit_time
 from cortex.code.search.pattern import Captures, CodePattern, SyntaxMatch
-from cortex.syntax.parsing import load_grammar, parse_source
+from cortex.code.syntax.parsing import load_grammar, parse_source
 
 FILE_SECONDS_MAX = 10.0
 MEMORY_BYTES_MAX = 256 << 20

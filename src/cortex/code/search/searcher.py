@@ -17,9 +17,9 @@ from cortex.code.search.similar import SimilarUnits
 from cortex.code.search.tree_vectors import TreeVectors
 from cortex.code.search.unit_table import Mask, Positions, Scores, UnitTable, pick_best
 from cortex.code.storage import transaction
+from cortex.code.syntax.decoding import normalize_source
 from cortex.code.units import UnitId
 from cortex.code.worker.context import Resident
-from cortex.syntax.decoding import normalize_source
 
 NEWEST_FILES = 5
 

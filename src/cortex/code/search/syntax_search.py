@@ -10,6 +10,7 @@ from itertools import islice
 import msgspec
 from msgspec.structs import replace
 
+from cortex.base.quoting import abridge
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.index.child_process import ask_child, start_child
 from cortex.code.languages.registry import WITH_EDGES
@@ -20,10 +21,9 @@ from cortex.code.search.jobs import CodeHit, CodeHits, SearchCode
 from cortex.code.search.matcher_process import FileMatches, MatchOrder
 from cortex.code.search.pattern import CodePattern, SyntaxMatch
 from cortex.code.search.terms import list_terms
+from cortex.code.syntax.decoding import normalize_source
 from cortex.code.units import MODULE_UNIT, UnitId
 from cortex.errors import Invalid
-from cortex.quoting import abridge
-from cortex.syntax.decoding import normalize_source
 
 CODE_CHARS_MAX = 500
 

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 
+from cortex.base.plurals import counted
 from cortex.code.answers.text import escape_line, format_footer, format_name
 from cortex.code.search.jobs import CodeHit, CodeHits, EmbeddedTree
-from cortex.plurals import counted
 
 _MATCH_LINES_MAX = 4
 _HOW_FOUND = {

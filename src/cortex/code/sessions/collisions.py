@@ -5,16 +5,16 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple, get_args
 
+from cortex.base.quoting import label
 from cortex.code.answers.changes import UnitChange
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.steps import UnitStep, list_calls_from
-from cortex.code.merging.drafts import read_available
+from cortex.code.merge.worktree.drafts import read_available
 from cortex.code.sessions.peers import PeerTree, list_changed_units
 from cortex.code.sessions.results import CollisionRelation, SessionCollision
 from cortex.code.trees.model import PathChange
 from cortex.code.units import CALLABLE_KINDS, TYPE_KINDS, UnitId
 from cortex.code.workspaces.access import OpenedTree
-from cortex.quoting import label
 
 # In the order of their urgency.
 CHANGE_VERBS = {"removed": "removed", "signature": "changed the signature of", "body": "changed", "added": "added"}

@@ -7,11 +7,11 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from cortex import times
+from cortex.base import times
 from cortex.code.flush import commands, scratch
 from cortex.code.locks.fencing import check_locks
-from cortex.code.merging.decisions import MergeDecisions
-from cortex.code.merging.model import ConflictResolution
+from cortex.code.merge.worktree.decisions import MergeDecisions
+from cortex.code.merge.worktree.model import ConflictResolution
 from cortex.code.sessions import (
     ending,
     flushed,

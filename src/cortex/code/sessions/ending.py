@@ -4,7 +4,9 @@ import os
 from pathlib import Path
 from typing import Literal
 
-from cortex import times
+from cortex.base import times
+from cortex.base.quoting import label
+from cortex.base.system.folder_users import find_folder_user
 from cortex.code.jobs import JobCaller
 from cortex.code.locks import leases
 from cortex.code.sessions import folders, guards, opening, owners, rows, sides
@@ -23,8 +25,6 @@ from cortex.code.workspaces.model import WorkspaceRecord
 from cortex.code.workspaces.workspace import Workspace
 from cortex.db.connect import Tx
 from cortex.errors import Unavailable
-from cortex.quoting import label
-from cortex.system.folder_users import find_folder_user
 
 
 def abandon_session(ctx: JobContext, job: AbandonSession) -> SessionDetails:

@@ -5,12 +5,14 @@ from contextlib import closing
 from functools import partial
 from weakref import WeakKeyDictionary
 
-from cortex.code.merging.contents import ContentMerger
-from cortex.code.merging.decisions import MergeDecisions
-from cortex.code.merging.drafts import read_available, read_shareable
-from cortex.code.merging.file_merger import FileMerger
-from cortex.code.merging.references import check_merged_tree
-from cortex.code.merging.trees import MergedTree, TrackedFile, merge_trees
+from cortex.base.plurals import counted
+from cortex.code.merge.versions import Three
+from cortex.code.merge.worktree.contents import ContentMerger
+from cortex.code.merge.worktree.decisions import MergeDecisions
+from cortex.code.merge.worktree.drafts import read_available, read_shareable
+from cortex.code.merge.worktree.file_merger import FileMerger
+from cortex.code.merge.worktree.references import check_merged_tree
+from cortex.code.merge.worktree.trees import MergedTree, TrackedFile, merge_trees
 from cortex.code.sessions import flushed, guards, planning, rows, sides
 from cortex.code.sessions.results import CodeSession
 from cortex.code.sessions.tracking import is_tracked
@@ -21,8 +23,6 @@ from cortex.code.worker.context import JobContext
 from cortex.code.workspaces.workspace import Workspace
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
-from cortex.merge.versions import Three
-from cortex.plurals import counted
 
 # For each open tree that follows a target: the revisions of both after its last update.
 _followed: WeakKeyDictionary[Tree, tuple[str, str]] = WeakKeyDictionary()

@@ -5,8 +5,8 @@ from pathlib import Path
 
 from msgspec.structs import asdict, replace
 
-from cortex import times
-from cortex.code.merging.model import ConflictResolution
+from cortex.base import times
+from cortex.code.merge.worktree.model import ConflictResolution
 from cortex.code.sessions import (
     committing,
     ending,

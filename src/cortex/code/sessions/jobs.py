@@ -6,7 +6,7 @@ from msgspec import Meta, Struct
 
 from cortex.code.jobs import TreeJob, WorkspaceJob
 from cortex.code.locks.jobs import LockToken
-from cortex.code.merging.model import MergeStrategy, ResolutionChoice
+from cortex.code.merge.worktree.model import MergeStrategy, ResolutionChoice
 from cortex.code.sessions import results
 from cortex.errors import Invalid
 

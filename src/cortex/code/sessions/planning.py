@@ -4,13 +4,14 @@ from collections.abc import Iterable
 from contextlib import closing
 from typing import NamedTuple
 
-from cortex.code.merging.contents import ContentMerger
-from cortex.code.merging.decisions import MergeDecisions, show_files
-from cortex.code.merging.drafts import DraftTree, read_shareable
-from cortex.code.merging.file_merger import FileMerger
-from cortex.code.merging.references import check_merged_tree
-from cortex.code.merging.renames import find_renames
-from cortex.code.merging.trees import merge_trees, overwrite_tree
+from cortex.code.merge.versions import Three
+from cortex.code.merge.worktree.contents import ContentMerger
+from cortex.code.merge.worktree.decisions import MergeDecisions, show_files
+from cortex.code.merge.worktree.drafts import DraftTree, read_shareable
+from cortex.code.merge.worktree.file_merger import FileMerger
+from cortex.code.merge.worktree.references import check_merged_tree
+from cortex.code.merge.worktree.renames import find_renames
+from cortex.code.merge.worktree.trees import merge_trees, overwrite_tree
 from cortex.code.sessions import flushed, guards, rows, sides
 from cortex.code.sessions.results import CodeSession
 from cortex.code.sessions.selection import SelectedChanges, select_changes
@@ -23,7 +24,6 @@ from cortex.code.vfs.writing import FileWrite
 from cortex.code.worker.context import JobContext
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, Invalid, NotFound
-from cortex.merge.versions import Three
 
 
 class MergePlan(NamedTuple):

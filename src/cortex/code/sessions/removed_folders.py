@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from cortex import times
+from cortex.base import times
 from cortex.code.sessions.results import CodeSession
 from cortex.code.trees import git_layout
 from cortex.code.trees.git import Git, GitHead

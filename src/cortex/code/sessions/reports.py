@@ -7,8 +7,8 @@ from functools import partial
 from msgspec.structs import replace
 
 from cortex.code.answers.inquiry import Inquiry
-from cortex.code.merging.drafts import read_shareable
-from cortex.code.merging.renames import find_renames
+from cortex.code.merge.worktree.drafts import read_shareable
+from cortex.code.merge.worktree.renames import find_renames
 from cortex.code.sessions import peers, sides
 from cortex.code.sessions.collisions import CollisionSearch, UnitCollision, quote_name
 from cortex.code.sessions.planning import MergePlan

@@ -5,7 +5,7 @@ from typing import Literal, TypeAlias
 from msgspec import Struct
 
 from cortex.code.answers.results import ChangedUnit
-from cortex.code.merging.model import ConflictResolution, MergeStrategy, TreeConflict
+from cortex.code.merge.worktree.model import ConflictResolution, MergeStrategy, TreeConflict
 
 SessionKind: TypeAlias = Literal["virtual", "folder", "adopted"]
 SessionState: TypeAlias = Literal["active", "merging", "merged", "abandoned", "expired"]

@@ -7,8 +7,8 @@ from typing import Any
 import msgspec
 from msgspec.structs import asdict, astuple, replace
 
-from cortex import times
-from cortex.code.merging.model import ConflictResolution
+from cortex.base import times
+from cortex.code.merge.worktree.model import ConflictResolution
 from cortex.code.sessions.results import CodeSession, SessionMergeRecord
 from cortex.code.trees.tree import Tree
 from cortex.code.versions.store import VirtualTree

@@ -3,13 +3,13 @@
 from pathlib import Path
 from typing import Literal
 
+from cortex.base.quoting import quote
 from cortex.code.flush import commands
 from cortex.code.sessions.results import CodeSession
 from cortex.code.worker.context import JobContext
 from cortex.code.workspaces.access import use_workspace
 from cortex.code.workspaces.model import WorkspaceRecord
 from cortex.errors import Forbidden, NotFound, Unavailable
-from cortex.quoting import quote
 
 _OUTPUT_CHARS_MAX = 300
 

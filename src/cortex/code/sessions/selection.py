@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from cortex.code.merging.drafts import read_available
+from cortex.code.merge.worktree.drafts import read_available
 from cortex.code.sessions.folders import have_same_content
 from cortex.code.sessions.sides import SessionSides
 from cortex.code.sessions.tracking import is_tracked

@@ -8,7 +8,10 @@ from pathlib import Path
 from typing import Literal, NamedTuple
 
 from cortex.code.locks import leases
-from cortex.code.merging.drafts import DraftTree, read_available
+from cortex.code.merge.deadline import limit_time
+from cortex.code.merge.diff import merge_lines
+from cortex.code.merge.versions import Three
+from cortex.code.merge.worktree.drafts import DraftTree, read_available
 from cortex.code.sessions import rows
 from cortex.code.sessions.relinking import relink_worktree
 from cortex.code.sessions.removed_folders import LastFiles, rebuild_last_files
@@ -24,9 +27,6 @@ from cortex.code.versions.model import StoredTree
 from cortex.code.versions.store import MAIN_TREE_NAME
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, NotFound, TooLarge, Unavailable
-from cortex.merge.deadline import limit_time
-from cortex.merge.diff import merge_lines
-from cortex.merge.versions import Three
 
 UNCONFIRMED_REASON = "this uncommitted change may be outdated, since Cortex did not see the removed folder's last state"
 

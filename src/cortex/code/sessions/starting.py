@@ -9,7 +9,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from cortex import times
+from cortex.base import times
 from cortex.code.sessions import folders, guards, opening, owners, rows, sides
 from cortex.code.sessions.jobs import StartSession
 from cortex.code.sessions.local_files import bring_local_files, find_local_files

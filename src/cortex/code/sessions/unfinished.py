@@ -4,9 +4,9 @@ import re
 from collections import defaultdict
 from collections.abc import Sequence
 
-from cortex.code.merging.decisions import MergeDecisions
-from cortex.code.merging.drafts import read_available
-from cortex.code.merging.renames import find_renames
+from cortex.code.merge.worktree.decisions import MergeDecisions
+from cortex.code.merge.worktree.drafts import read_available
+from cortex.code.merge.worktree.renames import find_renames
 from cortex.code.sessions.sides import SessionSides
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.model import PathChange, name_some

@@ -7,6 +7,9 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from cortex.base.plurals import counted
+from cortex.base.progress import Progress
+from cortex.base.system.git_program import find_git
 from cortex.code.trees import blobs, paths
 from cortex.code.trees.clean_files import read_clean_fingerprints
 from cortex.code.trees.git import Git, GitHead
@@ -16,9 +19,6 @@ from cortex.code.trees.model import FileEntry, SeenChange, SkippedPath
 from cortex.code.trees.tree import ReadBlob, Tree
 from cortex.code.trees.walker import FolderWalker
 from cortex.errors import TooLarge, Unavailable
-from cortex.plurals import counted
-from cortex.progress import Progress
-from cortex.system.git_program import find_git
 
 TREE_FILES_MAX = 500_000
 

@@ -9,12 +9,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from cortex.base.system.git_program import find_git, read_neutral_environment
 from cortex.code.trees import paths
 from cortex.code.trees.blobs import CONTENT_BYTES_MAX, stamp_file
 from cortex.code.trees.git_layout import GitFolders, find_git_folders, read_text, real_path
 from cortex.code.trees.model import SUBMODULE, FileEntry
 from cortex.errors import TooLarge, Unavailable
-from cortex.system.git_program import find_git, read_neutral_environment
 
 GIT_SECONDS_MAX = 120
 

@@ -6,9 +6,9 @@ from functools import lru_cache
 from pathlib import Path
 from typing import NamedTuple
 
+from cortex.base.system.files import read_start
 from cortex.code.trees import paths
 from cortex.code.trees.blobs import stamp_file
-from cortex.system.files import read_start
 
 MAIN_TREE_ID = "main"
 

@@ -5,12 +5,12 @@ from collections.abc import Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
 
+from cortex.base.system.invocation import ENVIRON
 from cortex.code.trees import paths
 from cortex.code.trees.blobs import stamp_file
 from cortex.code.trees.git import Git
 from cortex.code.trees.git_layout import read_text
 from cortex.errors import CortexError
-from cortex.system.invocation import ENVIRON
 
 
 class GitRules:

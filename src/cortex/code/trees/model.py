@@ -5,7 +5,7 @@ from typing import Final, Literal, TypeAlias
 
 from msgspec import Struct
 
-from cortex.plurals import counted
+from cortex.base.plurals import counted
 
 # File modes, as git writes them.
 REGULAR: Final = 0o100644

@@ -1,6 +1,6 @@
 """Keeping the versions of a workspace within `code.versions_mb`."""
 
-from cortex import times
+from cortex.base import times
 from cortex.code.storage import transaction
 from cortex.code.versions import listings
 from cortex.code.workspaces import work_file

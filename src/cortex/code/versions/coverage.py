@@ -9,8 +9,8 @@ from typing import NamedTuple
 import msgspec
 from msgspec import Struct
 
-from cortex import times
-from cortex.system.files import replace_whole, stat_or_none
+from cortex.base import times
+from cortex.base.system.files import replace_whole, stat_or_none
 
 HEARTBEAT_SECONDS = 5
 

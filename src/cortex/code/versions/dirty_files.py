@@ -6,7 +6,8 @@ from contextlib import closing
 from functools import partial
 from pathlib import Path
 
-from cortex import times
+from cortex.base import times
+from cortex.base.system.files import stat_or_none
 from cortex.code.trees import paths
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.git import Git
@@ -18,7 +19,6 @@ from cortex.code.versions.store import TreeStore
 from cortex.code.workspaces import work_file
 from cortex.code.workspaces.open_trees import OpenTrees
 from cortex.errors import TimedOut
-from cortex.system.files import stat_or_none
 
 _BATCH_FILES = 50
 # A file that last changed this long before its latest version is not read again.

@@ -3,7 +3,7 @@
 import re
 from datetime import datetime, time, timedelta
 
-from cortex import times
+from cortex.base import times
 from cortex.errors import Invalid
 
 _CLOCK = re.compile(r"\d\d:\d\d(:\d\d)?")

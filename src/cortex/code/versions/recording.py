@@ -12,7 +12,7 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from cortex import times
+from cortex.base import times
 from cortex.code.storage import transaction, unsynced_transaction
 from cortex.code.trees import blobs
 from cortex.code.trees.disk_tree import DiskTree

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 from msgspec.structs import astuple
 
-from cortex import times
+from cortex.base import times
 from cortex.code.trees.tree import Tree
 from cortex.code.versions.model import FileVersion, StoredKind, StoredTree
 from cortex.db.connect import Tx

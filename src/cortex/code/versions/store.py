@@ -6,7 +6,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from cortex import times
+from cortex.base import times
 from cortex.code.storage import transaction, unsynced_transaction
 from cortex.code.trees.blobs import hash_blob
 from cortex.code.trees.git import GitHead

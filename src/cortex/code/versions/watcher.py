@@ -7,6 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from cortex.base.progress import silent
 from cortex.code.trees.blobs import stamp_file, stamp_status
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.git_layout import find_git_folders
@@ -18,7 +19,6 @@ from cortex.code.versions.idle_feed import IdleFeed
 from cortex.code.versions.store import TreeStore
 from cortex.db.connect import integer
 from cortex.errors import CortexError
-from cortex.progress import silent
 
 POLL_SECONDS = 0.1
 # What is promised for a worktree with a change feed: a poll, the wait for deletions, and the work itself.

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from itertools import pairwise
 from typing import NamedTuple
 
-from cortex import times
+from cortex.base import times
 from cortex.code.trees.blobs import LFS_HEADER, hash_blob
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.git import Git

@@ -5,6 +5,7 @@ from contextlib import closing, suppress
 from itertools import count
 from pathlib import Path
 
+from cortex.base.plurals import counted
 from cortex.code.flush.marks import select_unflushed
 from cortex.code.locks.leases import release_tree
 from cortex.code.sessions import owners
@@ -24,7 +25,6 @@ from cortex.code.worker.context import JobContext
 from cortex.code.workspaces import access, locating
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, TooLarge
-from cortex.plurals import counted
 
 SOURCE_BYTES_MAX = 1 << 30
 

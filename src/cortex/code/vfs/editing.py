@@ -7,6 +7,8 @@ from typing import Any
 
 from msgspec.structs import asdict
 
+from cortex.base.plurals import counted
+from cortex.code.syntax.detection import detect_language
 from cortex.code.trees import paths
 from cortex.code.trees.git_layout import real_path
 from cortex.code.trees.model import EXECUTABLE, REGULAR
@@ -16,9 +18,7 @@ from cortex.code.vfs.opening import VersionedTree, is_at_or_below, open_versions
 from cortex.code.vfs.writing import FileWrite, WriteBatch, write_files
 from cortex.code.worker.context import JobContext
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, TooLarge, VersionConflict
-from cortex.plurals import counted
 from cortex.settings.project_detection import user_home
-from cortex.syntax.detection import detect_language
 
 BATCH_BYTES_MAX = 256 << 20
 

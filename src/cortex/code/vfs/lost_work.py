@@ -6,7 +6,7 @@ from contextlib import suppress
 from itertools import pairwise
 from typing import NamedTuple
 
-from cortex import times
+from cortex.base import times
 from cortex.code.trees.model import FileEntry
 from cortex.code.versions import rows
 from cortex.code.versions.model import FileVersion

@@ -8,6 +8,7 @@ from typing import BinaryIO
 
 from msgspec.structs import asdict, replace
 
+from cortex.code.syntax.detection import detect_language
 from cortex.code.trees import blobs, paths
 from cortex.code.trees.model import LINK
 from cortex.code.versions import rows
@@ -20,7 +21,6 @@ from cortex.code.vfs.opening import VersionedTree, open_versions, rebase_path
 from cortex.code.worker.context import JobContext
 from cortex.code.workspaces import work_file
 from cortex.errors import NotFound, TooLarge, Unavailable
-from cortex.syntax.detection import detect_language
 
 REMOVED_WORKTREES_MAX = 10
 

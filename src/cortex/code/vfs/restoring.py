@@ -4,7 +4,7 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from cortex import times
+from cortex.base import times
 from cortex.code.trees.model import name_some
 from cortex.code.versions import coverage
 from cortex.code.versions.model import OMISSION_TEXTS, FileVersion

@@ -6,7 +6,7 @@ from typing import NamedTuple, TypeAlias
 
 from msgspec.structs import replace
 
-from cortex import times
+from cortex.base import times
 from cortex.code.flush import journal, targets
 from cortex.code.locks.fencing import check_locks
 from cortex.code.locks.moves import move_locks

@@ -8,18 +8,18 @@ from typing import TYPE_CHECKING, TypeVar, cast
 
 from msgspec import Raw, Struct
 
+from cortex.base.progress import Progress, silent
+from cortex.base.system import invocation
+from cortex.base.system.daemon.launch import WaitCheck, receive
 from cortex.code.jobs import CodeSettings, Job, JobCaller, find_result_type
 from cortex.code.worker import keeper, launch, messages
 from cortex.code.worker.files import WorkerFiles
 from cortex.code.worker.messages import JobFailure, JobSuccess, ProgressUpdate, RunOrder
 from cortex.errors import Unavailable
-from cortex.progress import Progress, silent
 from cortex.settings import Settings
-from cortex.system import invocation
-from cortex.system.daemon.launch import WaitCheck, receive
 
 if TYPE_CHECKING:
-    from cortex.channel import Channel
+    from cortex.base.channel import Channel
     from cortex.code.worker.runner import JobRunner
 
 R = TypeVar("R", bound=Struct)

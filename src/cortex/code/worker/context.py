@@ -5,9 +5,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import TypeVar
 
+from cortex.base.progress import Progress
 from cortex.code.jobs import CodeSettings, JobCaller
 from cortex.code.worker.residents import Report, Resident, ResidentPool, ResidentSlot
-from cortex.progress import Progress
 
 __all__ = ["JobCancelled", "JobContext", "Resident"]
 

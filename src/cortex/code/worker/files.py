@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from cortex import channel
-from cortex._version import __version__
-from cortex.system import file_lock
-from cortex.system.daemon.files import DaemonFiles
+from cortex.base import channel
+from cortex.base.system import file_lock
+from cortex.base.system.daemon.files import DaemonFiles
+from cortex.base.version import __version__
 
 
 class WorkerFiles(DaemonFiles):
@@ -46,7 +46,7 @@ class WorkerFiles(DaemonFiles):
 def identify_build() -> int:
     """A checksum that changes when the installed code memory does, also under the same version number."""
     stamps = [__version__, sys.version]
-    for package in ("code", "merge", "syntax", "system"):
+    for package in ("code", "base/system"):
         for folder, below, names in os.walk(Path(channel.PACKAGE, package)):
             below[:] = [name for name in below if name != "__pycache__"]
             sources = (name for name in names if name.endswith(".py"))

@@ -4,15 +4,15 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from cortex.base.system import file_lock
+from cortex.base.system.daemon import launch
+from cortex.base.system.daemon.launch import POLL_SECONDS, WaitCheck
+from cortex.base.system.python_command import build_python_command
 from cortex.code.worker.files import WorkerFiles, identify_build
 from cortex.errors import Unavailable
-from cortex.system import file_lock
-from cortex.system.daemon import launch
-from cortex.system.daemon.launch import POLL_SECONDS, WaitCheck
-from cortex.system.python_command import build_python_command
 
 if TYPE_CHECKING:
-    from cortex.channel import Channel
+    from cortex.base.channel import Channel
 
 STARTS_MAX = 3
 

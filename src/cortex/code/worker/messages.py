@@ -10,8 +10,8 @@ import msgspec
 from msgspec import Raw, Struct
 
 from cortex import errors
+from cortex.base.request_base import decode_custom, encode_custom
 from cortex.code.jobs import CodeSettings, JobCaller
-from cortex.request_base import decode_custom, encode_custom
 
 
 class RunOrder(Struct, frozen=True, tag="run"):

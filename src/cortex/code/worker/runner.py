@@ -8,12 +8,12 @@ from typing import Any
 
 from msgspec import Struct
 
+from cortex.base.progress import Progress
 from cortex.code.jobs import CodeSettings, Job, JobCaller
 from cortex.code.worker.context import JobCancelled, JobContext
 from cortex.code.worker.handlers import HANDLERS, Handler
 from cortex.code.worker.residents import ResidentPool
 from cortex.errors import Unavailable
-from cortex.progress import Progress
 
 TICK_SECONDS = 1.0
 QUIET_SECONDS = 1.0

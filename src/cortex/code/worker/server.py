@@ -12,6 +12,8 @@ from typing import NoReturn
 
 from msgspec import Raw
 
+from cortex.base.system.daemon import endpoint
+from cortex.base.system.daemon.server import DaemonServer, run_alone
 from cortex.code.versions.watch_threads import WATCHERS
 from cortex.code.worker import messages
 from cortex.code.worker.files import WorkerFiles, identify_build
@@ -20,8 +22,6 @@ from cortex.code.worker.memory_limit import MemoryLimit
 from cortex.code.worker.messages import JobFailure, JobSuccess, ProgressUpdate, RunOrder
 from cortex.code.worker.runner import JobRunner
 from cortex.errors import CortexError, Internal, Unavailable
-from cortex.system.daemon import endpoint
-from cortex.system.daemon.server import DaemonServer, run_alone
 
 JOBS_MAX = 128
 PROGRESS_SECONDS = 0.1

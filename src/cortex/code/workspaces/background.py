@@ -6,13 +6,13 @@ from collections import deque
 from collections.abc import Iterator
 from contextlib import suppress
 
+from cortex.base.progress import silent
 from cortex.code.index import garbage, tree_rows
 from cortex.code.index.index_file import IndexFile
 from cortex.code.index.view import IndexedTree
 from cortex.code.units import UnitId
 from cortex.code.workspaces.open_trees import OpenTrees
 from cortex.errors import Unavailable
-from cortex.progress import silent
 
 _INDEX_STEP_SECONDS = 0.5
 _WARM_STEP_SECONDS = 0.05

@@ -8,7 +8,10 @@ from typing import NamedTuple
 
 import apsw
 
-from cortex import times
+from cortex.base import times
+from cortex.base.plurals import counted
+from cortex.base.progress import Progress, silent
+from cortex.base.system import private_files
 from cortex.code.storage import transaction
 from cortex.code.versions.budget import list_pinned
 from cortex.code.workspaces import work_file
@@ -18,9 +21,6 @@ from cortex.code.workspaces.work_file import WORK_FILE_NAME
 from cortex.db import backup
 from cortex.db.connect import Tx, create_file
 from cortex.errors import Corrupt, CortexError, Invalid
-from cortex.plurals import counted
-from cortex.progress import Progress, silent
-from cortex.system import private_files
 
 _PART_BYTES = 1 << 20
 _WORKSPACE_ID = re.compile(r"\w[\w.-]*")

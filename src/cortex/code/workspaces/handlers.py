@@ -7,6 +7,7 @@ from pathlib import Path
 
 from msgspec.structs import asdict
 
+from cortex.base.plurals import counted
 from cortex.code.index import blob_rows
 from cortex.code.sessions.rows import count_sessions
 from cortex.code.storage import measure_database, transaction
@@ -23,7 +24,6 @@ from cortex.code.workspaces.model import (
 )
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, Forbidden, Invalid
-from cortex.plurals import counted
 
 LISTED_FILES_MAX = 200
 # `status` parses for at most this long, and reports the rest as pending.

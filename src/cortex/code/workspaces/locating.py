@@ -7,10 +7,10 @@ from itertools import islice, takewhile
 from pathlib import Path
 from typing import NamedTuple
 
+from cortex.code.syntax.detection import detect_language
 from cortex.code.trees.git_layout import find_git_folders, real_path, repository_root
 from cortex.code.workspaces.model import WorkspaceRecord, WorkspaceType
 from cortex.settings.project_detection import user_home
-from cortex.syntax.detection import detect_language
 
 _MANIFESTS: dict[str, WorkspaceType] = {
     "pyproject.toml": "python",

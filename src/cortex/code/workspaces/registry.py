@@ -12,6 +12,9 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from cortex.base.system.files import sync_folder
+from cortex.base.system.folder_identity import identify_folder
+from cortex.base.times import now
 from cortex.code.storage import hold_lock
 from cortex.code.trees import paths
 from cortex.code.trees.blobs import stamp_file
@@ -21,9 +24,6 @@ from cortex.code.workspaces.model import WorkspaceList, WorkspaceRecord, Workspa
 from cortex.code.workspaces.work_file import WORK_FILE_NAME
 from cortex.db.connect import create_file
 from cortex.errors import Conflict, CortexError, Invalid, Unavailable
-from cortex.system.files import sync_folder
-from cortex.system.folder_identity import identify_folder
-from cortex.times import now
 
 # A workspace is built and removed under this name, so that it appears and disappears in one step.
 _SCRATCH_NAME = ".unfinished"

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 
+from cortex.base.progress import Progress
 from cortex.code.index import tree_rows
 from cortex.code.index.index_file import IndexFile
 from cortex.code.index.tree_rows import TreeRow
@@ -13,7 +14,6 @@ from cortex.code.trees.tree import Tree
 from cortex.code.workspaces.open_trees import OpenTrees
 from cortex.db.connect import Tx
 from cortex.errors import Unavailable
-from cortex.progress import Progress
 
 # With more differences than this, a tree is stored against its new HEAD.
 _DIFFERENCES_MAX = 500

@@ -2,12 +2,12 @@
 
 import apsw
 
+from cortex.base.progress import Progress
 from cortex.code.index import blob_rows
 from cortex.code.index.index_file import DAMAGE
 from cortex.code.workspaces import work_file
 from cortex.db.connect import Tx
 from cortex.errors import Corrupt
-from cortex.progress import Progress
 
 FINDINGS_MAX = 20
 

@@ -8,6 +8,8 @@ from pathlib import Path
 from typing import TypeAlias, TypeVar
 from weakref import WeakSet
 
+from cortex.base.progress import Progress, silent
+from cortex.base.system import process_memory
 from cortex.code.flush import recovery
 from cortex.code.index import blob_rows, garbage, tree_rows
 from cortex.code.index.index_file import DAMAGE, IndexFile
@@ -32,8 +34,6 @@ from cortex.code.workspaces.model import WorkspaceRecord, Worktree
 from cortex.code.workspaces.open_trees import OpenTrees
 from cortex.code.workspaces.tree_state import refresh_tree
 from cortex.errors import NotFound
-from cortex.progress import Progress, silent
-from cortex.system import process_memory
 
 T = TypeVar("T")
 

@@ -13,8 +13,8 @@ from cortex.importers.chats.turns import ChatThread, ChatTurn, get_first, get_ob
 from cortex.importers.dates import DateReader
 from cortex.importers.items import Entry, Passage, ReadOptions, Skip
 from cortex.importers.records import json_records
-from cortex.transcripts import messages, private_text
-from cortex.transcripts.messages import TranscriptMessage, list_objects
+from cortex.importers.transcripts import messages, private_text
+from cortex.importers.transcripts.messages import TranscriptMessage, list_objects
 
 _ADDED_PROMPTS = (messages.INTERRUPTED, "# AGENTS.md instructions for ")
 _PRIVATE = "text that is marked <private>, or repeats words of it"

@@ -11,7 +11,7 @@ from cortex.importers.chats.turns import ChatThread, ChatTurn, get_first, get_ob
 from cortex.importers.dates import DateReader
 from cortex.importers.items import Entry, Item, Passage, ReadOptions, Skip, check_item, place_name
 from cortex.importers.records import json_records
-from cortex.transcripts.messages import list_objects
+from cortex.importers.transcripts.messages import list_objects
 
 # Citations and names are wrapped in private-use characters, which only ChatGPT's own page renders.
 _NAME = re.compile('\ue200entity\ue202\\["[^"\ue200]*", ?"([^"\ue200]*)"[^\ue200\ue201]*\ue201')

@@ -11,7 +11,7 @@ from cortex.importers.chats.turns import ChatThread, ChatTurn, get_object
 from cortex.importers.dates import DateReader
 from cortex.importers.items import Entry, Item, Passage, ReadOptions, Skip, check_text_item
 from cortex.importers.records import json_records
-from cortex.transcripts.messages import list_objects
+from cortex.importers.transcripts.messages import list_objects
 
 _PIECE_CHARS = 2_000
 

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
-from cortex import limits
+from cortex.base import limits
 from cortex.importers import files
 from cortex.importers.chats import turns
 from cortex.importers.chats.turns import ChatThread, ChatTurn, get_first
@@ -19,7 +19,7 @@ from cortex.importers.dates import DateReader
 from cortex.importers.items import Entry, Notice, Passage, ReadOptions, Skip, place_name
 from cortex.importers.records import json_keys, json_records
 from cortex.importers.records.json_records import Record
-from cortex.transcripts.messages import list_objects
+from cortex.importers.transcripts.messages import list_objects
 
 _TURN = re.compile(
     r"(?:\[(?P<time>[^\]]{1,64})\] ?)?"

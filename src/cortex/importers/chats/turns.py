@@ -5,7 +5,7 @@ from typing import Any
 
 import msgspec
 
-from cortex import limits
+from cortex.base import limits
 from cortex.importers.dates import DateReader
 from cortex.importers.items import Entry, Item, Skip, check_text_item, place_name
 

@@ -17,7 +17,7 @@ from typing import Any, Literal
 import apsw
 import msgspec
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.idle_file import open_if_idle
 from cortex.errors import Corrupt, Invalid, Unavailable
 from cortex.importers.items import Item, Skip, check_item, place_name, to_utc

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 
 import apsw
 
-from cortex import limits
+from cortex.base import limits
 from cortex.importers.cortex4 import facts as cortex4_facts
 from cortex.importers.items import place_name
 

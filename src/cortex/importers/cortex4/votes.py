@@ -16,7 +16,7 @@ from typing import Literal
 
 import apsw
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import Unavailable
 from cortex.importers import files
 from cortex.importers.cortex4 import facts as cortex4_facts

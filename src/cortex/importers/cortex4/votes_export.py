@@ -7,9 +7,9 @@ from pathlib import Path
 import msgspec
 from msgspec import UNSET, Struct, UnsetType
 
+from cortex.base.system.files import BOM, read_start
 from cortex.errors import Invalid
 from cortex.importers.cortex4 import hash_chains
-from cortex.system.files import BOM, read_start
 
 EXPORT_BYTES_MAX = 256 << 20
 

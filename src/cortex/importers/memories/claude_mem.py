@@ -5,7 +5,7 @@ from datetime import UTC
 from pathlib import Path
 from typing import Any
 
-from cortex import limits
+from cortex.base import limits
 from cortex.importers import files
 from cortex.importers.dates import DateReader
 from cortex.importers.items import Entry, Item, Passage, ReadOptions, Skip, check_item

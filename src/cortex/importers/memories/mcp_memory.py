@@ -8,7 +8,7 @@ from datetime import UTC
 from pathlib import Path
 from typing import Any
 
-from cortex import limits, times
+from cortex.base import limits, times
 from cortex.importers.dates import DateReader
 from cortex.importers.items import Entry, Item, Notice, Passage, ReadOptions, Skip, check_item
 from cortex.importers.records import json_records

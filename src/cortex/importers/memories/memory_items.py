@@ -3,7 +3,7 @@
 import re
 from typing import Any
 
-from cortex import times
+from cortex.base import times
 from cortex.importers.dates import DateReader
 from cortex.importers.items import Item, Skip, check_item
 from cortex.importers.records.json_records import Record, decode_cell

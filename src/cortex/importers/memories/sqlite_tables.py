@@ -6,7 +6,7 @@ from pathlib import Path
 
 import apsw
 
-from cortex import limits
+from cortex.base import limits
 from cortex.importers.cortex4 import facts as sqlite_file
 from cortex.importers.items import Skip
 from cortex.importers.records.json_records import Record

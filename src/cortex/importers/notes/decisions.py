@@ -5,10 +5,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
 from typing import NamedTuple
 
+from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.importers.notes import decision_languages as words
 from cortex.importers.notes.front_matter import Property, value_text
 from cortex.importers.notes.sections import Heading, NoteSection
-from cortex.sensitive.lazy_pattern import compile_lazily
 
 FOLDER_NAMES = r"(?i:\.?adrs?|(?:[a-z]+[-_ ])?decisions|(?:[a-z]+[-_ ])?decision[-_ ](?:records?|logs?))"
 

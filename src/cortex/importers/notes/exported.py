@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct, structs
 
-from cortex import limits, times
+from cortex.base import limits, times
 from cortex.errors import Invalid
 from cortex.importers import files
 from cortex.importers.items import Entry, Item, Passage, ReadOptions, Skip, check_item, place_name

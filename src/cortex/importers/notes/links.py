@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 from urllib.parse import unquote
 
-from cortex import limits
+from cortex.base import limits
 from cortex.importers.notes.front_matter import Property, value_text
 
 LINKS_TO = "links_to"

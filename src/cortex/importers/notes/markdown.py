@@ -12,7 +12,7 @@ from typing import Any
 
 from msgspec import Struct, structs
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import TooLarge
 from cortex.importers import files
 from cortex.importers.items import Entry, Item, Notice, Passage, ReadOptions, Skip, check_text_item, place_name

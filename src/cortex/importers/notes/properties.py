@@ -5,9 +5,9 @@ from collections.abc import Iterable, Iterator
 
 import msgspec
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.sensitive import credentials
 from cortex.importers.notes.front_matter import Property, Value, split_list, value_text
-from cortex.sensitive import credentials
 
 # How much of the front matter the meta of each section repeats. The rest is text.
 IMPORT_FRONT_BYTES_MAX = limits.META_BYTES_MAX // 16

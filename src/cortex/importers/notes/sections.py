@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from cortex import limits
+from cortex.base import limits
 from cortex.importers import split_text
 
 if TYPE_CHECKING:

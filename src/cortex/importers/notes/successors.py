@@ -6,11 +6,11 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
+from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.errors import CortexError
 from cortex.importers.items import ReadOptions
 from cortex.importers.notes import decision_languages as words
 from cortex.importers.notes import decisions, front_matter, markdown, sections
-from cortex.sensitive.lazy_pattern import compile_lazily
 
 _LINE_CHARS_MAX = 1_000
 _NUMBER = r"(?:adr[-_ ]?)?(?!\d{4}-\d\d-)(\d{1,5})(?!\d)"

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import TextIO
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import Invalid, TooLarge
 from cortex.importers import files
 from cortex.importers.items import Entry, ReadOptions, Skip

@@ -9,7 +9,7 @@ from typing import Any, TextIO
 
 import msgspec
 
-from cortex import limits
+from cortex.base import limits
 from cortex.importers import files
 from cortex.importers.items import Skip, place_name
 

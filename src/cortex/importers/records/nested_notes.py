@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import Any
 
-from cortex import limits
+from cortex.base import limits
 from cortex.importers.items import Entry, Passage, ReadOptions, Skip, place_name
 from cortex.importers.records import columns
 from cortex.importers.records.json_records import Record

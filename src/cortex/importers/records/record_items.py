@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
-from cortex import limits, times
+from cortex.base import limits, times
 from cortex.errors import Invalid
 from cortex.importers.dates import AmbiguousDate, DateReader
 from cortex.importers.items import Entry, Item, Notice, ReadOptions, Skip, check_item, place_name

@@ -7,7 +7,7 @@ from typing import Any
 
 import yaml
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import Invalid
 from cortex.importers import files
 from cortex.importers.items import Entry, ReadOptions, Skip, place_name

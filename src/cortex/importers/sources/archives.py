@@ -7,7 +7,7 @@ import zlib
 from contextlib import suppress
 from pathlib import Path
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import Invalid, TooLarge, Unavailable
 from cortex.importers.sources import folders
 from cortex.importers.sources.folders import SkippedFile

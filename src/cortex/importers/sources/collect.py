@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct, structs
 
-from cortex import importers, limits
+from cortex import importers
+from cortex.base import limits
 from cortex.errors import CortexError, Invalid, TooLarge
 from cortex.importers import file_kinds, files
 from cortex.importers.items import ReadOptions

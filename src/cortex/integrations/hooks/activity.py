@@ -3,15 +3,15 @@
 from collections.abc import Iterable
 from contextlib import suppress
 
-from cortex import ids, times, token_count
-from cortex.activity import keeping
-from cortex.activity.events import EventKind, FactRef, RecordedEvent, Revised, refer_to
-from cortex.activity.processes import list_ancestors
-from cortex.activity.record import ActivityRecord
+from cortex.base import ids, times, token_count
+from cortex.base.system import invocation
 from cortex.integrations import clients
 from cortex.integrations.hooks.events import Event
+from cortex.memory.activity import keeping
+from cortex.memory.activity.events import EventKind, FactRef, RecordedEvent, Revised, refer_to
+from cortex.memory.activity.processes import list_ancestors
+from cortex.memory.activity.record import ActivityRecord
 from cortex.settings import Settings
-from cortex.system import invocation
 
 
 def note_use(chosen: Settings, event: Event, project: str) -> None:

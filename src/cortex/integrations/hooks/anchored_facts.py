@@ -5,7 +5,7 @@ import zlib
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from cortex import limits, times
+from cortex.base import limits, times
 from cortex.integrations.hooks.code_questions import HookQuestions
 from cortex.integrations.hooks.events import Event
 from cortex.memory.anchors import stored

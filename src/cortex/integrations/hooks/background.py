@@ -6,8 +6,8 @@ import sys
 from collections.abc import Mapping
 from pathlib import Path
 
-from cortex.system import invocation
-from cortex.system.python_command import build_python_command
+from cortex.base.system import invocation
+from cortex.base.system.python_command import build_python_command
 
 
 def save(home: Path) -> None:

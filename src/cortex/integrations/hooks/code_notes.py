@@ -7,15 +7,16 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from cortex import ids, settings
+from cortex import settings
+from cortex.base import ids
 from cortex.errors import Unavailable
 from cortex.integrations.hooks import edits, events, folders, sessions
 from cortex.integrations.hooks.events import Event
 from cortex.settings import project_detection
 
 if TYPE_CHECKING:
-    from cortex.activity.events import EventKind
     from cortex.integrations.hooks.code_questions import HookQuestions
+    from cortex.memory.activity.events import EventKind
     from cortex.memory.model import Fact
 
 EDIT_FACTS_MAX = 3

@@ -9,7 +9,7 @@ from typing import TypeVar
 
 from msgspec import Struct
 
-from cortex.anchors import Anchor, AnchorRecord
+from cortex.base.anchors import Anchor, AnchorRecord
 from cortex.code.anchors.jobs import CheckAnchors, ListTouchedUnits, SelectAnchors, SelectEditedAnchors
 from cortex.code.answers.questions import EDITED_FILES_MAX, DescribeEdit, DrawCodeMap
 from cortex.code.jobs import Job, JobCaller

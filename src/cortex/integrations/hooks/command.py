@@ -14,12 +14,13 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NoReturn
 
-from cortex import limits, resident, settings
+from cortex import settings
+from cortex.base import limits, resident
+from cortex.base.system import invocation
 from cortex.errors import CortexError, Invalid
+from cortex.importers.transcripts import cues
 from cortex.integrations import clients
 from cortex.integrations.hooks import error_log, events, hub_sync, output, save_queue, sessions
-from cortex.system import invocation
-from cortex.transcripts import cues
 
 # What is read of what a host says.
 HOOK_EVENT_BYTES_MAX = 4 << 20
@@ -144,7 +145,7 @@ def _write_down(words: list[str], told: str) -> None:
 def _save_waiting(*, patient: bool) -> None:
     """Save what waits. Where another process is at it, that one saves it all; who is `patient` waits until it has."""
     gc.enable()  # it may read long transcripts
-    from cortex.embed.choose import share_resident_model  # other hooks embed nothing themselves
+    from cortex.retrieval.embed.choose import share_resident_model  # other hooks embed nothing themselves
 
     share_resident_model(may_start=False)
     home = settings.home()

@@ -4,7 +4,7 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from cortex import times
+from cortex.base import times
 from cortex.integrations.hooks import folders
 
 HOOK_TROUBLE_BYTES_MAX = 64 << 10

@@ -7,9 +7,9 @@ from typing import Any, Literal, NamedTuple, TypeAlias
 
 import msgspec
 
+from cortex.base.system.files import BOM
+from cortex.base.system.invocation import make_absolute
 from cortex.errors import Invalid
-from cortex.system.files import BOM
-from cortex.system.invocation import make_absolute
 
 # recall tells the model what is known, prompt what fits a prompt; save keeps what happened; compact does so too, and
 # notes that the model loses what it was told; turn saves, but not after every turn; edit follows a tool;

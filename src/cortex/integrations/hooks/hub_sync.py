@@ -5,9 +5,9 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
+from cortex.base.system import file_lock, files
 from cortex.errors import CortexError
 from cortex.settings import Settings, load
-from cortex.system import file_lock, files
 
 
 def start_for_event(flags: dict[str, str], folder: Path, *, always: bool) -> None:

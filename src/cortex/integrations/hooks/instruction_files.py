@@ -7,10 +7,10 @@ from functools import cached_property
 from itertools import islice
 from pathlib import Path
 
+from cortex.base.system import client_folders
 from cortex.memory.model import Fact
 from cortex.settings import document_naming, project_detection
 from cortex.settings.document_naming import NamingContext
-from cortex.system import client_folders
 
 INSTRUCTION_FILES_MAX = 100
 INSTRUCTION_BYTES_MAX = 256 << 10

@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from cortex import times
+from cortex.base import times
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
 from cortex.integrations.hooks import memory_folders, memory_notes

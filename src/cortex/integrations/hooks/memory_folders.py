@@ -9,13 +9,14 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from cortex import ids, settings
+from cortex import settings
+from cortex.base import ids
+from cortex.base.system import client_folders, files
 from cortex.errors import Forbidden
 from cortex.integrations.hooks import folders, save_queue
 from cortex.integrations.hooks.events import Event
 from cortex.integrations.hooks.save_queue import MemoryFolder, QueuedFolders
 from cortex.settings import Settings, project_detection
-from cortex.system import client_folders, files
 
 MEMORY_FILES_MAX = 500
 MEMORY_DEPTH_MAX = 3

@@ -6,15 +6,15 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from cortex import ids
+from cortex.base import ids
+from cortex.base.quoting import abridge
+from cortex.base.sensitive import credentials, personal
+from cortex.base.sensitive.match import redact
+from cortex.base.system import files
 from cortex.errors import TooLarge
 from cortex.importers import decoding
 from cortex.importers.notes import front_matter
-from cortex.quoting import abridge
-from cortex.sensitive import credentials, personal
-from cortex.sensitive.match import redact
-from cortex.system import files
-from cortex.transcripts.private_text import list_words, split_private
+from cortex.importers.transcripts.private_text import list_words, split_private
 
 MEMORY_FILE_BYTES_MAX = 1 << 20
 NOTE_CHARS_MAX = 2_000

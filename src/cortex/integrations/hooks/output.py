@@ -2,8 +2,8 @@
 
 import msgspec
 
+from cortex.base.quoting import escape_tags
 from cortex.integrations.hooks.events import Event, action_for
-from cortex.quoting import escape_tags
 
 # The clients that show a hook's notice to the user.
 NOTICE_HOSTS = frozenset({"claude-code", "gemini", "vscode"})

@@ -6,15 +6,16 @@ from contextlib import closing
 from functools import partial
 from typing import NamedTuple
 
-from cortex import ids, settings, times
+from cortex import settings
+from cortex.base import ids, times
+from cortex.base.quoting import quote
+from cortex.importers.transcripts import rules
+from cortex.importers.transcripts.private_text import PrivateWords, split_private, strip_client_text
 from cortex.integrations.hooks import activity, save_queue, sessions
 from cortex.integrations.hooks.events import Event
 from cortex.integrations.hooks.save_queue import QueuedCandidate, QueuedRule
-from cortex.quoting import quote
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
-from cortex.transcripts import rules
-from cortex.transcripts.private_text import PrivateWords, split_private, strip_client_text
 
 PROMPT_RULES_MAX = 10
 SESSION_RULES_MAX = 20
@@ -76,7 +77,7 @@ def _is_repeated(remembered: sessions.Session, typed: str) -> bool:
 
 def _may_store(chosen: Settings, rule: str, prompt: str, private: PrivateWords) -> bool:
     """Whether the memory will accept a rule, and no part of it was private."""
-    from cortex.sensitive import credentials, personal  # few prompts state a rule
+    from cortex.base.sensitive import credentials, personal  # few prompts state a rule
 
     if not rule.isprintable() or private.are_in(rule):
         return False

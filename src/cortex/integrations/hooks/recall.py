@@ -9,8 +9,10 @@ from pathlib import Path
 import msgspec
 from msgspec import structs
 
-from cortex import ids, limits, settings, times
-from cortex.activity.events import EventKind
+from cortex import settings
+from cortex.base import ids, limits, times
+from cortex.base.system import invocation
+from cortex.base.system.files import stat_or_none
 from cortex.errors import CortexError, Forbidden
 from cortex.integrations.hooks import activity, error_log, save_queue, sessions
 from cortex.integrations.hooks.events import Event
@@ -18,6 +20,7 @@ from cortex.integrations.hooks.instruction_files import InstructionFiles
 from cortex.integrations.hooks.recall_from_file import HookFiles, HookQuery
 from cortex.integrations.hooks.save_queue import QueuedFolders
 from cortex.memory import captured
+from cortex.memory.activity.events import EventKind
 from cortex.memory.anchors import stored
 from cortex.memory.model import Fact
 from cortex.memory.private_facts import merge_hook_facts
@@ -25,11 +28,9 @@ from cortex.memory.project_location import locate_project
 from cortex.memory.prompts.selection import HookFacts
 from cortex.memory.recall import arranging, briefings, ranks
 from cortex.memory.recall.arranging import Arrangement
-from cortex.serving import node_file
+from cortex.server import node_file
 from cortex.settings import Settings, document_naming
 from cortex.settings.project_detection import USER
-from cortex.system import invocation
-from cortex.system.files import stat_or_none
 
 PROMPT_FACTS_MAX = 3
 # How much of a transcript's end is searched for facts that the model got from tools.
@@ -190,8 +191,8 @@ def _strip_markup(prompt: str) -> str:
     """A prompt without what the client added, and without what is private: it may go to a node."""
     if "<" not in prompt:
         return prompt
+    from cortex.importers.transcripts import private_text  # few prompts need its patterns
     from cortex.memory.prompts import terms
-    from cortex.transcripts import private_text  # few prompts need its patterns
 
     return private_text.strip_client_text(terms.shorten_prompt(private_text.split_private(prompt)[0]))
 
@@ -258,8 +259,8 @@ def _ask_shared(
 
 def _match_meaning(chosen: Settings, files: HookFiles, query: HookQuery) -> HookFacts | None:
     """Select with the model of the resident process; None where words alone have to do."""
-    from cortex.embed import choose  # the resident process has imported both
     from cortex.integrations.hooks import recall_by_meaning
+    from cortex.retrieval.embed import choose  # the resident process has imported both
 
     if chosen.embedder_kind != "local" or choose.why_unavailable(chosen) or not files.is_migrated():
         return None

@@ -7,7 +7,8 @@ from pathlib import Path
 import apsw
 from msgspec import Struct
 
-from cortex import limits, times
+from cortex.base import limits, times
+from cortex.base.system.files import stat_or_none
 from cortex.db.connect import Tx, connect, value
 from cortex.db.cortex4_file import is_cortex4, migration_needed
 from cortex.db.sqlite_errors import translate
@@ -19,7 +20,6 @@ from cortex.memory.time_view import effective_now
 from cortex.memory.updates import reading
 from cortex.memory.updates.reading import Source
 from cortex.settings import Settings, project_detection
-from cortex.system.files import stat_or_none
 
 # How long a hook waits for a locked file, while its host waits for the hook.
 HOOK_BUSY_MS = 200

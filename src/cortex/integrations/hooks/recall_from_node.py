@@ -6,16 +6,16 @@ By one small request: the client that the rest of Cortex uses takes longer to im
 import msgspec
 from msgspec import structs
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.system import http_post
+from cortex.client.certificates import ssl_context
+from cortex.client.headers import headers
 from cortex.errors import Invalid, NotFound, Unavailable
 from cortex.integrations.hooks.recall_from_file import HookQuery
 from cortex.memory.prompts.selection import HookFacts
 from cortex.memory.recall.briefings import Briefing, restore_fact
-from cortex.remote.certificates import ssl_context
-from cortex.remote.headers import headers
-from cortex.serving.node_file import NodeAddress
+from cortex.server.node_file import NodeAddress
 from cortex.settings import Settings
-from cortex.system import http_post
 
 # After this the hook reads the file itself.
 LOCAL_NODE_SECONDS = 1.0

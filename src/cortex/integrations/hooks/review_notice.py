@@ -4,7 +4,9 @@ import time
 from contextlib import closing, suppress
 from pathlib import Path
 
-from cortex import ids, limits, settings
+from cortex import settings
+from cortex.base import ids, limits
+from cortex.base.system import machine
 from cortex.db.connect import integer
 from cortex.errors import CortexError, Forbidden
 from cortex.integrations.hooks import folders
@@ -13,7 +15,6 @@ from cortex.integrations.hooks.recall_from_file import HookFiles, HookQuery
 from cortex.memory.project_location import locate_project
 from cortex.memory.updates.reading import Source
 from cortex.settings import Settings
-from cortex.system import machine
 
 MENTION_SECONDS = 7 * 86_400
 # Asking a node delays the session, so a short queue is not asked for again at once.

@@ -11,6 +11,7 @@ from msgspec import structs, to_builtins
 
 from cortex import settings
 from cortex.app import App, open_app, open_private_app
+from cortex.client.client import Client
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, TooLarge, Unavailable
 from cortex.integrations import clients
 from cortex.integrations.hooks import (
@@ -37,7 +38,6 @@ from cortex.ops.facts.write import ReviseFact, StoreFact
 from cortex.ops.operation import Instant
 from cortex.ops.search.catch_up import catch_up
 from cortex.ops.sync import hub_state
-from cortex.remote.client import Client
 from cortex.settings import Settings
 
 CATCH_UP_MS = 3_000

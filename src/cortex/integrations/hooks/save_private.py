@@ -8,10 +8,12 @@ from pathlib import Path
 
 from msgspec import structs, to_builtins
 
-from cortex import times
 from cortex.app import open_private_app
+from cortex.base import times
+from cortex.base.request_base import Deadline
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Invalid, NotFound, TooLarge
+from cortex.importers.transcripts import rules
 from cortex.integrations import clients
 from cortex.integrations.hooks import activity, error_log, memory_folders, session_summary, sessions
 from cortex.integrations.hooks.memory_changes import FolderChanges, NoteChange, NoteOrigin, compare_folders
@@ -24,10 +26,8 @@ from cortex.ops.context import Context
 from cortex.ops.facts.write import ForgetFact, NewFact, ReviseFact, forget, revise
 from cortex.ops.operation import Instant
 from cortex.ops.private import capturing
-from cortex.request_base import Deadline
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
-from cortex.transcripts import rules
 
 
 async def save_lessons(chosen: Settings, session: QueuedSession, lessons: list[Lesson]) -> list[str]:

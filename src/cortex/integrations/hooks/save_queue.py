@@ -13,13 +13,14 @@ from typing import TypeAlias
 import msgspec
 from msgspec import Struct
 
-from cortex import ids, settings, times
+from cortex import settings
+from cortex.base import ids, times
+from cortex.base.system import file_lock, files
 from cortex.errors import CortexError, Unavailable
+from cortex.importers.transcripts import cues
 from cortex.integrations import clients
 from cortex.integrations.hooks import folders, sessions
 from cortex.integrations.hooks.events import Event
-from cortex.system import file_lock, files
-from cortex.transcripts import cues
 
 # How often a session is saved while it goes on.
 HOOK_SAVE_SECONDS = 600
@@ -131,7 +132,7 @@ def enqueue(home: Path, event: Event, flags: dict[str, str], *, always: bool) ->
         remembered.saved = now
     prompt, answer = event.prompt, event.answer
     if "private" in prompt.lower():
-        from cortex.transcripts.private_text import PrivateWords, split_private  # few prompts need it
+        from cortex.importers.transcripts.private_text import PrivateWords, split_private  # few prompts need it
 
         prompt, private = split_private(prompt)
         answer = PrivateWords([private], [prompt]).leave_out(answer)
@@ -153,7 +154,7 @@ def _has_lesson(answer: str) -> bool:
     """A turn with a lesson is saved at once: a session whose terminal is closed reports no end."""
     if not cues.may_hold_lesson(answer):
         return False
-    from cortex.transcripts.outcomes import find_lessons  # few answers need its patterns
+    from cortex.importers.transcripts.outcomes import find_lessons  # few answers need its patterns
 
     return bool(find_lessons(answer))
 

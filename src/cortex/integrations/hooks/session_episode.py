@@ -3,6 +3,7 @@
 import time
 from pathlib import Path
 
+from cortex.base.sensitive import credentials, personal
 from cortex.integrations.hooks.session_summary import SessionSummary
 from cortex.integrations.hooks.transcripts import SessionLog
 from cortex.memory.episodes.model import (
@@ -12,7 +13,6 @@ from cortex.memory.episodes.model import (
     parse_session,
     read_commit_subjects,
 )
-from cortex.sensitive import credentials, personal
 from cortex.settings import Settings
 
 TOUCHED_SECONDS = 20

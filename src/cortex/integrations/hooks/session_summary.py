@@ -9,14 +9,14 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from cortex import token_count
+from cortex.base import token_count
+from cortex.base.sensitive import credentials, personal
+from cortex.base.sensitive.match import redact
+from cortex.importers.transcripts.outcomes import extract_prose, find_lessons
+from cortex.importers.transcripts.private_text import PrivateWords
+from cortex.importers.transcripts.rules import StatedRules
 from cortex.integrations.hooks.transcripts import SessionLog, SessionTurn
 from cortex.memory.kept_sessions import COMMITS, FILES, FOUND, OUTCOME, remove_sentences
-from cortex.sensitive import credentials, personal
-from cortex.sensitive.match import redact
-from cortex.transcripts.outcomes import extract_prose, find_lessons
-from cortex.transcripts.private_text import PrivateWords
-from cortex.transcripts.rules import StatedRules
 
 # Beyond this size an episode lists fewer files, since prompts match those least often.
 EPISODE_TOKENS = 330

@@ -9,9 +9,9 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
-from cortex import ids
+from cortex.base import ids
+from cortex.base.system import file_lock, invocation
 from cortex.integrations.hooks import folders
-from cortex.system import file_lock, invocation
 
 # Within how long the same start of a session, told again, is the same.
 HOOK_TWICE_SECONDS = 10

@@ -12,13 +12,13 @@ from typing import Any, TypeAlias
 
 import msgspec
 
-from cortex import times
+from cortex.base import times
 from cortex.errors import Invalid
+from cortex.importers.transcripts.messages import INTERRUPTED, find_message, list_objects
+from cortex.importers.transcripts.outcomes import find_lessons, read_test_result, runs_tests
+from cortex.importers.transcripts.private_text import split_private, strip_client_text
 from cortex.integrations.hooks.edits import PATCHED_FILE, PATH_ARGUMENTS, WRITING_TOOL
 from cortex.integrations.hooks.events import text_of
-from cortex.transcripts.messages import INTERRUPTED, find_message, list_objects
-from cortex.transcripts.outcomes import find_lessons, read_test_result, runs_tests
-from cortex.transcripts.private_text import split_private, strip_client_text
 
 # What is read of a transcript, which may have 100 MB: its beginning and its end, and the beginning of a text in it.
 HOOK_TRANSCRIPT_BYTES_MAX = 16 << 20

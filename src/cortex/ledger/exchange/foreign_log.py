@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from msgspec import Struct, structs
 
-from cortex import limits, times
+from cortex.base import limits, times
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
 from cortex.ledger import chain, checkpoint, checkpoint_signing, encoding, merkle

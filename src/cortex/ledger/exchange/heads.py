@@ -6,7 +6,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from cortex import limits, times
+from cortex.base import limits, times
 from cortex.db.connect import Tx, value
 from cortex.errors import Invalid
 

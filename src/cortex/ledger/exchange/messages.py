@@ -4,7 +4,7 @@ from typing import Annotated, NamedTuple
 
 from msgspec import Meta, Struct
 
-from cortex import limits
+from cortex.base import limits
 
 VERSION = 1
 # What a sender puts into one message. Batches stay whole, so a single larger batch travels alone.

@@ -8,14 +8,14 @@ from pathlib import Path
 from typing import Literal
 from urllib.parse import urlsplit
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.system import http_post
+from cortex.base.system.http_post import HttpFailure, HttpReply
 from cortex.errors import Conflict, Corrupt, Invalid, Unavailable
 from cortex.ledger import checkpoint as checkpoints
 from cortex.ledger import merkle
 from cortex.ledger.checkpoint import Checkpoint
 from cortex.ledger.witnesses import cosignature, file_witness, git_witness
-from cortex.system import http_post
-from cortex.system.http_post import HttpFailure, HttpReply
 
 WITNESS_TIMEOUT_MS = 10_000
 WITNESS_ANSWER_BYTES_MAX = limits.NOTE_BYTES_MAX

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 from nacl.signing import SigningKey
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import Corrupt, Invalid
 from cortex.ledger import checkpoint as checkpoints
 from cortex.ledger.checkpoint import WITNESS, Key, Signature, Signer

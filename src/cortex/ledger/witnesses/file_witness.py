@@ -13,11 +13,11 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.system import files
+from cortex.base.system.file_lock import locked
 from cortex.errors import Corrupt, CortexError, Unavailable
 from cortex.ledger import checkpoint as checkpoints
-from cortex.system import files
-from cortex.system.file_lock import locked
 
 WITNESS_FILE_BYTES_MAX = 1 << 30
 # JSON writes one byte of a note as at most six.

@@ -12,10 +12,10 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.system import files
+from cortex.base.system.file_lock import locked
 from cortex.errors import Corrupt, Invalid, Unavailable
-from cortex.system import files
-from cortex.system.file_lock import locked
 
 WITNESS_GIT_SECONDS = 30
 

@@ -15,10 +15,10 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any
 
-from cortex import limits, times
+from cortex.base import limits, times
+from cortex.base.system import http_post
+from cortex.base.system.http_post import HttpFailure
 from cortex.errors import Corrupt, Invalid, Unavailable
-from cortex.system import http_post
-from cortex.system.http_post import HttpFailure
 
 if TYPE_CHECKING:
     from cryptography.x509 import Certificate

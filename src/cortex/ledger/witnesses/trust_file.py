@@ -6,7 +6,7 @@
 import re
 from dataclasses import dataclass
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import Invalid
 from cortex.ledger import checkpoint as checkpoints
 

@@ -3,13 +3,13 @@
 from datetime import datetime
 from itertools import chain
 
-from cortex import limits
-from cortex.ids import short
+from cortex.base import limits
+from cortex.base.ids import short
+from cortex.base.quoting import quote
 from cortex.memory.model import LATER_LABEL, Fact
 from cortex.memory.recall import fact_lines
 from cortex.memory.recall.fact_lines import LineDefaults
 from cortex.memory.search.search import Hit
-from cortex.quoting import quote
 
 # Ten hits take 2,200 characters at most, with what a client puts round them.
 CHARS_PER_HIT = 210

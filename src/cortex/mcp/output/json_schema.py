@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from cortex import limits
+from cortex.base import limits
 from cortex.ops.operation import json_pattern, schema_custom
 
 Schema = dict[str, Any]

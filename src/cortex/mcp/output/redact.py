@@ -15,7 +15,7 @@ from cortex.ops.facts.read import FactView
 from cortex.ops.votes.ballots import CountedVote, CountedVotes
 from cortex.ops.votes.fact_votes import FactVotes, ShownVote
 from cortex.settings import Settings
-from cortex.trust import standing
+from cortex.votes import standing
 
 _V = TypeVar("_V", CountedVote, ShownVote)
 

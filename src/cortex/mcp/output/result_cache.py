@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from cortex import limits
+from cortex.base import limits
 from cortex.ops.operation import encode_custom
 
 # Results that are kept for the second that they were made in.

@@ -1,8 +1,8 @@
 """The review queue as text for models."""
 
-from cortex.ids import short
+from cortex.base.ids import short
+from cortex.base.quoting import abridge, label, quote
 from cortex.ops.review.model import ReviewItem, ReviewOutcome, ReviewQueue
-from cortex.quoting import abridge, label, quote
 
 _CHARS_MAX = 400
 

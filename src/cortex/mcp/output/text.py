@@ -7,7 +7,8 @@ from datetime import datetime
 import msgspec
 from msgspec import Struct
 
-from cortex.ids import short
+from cortex.base.ids import short
+from cortex.base.quoting import label, quote
 from cortex.mcp.output import hits
 from cortex.memory.anchors.lines import format_anchors, summarize_anchors
 from cortex.memory.anchors.stored import strip_records
@@ -31,7 +32,6 @@ from cortex.ops.catalog import find_output
 from cortex.ops.facts.pin import PinResult
 from cortex.ops.facts.read import FactHistory, FactPage, FactView
 from cortex.ops.search.search import SearchResult
-from cortex.quoting import label, quote
 
 # Ids, times, hashes and words: what needs no quotes because it cannot be read as a sentence.
 _PLAIN = re.compile(r"[A-Za-z0-9_.:+/=@-]{1,96}")

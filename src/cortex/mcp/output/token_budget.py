@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct, structs
 
-from cortex import token_count
+from cortex.base import token_count
 
 MCP_ABRIDGED_CHARS_MIN = 256
 

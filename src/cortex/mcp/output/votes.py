@@ -6,7 +6,9 @@ Every text that a caller gave stands in quotes, on its line.
 from collections.abc import Iterable, Iterator
 from datetime import datetime
 
-from cortex.ids import short
+from cortex.base.ids import short
+from cortex.base.plurals import counted
+from cortex.base.quoting import label, quote
 from cortex.memory.recall.fact_lines import age
 from cortex.ops.agents.agents import AgentList, AgentSummary
 from cortex.ops.verification import skipped_passes
@@ -17,8 +19,6 @@ from cortex.ops.votes.fact_votes import FactVotes, ShownVote
 from cortex.ops.votes.history_and_proofs import VoteHistory, VoteLogEntry
 from cortex.ops.votes.last_resolution import WORDS, AdminResolution
 from cortex.ops.votes.tally import Tally
-from cortex.plurals import counted
-from cortex.quoting import label, quote
 
 
 def format_response(response: object, now: datetime) -> list[str]:

@@ -13,8 +13,8 @@ from urllib.parse import parse_qsl, unquote
 from msgspec import structs
 from starlette.types import Scope
 
-from cortex import metrics
 from cortex.app import App
+from cortex.base import metrics
 from cortex.errors import CortexError, Invalid, Unauthenticated, Unavailable
 from cortex.mcp.connection import CONNECTION_HEADER, KEEP_HEADER, identify_remote
 from cortex.mcp.initialize import STATELESS_VERSION
@@ -22,8 +22,8 @@ from cortex.mcp.project import Calling, ProjectResolver
 from cortex.mcp.session import ClientSession, Identify, client_name
 from cortex.ops.context import Caller
 from cortex.ops.node.api_key_cache import ApiKeyAccess
-from cortex.serving.authentication import Authenticator
-from cortex.serving.headers import AGENT, FOLDER, FORMER_PROJECTS, PROJECT, headers_of, is_local
+from cortex.server.authentication import Authenticator
+from cortex.server.headers import AGENT, FOLDER, FORMER_PROJECTS, PROJECT, headers_of, is_local
 from cortex.settings import SETTINGS, Settings
 from cortex.settings.value_types import RawSetting
 

@@ -7,7 +7,7 @@ from cortex.mcp.server import build
 from cortex.mcp.session import ClientSession, protocol_error
 from cortex.mcp.transports.authentication import ApiKeyAuthenticator, incoming_of
 from cortex.mcp.transports.http import McpHttpApp
-from cortex.serving.authentication import Authenticator
+from cortex.server.authentication import Authenticator
 
 
 def build_http_app(app: App, authenticator: Authenticator) -> McpHttpApp:

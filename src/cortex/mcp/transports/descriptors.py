@@ -10,7 +10,7 @@ import threading
 import time
 from typing import Protocol
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import TooLarge
 
 _CHUNK_BYTES = 64 << 10

@@ -12,7 +12,7 @@ from mcp.server.streamable_http_manager import StreamableHTTPSessionManager
 from mcp.types.version import HANDSHAKE_PROTOCOL_VERSIONS
 from starlette.types import Receive, Scope, Send
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import CortexError, Invalid
 from cortex.mcp import jsonrpc
 from cortex.mcp.reading_tools import READING_TOOLS
@@ -20,8 +20,8 @@ from cortex.mcp.transports import http_body
 from cortex.mcp.transports.authentication import INCOMING, IncomingMessage, McpAuthenticator, OpenConnections
 from cortex.mcp.transports.http_sessions import SESSION, VERSION, HttpSessions
 from cortex.mcp.transports.websocket_sse import SseTransport, WebSocketTransport
-from cortex.serving.body_budget import BodyBudget, replay_first
-from cortex.serving.request_info import request_info
+from cortex.server.body_budget import BodyBudget, replay_first
+from cortex.server.request_info import request_info
 
 logger = logging.getLogger("cortex.mcp.network")
 

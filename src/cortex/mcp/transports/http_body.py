@@ -5,11 +5,11 @@ from collections.abc import Iterable, Iterator
 
 from starlette.types import Receive, Send
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import CortexError, TooLarge
 from cortex.mcp import jsonrpc
-from cortex.serving import problems
-from cortex.serving.body_budget import BodyBudget
+from cortex.server import problems
+from cortex.server.body_budget import BodyBudget
 
 # What waits for a client that does not read.
 MCP_EVENTS_MAX = 256

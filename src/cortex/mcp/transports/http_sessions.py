@@ -24,7 +24,7 @@ from cortex.mcp.transports.authentication import IncomingMessage, McpAuthenticat
 from cortex.mcp.transports.http_body import EventStream, Outbox
 from cortex.mcp.transports.sdk_stream import Channel
 from cortex.mcp.transports.session_streams import CallStream, NotificationStreams, ResumableCalls
-from cortex.serving.body_budget import BodyBudget
+from cortex.server.body_budget import BodyBudget
 
 MCP_SESSION_IDLE_SECONDS = 1_800
 # An answer that takes longer becomes a stream.

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from starlette.types import Receive, Scope, Send
 
 from cortex.app import App
-from cortex.serving.authentication import Authenticator
+from cortex.server.authentication import Authenticator
 
 if TYPE_CHECKING:
     from cortex.mcp.transports.http import McpHttpApp

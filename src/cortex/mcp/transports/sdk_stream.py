@@ -20,7 +20,7 @@ from mcp.types import (
     RequestId,
 )
 
-from cortex import limits
+from cortex.base import limits
 from cortex.mcp import jsonrpc
 from cortex.mcp.batches import BATCH_VERSION, MessageBatch, SendAnswers
 

@@ -4,7 +4,7 @@ import importlib
 import os
 from contextlib import ExitStack, suppress
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import TooLarge, Unavailable
 from cortex.mcp import initialize, lists
 from cortex.mcp.transports.descriptors import (
@@ -15,8 +15,8 @@ from cortex.mcp.transports.descriptors import (
     end_without_reader,
     write_all,
 )
-from cortex.serving import node_file
-from cortex.serving.node_file import NodeAddress
+from cortex.server import node_file
+from cortex.server.node_file import NodeAddress
 from cortex.settings import Settings
 
 # For how long a client may be quiet before the SDK is loaded, so that its first call does not wait for that.

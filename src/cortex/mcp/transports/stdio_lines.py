@@ -15,7 +15,7 @@ from mcp.server.lowlevel import Server
 from mcp.shared.message import SessionMessage
 from mcp.types import INVALID_REQUEST, JSONRPCError, JSONRPCResponse
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import TooLarge
 from cortex.mcp import batches, jsonrpc
 from cortex.mcp.transports.descriptors import FdWriter, LineSource

@@ -7,7 +7,9 @@ import os
 import sys
 from contextlib import suppress
 
-from cortex.embed.choose import share_resident_model
+from cortex.base.system import machine
+from cortex.base.system.files import stat_or_none
+from cortex.base.system.invocation import current_folder
 from cortex.errors import CortexError
 from cortex.mcp.client_folder import client_folder
 from cortex.mcp.connection import identify_stdio
@@ -16,10 +18,8 @@ from cortex.mcp.server import build
 from cortex.mcp.session import ClientSession, LazyApp, owner
 from cortex.mcp.transports.descriptors import LineSource
 from cortex.mcp.transports.stdio_lines import Transport
+from cortex.retrieval.embed.choose import share_resident_model
 from cortex.settings import Settings
-from cortex.system import machine
-from cortex.system.files import stat_or_none
-from cortex.system.invocation import current_folder
 
 
 def serve(settings: Settings, lines: LineSource, outgoing: int, first: bytes, *, answered: bool) -> None:

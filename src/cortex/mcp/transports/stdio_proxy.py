@@ -19,23 +19,23 @@ from websockets.exceptions import WebSocketException
 from websockets.sync.client import ClientConnection, connect
 from websockets.typing import Subprotocol
 
-from cortex import limits
-from cortex.activity import keeping
-from cortex.activity.client_names import name_client
-from cortex.activity.record import ActivityRecord
+from cortex.base import limits
+from cortex.base.system.http_post import is_here
+from cortex.base.system.invocation import current_folder
+from cortex.client.certificates import ssl_context
+from cortex.client.headers import former_projects_header
 from cortex.errors import TooLarge
 from cortex.mcp import initialize
 from cortex.mcp.client_folder import client_folder
 from cortex.mcp.connection import CONNECTION_HEADER, KEEP_HEADER, format_header, identify_stdio
 from cortex.mcp.reading_tools import READING_TOOLS
 from cortex.mcp.transports.descriptors import LineSource, write_all
-from cortex.remote.certificates import ssl_context
-from cortex.remote.headers import former_projects_header
-from cortex.serving.headers import AGENT, FOLDER, PROJECT
-from cortex.serving.node_file import NodeAddress
+from cortex.memory.activity import keeping
+from cortex.memory.activity.client_names import name_client
+from cortex.memory.activity.record import ActivityRecord
+from cortex.server.headers import AGENT, FOLDER, PROJECT
+from cortex.server.node_file import NodeAddress
 from cortex.settings import Settings, project_detection
-from cortex.system.http_post import is_here
-from cortex.system.invocation import current_folder
 
 # How long a server that was started for one client waits for a node: the first one there waits until the SDK is loaded.
 MCP_ATTACH_SECONDS = 30

@@ -12,7 +12,7 @@ from mcp.shared.message import ServerMessageMetadata
 from mcp.types import JSONRPCMessage
 from starlette.types import Receive, Scope, Send
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import CortexError, Invalid, NotFound
 from cortex.mcp import batches, jsonrpc
 from cortex.mcp.batches import MessageBatch
@@ -20,7 +20,7 @@ from cortex.mcp.transports import http_body
 from cortex.mcp.transports.authentication import IncomingMessage, McpAuthenticator, OpenConnections
 from cortex.mcp.transports.http_body import EventStream, Outbox
 from cortex.mcp.transports.sdk_stream import Channel
-from cortex.serving.body_budget import BodyBudget
+from cortex.server.body_budget import BodyBudget
 
 # How long calls may go on after the event stream of their conversation was cut.
 MCP_FINISH_SECONDS = 300

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator, Sequence
 
-from cortex.anchors import Anchor, AnchorState
-from cortex.quoting import flatten
+from cortex.base.anchors import Anchor, AnchorState
+from cortex.base.quoting import flatten
 
 _WORST_FIRST: tuple[AnchorState, ...] = ("gone", "stale", "unchecked", "moved", "fresh")
 

@@ -6,8 +6,8 @@ from typing import Annotated, Any, TypeAlias, TypeVar
 import msgspec
 from msgspec import Meta, structs
 
-from cortex import limits
-from cortex.anchors import ANCHORS_MAX, Anchor, AnchorRecord, leave_unchecked
+from cortex.base import limits
+from cortex.base.anchors import ANCHORS_MAX, Anchor, AnchorRecord, leave_unchecked
 from cortex.db.connect import Tx
 from cortex.memory import lookup, projects
 from cortex.memory.model import Fact

@@ -6,10 +6,10 @@ from typing import NamedTuple
 
 from msgspec import structs
 
-from cortex.ids import short
+from cortex.base.ids import short
+from cortex.base.quoting import abridge, quote
 from cortex.memory.model import Fact
 from cortex.memory.recall import fact_lines
-from cortex.quoting import abridge, quote
 
 
 class FactLine(NamedTuple):

@@ -6,11 +6,11 @@ from typing import Any
 import msgspec
 
 from cortex.db.connect import Tx
-from cortex.index import vector_store
 from cortex.ledger.chain import LogAppender
 from cortex.memory import lookup
 from cortex.memory.changes import facts
 from cortex.memory.lookup import Filters
+from cortex.retrieval.index import vector_store
 
 
 def select_facts(

@@ -8,10 +8,10 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from cortex.db.connect import Tx, integer, value
-from cortex.index import full_text, vector_store
 from cortex.memory.graph import tables
 from cortex.memory.search import dialogue_windows, near_duplicates
 from cortex.memory.updates import tables as updates
+from cortex.retrieval.index import full_text, vector_store
 
 # Where more than one in so many revisions moves, the text index is made anew: taking a text out takes as long as
 # putting so many in.

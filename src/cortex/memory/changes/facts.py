@@ -6,10 +6,9 @@ from typing import Any, NamedTuple
 
 from msgspec import structs
 
+from cortex.base.ids import plain
 from cortex.db.connect import Tx, integer, value
 from cortex.errors import Conflict, NotFound, RevisionConflict
-from cortex.ids import plain
-from cortex.index import full_text
 from cortex.ledger.chain import EntryPosition, LogAppender
 from cortex.ledger.encoding import fact_digest
 from cortex.ledger.fact_fields import FACT_FIELDS
@@ -18,6 +17,7 @@ from cortex.memory.changes import derived_data
 from cortex.memory.model import Fact, RevisionContent, said_by
 from cortex.memory.search import near_duplicates
 from cortex.memory.time_view import TimeView, clamp_clock_step, effective_now
+from cortex.retrieval.index import full_text
 
 # After how many revisions what they are looked up by goes from the small indexes of the latest into the large ones.
 SETTLED_TOGETHER = 2_000

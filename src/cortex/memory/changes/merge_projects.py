@@ -4,9 +4,9 @@ from typing import Any
 
 from cortex.db.connect import Tx, integer
 from cortex.errors import TooLarge
-from cortex.index import vector_store
 from cortex.memory import change_versions, projects
 from cortex.memory.changes import derived_data, facts
+from cortex.retrieval.index import vector_store
 
 # What may move when two projects become one.
 JOINED_REVISIONS_MAX = 10_000

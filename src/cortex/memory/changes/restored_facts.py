@@ -12,7 +12,7 @@ from typing import NamedTuple
 import msgspec
 from msgspec import structs
 
-from cortex import ids
+from cortex.base import ids
 from cortex.db.connect import Tx
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.fact_fields import FACT_FIELDS

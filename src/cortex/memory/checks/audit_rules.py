@@ -11,13 +11,13 @@ from typing import Literal
 
 from msgspec import Struct
 
-from cortex import limits, times
+from cortex.base import limits, times
+from cortex.base.sensitive import credentials, match
 from cortex.memory.checks import junk
 from cortex.memory.search import near_duplicates
 from cortex.memory.statements.comparison import ParsedStatement, Relation, compare_statements, parse_statement
 from cortex.memory.statements.related_pairs import StoredVector, find_related
 from cortex.memory.updates.wording import Wording
-from cortex.sensitive import credentials, match
 
 FLAW_SHOWN_CHARS = 100
 FLAW_OLD_DAYS = 180

@@ -5,15 +5,15 @@ from collections.abc import Iterable
 from functools import lru_cache, partial
 from typing import Any, NamedTuple, Protocol
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.ids import plain
+from cortex.base.progress import Progress
 from cortex.db.connect import Tx, integer, value
-from cortex.ids import plain
 from cortex.ledger.encoding import fact_digest
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.findings import Findings
 from cortex.memory import change_order, lookup, marks
 from cortex.memory.changes import facts
-from cortex.progress import Progress
 
 # So that a fact with many entries is compared with the merge rule once.
 COMPARED_FACTS_KEPT = 50_000

@@ -5,16 +5,16 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Any, NamedTuple
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.progress import Progress
 from cortex.db.connect import Tx, integer, value
 from cortex.errors import Invalid
 from cortex.ledger.encoding import fact_digest
 from cortex.ledger.findings import Findings
 from cortex.memory import change_order, lookup
 from cortex.memory.checks.fact_texts import Erasures
-from cortex.progress import Progress
-from cortex.trust import events
-from cortex.trust.events import FactResolved
+from cortex.votes import events
+from cortex.votes.events import FactResolved
 
 
 class _Said(NamedTuple):

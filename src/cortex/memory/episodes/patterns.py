@@ -7,12 +7,12 @@ from typing import NamedTuple
 
 from msgspec import structs
 
-from cortex import times
+from cortex.base import times
+from cortex.base.quoting import abridge
 from cortex.errors import Invalid
 from cortex.memory.episodes.evidence import list_stems, order_by_time
 from cortex.memory.episodes.model import Episode, PatternData
 from cortex.memory.search.near_duplicates import likeness
-from cortex.quoting import abridge
 
 # Episodes went alike if tasks or lessons share half their words, or fewer words and also code.
 LIKENESS_MIN = 0.5

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from cortex import limits
+from cortex.base import limits
 from cortex.memory.graph import name_patterns, relation_words, sentences, word_lists
 from cortex.memory.graph.sentences import BREAK, Name, Row, Sentence
 

@@ -7,7 +7,7 @@ import re
 import unicodedata
 from datetime import date
 
-from cortex import limits
+from cortex.base import limits
 from cortex.memory.graph import word_lists
 
 PIECE_CHARS_MAX = 2_048

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx, value
 from cortex.memory import captured
 

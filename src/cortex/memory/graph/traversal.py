@@ -12,7 +12,7 @@ from typing import Annotated, Any
 import msgspec
 from msgspec import Meta, Struct
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx, value
 from cortex.memory.graph import name_patterns, relation_words
 from cortex.memory.time_view import TimeView

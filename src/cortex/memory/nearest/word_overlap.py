@@ -11,9 +11,9 @@ import apsw
 import msgspec
 
 from cortex.db.connect import Tx
-from cortex.index import full_text, unspaced
-from cortex.index.vector_query import VectorFilter
 from cortex.memory.nearest import subjects
+from cortex.retrieval.index import full_text, unspaced
+from cortex.retrieval.index.vector_query import VectorFilter
 
 # How much of a text is compared.
 COMPARED_CHARS = 600

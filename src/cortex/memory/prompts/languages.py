@@ -1,7 +1,7 @@
 """Words that say little about a prompt's subject. A small memory has too few facts to show that by counting."""
 
-from cortex.index import full_text
-from cortex.index.languages import DUTCH, FRENCH, GERMAN, ITALIAN, PORTUGUESE, RUSSIAN, SPANISH
+from cortex.retrieval.index import full_text
+from cortex.retrieval.index.languages import DUTCH, FRENCH, GERMAN, ITALIAN, PORTUGUESE, RUSSIAN, SPANISH
 
 
 def _split(text: str) -> frozenset[str]:

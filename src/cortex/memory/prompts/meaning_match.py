@@ -6,14 +6,14 @@ or that of the last of NEIGHBOURS, whichever is higher.
 """
 
 from cortex.db.connect import Tx
-from cortex.index.vector_query import VectorSearch
-from cortex.index.vector_store import PASSAGE
 from cortex.memory import projects
 from cortex.memory.lookup import Filters
 from cortex.memory.prompts import word_match
 from cortex.memory.prompts.word_match import PromptMatch
 from cortex.memory.search.vector_filter import vector_filter
 from cortex.memory.time_view import TimeView
+from cortex.retrieval.index.vector_query import VectorSearch
+from cortex.retrieval.index.vector_store import PASSAGE
 
 NEUTRAL_PROMPT = "Please look at the code and change it"
 NEIGHBOURS = 20

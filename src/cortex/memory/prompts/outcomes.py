@@ -2,10 +2,10 @@
 
 from typing import NamedTuple
 
+from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.memory import kept_sessions
 from cortex.memory.model import Fact
 from cortex.memory.prompts.terms import TermReader
-from cortex.sensitive.lazy_pattern import compile_lazily
 
 # Two of these fit beside a prompt.
 OUTCOME_PASSAGE_CHARS = 340

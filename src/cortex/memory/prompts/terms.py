@@ -10,8 +10,8 @@ import apsw
 from msgspec import Struct
 
 from cortex.db.connect import Tx
-from cortex.index import languages, unspaced
 from cortex.memory.prompts.languages import ENGLISH_GRAMMAR, EVERYDAY, OTHER_GRAMMAR
+from cortex.retrieval.index import languages, unspaced
 
 # Each term costs one query. A request stands before or after what was pasted, so a prompt is read from both ends.
 PROMPT_TERMS_MAX = 32

@@ -14,7 +14,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Bindings, Tx, integer, value
 from cortex.memory import kept_sessions, lookup, pins, projects, replacements
 from cortex.memory.lookup import Filters

@@ -5,8 +5,10 @@ from collections.abc import Callable, Collection, Sequence
 import msgspec
 from msgspec import Struct, structs
 
-from cortex import limits, times, token_count
-from cortex.anchors import Anchor
+from cortex.base import limits, times, token_count
+from cortex.base.anchors import Anchor
+from cortex.base.plurals import counted
+from cortex.base.quoting import flatten
 from cortex.db.connect import Tx
 from cortex.memory import unvouched
 from cortex.memory.lookup import Filters
@@ -15,9 +17,7 @@ from cortex.memory.recall import arranging, fact_lines, folding, ranks
 from cortex.memory.recall.arranging import Arrangement
 from cortex.memory.recall.line_writer import CHARS_PER_TOKEN, RECALL_LINE_TOKENS, BriefingLine, LineWriter
 from cortex.memory.time_view import Period
-from cortex.plurals import counted
-from cortex.quoting import flatten
-from cortex.trust.tally import Verdict
+from cortex.votes.tally import Verdict
 
 # With a query, preferences take at most this part of the budget: one in so many tokens.
 LASTING_PART = 4

@@ -5,7 +5,7 @@ from functools import partial
 
 from msgspec import structs
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.memory import lookup
 from cortex.memory.anchors.briefing import BriefingAnchors

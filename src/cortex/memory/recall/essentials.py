@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct, structs
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx, integer, value
 from cortex.memory import change_order, kept_sessions, lookup, pins, unvouched
 from cortex.memory.anchors.briefing import BriefingAnchors

@@ -6,7 +6,7 @@ Search still finds them.
 from collections.abc import Sequence
 from datetime import timedelta
 
-from cortex import times
+from cortex.base import times
 from cortex.memory.model import Fact
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates import reading

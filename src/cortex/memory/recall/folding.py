@@ -4,7 +4,7 @@ from collections import Counter, defaultdict
 from collections.abc import Sequence
 from itertools import combinations
 
-from cortex import limits
+from cortex.base import limits
 from cortex.memory.model import Fact
 from cortex.settings.project_detection import USER
 

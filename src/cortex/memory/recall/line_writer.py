@@ -7,13 +7,13 @@ from itertools import accumulate
 
 from msgspec import Struct, structs
 
-from cortex import limits, token_count
-from cortex.ids import short
+from cortex.base import limits, token_count
+from cortex.base.ids import short
+from cortex.base.quoting import quote
 from cortex.memory import kept_sessions
 from cortex.memory.model import LATER_LABEL, Fact
 from cortex.memory.recall import fact_lines, folding, ranks, shares
 from cortex.memory.recall.fact_lines import LineDefaults
-from cortex.quoting import quote
 
 # The shortest line that a briefing can have.
 RECALL_LINE_TOKENS = 12

@@ -5,7 +5,7 @@ from typing import Any
 
 from msgspec import structs
 
-from cortex import limits, times
+from cortex.base import limits, times
 from cortex.db.connect import Tx, value
 from cortex.ledger import chain, checkpoint_signing, merkle
 from cortex.ledger.fact_fields import FACT_FIELDS

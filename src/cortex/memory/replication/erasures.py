@@ -2,9 +2,9 @@
 
 from typing import Any
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.ids import plain
 from cortex.db.connect import Tx, value
-from cortex.ids import plain
 from cortex.ledger import attribution, chain, checkpoint_signing
 from cortex.ledger.node_key import NodeKey
 from cortex.memory import change_versions, projects

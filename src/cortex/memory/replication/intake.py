@@ -7,7 +7,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from cortex import limits, times
+from cortex.base import limits, times
 from cortex.db.connect import Tx, integer, value
 from cortex.errors import Corrupt, Invalid
 from cortex.ledger import attribution, chain, checkpoint_signing

@@ -7,12 +7,12 @@ from typing import Any
 import msgspec
 
 from cortex.db.connect import Tx, integer, value
-from cortex.index import full_text, vector_store
 from cortex.memory import change_versions, projects
 from cortex.memory.changes import derived_data, facts
 from cortex.memory.graph import tables
 from cortex.memory.replication import rule
 from cortex.memory.search import dialogue_windows, near_duplicates
+from cortex.retrieval.index import full_text, vector_store
 
 # Up to so many revisions are moved one by one without asking whether rebuilding the text index is faster.
 MOVED_SINGLY = 50

@@ -6,11 +6,11 @@ from collections import deque
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx, integer
 from cortex.ledger.exchange.messages import REASONS_MAX, WireReason
 from cortex.memory import change_versions
-from cortex.trust import events
+from cortex.votes import events
 
 # How many reasons that a peer did not have are asked for again, and how many of them in one message.
 RETRIED_MAX = 10_000

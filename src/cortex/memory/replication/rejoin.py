@@ -5,7 +5,7 @@ from typing import Any
 
 from msgspec import structs
 
-from cortex import times
+from cortex.base import times
 from cortex.db.connect import Tx, integer, value
 from cortex.errors import Conflict
 from cortex.ledger import attribution, chain, checkpoint_signing, merkle

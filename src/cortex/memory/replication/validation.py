@@ -7,7 +7,7 @@ from typing import Annotated, Any, get_args
 import msgspec
 from msgspec import Meta
 
-from cortex import limits, times
+from cortex.base import limits, times
 from cortex.errors import CortexError, TooLarge
 from cortex.ledger import encoding
 from cortex.ledger.exchange.foreign_log import CheckedRange, hash_range, require

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 
+from cortex.base.ids import dashed
 from cortex.db.connect import Tx, value
-from cortex.ids import dashed
 from cortex.ledger.mark_entries import DECISION, UNDO_STEP, is_of_kind_sql
 from cortex.ledger.mark_entries import ENDING_DIGITS as ENDING_DIGITS  # noqa: PLC0414 - importers need these too
 from cortex.ledger.mark_entries import KEPT_REPEAT as KEPT_REPEAT  # noqa: PLC0414

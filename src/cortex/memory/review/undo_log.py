@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from enum import IntEnum
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from cortex.base.ids import dashed, plain
 from cortex.db.connect import Tx, value
-from cortex.ids import dashed, plain
 from cortex.ledger.mark_entries import UNDO_STEP, is_of_kind_sql
 from cortex.memory import marks
 from cortex.memory.project_access import ProjectAccess

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from typing import NamedTuple
 
-from cortex import times
+from cortex.base import times
 from cortex.memory import captured, lookup
 from cortex.memory.checks import junk
 from cortex.memory.recall import fading

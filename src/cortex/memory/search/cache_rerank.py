@@ -13,17 +13,17 @@ from typing import Any
 
 from msgspec import structs
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx
-from cortex.index.fuse import ListName, Ranked, fuse, positions_in
-from cortex.index.vector_query import VectorFilter
-from cortex.index.vector_store import PASSAGE
 from cortex.memory import lookup, projects
 from cortex.memory.search import ranked_lists, search
 from cortex.memory.search.cache_revalidate import NewFacts
 from cortex.memory.search.search import Hit, Ranking, SearchQuery
 from cortex.memory.search.vector_filter import vector_filter
 from cortex.memory.time_view import TimeView
+from cortex.retrieval.index.fuse import ListName, Ranked, fuse, positions_in
+from cortex.retrieval.index.vector_query import VectorFilter
+from cortex.retrieval.index.vector_store import PASSAGE
 
 
 @dataclass(frozen=True)

@@ -10,11 +10,11 @@ import json
 from dataclasses import dataclass
 from typing import Any
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx
-from cortex.index import full_text, spellings
 from cortex.memory import lookup, projects
 from cortex.memory.search import search
+from cortex.retrieval.index import full_text, spellings
 
 
 @dataclass(frozen=True)

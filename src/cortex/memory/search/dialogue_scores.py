@@ -11,9 +11,9 @@ from functools import cache, partial
 from typing import Any, NamedTuple
 
 from cortex.db.connect import Tx
-from cortex.index.fuse import Fused
 from cortex.memory.search.dialogue_roles import Role, classify_speaker, read_role
 from cortex.memory.search.speakers import IS_TURN, SPEAKER, Speakers, name_pattern
+from cortex.retrieval.index.fuse import Fused
 
 # The length at which a turn and its window count the same. The shorter a turn, the more its neighbours explain it.
 WINDOW_EVEN_CHARS = 150

@@ -10,9 +10,9 @@ from collections import defaultdict
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from cortex.index.fuse import Fused, ListName, weigh_turn_lists
 from cortex.memory.search.dialogue_scores import NAMED_SPEAKER, ROLE_FACTORS, Turn, find_named_people
 from cortex.memory.search.speakers import Speakers
+from cortex.retrieval.index.fuse import Fused, ListName, weigh_turn_lists
 
 # The weight of words against meaning. Turns of one user sound alike to an embedder, whatever they are about.
 TRANSCRIPT_WORDS = 0.6

@@ -8,8 +8,8 @@ goes.
 from typing import Any
 
 from cortex.db.connect import Tx, value
-from cortex.index import full_text, vector_store
-from cortex.index.vector_store import WINDOW
+from cortex.retrieval.index import full_text, vector_store
+from cortex.retrieval.index.vector_store import WINDOW
 
 WINDOW_TURN_CHARS_MAX = 8_000
 WINDOW_SIDE_EMBEDDED_CHARS = 600

@@ -4,7 +4,7 @@ Ranking uses this, so that a restored memory answers as the original did. Anybod
 parsed, and can only make a fact older.
 """
 
-from cortex import times
+from cortex.base import times
 from cortex.memory.model import Fact
 
 _EARLIEST = "1971-01-01T00:00:00.000000Z"

@@ -1,9 +1,9 @@
 """The part of a long fact that fits a question: what a briefing quotes of it, and what the reranker reads."""
 
 from cortex.db.connect import Tx, value
-from cortex.index.full_text import Query
-from cortex.index.vector_query import VectorHit
 from cortex.memory.search import passages, snippets
+from cortex.retrieval.index.full_text import Query
+from cortex.retrieval.index.vector_query import VectorHit
 
 # The length of a passage that is found by words.
 WORDS_PASSAGE_CHARS = 500

@@ -14,12 +14,12 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx
-from cortex.index.full_text import STOP_WORDS, unspaced_grams
 from cortex.memory import change_versions, projects
 from cortex.memory.model import Fact
 from cortex.memory.time_view import TimeView
+from cortex.retrieval.index.full_text import STOP_WORDS, unspaced_grams
 
 LIKENESS_CHANCES = 3
 SIMILAR_MAX = 5

@@ -14,11 +14,8 @@ from typing import Any
 
 from msgspec import structs
 
-from cortex import times
+from cortex.base import times
 from cortex.db.connect import Tx, value
-from cortex.index import full_text, spellings
-from cortex.index.fuse import BM25_MIN, Fused, Fusion, ListName, Ranked, fuse
-from cortex.index.vector_query import VectorFilter
 from cortex.memory import lookup
 from cortex.memory.model import Fact
 from cortex.memory.search import session_languages
@@ -26,6 +23,9 @@ from cortex.memory.search.ranked_lists import rank_by_text
 from cortex.memory.search.relevance import Relevance
 from cortex.memory.search.time_phrases import EARLIEST, TimePhrase
 from cortex.memory.time_view import Period, TimeView
+from cortex.retrieval.index import full_text, spellings
+from cortex.retrieval.index.fuse import BM25_MIN, Fused, Fusion, ListName, Ranked, fuse
+from cortex.retrieval.index.vector_query import VectorFilter
 
 # Bonuses to a fact's relevance. A fact whose text names the time gets more than one that is dated then, unless
 # the question is about the past: "we deploy on Monday", but "what did we decide on Monday".

@@ -4,14 +4,14 @@ from dataclasses import dataclass, field
 from itertools import islice, takewhile
 from typing import Any
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx
-from cortex.index import full_text
-from cortex.index.fuse import ListName, Ranked
-from cortex.index.vector_query import VectorFilter, VectorHit, VectorSearch
-from cortex.index.vector_store import PASSAGE, WINDOW
 from cortex.memory import change_order
 from cortex.memory.search import scoped_bm25
+from cortex.retrieval.index import full_text
+from cortex.retrieval.index.fuse import ListName, Ranked
+from cortex.retrieval.index.vector_query import VectorFilter, VectorHit, VectorSearch
+from cortex.retrieval.index.vector_store import PASSAGE, WINDOW
 
 
 @dataclass

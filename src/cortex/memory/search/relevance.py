@@ -8,9 +8,9 @@ from collections.abc import Mapping
 from typing import Literal, NamedTuple, TypeAlias
 
 from cortex.db.connect import Tx, value
-from cortex.index.full_text import Query
-from cortex.index.fuse import ListName, Ranked
 from cortex.memory.search import snippets
+from cortex.retrieval.index.full_text import Query
+from cortex.retrieval.index.fuse import ListName, Ranked
 
 Relevance: TypeAlias = Literal["close", "far", "none"]
 

@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TypeAlias
 
 from cortex.db.connect import Tx, value
-from cortex.index.fuse import Fused
+from cortex.retrieval.index.fuse import Fused
 
 RERANKED = 12
 # What one unit of the model's logit adds to a score.

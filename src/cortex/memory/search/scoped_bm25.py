@@ -16,11 +16,11 @@ from weakref import WeakSet
 import apsw
 
 from cortex.db.connect import Tx, integer
-from cortex.index.full_text import Index, Query
-from cortex.index.fuse import Ranked
-from cortex.index.vector_query import VectorFilter
 from cortex.memory import kept_sessions
 from cortex.memory.search.word_counts import UNITS, PhraseCounts, WordCounter
+from cortex.retrieval.index.full_text import Index, Query
+from cortex.retrieval.index.fuse import Ranked
+from cortex.retrieval.index.vector_query import VectorFilter
 
 SEEN_WORDS_MAX = 1_000
 SMALL_FILE_ROWS = 5_000

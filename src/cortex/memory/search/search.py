@@ -13,23 +13,8 @@ from typing import Annotated, Any, Literal
 
 from msgspec import Meta, Struct
 
-from cortex import limits, times
+from cortex.base import limits, times
 from cortex.db.connect import Tx, integer
-from cortex.index import boost, full_text, spellings
-from cortex.index.fuse import (
-    WEIGHTS,
-    WORDS_FIRST,
-    Fused,
-    Fusion,
-    ListName,
-    ListPosition,
-    Ranked,
-    fuse,
-    normalize_lists,
-    positions_in,
-)
-from cortex.index.vector_query import VectorFilter, VectorHit, VectorSearch
-from cortex.index.vector_store import PASSAGE, WINDOW
 from cortex.memory import change_order, lookup, projects
 from cortex.memory.model import Fact, Later
 from cortex.memory.search import (
@@ -48,7 +33,22 @@ from cortex.memory.search.speakers import Speakers
 from cortex.memory.search.time_phrases import TimePhrase
 from cortex.memory.search.vector_filter import vector_filter
 from cortex.memory.time_view import TimeView
-from cortex.trust import tally
+from cortex.retrieval.index import boost, full_text, spellings
+from cortex.retrieval.index.fuse import (
+    WEIGHTS,
+    WORDS_FIRST,
+    Fused,
+    Fusion,
+    ListName,
+    ListPosition,
+    Ranked,
+    fuse,
+    normalize_lists,
+    positions_in,
+)
+from cortex.retrieval.index.vector_query import VectorFilter, VectorHit, VectorSearch
+from cortex.retrieval.index.vector_store import PASSAGE, WINDOW
+from cortex.votes import tally
 
 Mode = Literal["hybrid", "text", "semantic", "deep"]
 Boost = Literal["recency", "consensus"]

@@ -2,8 +2,8 @@
 
 import re
 
-from cortex.index import full_text
 from cortex.memory.search.calendar_words import DAYS_AGO
+from cortex.retrieval.index import full_text
 
 # So much of a question is searched for phrases.
 QUESTION_CHARS_MAX = 2_000

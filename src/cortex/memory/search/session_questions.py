@@ -8,14 +8,14 @@ from dataclasses import replace
 
 from msgspec import structs
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx
-from cortex.index import full_text
 from cortex.memory import kept_sessions, lookup
 from cortex.memory.model import Fact
 from cortex.memory.search import period_ranking, search, session_languages, snippets
 from cortex.memory.search.search import Hit, Ranking, SearchQuery
 from cortex.memory.time_view import TimeView
+from cortex.retrieval.index import full_text
 
 # How many sessions stand beside the facts, and among how many they are chosen.
 SESSIONS_SHOWN = 3

@@ -10,10 +10,10 @@ from typing import Any
 
 import apsw
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx
-from cortex.index import unspaced
-from cortex.index.full_text import Query
+from cortex.retrieval.index import unspaced
+from cortex.retrieval.index.full_text import Query
 
 # The text, and [start, end) of each match in it, in characters.
 Snippet = tuple[str, list[tuple[int, int]]]

@@ -7,7 +7,7 @@ import re
 from datetime import datetime
 from typing import Literal, NamedTuple
 
-from cortex import times
+from cortex.base import times
 from cortex.errors import Invalid
 from cortex.memory.search import calendar_words as known
 from cortex.memory.search.calendar_spans import DAY, Reading, Span, Words, find_unit, go_back, read_span

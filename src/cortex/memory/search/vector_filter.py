@@ -1,8 +1,8 @@
 """The filters of a read as the vector index takes them. A store needs this without the rest of the search."""
 
-from cortex.index.vector_query import VectorFilter
 from cortex.memory import lookup
 from cortex.memory.time_view import TimeView
+from cortex.retrieval.index.vector_query import VectorFilter
 
 
 def vector_filter(filters: lookup.Filters, view: TimeView, numbers: tuple[int, ...] | None) -> VectorFilter:

@@ -14,9 +14,9 @@ import apsw
 import msgspec
 
 from cortex.db.connect import Tx, integer
-from cortex.index import full_text
-from cortex.index.full_text import Index
 from cortex.memory.change_versions import Versions, read_versions
+from cortex.retrieval.index import full_text
+from cortex.retrieval.index.full_text import Index
 
 # How many matches are read for one query. Each phrase has an equal share.
 MATCHES_MAX = 200_000

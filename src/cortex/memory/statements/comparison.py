@@ -8,10 +8,10 @@ import functools
 import re
 from typing import Literal, NamedTuple
 
-from cortex.index import unspaced
 from cortex.memory.nearest.subjects import CHOICES
 from cortex.memory.statements import statement_words as lists
 from cortex.memory.statements.normal_form import STATEMENT_CHARS_MAX
+from cortex.retrieval.index import unspaced
 
 Relation = Literal["paraphrase", "denial", "other value"]
 

@@ -11,15 +11,15 @@ import numpy as np
 from numpy.typing import NDArray
 
 from cortex.db.connect import Tx, integer
-from cortex.embed.model_files import DIMENSION
-from cortex.index.vector_index import VectorIndex
-from cortex.index.vector_query import VectorFilter
-from cortex.index.vector_store import PASSAGE
 from cortex.memory import captured, kept_sessions
 from cortex.memory.updates import signals, weights
 from cortex.memory.updates.reading import NOT_STATUS
 from cortex.memory.updates.tables import LINKABLE
 from cortex.memory.updates.texts import OUTCOME_VECTORS, ComparedText
+from cortex.retrieval.embed.model_files import DIMENSION
+from cortex.retrieval.index.vector_index import VectorIndex
+from cortex.retrieval.index.vector_query import VectorFilter
+from cortex.retrieval.index.vector_store import PASSAGE
 
 NEIGHBOURS_MAX = 20
 OUTCOME_NEIGHBOURS_MAX = 12

@@ -8,10 +8,10 @@ from typing import Any
 import msgspec
 
 from cortex.db.connect import Tx
-from cortex.index import full_text
 from cortex.memory.nearest import subjects
 from cortex.memory.updates import wording
 from cortex.memory.updates.texts import ComparedText
+from cortex.retrieval.index import full_text
 
 CANDIDATES_MAX = 16
 

@@ -3,13 +3,13 @@
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from cortex.embed import model_files
 from cortex.memory.updates import signals, status, weights, wording
 from cortex.memory.updates.neighbours import Neighbour
 from cortex.memory.updates.reading import BRIEFING_SCORE_MIN, STATUS
 from cortex.memory.updates.texts import ComparedText
 from cortex.memory.updates.weights import WORDS
 from cortex.memory.updates.wording import Wording
+from cortex.retrieval.embed import model_files
 from cortex.settings.project_detection import USER
 
 LINKS_MAX = 3

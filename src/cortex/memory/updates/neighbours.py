@@ -5,17 +5,17 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from cortex.db.connect import Tx
-from cortex.embed import model_files
 from cortex.memory import projects
 from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.updates import by_words, status, texts, weights
 from cortex.memory.updates.reading import MAYBE_STATUS, STATUS
 from cortex.memory.updates.texts import ComparedText
 from cortex.memory.updates.weights import WORDS
+from cortex.retrieval.embed import model_files
 from cortex.settings.project_detection import USER
 
 if TYPE_CHECKING:
-    from cortex.index.vector_index import VectorIndex
+    from cortex.retrieval.index.vector_index import VectorIndex
 
 # From which log-odds a text may be status, by its type. An agent that calls something a task mostly reports on one.
 _STATUS_SCORES_MIN = {"task": -2.5, "decision": 2.5, "error": 3.0}

@@ -1,6 +1,6 @@
 """Words such as "Note:" that open a text and add nothing to it."""
 
-from cortex.sensitive.lazy_pattern import compile_lazily
+from cortex.base.sensitive.lazy_pattern import compile_lazily
 
 _OPENER = compile_lazily(
     r"(?i)\W{0,4}(?:(?:note|important|reminder|remember|fyi|nb|confirmed|again|update|decision|preference|rule"

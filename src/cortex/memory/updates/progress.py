@@ -4,10 +4,10 @@ import json
 from typing import Any, NamedTuple
 
 from cortex.db.connect import Tx, integer, value
-from cortex.index.vector_store import PASSAGE
 from cortex.memory import kept_sessions
 from cortex.memory.updates import tables
 from cortex.memory.updates.tables import BACKLOG, FRESH, LINKABLE
+from cortex.retrieval.index.vector_store import PASSAGE
 
 # Up to so many waiting facts are no large backlog: it is worked off in about a second.
 SMALL_BACKLOG = 1_000

@@ -3,8 +3,8 @@
 A fact that is taken for sure status is lost to briefings, so a rule, a cause or a change always keeps a text out.
 """
 
+from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.memory.updates.openers import strip_opener
-from cortex.sensitive.lazy_pattern import compile_lazily
 
 STATUS_CHARS_MAX = 300
 

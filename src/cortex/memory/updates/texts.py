@@ -7,12 +7,12 @@ from functools import cached_property
 from typing import Any
 
 from cortex.db.connect import Tx
-from cortex.embed.model_files import DIMENSION
-from cortex.index import vector_store
 from cortex.memory import captured, kept_sessions, replacements
 from cortex.memory.updates.reading import FIRST_REV
 from cortex.memory.updates.tables import LINKABLE
 from cortex.memory.updates.wording import Wording
+from cortex.retrieval.embed.model_files import DIMENSION
+from cortex.retrieval.index import vector_store
 
 # How many sentences of a session and passages of a long fact are compared, and how much of a text is read.
 SENTENCES_MAX = 16

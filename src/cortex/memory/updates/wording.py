@@ -5,13 +5,13 @@ import re
 from difflib import SequenceMatcher
 from functools import cached_property
 
-from cortex.index import full_text, languages, unspaced
 from cortex.memory.language_share import is_foreign
 from cortex.memory.nearest import subjects
 from cortex.memory.statements import statement_words
 from cortex.memory.statements.comparison import RELATED_COSINE, ParsedStatement, compare_statements, parse_statement
 from cortex.memory.statements.normal_form import normalize_statement
 from cortex.memory.updates.openers import are_same_words, strip_opener
+from cortex.retrieval.index import full_text, languages, unspaced
 
 # How much of a text is compared.
 COMPARED_CHARS = 1_000

@@ -3,9 +3,9 @@
 from collections.abc import Iterable
 from datetime import UTC, datetime
 
-from cortex import times
-from cortex.activity.installed import list_installed
-from cortex.activity.record import ActivityRecord
+from cortex.base import times
+from cortex.memory.activity.installed import list_installed
+from cortex.memory.activity.record import ActivityRecord
 from cortex.ops.activity.model import ClientActivity
 from cortex.settings import Settings
 

@@ -4,7 +4,7 @@ from typing import Annotated, Literal, TypeAlias
 
 from msgspec import Meta, Struct
 
-from cortex.activity.events import EventKind
+from cortex.memory.activity.events import EventKind
 from cortex.ops.operation import Request
 
 SESSIONS_DEFAULT = 20

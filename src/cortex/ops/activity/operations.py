@@ -4,9 +4,9 @@ import asyncio
 from functools import partial
 from typing import cast
 
-from cortex.activity.joining import JoinedSession
-from cortex.activity.record import ActivityRecord
 from cortex.memory import projects
+from cortex.memory.activity.joining import JoinedSession
+from cortex.memory.activity.record import ActivityRecord
 from cortex.ops.activity import sessions
 from cortex.ops.activity.clients import list_clients, sort_clients
 from cortex.ops.activity.model import Activity, ClientActivity, ListActivity, LookUpToldFacts, ToldFacts

@@ -2,7 +2,8 @@
 
 from msgspec import structs
 
-from cortex import token_count
+from cortex.base import token_count
+from cortex.base.quoting import abridge
 from cortex.db.connect import Tx, value
 from cortex.memory import lookup, replacements, slots
 from cortex.memory.model import Fact, is_resolved_false
@@ -10,7 +11,6 @@ from cortex.memory.time_view import effective_now
 from cortex.ops.activity.model import FactState, LookUpToldFacts, ToldFact, ToldFacts, ToldRevision
 from cortex.ops.context import Context
 from cortex.ops.operation import operation
-from cortex.quoting import abridge
 
 TOLD_CHARS_MAX = 2_000
 

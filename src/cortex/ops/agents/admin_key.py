@@ -11,13 +11,13 @@ from cortex.ops.agents import key_rotation, signing
 from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, Proposal
 from cortex.ops.operation import Cli, Request, operation
-from cortex.trust import events
-from cortex.trust import log as logs
-from cortex.trust.apply import Applied
-from cortex.trust.events import AdminRotated
-from cortex.trust.keys.admin_key import AdminKeyFile
-from cortex.trust.keys.keyring import sign, signer
-from cortex.trust.log import Log
+from cortex.votes import events
+from cortex.votes import log as logs
+from cortex.votes.apply import Applied
+from cortex.votes.events import AdminRotated
+from cortex.votes.keys.admin_key import AdminKeyFile
+from cortex.votes.keys.keyring import sign, signer
+from cortex.votes.log import Log
 
 _GROUP = "Trust"
 

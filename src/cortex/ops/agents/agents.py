@@ -6,7 +6,7 @@ from typing import Annotated, Any
 import msgspec
 from msgspec import Meta, Struct
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx, integer
 from cortex.errors import Conflict, Invalid, NotFound
 from cortex.memory.project_access import ProjectAccess
@@ -16,12 +16,12 @@ from cortex.ops.agents.trust_level import GROUP, AgentChange, Globs, Level, Name
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, Tool, operation
-from cortex.trust import events, policy, standing, verdicts
-from cortex.trust import log as logs
-from cortex.trust.events import AgentRegistered
-from cortex.trust.keys import agent_keys
-from cortex.trust.keys.keyring import EventSigner, sign, signer
-from cortex.trust.log import Log
+from cortex.votes import events, policy, standing, verdicts
+from cortex.votes import log as logs
+from cortex.votes.events import AgentRegistered
+from cortex.votes.keys import agent_keys
+from cortex.votes.keys.keyring import EventSigner, sign, signer
+from cortex.votes.log import Log
 
 
 class AddAgent(Request[AgentChange], frozen=True, kw_only=True):

@@ -1,6 +1,6 @@
 """The names that `cortex install` gives to the agents of clients, such as `codex@laptop`."""
 
-from cortex.activity.client_names import KNOWN_CLIENTS
+from cortex.memory.activity.client_names import KNOWN_CLIENTS
 
 
 def is_client_agent(name: str) -> bool:

@@ -4,10 +4,10 @@ import asyncio
 from pathlib import Path
 from typing import Any
 
+from cortex.base.system import files
 from cortex.ops.context import Context
-from cortex.system import files
-from cortex.trust.keys import agent_keys
-from cortex.trust.keys.agent_keys import AgentKey
+from cortex.votes.keys import agent_keys
+from cortex.votes.keys.agent_keys import AgentKey
 
 
 async def restore_derived_key(ctx: Context, origin: str, name: str) -> None:

@@ -7,9 +7,9 @@ from cortex.ops.agents.trust_level import Name
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.operation import Request, operation
-from cortex.trust import log as logs
-from cortex.trust import reputation_history, verdicts
-from cortex.trust.reputation_history import Milestone
+from cortex.votes import log as logs
+from cortex.votes import reputation_history, verdicts
+from cortex.votes.reputation_history import Milestone
 
 
 class AgentHistory(Struct, frozen=True, kw_only=True):

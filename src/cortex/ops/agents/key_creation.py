@@ -5,16 +5,16 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
+from cortex.base.system import files, private_files
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
 from cortex.ops.agents import key_rotation
 from cortex.ops.context import Context
 from cortex.ops.journal import OutcomeUnknown
-from cortex.system import files, private_files
-from cortex.trust.keys import agent_keys
-from cortex.trust.keys.agent_keys import AgentKey
-from cortex.trust.keys.keyring import EventSigner, signer
-from cortex.trust.log import Log
+from cortex.votes.keys import agent_keys
+from cortex.votes.keys.agent_keys import AgentKey
+from cortex.votes.keys.keyring import EventSigner, signer
+from cortex.votes.log import Log
 
 
 @asynccontextmanager

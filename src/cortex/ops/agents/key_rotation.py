@@ -10,17 +10,17 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 from pathlib import Path
 
+from cortex.base.system import files, private_files
 from cortex.db.connect import Tx
 from cortex.errors import KeyNotValid, Locked
 from cortex.ops.agents import derived_keys, signing
 from cortex.ops.context import Context
-from cortex.system import files, private_files
-from cortex.trust import log as logs
-from cortex.trust.keys import agent_keys
-from cortex.trust.keys.admin_key import AdminKeyFile
-from cortex.trust.keys.agent_keys import AgentKey
-from cortex.trust.keys.keyring import EventSigner
-from cortex.trust.log import Log
+from cortex.votes import log as logs
+from cortex.votes.keys import agent_keys
+from cortex.votes.keys.admin_key import AdminKeyFile
+from cortex.votes.keys.agent_keys import AgentKey
+from cortex.votes.keys.keyring import EventSigner
+from cortex.votes.log import Log
 
 
 @asynccontextmanager

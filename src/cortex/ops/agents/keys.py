@@ -27,12 +27,12 @@ from cortex.ops.agents.trust_level import (
 from cortex.ops.context import Context
 from cortex.ops.journal import Proposal
 from cortex.ops.operation import Cli, Request, operation
-from cortex.trust import events, verdicts
-from cortex.trust import log as logs
-from cortex.trust.events import KeyChanged
-from cortex.trust.keys import agent_keys
-from cortex.trust.keys.keyring import EventSigner, sign, signer
-from cortex.trust.log import Log
+from cortex.votes import events, verdicts
+from cortex.votes import log as logs
+from cortex.votes.events import KeyChanged
+from cortex.votes.keys import agent_keys
+from cortex.votes.keys.keyring import EventSigner, sign, signer
+from cortex.votes.log import Log
 
 
 class AddAgentKey(Request[AgentChange], frozen=True, kw_only=True):

@@ -9,17 +9,17 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Any
 
-from cortex import ids, limits
+from cortex.base import ids, limits
 from cortex.db.connect import Tx, value
 from cortex.errors import Forbidden, Unavailable
 from cortex.ops.agents import key_rotation
 from cortex.ops.agents.client_names import is_client_agent
 from cortex.ops.context import Context
-from cortex.trust import events
-from cortex.trust import log as logs
-from cortex.trust.events import Signed, TrustSet
-from cortex.trust.keys.keyring import EventSigner, sign
-from cortex.trust.log import Log
+from cortex.votes import events
+from cortex.votes import log as logs
+from cortex.votes.events import Signed, TrustSet
+from cortex.votes.keys.keyring import EventSigner, sign
+from cortex.votes.log import Log
 
 _STAND_IN_SUFFIX = "-agent"
 _LEVELS = ("revoked", "untrusted", "standard", "trusted")

@@ -10,8 +10,8 @@ from cortex.db.connect import Tx
 from cortex.errors import CortexError
 from cortex.ops.agents import signing
 from cortex.ops.context import Context
-from cortex.trust import log as logs
-from cortex.trust.events import AgentRegistered, Signed
+from cortex.votes import log as logs
+from cortex.votes.events import AgentRegistered, Signed
 
 # Of how many agents a new name is looked for among how many that there are.
 NEAR_AGENTS_ASKED_MAX = 10

@@ -2,6 +2,7 @@
 
 import asyncio
 
+from cortex.base.system import files
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, CortexError, Forbidden, KeyNotValid, Unavailable
 from cortex.ledger import chain, checkpoint_signing, verified_state
@@ -9,15 +10,14 @@ from cortex.ops import clock_check
 from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, Proposal
 from cortex.settings import Settings
-from cortex.system import files
-from cortex.trust import events, policy
-from cortex.trust import log as logs
-from cortex.trust.apply import Applied
-from cortex.trust.events import Genesis
-from cortex.trust.keys import agent_keys
-from cortex.trust.keys.admin_key import AdminKeyFile, origin_in
-from cortex.trust.keys.keyring import EventSigner, sign, signer
-from cortex.trust.log import Log
+from cortex.votes import events, policy
+from cortex.votes import log as logs
+from cortex.votes.apply import Applied
+from cortex.votes.events import Genesis
+from cortex.votes.keys import agent_keys
+from cortex.votes.keys.admin_key import AdminKeyFile, origin_in
+from cortex.votes.keys.keyring import EventSigner, sign, signer
+from cortex.votes.log import Log
 
 # How often another process may be in between where the votes log is begun.
 BEGIN_ATTEMPTS_MAX = 100

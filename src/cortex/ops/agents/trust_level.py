@@ -10,7 +10,7 @@ from typing import Annotated, Any, Literal
 
 from msgspec import Meta, Struct
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Forbidden, KeyNotValid
 from cortex.ops import fields
@@ -18,12 +18,12 @@ from cortex.ops.agents import key_rotation
 from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, Proposal
 from cortex.ops.operation import Cli, Request, operation
-from cortex.trust import events, verdicts
-from cortex.trust import log as logs
-from cortex.trust.apply import Applied
-from cortex.trust.events import AgentRegistered, Custody, KeyChanged, Signed, TrustSet
-from cortex.trust.keys.keyring import sign
-from cortex.trust.log import Log
+from cortex.votes import events, verdicts
+from cortex.votes import log as logs
+from cortex.votes.apply import Applied
+from cortex.votes.events import AgentRegistered, Custody, KeyChanged, Signed, TrustSet
+from cortex.votes.keys.keyring import sign
+from cortex.votes.log import Log
 
 GROUP = "Trust"
 ALL = ["*"]

@@ -7,7 +7,7 @@ from typing import TypeVar
 
 from msgspec import Struct
 
-from cortex.anchors import Anchor, AnchorRecord, leave_unchecked
+from cortex.base.anchors import Anchor, AnchorRecord, leave_unchecked
 from cortex.code.anchors import jobs
 from cortex.code.jobs import Job
 from cortex.code.trees.git_layout import real_path

@@ -8,8 +8,9 @@ from typing import Annotated
 import apsw
 from msgspec import Meta, Struct, structs
 
-from cortex import limits, times, token_count
-from cortex.anchors import Anchor, AnchorState, CodeFact, lies_within
+from cortex.base import limits, times, token_count
+from cortex.base.anchors import Anchor, AnchorState, CodeFact, lies_within
+from cortex.base.plurals import counted
 from cortex.code.anchors.jobs import CheckAnchors, SelectAnchors
 from cortex.code.answers.budget import fit_listing
 from cortex.code.answers.questions import ShowCode
@@ -32,7 +33,6 @@ from cortex.ops.anchors.writing import UnitAddress
 from cortex.ops.code.declare import HELP_GROUP, run_job
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Output, Request, Tool, operation
-from cortex.plurals import counted
 
 # Facts take at most one in so many tokens of the budget of `code show`.
 FACTS_PART = 4

@@ -5,10 +5,10 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta, structs
 
-from cortex import limits
-from cortex.anchors import ANCHORS_MAX, AnchorRecord
+from cortex.base import limits
+from cortex.base.anchors import ANCHORS_MAX, AnchorRecord
+from cortex.base.ids import short
 from cortex.errors import CortexError, Invalid, TooLarge, Unavailable
-from cortex.ids import short
 from cortex.memory import kept_sessions
 from cortex.memory.anchors import stored
 from cortex.memory.anchors.mentions import find_mentions

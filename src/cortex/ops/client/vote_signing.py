@@ -9,7 +9,8 @@ from typing import Any
 
 from msgspec import structs
 
-from cortex import ids, times
+from cortex.base import ids, times
+from cortex.base.system import files
 from cortex.errors import Corrupt, CortexError
 from cortex.ledger.encoding import fact_digest
 from cortex.ops import fields
@@ -20,13 +21,12 @@ from cortex.ops.votes import ballots, vote_checker
 from cortex.ops.votes.ballots import CastVote, CastVotes, CountedVote, CountedVotes
 from cortex.ops.votes.history_and_proofs import ProveVote
 from cortex.ops.votes.vote_checker import NewVote
-from cortex.system import files
-from cortex.trust import events
-from cortex.trust.events import Ballot
-from cortex.trust.keys import agent_keys
-from cortex.trust.keys.keyring import EventSigner, sign, signer
-from cortex.trust.receipts import receipt_file
-from cortex.trust.receipts.receipt import AgentReceipt
+from cortex.votes import events
+from cortex.votes.events import Ballot
+from cortex.votes.keys import agent_keys
+from cortex.votes.keys.keyring import EventSigner, sign, signer
+from cortex.votes.receipts import receipt_file
+from cortex.votes.receipts.receipt import AgentReceipt
 
 
 @dataclass(frozen=True)

@@ -4,7 +4,7 @@ from typing import Annotated, Any, ClassVar, Literal
 
 from msgspec import Meta, Struct
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx, integer, value
 from cortex.errors import Conflict, NotFound, RevisionConflict
 from cortex.ledger.chain import LogAppender

@@ -2,14 +2,14 @@
 
 from msgspec import structs
 
-from cortex import times
+from cortex.base import times
 from cortex.db.connect import Tx, integer
 from cortex.ledger.exchange import heads
 from cortex.ops.cluster.model import ClusterNode, ClusterNodes, ClusterStatus
 from cortex.ops.context import Context
 from cortex.ops.node.removed_member import MemberRemoved, is_removed
 from cortex.ops.operation import Cli, Request, operation
-from cortex.trust import log as votes_log
+from cortex.votes import log as votes_log
 
 
 class ReadClusterStatus(Request[ClusterStatus], frozen=True, kw_only=True):

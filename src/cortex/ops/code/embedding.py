@@ -7,18 +7,18 @@ from typing import TYPE_CHECKING, TypeVar
 
 from msgspec.structs import replace
 
-from cortex.background.embedder_handle import EmbedderHandle
 from cortex.code.jobs import JobCaller
 from cortex.code.search import embedding
 from cortex.code.search.embedding import TreeEmbedder
 from cortex.code.search.jobs import ExchangeVectors, TextBatch, VectorSpace
 from cortex.code.worker.files import WorkerFiles
 from cortex.errors import CortexError, Unavailable
+from cortex.memory.background.embedder_handle import EmbedderHandle
 from cortex.ops.code.declare import describe_caller, open_client, run_jobs
 from cortex.ops.context import Context
 
 if TYPE_CHECKING:
-    from cortex.embed.embedder import Vectors
+    from cortex.retrieval.embed.embedder import Vectors
 
 T = TypeVar("T")
 

@@ -4,9 +4,9 @@ from contextlib import suppress
 
 import msgspec
 
+from cortex.base.ids import short
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, NotFound, Sensitive, TooLarge
-from cortex.ids import short
 from cortex.memory.anchors import stored
 from cortex.memory.episodes import queries
 from cortex.memory.episodes.evidence import select_evidence

@@ -5,14 +5,14 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.ids import short
+from cortex.base.quoting import label, quote
 from cortex.errors import Invalid
-from cortex.ids import short
 from cortex.memory.episodes.model import EPISODE_UNITS_MAX, Episode, EpisodeOutcome, WorkPattern, name_units
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.anchors.writing import UnitAddress
 from cortex.ops.operation import Request
-from cortex.quoting import label, quote
 
 LESSONS_MAX = 10
 FOLLOWED_PATTERNS_MAX = 10

@@ -7,11 +7,11 @@ from typing import cast
 import msgspec
 from msgspec import structs
 
-from cortex import limits
-from cortex.anchors import lies_within
+from cortex.base import limits
+from cortex.base.anchors import lies_within
+from cortex.base.ids import short
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
-from cortex.ids import short
 from cortex.memory import lookup
 from cortex.memory.episodes import model, queries
 from cortex.memory.episodes.evidence import list_stems

@@ -14,13 +14,13 @@ from typing import Annotated, Any
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
-from cortex import importers, limits
+from cortex import importers
+from cortex.base import limits
+from cortex.base.ids import short
+from cortex.base.sensitive import credentials
 from cortex.db.connect import Tx
-from cortex.embed import model_files
 from cortex.errors import Invalid
-from cortex.ids import short
 from cortex.importers import Item, document_names
-from cortex.index import vector_store
 from cortex.memory import captured, lookup
 from cortex.memory.checks import audit_rules
 from cortex.memory.checks.audit_rules import AuditedText, AuditFinding, Kind
@@ -33,7 +33,8 @@ from cortex.ops import fields, refuse_secrets
 from cortex.ops.anchors.auditing import add_outdated
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, FileUse, Request, Tool, operation
-from cortex.sensitive import credentials
+from cortex.retrieval.embed import model_files
+from cortex.retrieval.index import vector_store
 
 # Facts compared with each other, and in what steps they are read.
 AUDIT_FACTS_MAX = 20_000

@@ -7,13 +7,13 @@ from typing import ClassVar, Literal
 
 from msgspec import Struct, structs
 
-from cortex import resident
-from cortex.activity.record import list_records
+from cortex.base import resident
+from cortex.base.plurals import counted
 from cortex.db.connect import Tx
 from cortex.errors import Unavailable
-from cortex.index import full_text
 from cortex.ledger.chain import LogAppender
 from cortex.memory import erasure, import_marks
+from cortex.memory.activity.record import list_records
 from cortex.memory.changes import bulk_erase
 from cortex.memory.episodes.queries import find_drawn_from
 from cortex.memory.model import ForgetReceipt
@@ -23,10 +23,10 @@ from cortex.ops.journal import Command
 from cortex.ops.operation import Order
 from cortex.ops.sync import hub_state
 from cortex.ops.sync.devices import explain_unconfirmed
-from cortex.plurals import counted
+from cortex.retrieval.index import full_text
 from cortex.settings import Settings
-from cortex.trust import log as logs
-from cortex.trust.receipts.comparison import drop_reasons
+from cortex.votes import log as logs
+from cortex.votes.receipts.comparison import drop_reasons
 
 # Facts erased in one transaction; other writers get their turn in between.
 ERASE_BATCH_FACTS = 250

@@ -5,7 +5,7 @@ from typing import Annotated, Literal
 
 from msgspec import Meta, Struct, structs
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import NotFound
 from cortex.memory.model import Fact
 from cortex.ops import fields

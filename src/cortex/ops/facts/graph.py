@@ -4,12 +4,12 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
-from cortex import limits
-from cortex.background import backlog
+from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Invalid, NotFound
 from cortex.memory import projects
 from cortex.memory.anchors.stored import strip_records
+from cortex.memory.background import backlog
 from cortex.memory.graph import extract, name_patterns, relation_words, traversal
 from cortex.memory.graph.traversal import EntitySummary, GraphEdge, GraphNode
 from cortex.memory.model import StoredFact

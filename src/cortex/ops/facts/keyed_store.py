@@ -4,7 +4,7 @@ from typing import Any, ClassVar
 
 from msgspec import structs
 
-from cortex import ids
+from cortex.base import ids
 from cortex.db.connect import Tx, value
 from cortex.errors import Conflict, KeyReused
 from cortex.ledger.chain import LogAppender

@@ -7,10 +7,7 @@ from typing import Any
 from msgspec import structs
 
 from cortex.db.connect import Tx
-from cortex.embed import model_files
 from cortex.errors import CortexError
-from cortex.index.vector_query import VectorFilter
-from cortex.index.vector_store import PASSAGE
 from cortex.memory import kept_sessions, lookup, projects
 from cortex.memory.language_share import is_foreign
 from cortex.memory.model import NEAREST_MAX, ComparedBy, NearbyFact, RevisionContent, StoredFact
@@ -19,6 +16,9 @@ from cortex.memory.nearest.word_overlap import COMPARED_CHARS
 from cortex.memory.search.vector_filter import vector_filter
 from cortex.memory.time_view import TimeView, effective_now
 from cortex.ops.context import Context
+from cortex.retrieval.embed import model_files
+from cortex.retrieval.index.vector_query import VectorFilter
+from cortex.retrieval.index.vector_store import PASSAGE
 from cortex.settings.project_detection import USER
 
 # From which cosine two facts are about the same thing, set on updates in other words than the facts that they

@@ -4,9 +4,9 @@ from typing import Annotated, ClassVar
 
 from msgspec import Meta, structs
 
+from cortex.base.ids import short
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Forbidden
-from cortex.ids import short
 from cortex.ledger.chain import LogAppender
 from cortex.memory import lookup, marks, pins, slots, unvouched
 from cortex.memory.model import ChangedFact, Fact, is_resolved_false

@@ -8,7 +8,7 @@ from typing import Annotated, Any, Literal
 import msgspec
 from msgspec import Meta, Struct, structs
 
-from cortex import limits, times
+from cortex.base import limits, times
 from cortex.db.connect import Tx, value
 from cortex.errors import Invalid, NotFound
 from cortex.ledger import chain
@@ -30,8 +30,8 @@ from cortex.ops.operation import Cli, Request, Tool, operation
 from cortex.ops.search import later_facts
 from cortex.ops.votes.fact_votes import ShownVote, to_shown_vote
 from cortex.ops.votes.last_resolution import AdminResolution, last_resolution
-from cortex.trust import log as logs
-from cortex.trust import standing
+from cortex.votes import log as logs
+from cortex.votes import standing
 
 SHOWN_VOTES = 20
 

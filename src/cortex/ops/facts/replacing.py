@@ -6,10 +6,10 @@ from typing import Annotated, Any
 import msgspec
 from msgspec import Meta, structs
 
-from cortex import times
+from cortex.base import times
+from cortex.base.ids import short
 from cortex.db.connect import Tx, value
 from cortex.errors import Conflict, Invalid
-from cortex.ids import short
 from cortex.ledger.chain import LogAppender
 from cortex.memory import lookup, pins, replacements
 from cortex.memory.changes import facts

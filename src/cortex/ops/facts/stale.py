@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 from msgspec import structs
 
-from cortex import times
+from cortex.base import times
 from cortex.importers import document_names
 from cortex.memory.anchors import stored
 from cortex.memory.checks import audit_rules

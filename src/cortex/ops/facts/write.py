@@ -6,10 +6,10 @@ from typing import Annotated, Any, Literal
 
 from msgspec import Meta, Struct, structs
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.ids import plain
 from cortex.db.connect import Tx
 from cortex.errors import Invalid, RevisionConflict, TooLarge, Unavailable
-from cortex.ids import plain
 from cortex.ledger.fact_fields import FACT_FIELDS, fields_with
 from cortex.ledger.mark_entries import PIN_EXPORT_KEY, REVIEW_EXPORT_KEY
 from cortex.memory import lookup, slots

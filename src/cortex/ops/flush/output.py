@@ -2,6 +2,8 @@
 
 from collections.abc import Iterator
 
+from cortex.base.plurals import counted
+from cortex.base.quoting import flatten, label
 from cortex.code.flush.model import (
     CommandRun,
     CommandRuns,
@@ -12,8 +14,6 @@ from cortex.code.flush.model import (
 )
 from cortex.code.locks.jobs import LockList, ReleasedLocks, TakenLock
 from cortex.code.trees.model import name_some, quote_path
-from cortex.plurals import counted
-from cortex.quoting import flatten, label
 
 _FILES_MAX = 200
 _OUTPUT_LINES_MAX = 100

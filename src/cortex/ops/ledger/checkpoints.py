@@ -4,7 +4,7 @@ from typing import Annotated, Any
 
 from msgspec import Meta, Struct
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.ops import fields
 from cortex.ops.context import Context

@@ -6,7 +6,7 @@ from typing import Annotated, Any
 
 from msgspec import Meta, Struct, structs
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.errors import Corrupt, NotFound, Unavailable
 from cortex.ledger import chain, checkpoint_signing, export, merkle, proof

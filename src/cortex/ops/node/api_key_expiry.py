@@ -3,10 +3,10 @@
 import re
 from typing import Any
 
-from cortex import times
+from cortex.base import times
+from cortex.base.plurals import counted
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
-from cortex.plurals import counted
 
 WARNING_DAYS = 14
 NAMED_KEYS_MAX = 5

@@ -8,7 +8,7 @@ from typing import Annotated, Any, TypeVar
 import msgspec
 from msgspec import Meta, Struct, structs
 
-from cortex import limits, times
+from cortex.base import limits, times
 from cortex.db.connect import Tx, integer
 from cortex.errors import Conflict, Invalid, NotFound
 from cortex.ops import fields

@@ -7,10 +7,10 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct, field
 
-from cortex import times
+from cortex.base import times
+from cortex.base.system import file_lock, files
 from cortex.errors import CortexError, Unavailable
 from cortex.settings import Settings
-from cortex.system import file_lock, files
 
 RECORD_BYTES_MAX = 1 << 20
 # Added to two intervals before a scheduled backup counts as overdue: the backup itself takes time.

@@ -8,10 +8,10 @@ from pathlib import Path
 
 from msgspec import Struct
 
+from cortex.base.plurals import counted
+from cortex.base.progress import Progress
 from cortex.db.connect import Tx
 from cortex.errors import Corrupt
-from cortex.plurals import counted
-from cortex.progress import Progress
 from cortex.settings import Settings
 
 

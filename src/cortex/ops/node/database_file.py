@@ -8,15 +8,16 @@ from typing import Annotated, Any, Literal
 import apsw
 from msgspec import Meta, Struct, structs
 
-from cortex import resident, times
-from cortex._version import __version__
-from cortex.background import backlog
+from cortex.base import resident, times
+from cortex.base.system.files import stat_or_none
+from cortex.base.version import __version__
 from cortex.db import backup, migrate
 from cortex.db.connect import Tx, integer
 from cortex.errors import ClockAhead
 from cortex.ledger import chain, checkpoint_signing
 from cortex.ledger.node_key import NodeKey
 from cortex.memory import counts
+from cortex.memory.background import backlog
 from cortex.memory.changes import derived_data
 from cortex.ops import fields
 from cortex.ops.activity.clients import list_clients
@@ -31,10 +32,9 @@ from cortex.ops.sync.hub_status import HubStatus, read_device_status
 from cortex.ops.verification import run_history
 from cortex.ops.verification.run_history import LastRun
 from cortex.ops.votes import policies
-from cortex.system.files import stat_or_none
-from cortex.trust import checkpoint_signing as votes_signing
-from cortex.trust import log as logs
-from cortex.trust.log import Log
+from cortex.votes import checkpoint_signing as votes_signing
+from cortex.votes import log as logs
+from cortex.votes.log import Log
 
 _GROUP = "Node"
 
@@ -80,7 +80,7 @@ async def init(ctx: Context, request: InitNode) -> Initialized:
     # Imported here, so that `status` does not wait for them.
     from cortex.ops.agents import signing
     from cortex.ops.node import api_keys
-    from cortex.trust import export
+    from cortex.votes import export
 
     await signing.ensure_log(ctx)
     at = ctx.now()

@@ -4,7 +4,7 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from cortex.runtime.resource_guard import disk_is_full
+from cortex.memory.runtime.resource_guard import disk_is_full
 
 # Enough for SQLite's shared memory file and a few dozen small commits.
 RESERVE_BYTES = 1 << 20

@@ -12,16 +12,17 @@ from pathlib import Path
 import apsw
 from msgspec import Struct
 
-from cortex import limits, times
-from cortex._version import __version__
-from cortex.background import backlog
+from cortex.base import limits, times
+from cortex.base.plurals import counted
+from cortex.base.system.files import stat_or_none
+from cortex.base.version import __version__
 from cortex.db.connect import Tx
 from cortex.errors import Corrupt, CortexError
-from cortex.index import full_text, hnsw, vector_store
 from cortex.ledger import chain
 from cortex.ledger.checkpoint import parse_vkey
 from cortex.ledger.exchange import heads
 from cortex.memory import erasure
+from cortex.memory.background import backlog
 from cortex.ops.agents import signing
 from cortex.ops.cluster.status import read_status
 from cortex.ops.context import Context
@@ -33,13 +34,12 @@ from cortex.ops.operation import Cli, Request, operation
 from cortex.ops.sync.devices import diagnose_devices
 from cortex.ops.sync.hub import diagnose_hub
 from cortex.ops.verification import run_history
-from cortex.plurals import counted
-from cortex.system.files import stat_or_none
-from cortex.trust import checkpoint_signing
-from cortex.trust import log as logs
-from cortex.trust.checkpoint_signing import CheckpointState
-from cortex.trust.keys.keyring import signer
-from cortex.trust.log import Log
+from cortex.retrieval.index import full_text, hnsw, vector_store
+from cortex.votes import checkpoint_signing
+from cortex.votes import log as logs
+from cortex.votes.checkpoint_signing import CheckpointState
+from cortex.votes.keys.keyring import signer
+from cortex.votes.log import Log
 
 _SPACE_BYTES_MIN = 64 << 20
 _LOG_BYTES_MAX = 256 << 20

@@ -4,11 +4,11 @@ from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
 
-from cortex import metrics as process_metrics
+from cortex.base import metrics as process_metrics
+from cortex.base.system.circuit_breaker import Breaker, State
+from cortex.base.system.process_memory import resident_mb
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, operation
-from cortex.system.circuit_breaker import Breaker, State
-from cortex.system.process_memory import resident_mb
 
 _GROUP = "Node"
 

@@ -4,14 +4,14 @@ from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
 
-from cortex import limits, metrics
+from cortex.base import limits, metrics
 from cortex.db.connect import Tx, integer
+from cortex.memory.runtime.resource_guard import disk_is_full
 from cortex.ops.context import Context
 from cortex.ops.node.removed_member import is_removed
 from cortex.ops.operation import Cli, Request, operation
 from cortex.ops.verification import run_history
 from cortex.ops.verification.run_history import LastRun
-from cortex.runtime.resource_guard import disk_is_full
 
 # Above this share of the most there may be, connections are crowded.
 CONNECTIONS_CROWDED = 0.9

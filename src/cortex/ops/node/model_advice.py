@@ -1,11 +1,11 @@
 """When `doctor` and `status` suggest the multilingual model."""
 
-from cortex.background import backlog
 from cortex.db.connect import Tx
-from cortex.embed import choose
-from cortex.embed.model_files import ENGLISH, MULTILINGUAL
 from cortex.memory import language_share
+from cortex.memory.background import backlog
 from cortex.ops.context import Context
+from cortex.retrieval.embed import choose
+from cortex.retrieval.embed.model_files import ENGLISH, MULTILINGUAL
 
 FOREIGN_SHARE_MIN = 0.2
 

@@ -11,17 +11,17 @@ import apsw
 import msgspec
 from msgspec import Meta, Struct
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.plurals import counted
 from cortex.db.connect import Tx, value
 from cortex.db.sqlite_errors import caller_error
 from cortex.errors import CortexError
 from cortex.memory import vote_target
 from cortex.memory.project_access import EVERYWHERE
 from cortex.ops.votes.last_resolution import TRUTHS
-from cortex.plurals import counted
-from cortex.trust import log as logs
-from cortex.trust import policy
-from cortex.trust.events import (
+from cortex.votes import log as logs
+from cortex.votes import policy
+from cortex.votes.events import (
     AdminRotated,
     AgentRegistered,
     Event,
@@ -31,10 +31,10 @@ from cortex.trust.events import (
     PolicySet,
     TrustSet,
 )
-from cortex.trust.log import Log
-from cortex.trust.policy import Policy
-from cortex.trust.verification import log_diff
-from cortex.trust.verification.log_diff import LogDiff
+from cortex.votes.log import Log
+from cortex.votes.policy import Policy
+from cortex.votes.verification import log_diff
+from cortex.votes.verification.log_diff import LogDiff
 
 # How many of the facts and of the admin's words that a restore undid are named.
 RESTORE_TOLD_MAX = 1_000

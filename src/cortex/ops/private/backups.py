@@ -6,13 +6,13 @@ from typing import Any
 
 import apsw
 
+from cortex.base.system import files
 from cortex.db import backup
 from cortex.db.connect import Tx, connect
 from cortex.db.sqlite_errors import translate
 from cortex.errors import CortexError
 from cortex.memory import private_facts
 from cortex.settings import Settings
-from cortex.system import files
 
 _PART_BYTES = 1 << 20
 

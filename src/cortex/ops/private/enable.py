@@ -5,6 +5,7 @@ from functools import partial
 
 from msgspec import Struct
 
+from cortex.base.plurals import counted
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Unavailable
 from cortex.ledger.exchange import heads
@@ -13,7 +14,6 @@ from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, operation
 from cortex.ops.private import moving
 from cortex.ops.sync import hub_state
-from cortex.plurals import counted
 
 SHARED_FOUND = "`user` facts are shared: everybody who uses this memory gets your personal preferences"
 SHARED_HINT = "`cortex private enable` keeps them on this machine"

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
+from cortex.base.ids import plain
 from cortex.errors import Conflict, NotFound, Unavailable
-from cortex.ids import plain
 from cortex.memory import lookup
 from cortex.ops.context import Context
 from cortex.settings.project_detection import USER, check_name

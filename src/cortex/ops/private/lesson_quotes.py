@@ -7,8 +7,9 @@ from typing import Any
 
 from msgspec import structs
 
+from cortex.base.ids import short
 from cortex.errors import CortexError, NotFound
-from cortex.ids import short
+from cortex.importers.transcripts.outcomes import find_lessons
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory import captured, kept_sessions
 from cortex.memory.captured import CapturedLesson, SharedLesson
@@ -17,7 +18,6 @@ from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import FactPage, ListFacts, ReadHistory, ShowFact
 from cortex.ops.facts.write import ForgetFact, StoreFact
 from cortex.ops.private.files import BothFiles
-from cortex.transcripts.outcomes import find_lessons
 
 
 async def forget_with_quotes(forget: Callable[[BothFiles, Any], Awaitable[Any]], both: BothFiles, request: Any) -> Any:

@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec import structs
 
-from cortex import times
+from cortex.base import times
+from cortex.base.system import files
 from cortex.errors import Invalid
 from cortex.memory import private_facts
 from cortex.memory.model import Fact
@@ -31,7 +32,6 @@ from cortex.ops.private.files import BothFiles
 from cortex.ops.search import later_facts
 from cortex.ops.search.search import SearchFacts, SearchResult
 from cortex.ops.search.search_plan import read_phrase
-from cortex.system import files
 
 if TYPE_CHECKING:
     from cortex.ops.search.recall import Recall

@@ -9,8 +9,9 @@ from typing import Any, TypeVar
 
 from msgspec import structs
 
+from cortex.base.ids import short
+from cortex.base.request_base import Deadline
 from cortex.errors import Conflict, CortexError, Invalid, NotFound, Unavailable
-from cortex.ids import short
 from cortex.memory import replacements
 from cortex.memory.model import ChainFact, Fact, WrittenFact
 from cortex.memory.replacements import CHAIN_MAX, PRIVATE, REPLACED_BY, REPLACES_SHARED
@@ -20,7 +21,6 @@ from cortex.ops.facts.read import FactHistory, FactView, ReadHistory, ShowFact
 from cortex.ops.facts.write import ReviseFact
 from cortex.ops.private.files import BothFiles, Run
 from cortex.ops.search.later_facts import find_in_both_files
-from cortex.request_base import Deadline
 
 W = TypeVar("W", bound=WrittenFact)
 

@@ -5,8 +5,8 @@ from typing import Annotated, NoReturn
 
 from msgspec import Meta, Struct
 
+from cortex.base.ids import short
 from cortex.errors import Conflict, CortexError, Forbidden, NotFound
-from cortex.ids import short
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import ENDING_DIGITS
 from cortex.memory import captured, lookup, replacements, slots

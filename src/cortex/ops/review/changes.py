@@ -5,9 +5,9 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
+from cortex.base.ids import short
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Sensitive
-from cortex.ids import short
 from cortex.ledger.mark_entries import DECISION
 from cortex.memory import captured, lookup, slots
 from cortex.memory.model import Fact, WrittenFact

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Sequence
 from functools import partial
 
-from cortex import times
+from cortex.base import times
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, Locked
 from cortex.ledger.mark_entries import PROPOSAL
 from cortex.memory.review import undo_log

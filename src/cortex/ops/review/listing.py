@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 
+from cortex.base.plurals import counted
 from cortex.errors import Invalid, NotFound
 from cortex.ledger.mark_entries import PROPOSAL
 from cortex.memory import lookup
@@ -22,7 +23,6 @@ from cortex.ops.review.actions import ACTION_NAMES, ACTIONS, TITLES
 from cortex.ops.review.files import ReviewFiles, open_files
 from cortex.ops.review.model import ListReview, ReviewFact, ReviewGroup, ReviewItem, ReviewProposal, ReviewQueue
 from cortex.ops.votes.person import is_person
-from cortex.plurals import counted
 from cortex.settings.project_detection import USER
 
 _ITEM_ID = re.compile(rf"({'|'.join(KINDS)})-([0-9a-f]{{12}})-[0-9a-f]{{6}}")

@@ -7,9 +7,10 @@ from itertools import groupby
 
 from msgspec import structs
 
+from cortex.base.ids import short
+from cortex.base.quoting import abridge
 from cortex.db.connect import value
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, Locked, NotFound
-from cortex.ids import short
 from cortex.ledger.mark_entries import DECISION
 from cortex.memory import lookup
 from cortex.memory.model import Fact
@@ -29,7 +30,6 @@ from cortex.ops.review.model import ItemOutcome, ReviewOutcome, UndoReview
 from cortex.ops.votes.last_resolution import TRUTHS
 from cortex.ops.votes.person import is_person, restore_person_vote
 from cortex.ops.votes.resolve import ResolveFact
-from cortex.quoting import abridge
 
 _QUOTED_CHARS = 60
 _NAME = re.compile(rf"[0-9a-f]{{{DECISION_DIGITS}}}|[0-9a-f]{{{ITEM_DIGITS}}}")

@@ -5,12 +5,12 @@ from typing import TypeVar
 import msgspec
 from msgspec import Struct, structs
 
-from cortex import times
+from cortex.base import times
 from cortex.memory import lookup
+from cortex.memory.runtime.answer_cache import Renew
 from cortex.memory.search.time_phrases import TimePhrase, find_expiry
 from cortex.ops.context import Context
 from cortex.ops.operation import encode_custom
-from cortex.runtime.answer_cache import Renew
 
 R = TypeVar("R", bound=Struct)
 

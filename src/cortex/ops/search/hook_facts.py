@@ -4,12 +4,10 @@ from typing import Annotated
 
 from msgspec import Meta, structs
 
-from cortex import limits
-from cortex.activity.record import ActivityRecord
+from cortex.base import limits
 from cortex.db.connect import Tx
-from cortex.embed import model_files
 from cortex.errors import CortexError
-from cortex.index.vector_query import VectorSearch
+from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.prompts import meaning_match, selection, terms
 from cortex.memory.prompts.selection import HookFacts
 from cortex.memory.time_view import TimeView, effective_now
@@ -17,6 +15,8 @@ from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, operation
 from cortex.ops.search.search_plan import embed_query
+from cortex.retrieval.embed import model_files
+from cortex.retrieval.index.vector_query import VectorSearch
 from cortex.settings.known_folders import FORMER_NAMES_MAX
 
 DOCUMENTS_MAX = 100

@@ -7,12 +7,12 @@ from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
 
-from cortex import limits
-from cortex.embed import choose, download, model_files
-from cortex.embed.model_files import LocalModel, ModelChoice
+from cortex.base import limits
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, operation
+from cortex.retrieval.embed import choose, download, model_files
+from cortex.retrieval.embed.model_files import LocalModel, ModelChoice
 from cortex.settings import Settings
 from cortex.settings.settings import CONFIG_FILE
 

@@ -4,7 +4,7 @@ from typing import Annotated
 
 from msgspec import Meta, structs
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.memory import change_versions, lookup
 from cortex.memory.anchors import stored
@@ -12,6 +12,7 @@ from cortex.memory.anchors.briefing import BriefingAnchors, choose_mentioned, ch
 from cortex.memory.anchors.mentions import find_mentions
 from cortex.memory.model import Fact
 from cortex.memory.recall import briefings, by_question, essentials
+from cortex.memory.runtime.answer_cache import CachedResult, holds_until, last_row
 from cortex.memory.search import cache_revalidate, search, session_questions
 from cortex.memory.search.cache_revalidate import CachedAnswer
 from cortex.memory.time_view import effective_now
@@ -30,7 +31,6 @@ from cortex.ops.search.search_plan import (
     settle_period,
     speakers_changed,
 )
-from cortex.runtime.answer_cache import CachedResult, holds_until, last_row
 
 
 class Recall(Request[briefings.Briefing], frozen=True, kw_only=True):

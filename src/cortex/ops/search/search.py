@@ -6,12 +6,14 @@ from typing import Annotated
 
 from msgspec import Meta, Struct, structs
 
-from cortex import limits, times
-from cortex.background import backlog
+from cortex.base import limits, times
+from cortex.base.plurals import counted
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
 from cortex.memory import change_versions, lookup
 from cortex.memory.anchors import stored
+from cortex.memory.background import backlog
+from cortex.memory.runtime.answer_cache import CachedResult, holds_until, last_row
 from cortex.memory.search import cache_rerank, cache_revalidate, near_duplicates, relevance, search, session_questions
 from cortex.memory.search.cache_revalidate import CachedAnswer
 from cortex.memory.time_view import Period, TimeView, effective_now
@@ -31,8 +33,6 @@ from cortex.ops.search.search_plan import (
     settle_period,
     speakers_changed,
 )
-from cortex.plurals import counted
-from cortex.runtime.answer_cache import CachedResult, holds_until, last_row
 
 PENDING_TOLD_SECONDS = 1
 

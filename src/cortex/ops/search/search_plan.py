@@ -5,9 +5,7 @@ from typing import Any
 from msgspec import Struct, structs
 
 from cortex.db.connect import Tx
-from cortex.embed import model_files
 from cortex.errors import CortexError, Unavailable
-from cortex.index.fuse import Fusion
 from cortex.memory import projects
 from cortex.memory.lookup import Filters
 from cortex.memory.search import period_ranking, search, speakers
@@ -17,6 +15,8 @@ from cortex.memory.search.speakers import Speakers
 from cortex.memory.search.time_phrases import TimePhrase, find_time_phrase
 from cortex.memory.time_view import Period, TimeView
 from cortex.ops.context import Context
+from cortex.retrieval.embed import model_files
+from cortex.retrieval.index.fuse import Fusion
 
 EMBED_BEFORE_SEARCH_MS = 1_000
 

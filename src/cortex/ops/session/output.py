@@ -5,11 +5,11 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from cortex.code.merging.model import TreeConflict
+from cortex.base.plurals import counted
+from cortex.base.quoting import flatten, label, quote
+from cortex.code.merge.worktree.model import TreeConflict
 from cortex.code.sessions import results
 from cortex.code.trees.model import name_some, quote_path
-from cortex.plurals import counted
-from cortex.quoting import flatten, label, quote
 
 Report = TypeVar("Report", results.SessionChanges, results.SessionMerge)
 

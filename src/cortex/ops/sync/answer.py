@@ -2,13 +2,13 @@
 
 import time
 
+from cortex.base.system import machine
 from cortex.db.connect import Tx, value
 from cortex.ledger.exchange.messages import SyncMessage
 from cortex.memory.replication import digests
 from cortex.ops.context import Context
 from cortex.ops.sync import devices, key_rules, round_log, skipping
 from cortex.ops.sync.exchange import ExchangeSide, decode_message, encode_message
-from cortex.system import machine
 
 
 async def answer_encoded(ctx: Context, body: bytes, *, member: bool) -> bytes:

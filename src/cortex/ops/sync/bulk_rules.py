@@ -8,15 +8,15 @@ import json
 from collections.abc import Iterable
 from typing import Any
 
-from cortex import times
+from cortex.base import times
+from cortex.base.plurals import counted
+from cortex.base.system.files import stat_or_none
 from cortex.db.connect import Tx, value
 from cortex.errors import Forbidden
 from cortex.ledger.exchange.messages import LogRange, WireLeaf
 from cortex.memory.episodes.model import PATTERN
 from cortex.ops.context import Context
 from cortex.ops.sync import hub_state
-from cortex.plurals import counted
-from cortex.system.files import stat_or_none
 
 # A device of any version commits a bulk removal in batches of this size, so the last one may hold a single fact.
 FULL_BATCH_FACTS = 250

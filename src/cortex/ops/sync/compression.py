@@ -2,7 +2,7 @@
 
 import zlib
 
-from cortex import limits
+from cortex.base import limits
 from cortex.errors import Invalid, TooLarge
 
 CODINGS = ("deflate", "gzip")

@@ -7,7 +7,7 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta, Struct, structs
 
-from cortex import times
+from cortex.base import times
 from cortex.db.connect import Tx, value
 from cortex.errors import CortexError
 from cortex.ledger.exchange import heads

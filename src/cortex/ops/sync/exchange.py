@@ -5,7 +5,8 @@ from functools import partial
 
 import msgspec
 
-from cortex import metrics
+from cortex.base import metrics
+from cortex.base.progress import Progress, silent
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
 from cortex.ledger.exchange import heads, messages
@@ -16,7 +17,6 @@ from cortex.memory.replication import erasures, intake, outgoing, reasons, valid
 from cortex.ops.context import Context
 from cortex.ops.sync import compression, scrubbing
 from cortex.ops.sync.handle import RoundResult
-from cortex.progress import Progress, silent
 
 # The limit of the wire format.
 _CAUSE_CHARS_MAX = 256

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from msgspec import Struct
 
+from cortex.base.progress import Progress, silent
 from cortex.errors import CortexError
-from cortex.progress import Progress, silent
 
 if TYPE_CHECKING:
     from cortex.ledger.exchange.messages import SyncMessage

@@ -10,6 +10,8 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta, Struct, structs
 
+from cortex.base.plurals import counted
+from cortex.base.system import files, http_post
 from cortex.db.connect import Tx, integer, value
 from cortex.errors import Conflict, CortexError, Invalid, NotFound, Unavailable
 from cortex.ledger.exchange import heads
@@ -23,9 +25,7 @@ from cortex.ops.sync import admit, devices, hub_file, hub_state, repair_clock, v
 from cortex.ops.sync.hub_file import HubAddress
 from cortex.ops.sync.hub_state import HubInfo
 from cortex.ops.sync.hub_status import HUB, HubStatus, describe_lag, read_device_status
-from cortex.plurals import counted
-from cortex.system import files, http_post
-from cortex.trust import log as votes_log
+from cortex.votes import log as votes_log
 
 PROBE_SECONDS = 5
 INFO_BYTES_MAX = 16 << 20

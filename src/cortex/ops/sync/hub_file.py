@@ -6,9 +6,9 @@ import json
 import msgspec
 from msgspec import Struct
 
+from cortex.base.system import files, folder_identity, machine, private_files
 from cortex.errors import Invalid, Unavailable
 from cortex.settings import Settings
-from cortex.system import files, folder_identity, machine, private_files
 
 CA_BYTES_MAX = 1 << 20
 

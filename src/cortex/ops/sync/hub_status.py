@@ -5,13 +5,13 @@ from typing import Annotated, Any
 import msgspec
 from msgspec import Meta, Struct
 
+from cortex.base.plurals import counted
 from cortex.db.connect import Tx, integer, value
 from cortex.errors import Unavailable
 from cortex.ledger.exchange import heads
 from cortex.ops.context import Context
 from cortex.ops.sync import hub_file, hub_state
 from cortex.ops.sync.devices import DeviceState, list_states
-from cortex.plurals import counted
 
 # The hub's name in `sync_log`, in metrics and in messages.
 HUB = "hub"

@@ -2,7 +2,8 @@
 
 from collections.abc import Iterable, Iterator
 
-from cortex import limits, times
+from cortex.base import limits, times
+from cortex.base.sensitive import personal
 from cortex.db.connect import Tx, integer, value
 from cortex.errors import Corrupt, Forbidden, Invalid
 from cortex.ledger import checkpoint
@@ -11,7 +12,6 @@ from cortex.memory import projects
 from cortex.ops.context import Context
 from cortex.ops.permissions import Permissions
 from cortex.ops.sync import bulk_rules, devices
-from cortex.sensitive import personal
 
 
 def check_key(grant: Permissions) -> None:

@@ -6,7 +6,7 @@ from typing import Annotated
 
 from msgspec import Meta, Struct, structs
 
-from cortex import limits, times
+from cortex.base import limits, times
 from cortex.db.connect import Tx, value
 from cortex.errors import ClockAhead
 from cortex.ledger import chain, verified_state

@@ -12,7 +12,7 @@ from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Request, operation
 from cortex.ops.sync import hub_state
-from cortex.trust.tally import Verdict
+from cortex.votes.tally import Verdict
 
 PAGE_EVENTS = 2_000
 

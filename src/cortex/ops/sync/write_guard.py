@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING, TypeVar
 import msgspec
 from msgspec import Struct, structs
 
-from cortex import limits, times
+from cortex.base import limits, times
+from cortex.base.sensitive import personal
 from cortex.db.connect import Tx, value
 from cortex.errors import Forbidden
 from cortex.ledger.chain import LogAppender
 from cortex.memory.model import ChangedFact
 from cortex.ops.sync import hub_state
-from cortex.sensitive import personal
 from cortex.settings import Settings
 
 if TYPE_CHECKING:

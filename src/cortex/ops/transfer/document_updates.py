@@ -7,7 +7,9 @@ from itertools import accumulate
 
 from msgspec import structs
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.plurals import counted
+from cortex.base.request_base import Deadline
 from cortex.errors import CortexError
 from cortex.importers import document_names
 from cortex.importers.items import Entry, Item, Skip, check_item
@@ -22,8 +24,6 @@ from cortex.ops.context import Context
 from cortex.ops.facts.write import RetractFact, ReviseFact, retract, revise
 from cortex.ops.transfer.import_changes import FileChangesImported, ImportedChange, commit_changes
 from cortex.ops.transfer.import_task import ImportTask
-from cortex.plurals import counted
-from cortex.request_base import Deadline
 
 # What a document decides of the meta of its facts.
 _OWN_META = ("front_matter", "relations", "tags")

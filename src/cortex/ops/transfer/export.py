@@ -8,6 +8,7 @@ from typing import Annotated, Any, Literal
 import msgspec
 from msgspec import Meta, Struct
 
+from cortex.base.system import files
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
 from cortex.importers.records import exported_facts
@@ -20,7 +21,6 @@ from cortex.ops.operation import Cli, Request, operation
 from cortex.ops.transfer import export_markdown
 from cortex.ops.transfer.export_retired import RetiredRevisions
 from cortex.settings.project_detection import USER
-from cortex.system import files
 
 EXPORT_PROGRESS_FACTS = 1_000
 

@@ -8,6 +8,7 @@ from pathlib import Path
 import msgspec
 from msgspec import structs
 
+from cortex.base.system import files
 from cortex.db.connect import Tx
 from cortex.importers.notes import exported
 from cortex.ledger.carried_decisions import FactDecisions
@@ -16,7 +17,6 @@ from cortex.memory.model import Fact
 from cortex.memory.review import exporting
 from cortex.memory.time_view import TimeView, effective_now
 from cortex.ops.context import Context
-from cortex.system import files
 
 EXPORT_FILE_FACTS = 1_000
 EXPORT_FILE_BYTES = 1 << 20

@@ -9,7 +9,7 @@ from collections import Counter, defaultdict, deque
 
 import msgspec
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.importers.records.exported_facts import IMPORT_REVISIONS_MAX
 from cortex.ledger.fact_fields import FACT_FIELDS

@@ -5,7 +5,7 @@ from typing import ClassVar
 
 from msgspec import Struct, structs
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.ledger.chain import LogAppender
 from cortex.memory import pins

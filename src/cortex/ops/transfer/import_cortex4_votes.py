@@ -12,7 +12,8 @@ from typing import Any, TypeVar
 
 from msgspec import Struct
 
-from cortex import ids, limits
+from cortex.base import ids, limits
+from cortex.base.system import files
 from cortex.db.connect import Tx
 from cortex.errors import NotFound, Retracted, Sensitive
 from cortex.importers import Skip
@@ -26,14 +27,13 @@ from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, Proposal
 from cortex.ops.node import api_keys
 from cortex.ops.votes.vote_checker import keep_reason
-from cortex.system import files
-from cortex.trust import events
-from cortex.trust import log as logs
-from cortex.trust.apply import Applied
-from cortex.trust.events import AgentRegistered, Ballot, Signed
-from cortex.trust.keys import agent_keys
-from cortex.trust.keys.keyring import EventSigner, sign
-from cortex.trust.log import Log
+from cortex.votes import events
+from cortex.votes import log as logs
+from cortex.votes.apply import Applied
+from cortex.votes.events import AgentRegistered, Ballot, Signed
+from cortex.votes.keys import agent_keys
+from cortex.votes.keys.keyring import EventSigner, sign
+from cortex.votes.log import Log
 
 IMPORT_OLD_AGENTS_BATCH = 100
 

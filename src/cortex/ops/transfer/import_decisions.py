@@ -6,7 +6,8 @@ from typing import Any
 
 from msgspec import structs
 
-from cortex import times
+from cortex.base import times
+from cortex.base.system import random_bytes
 from cortex.db.connect import Tx, value
 from cortex.ledger.node_key import NodeKey
 from cortex.memory import import_marks, lookup
@@ -15,7 +16,6 @@ from cortex.memory.changes.restored_facts import RestoredFact
 from cortex.memory.import_marks import FilePart
 from cortex.memory.model import Fact, RevisionContent
 from cortex.ops import fields
-from cortex.system import random_bytes
 
 # Imports of schema 14 left no ledger entry when they ended a section, but they ended it at the time of recording.
 _MARKED_SINCE = "SELECT applied_at FROM migration WHERE number = 15"

@@ -6,6 +6,7 @@ from typing import Any
 
 from msgspec import structs
 
+from cortex.base.plurals import counted
 from cortex.db.connect import Tx
 from cortex.importers.items import Item, Skip, check_item
 from cortex.importers.notes import exported
@@ -18,7 +19,6 @@ from cortex.memory.model import Fact
 from cortex.ops.transfer import document_updates, import_changes
 from cortex.ops.transfer.import_changes import ImportedChange
 from cortex.ops.transfer.import_task import ImportTask
-from cortex.plurals import counted
 from cortex.settings.project_detection import USER
 
 

@@ -10,7 +10,7 @@ from functools import partial
 from msgspec import structs
 
 from cortex import importers
-from cortex._version import __version__
+from cortex.base.version import __version__
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
 from cortex.importers import batches, files

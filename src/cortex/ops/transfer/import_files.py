@@ -7,6 +7,7 @@ from typing import cast
 
 from msgspec import structs
 
+from cortex.base.system.invocation import current_folder
 from cortex.db.connect import Tx, value
 from cortex.errors import CortexError
 from cortex.importers import document_names
@@ -19,7 +20,6 @@ from cortex.ops.private.importing import FileRouter
 from cortex.ops.transfer import document_updates, documents
 from cortex.ops.transfer.import_request import FileImported, ImportFiles, ImportReport, Skipped
 from cortex.ops.transfer.import_sources import import_sources
-from cortex.system.invocation import current_folder
 
 __all__ = ["FileImported", "ImportFiles", "ImportReport", "Skipped", "import_files"]
 

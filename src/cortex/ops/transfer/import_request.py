@@ -4,7 +4,8 @@ from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
 
-from cortex import importers, limits
+from cortex import importers
+from cortex.base import limits
 from cortex.errors import Invalid
 from cortex.importers.items import ReadOptions
 from cortex.importers.sources.folders import SkippedFile

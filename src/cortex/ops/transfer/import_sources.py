@@ -10,7 +10,7 @@ from urllib.parse import unquote
 
 from msgspec import structs
 
-from cortex import limits
+from cortex.base import limits
 from cortex.importers import files
 from cortex.importers.notes import markdown, successors
 from cortex.importers.sources.collect import SourceFile, SourceFiles

@@ -7,7 +7,8 @@ from pathlib import Path
 
 from msgspec import structs
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.sensitive import credentials
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, Invalid, Sensitive, Unavailable
 from cortex.importers.items import Entry, Item, Notice, Passage, Skip
@@ -26,7 +27,6 @@ from cortex.ops.transfer.import_cortex4_votes import VotesImport
 from cortex.ops.transfer.import_decisions import UserDecisions
 from cortex.ops.transfer.import_request import FileImported, ImportFiles, Skipped
 from cortex.ops.transfer.import_reviews import ImportedReviews
-from cortex.sensitive import credentials
 from cortex.settings.project_detection import USER
 
 _EXPORT_KEYS = frozenset({PIN_EXPORT_KEY, REVIEW_EXPORT_KEY})

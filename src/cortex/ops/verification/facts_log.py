@@ -13,7 +13,10 @@ import apsw
 import msgspec
 from msgspec import Struct, structs
 
-from cortex import limits, times
+from cortex.base import limits, times
+from cortex.base.plurals import counted
+from cortex.base.progress import Progress
+from cortex.base.system.python_command import build_python_command
 from cortex.db import index_check, migrate, schema_check
 from cortex.db.connect import Tx, connect, value
 from cortex.db.sqlite_errors import caller_error
@@ -25,9 +28,6 @@ from cortex.ledger.witnesses import compare
 from cortex.ledger.witnesses.compare import WitnessNote
 from cortex.memory import change_order
 from cortex.memory.checks import fact_texts
-from cortex.plurals import counted
-from cortex.progress import Progress
-from cortex.system.python_command import build_python_command
 
 INTEGRITY_CHECKS_MAX = 10_000
 # When to try again after somebody ended the process that verified.

@@ -7,18 +7,18 @@ from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, NotFound, TooLarge
 from cortex.ledger.findings import Findings, unforeseen
 from cortex.ledger.verified_state import ReceiptsMark
 from cortex.ops.context import Context
 from cortex.ops.verification.votes_log import VoteTask, VoteVerification
-from cortex.trust import log as logs
-from cortex.trust.receipts import comparison
-from cortex.trust.receipts.comparison import OutsideEvidence, ReceiptPlace, ReceiptsChecked, SuspectReceipts
-from cortex.trust.receipts.reader import PlacedReceipt, ReceiptsReading
-from cortex.trust.receipts.receipt import AgentReceipt
+from cortex.votes import log as logs
+from cortex.votes.receipts import comparison
+from cortex.votes.receipts.comparison import OutsideEvidence, ReceiptPlace, ReceiptsChecked, SuspectReceipts
+from cortex.votes.receipts.reader import PlacedReceipt, ReceiptsReading
+from cortex.votes.receipts.receipt import AgentReceipt
 
 T = TypeVar("T")
 

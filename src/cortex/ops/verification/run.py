@@ -9,7 +9,8 @@ from typing import Annotated
 
 from msgspec import Meta, structs
 
-from cortex import limits, metrics, times
+from cortex.base import limits, metrics, times
+from cortex.base.plurals import counted
 from cortex.db.connect import Tx, integer
 from cortex.errors import CortexError
 from cortex.ledger import chain
@@ -22,11 +23,10 @@ from cortex.ops.verification.pass_timer import PassTimer
 from cortex.ops.verification.receipts import ReceiptsHeld
 from cortex.ops.verification.votes_log import VoteTask, VoteVerification
 from cortex.ops.verification.witness_notes import WitnessNotes
-from cortex.plurals import counted
-from cortex.trust import log as logs
-from cortex.trust.receipts.comparison import HeldNote, OutsideEvidence, ReceiptsChecked
-from cortex.trust.receipts.receipt import AgentReceipt
-from cortex.trust.receipts.receipt_file import put_aside
+from cortex.votes import log as logs
+from cortex.votes.receipts.comparison import HeldNote, OutsideEvidence, ReceiptsChecked
+from cortex.votes.receipts.receipt import AgentReceipt
+from cortex.votes.receipts.receipt_file import put_aside
 
 # How many of the transactions logs of a file are held against witnesses, the newest first.
 WITNESSED_LOGS_MAX = 100

@@ -11,14 +11,14 @@ import apsw
 import msgspec
 from msgspec import Meta, Struct
 
-from cortex import limits, times
+from cortex.base import limits, times
+from cortex.base.system import files, private_files
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
 from cortex.ledger import verified_state
 from cortex.ledger.findings import Finding
 from cortex.ops.verification import facts_log, votes_log
 from cortex.ops.verification.facts_log import VerificationRun
-from cortex.system import files, private_files
 
 # No finding in a log: something that others keep of it could not be read, and so was not compared.
 UNCHECKED = "UNCHECKED"

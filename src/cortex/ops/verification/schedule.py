@@ -15,7 +15,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, TypeVar
 
-from cortex import limits, times
+from cortex.base import limits, times
+from cortex.base.system import file_lock, private_files
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, Unavailable
 from cortex.ledger import chain, verified_state
@@ -25,8 +26,7 @@ from cortex.ledger.witnesses.client import WitnessTarget
 from cortex.ops.context import Context
 from cortex.ops.verification import run, run_history, votes_log, witnesses
 from cortex.ops.verification.witnesses import LogName, StoredCheckpoint
-from cortex.system import file_lock, private_files
-from cortex.trust import log as logs
+from cortex.votes import log as logs
 
 # How often a process looks whether it is time, and how long it waits for its watch at its end.
 WATCH_LOOK_SECONDS = 60

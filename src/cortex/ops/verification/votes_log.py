@@ -5,7 +5,9 @@ from typing import Annotated
 
 from msgspec import Meta, Struct, structs
 
-from cortex import limits, times
+from cortex.base import limits, times
+from cortex.base.plurals import counted
+from cortex.base.progress import Progress
 from cortex.db.connect import Tx, integer, value
 from cortex.ledger import verified_state
 from cortex.ledger.findings import UNFORESEEN, Finding, Findings, unforeseen
@@ -18,14 +20,12 @@ from cortex.ops.context import Context
 from cortex.ops.verification import facts_log
 from cortex.ops.verification.facts_log import LedgerTask, VerificationRun
 from cortex.ops.verification.pass_timer import PassTimer
-from cortex.plurals import counted
-from cortex.progress import Progress
-from cortex.trust import log as logs
-from cortex.trust.log import Log
-from cortex.trust.verification import entries, key_validity, replay, replay_copy, signatures
-from cortex.trust.verification.entries import VotesChecked
-from cortex.trust.verification.key_validity import KeyHistory
-from cortex.trust.verification.replay_copy import ReplayCopy
+from cortex.votes import log as logs
+from cortex.votes.log import Log
+from cortex.votes.verification import entries, key_validity, replay, replay_copy, signatures
+from cortex.votes.verification.entries import VotesChecked
+from cortex.votes.verification.key_validity import KeyHistory
+from cortex.votes.verification.replay_copy import ReplayCopy
 
 # A shorter log is checked from its beginning every time: that takes a tenth of a second.
 REUSED_ENTRIES_MIN = 1_000

@@ -8,17 +8,17 @@ from typing import Annotated, Any, Literal, Protocol, TypeVar
 
 from msgspec import Meta, Struct
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.plurals import counted
+from cortex.base.system.files import read_start
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, CortexError, Invalid, Unavailable
 from cortex.ledger import chain, checkpoint, merkle
 from cortex.ledger.witnesses import client, cosignature, timestamp
 from cortex.ledger.witnesses.client import WitnessTarget
 from cortex.ops.context import Context
-from cortex.plurals import counted
 from cortex.settings import Settings
-from cortex.system.files import read_start
-from cortex.trust import log as logs
+from cortex.votes import log as logs
 
 T = TypeVar("T")
 

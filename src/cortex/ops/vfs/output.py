@@ -6,12 +6,12 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from cortex.base.plurals import counted
+from cortex.base.quoting import label
 from cortex.code.trees.model import name_some, quote_path
 from cortex.code.versions.model import OMISSION_TEXTS, FileVersion
 from cortex.code.vfs import results
 from cortex.ops.operation import Output
-from cortex.plurals import counted
-from cortex.quoting import label
 
 _LISTED_MAX = 30
 _CAUSES = {"base": "as the tree began", "found": "there at first sight", "seen": "author unknown"}

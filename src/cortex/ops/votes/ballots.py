@@ -8,7 +8,7 @@ from typing import Annotated, Any
 import msgspec
 from msgspec import Meta, Struct
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.errors import Corrupt, CortexError, Invalid, KeyNotValid, NotFound
 from cortex.ops import fields, refuse_secrets
@@ -29,15 +29,15 @@ from cortex.ops.votes.vote_checker import (
     keys_for,
     name_item_in_errors,
 )
-from cortex.trust import log as logs
-from cortex.trust import standing
-from cortex.trust.apply import Applied
-from cortex.trust.events import Ballot, Signed
-from cortex.trust.keys import agent_keys
-from cortex.trust.keys.keyring import EventSigner
-from cortex.trust.log import Log
-from cortex.trust.receipts import promise, reader, receipt_file
-from cortex.trust.receipts.receipt import AgentReceipt
+from cortex.votes import log as logs
+from cortex.votes import standing
+from cortex.votes.apply import Applied
+from cortex.votes.events import Ballot, Signed
+from cortex.votes.keys import agent_keys
+from cortex.votes.keys.keyring import EventSigner
+from cortex.votes.log import Log
+from cortex.votes.receipts import promise, reader, receipt_file
+from cortex.votes.receipts.receipt import AgentReceipt
 
 _GROUP = "Trust"
 

@@ -5,19 +5,19 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from cortex import limits
-from cortex.activity.client_names import KNOWN_CLIENTS
+from cortex.base import limits
+from cortex.base.system import machine
 from cortex.db.connect import Tx
+from cortex.memory.activity.client_names import KNOWN_CLIENTS
 from cortex.ops.agents import key_rotation, persons
 from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, Proposal
 from cortex.ops.votes import ballots
 from cortex.ops.votes.vote_checker import NewVote
-from cortex.system import machine
-from cortex.trust import events
-from cortex.trust import log as logs
-from cortex.trust.events import TrustSet
-from cortex.trust.keys.keyring import sign
+from cortex.votes import events
+from cortex.votes import log as logs
+from cortex.votes.events import TrustSet
+from cortex.votes.keys.keyring import sign
 
 # The reason of a vote that a store led to begins with this.
 AUTOMATIC = "automatic: "

@@ -10,14 +10,14 @@ from typing import Any
 
 from msgspec import structs
 
-from cortex.activity import shown
-from cortex.activity.client_names import name_client
+from cortex.base.ids import short
+from cortex.base.system import machine
 from cortex.db.connect import Tx
-from cortex.embed import model_files
 from cortex.errors import CortexError, NotFound
-from cortex.ids import short
 from cortex.ledger import attribution
 from cortex.memory import captured, kept_sessions, lookup
+from cortex.memory.activity import shown
+from cortex.memory.activity.client_names import name_client
 from cortex.memory.model import CONFIRMS_NOTE, Fact, StoredFact, is_resolved_false
 from cortex.memory.recall import ranks
 from cortex.memory.time_view import TimeView, effective_now
@@ -32,8 +32,8 @@ from cortex.ops.votes.ballots import CountedVote
 from cortex.ops.votes.client_agents import AUTOMATIC, act_as
 from cortex.ops.votes.held_votes import read_held_votes
 from cortex.ops.votes.vote_checker import NewVote
-from cortex.system import machine
-from cortex.trust import log as logs
+from cortex.retrieval.embed import model_files
+from cortex.votes import log as logs
 
 # Retagging a fact does not make an agent its author, so this looks for the first revision with the text.
 _FIRST_WRITTEN = (

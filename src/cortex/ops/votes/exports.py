@@ -6,7 +6,8 @@ from typing import Annotated, Any
 
 from msgspec import Meta, Struct, structs
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.system import files
 from cortex.db.connect import Tx, integer
 from cortex.errors import CortexError
 from cortex.ledger import checkpoint
@@ -16,9 +17,8 @@ from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.ledger import offline_verifier
 from cortex.ops.operation import Cli, Request, operation
-from cortex.system import files
-from cortex.trust import checkpoint_signing, export
-from cortex.trust import log as logs
+from cortex.votes import checkpoint_signing, export
+from cortex.votes import log as logs
 
 _GROUP = "Trust"
 

@@ -4,7 +4,7 @@ from typing import Annotated, Any
 
 from msgspec import Meta, Struct
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.memory import vote_target
 from cortex.ops import fields
@@ -13,8 +13,8 @@ from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, Tool, operation
 from cortex.ops.votes.last_resolution import AdminResolution, last_resolution
 from cortex.ops.votes.tally import Tally, tally
-from cortex.trust import log as logs
-from cortex.trust import standing
+from cortex.votes import log as logs
+from cortex.votes import standing
 
 
 class ShownVote(Struct, frozen=True, kw_only=True):

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.memory import vote_target
 from cortex.ops.context import Context

@@ -6,7 +6,8 @@ from typing import Annotated, Any
 
 from msgspec import Meta, Struct, structs
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.system import files
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, Invalid, NotFound
 from cortex.ledger import checkpoint, merkle, proof
@@ -17,13 +18,12 @@ from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, Tool, operation
 from cortex.ops.votes.vote_checker import kept_reason
-from cortex.system import files
-from cortex.trust import checkpoint_signing
-from cortex.trust import log as logs
-from cortex.trust.keys import agent_keys
-from cortex.trust.receipts import receipt_file
-from cortex.trust.receipts.receipt import AgentReceipt
-from cortex.trust.vote_weights import UNIT
+from cortex.votes import checkpoint_signing
+from cortex.votes import log as logs
+from cortex.votes.keys import agent_keys
+from cortex.votes.receipts import receipt_file
+from cortex.votes.receipts.receipt import AgentReceipt
+from cortex.votes.vote_weights import UNIT
 
 ENTRY_DIGITS_MAX = 16
 

@@ -4,7 +4,8 @@ from typing import Annotated
 
 from msgspec import Meta, Struct, structs
 
-from cortex import ids, times
+from cortex.base import ids, times
+from cortex.base.plurals import counted
 from cortex.db.connect import Tx
 from cortex.errors import ClockAhead, CortexError, Invalid
 from cortex.ledger import merkle
@@ -18,14 +19,13 @@ from cortex.ops.verification import run, votes_log, witnesses
 from cortex.ops.verification.run import VotesReport
 from cortex.ops.verification.witnesses import StampedNote, StoredCheckpoint, WitnessResult
 from cortex.ops.votes import policies
-from cortex.plurals import counted
 from cortex.settings import Settings
-from cortex.trust import checkpoint_signing, events, export
-from cortex.trust import log as logs
-from cortex.trust.apply import Applied
-from cortex.trust.events import LogRestored
-from cortex.trust.keys.keyring import EventSigner, sign
-from cortex.trust.log import Log
+from cortex.votes import checkpoint_signing, events, export
+from cortex.votes import log as logs
+from cortex.votes.apply import Applied
+from cortex.votes.events import LogRestored
+from cortex.votes.keys.keyring import EventSigner, sign
+from cortex.votes.log import Log
 
 _GROUP = "Trust"
 

@@ -4,9 +4,9 @@ from collections.abc import Iterable, Mapping
 from itertools import islice
 from typing import Any
 
-from cortex import limits
+from cortex.base import limits
+from cortex.base.ids import short
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, Unavailable
-from cortex.ids import short
 from cortex.ops.agents import signing
 from cortex.ops.agents.persons import is_person, plan_promotion
 from cortex.ops.context import Context
@@ -14,7 +14,7 @@ from cortex.ops.votes import ballots, client_agents
 from cortex.ops.votes.held_votes import read_held_votes
 from cortex.ops.votes.quiet_month import confirm_evident_time
 from cortex.ops.votes.vote_checker import NewVote
-from cortex.trust import log as logs
+from cortex.votes import log as logs
 
 __all__ = ["cast_person_votes", "check_passphrase", "is_person", "restore_person_vote"]
 

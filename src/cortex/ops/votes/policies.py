@@ -6,7 +6,7 @@ from typing import Annotated, Any, Literal
 import msgspec
 from msgspec import Meta, Struct, inspect
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Invalid
 from cortex.ops import clock_check
@@ -14,13 +14,13 @@ from cortex.ops.agents import key_rotation, registration_notes, signing
 from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, Proposal
 from cortex.ops.operation import Cli, Request, operation
-from cortex.trust import events, policy
-from cortex.trust import log as logs
-from cortex.trust.apply import Applied
-from cortex.trust.events import PolicySet
-from cortex.trust.keys.keyring import sign
-from cortex.trust.log import Log
-from cortex.trust.policy import Policy
+from cortex.votes import events, policy
+from cortex.votes import log as logs
+from cortex.votes.apply import Applied
+from cortex.votes.events import PolicySet
+from cortex.votes.keys.keyring import sign
+from cortex.votes.log import Log
+from cortex.votes.policy import Policy
 
 _GROUP = "Trust"
 _LINEAR = "the linear rule counts every registered agent alike, untrusted ones too"

@@ -9,12 +9,12 @@ from datetime import date
 from functools import partial
 from itertools import pairwise
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.errors import Conflict
 from cortex.ops.context import Context
 from cortex.ops.votes import policies
-from cortex.trust import log as logs
+from cortex.votes import log as logs
 
 _DAYS = "SELECT DISTINCT substr(ts, 1, 10) AS day FROM transactions WHERE ts > ? AND ts <= ? ORDER BY day"
 

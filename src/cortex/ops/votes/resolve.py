@@ -14,11 +14,11 @@ from cortex.ops.operation import Cli, Request, operation
 from cortex.ops.votes.last_resolution import NUMBERS, Truth
 from cortex.ops.votes.tally import Tally, tally
 from cortex.ops.votes.vote_checker import Reason, keep_reason
-from cortex.trust import events
-from cortex.trust import log as logs
-from cortex.trust.apply import Applied
-from cortex.trust.events import FactResolved
-from cortex.trust.keys.keyring import sign
+from cortex.votes import events
+from cortex.votes import log as logs
+from cortex.votes.apply import Applied
+from cortex.votes.events import FactResolved
+from cortex.votes.keys.keyring import sign
 
 _GROUP = "Trust"
 

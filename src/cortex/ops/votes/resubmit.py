@@ -7,7 +7,7 @@ from typing import Annotated, Any
 import msgspec
 from msgspec import Meta, Struct
 
-from cortex import limits
+from cortex.base import limits
 from cortex.db.connect import Tx, value
 from cortex.errors import (
     Corrupt,
@@ -24,11 +24,11 @@ from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, operation
 from cortex.ops.votes import ballots
 from cortex.ops.votes.ballots import CastVote, CountedVote
-from cortex.trust import events
-from cortex.trust import log as logs
-from cortex.trust.receipts import comparison, receipt_file
-from cortex.trust.receipts.comparison import HeldReceipt
-from cortex.trust.receipts.receipt import AgentReceipt
+from cortex.votes import events
+from cortex.votes import log as logs
+from cortex.votes.receipts import comparison, receipt_file
+from cortex.votes.receipts.comparison import HeldReceipt
+from cortex.votes.receipts.receipt import AgentReceipt
 
 _GROUP = "Trust"
 

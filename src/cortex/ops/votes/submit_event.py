@@ -17,12 +17,12 @@ from cortex.ops.journal import EventsOrdered, Proposal
 from cortex.ops.operation import Cli, Request, operation
 from cortex.ops.votes import policies
 from cortex.ops.votes.vote_checker import Reason, keep_reason
-from cortex.trust import events, policy
-from cortex.trust import log as logs
-from cortex.trust.apply import Applied
-from cortex.trust.events import AgentRegistered, FactResolved, KeyChanged, PolicySet, Signed
-from cortex.trust.keys import agent_keys
-from cortex.trust.log import Log
+from cortex.votes import events, policy
+from cortex.votes import log as logs
+from cortex.votes.apply import Applied
+from cortex.votes.events import AgentRegistered, FactResolved, KeyChanged, PolicySet, Signed
+from cortex.votes.keys import agent_keys
+from cortex.votes.log import Log
 
 
 class SubmittedEvent(Struct, frozen=True, kw_only=True):

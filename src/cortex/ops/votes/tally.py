@@ -6,10 +6,10 @@ from msgspec import Meta, Struct
 
 from cortex.db.connect import Tx
 from cortex.memory.vote_target import VoteTarget
-from cortex.trust import standing
-from cortex.trust.log import Log
-from cortex.trust.standing import Standing
-from cortex.trust.tally import Verdict
+from cortex.votes import standing
+from cortex.votes.log import Log
+from cortex.votes.standing import Standing
+from cortex.votes.tally import Verdict
 
 
 class Tally(Struct, frozen=True, kw_only=True):

@@ -18,12 +18,12 @@ from cortex.memory.vote_target import VoteTarget
 from cortex.ops import clock_check, consistency, fields, refuse_secrets
 from cortex.ops.agents import derived_keys
 from cortex.ops.context import Context
-from cortex.trust import events, verdicts
-from cortex.trust import log as logs
-from cortex.trust.events import AgentRegistered, Ballot, Signed
-from cortex.trust.keys import agent_keys
-from cortex.trust.keys.keyring import EventSigner, sign, signer
-from cortex.trust.log import Log
+from cortex.votes import events, verdicts
+from cortex.votes import log as logs
+from cortex.votes.events import AgentRegistered, Ballot, Signed
+from cortex.votes.keys import agent_keys
+from cortex.votes.keys.keyring import EventSigner, sign, signer
+from cortex.votes.log import Log
 
 _UUID_SHOWN = "0198f3a2-6c1e-7b44-9d0e-5f2a7c81b936"
 

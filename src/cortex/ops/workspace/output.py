@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from cortex.base.plurals import counted
 from cortex.code.trees.model import quote_path
 from cortex.code.workspaces.model import (
     IndexStatus,
@@ -10,7 +11,6 @@ from cortex.code.workspaces.model import (
     WorkspaceList,
     WorkspaceVerification,
 )
-from cortex.plurals import counted
 
 _LISTED_FILES_MAX = 10
 

@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from cortex.syntax.decoding import decode_source
+from cortex.code.syntax.decoding import decode_source
 
 JsonObject = dict[str, Any]
 

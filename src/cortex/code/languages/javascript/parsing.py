@@ -4,7 +4,7 @@ import re
 
 from tree_sitter import Tree
 
-from cortex.syntax.parsing import count_broken_bytes, parse_source
+from cortex.code.syntax.parsing import count_broken_bytes, parse_source
 
 # A generic call signature on a line of its own, after a member without a semicolon.
 _CALL_SIGNATURE = re.compile(

@@ -8,7 +8,7 @@ from tree_sitter import Node
 
 from cortex.code.languages.comments import read_doc_comment
 from cortex.code.languages.outlines.outline import OutlineEntry
-from cortex.syntax.parsing import parse_source
+from cortex.code.syntax.parsing import parse_source
 
 KEY_DEPTH_MAX = 3
 _HEADING_BYTES_MAX = 1_000

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from tree_sitter import Node, Parser, Range, Tree
 
-from cortex.syntax.parsing import count_broken_bytes, load_grammar, parse_source
+from cortex.code.syntax.parsing import count_broken_bytes, load_grammar, parse_source
 
 FRAGMENT_BYTES_MAX = 64 * 1024
 # Nested macros are parsed once for each level. All fragments together may be this many times the size of the file.

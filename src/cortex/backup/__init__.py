@@ -1,0 +1,8 @@
+"""What is done to the file as a whole, also where it cannot be opened: back up with keys, restore, migrate."""
+
+from cortex.backup.full_restore import restore_all
+from cortex.backup.migration import Migrated, migrate_file
+from cortex.backup.restore_database import Restored, restore
+from cortex.backup.stored_backup import FullBackup, back_up_all
+
+__all__ = ["FullBackup", "Migrated", "Restored", "back_up_all", "migrate_file", "restore", "restore_all"]

@@ -1,0 +1,115 @@
+"""A backup of the database with keys and settings: which files belong to it, and under which names.
+
+Names say what a file is, not where it was: `database`, `setting/NAME` for a file that a setting names, `home/PATH`, and
+`beside/PATH` for `<db>.PATH`. So it can be restored under another home or database name.
+"""
+
+from collections.abc import Callable, Generator, Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import BinaryIO
+
+import apsw
+
+from cortex.backup.work_folder import make_work_folder
+from cortex.base.system.files import UNFINISHED
+from cortex.db import backup, migrate
+from cortex.db.connect import Tx, connect
+from cortex.db.sqlite_errors import translate
+from cortex.errors import Unavailable
+from cortex.ops.node.code_files import add_work_files
+from cortex.ops.private.backups import pack_private_file
+from cortex.settings import CONFIG_FILE, SETTINGS, Settings, value_types
+
+DATABASE = "database"
+RECEIPTS = ".receipts"
+IN_HOME = (CONFIG_FILE, "admin", "agents", "custody")
+# Not `<db>.cluster`: a member's identity and etcd's data must never go back in time. A restored member joins again.
+BESIDE_DATABASE = ("folders", "hub/hub.json", "hub/ca.pem")
+# The keys that members of a cluster share lie beside the node key.
+MEMBER_KEYS = ("node_key.votes", "node_key.cluster")
+PATH_SETTINGS = tuple(one for one in SETTINGS if one.kind is value_types.PATH and one.name != "home")
+# Keys and certificates. Models, programs and a mounted secret are provided on each machine.
+_LOCAL_SETTINGS = {"db", "embedder_folder", "etcd_bin", "cluster_secret_file"}
+CARRIED_SETTINGS = tuple(one.name for one in PATH_SETTINGS if one.name not in _LOCAL_SETTINGS)
+
+
+class BackupContent:
+    """The entries of one backup. Reading them counts the `files` beside the database, and notes those `missing`."""
+
+    def __init__(self, settings: Settings) -> None:
+        self._settings = settings
+        self.files = 0
+        self.missing: list[str] = []
+        self.workspace_errors: list[str] = []
+        self.private_error: str | None = None
+
+    def _add_side_files(self, copy: Tx) -> None:
+        settings = self._settings
+        add_work_files(settings, self.workspace_errors, copy)
+        self.private_error = pack_private_file(settings.private_db, copy, settings.busy_timeout_ms)
+
+    def read_entries(self) -> Generator[tuple[str, Path | BinaryIO]]:
+        """Receipts before the database and keys after it: every receipt has its vote, and every agent its key."""
+        settings = self._settings
+        receipts = [entry for entry in _list_files(settings) if entry[0].endswith(RECEIPTS)]
+        yield from receipts
+        with _copy_database(settings, self._add_side_files) as copy:
+            yield DATABASE, copy
+        named = {name: path for name in CARRIED_SETTINGS if (path := setting_path(settings, name)) is not None}
+        others = [entry for entry in _list_files(settings) if not entry[0].endswith(RECEIPTS)]
+        others += [(f"setting/{name}", path) for name, path in named.items() if path.is_file()]
+        self.files = len(receipts) + len(others)
+        self.missing = [str(path) for path in named.values() if not path.is_file()]
+        yield from others
+
+
+@contextmanager
+def open_database(settings: Settings) -> Iterator[Tx]:
+    """A connection to the database as it is. Refuses a missing file and another program's."""
+    try:
+        with closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as source:
+            migrate.pending_migrations(source, str(settings.db), migrate.load_migrations())
+            yield source
+    except apsw.Error as error:
+        raise translate(error, str(settings.db)) from error
+
+
+@contextmanager
+def _copy_database(settings: Settings, extend: Callable[[Tx], None]) -> Iterator[BinaryIO]:
+    with open_database(settings) as source, make_work_folder(settings.db) as folder:
+        backup.check_integrity(source, source.filename)
+        with backup.open_unnamed_copy(source, folder, extend) as copy:
+            source.release_memory()
+            yield copy
+
+
+def setting_path(settings: Settings, name: str) -> Path | None:
+    """The file that a setting names."""
+    if name in MEMBER_KEYS:
+        return Path(f"{settings.node_key_path}{Path(name).suffix}")
+    return settings.node_key_path if name == "node_key" else getattr(settings, name)
+
+
+def _list_files(settings: Settings) -> Iterator[tuple[str, Path]]:
+    for name in IN_HOME:
+        yield from _walk(f"home/{name}", settings.home / name)
+    for name in MEMBER_KEYS:
+        yield from _walk(f"setting/{name}", Path(str(setting_path(settings, name))))
+    for name in BESIDE_DATABASE:
+        yield from _walk(f"beside/{name}", Path(f"{settings.db}.{name}"))
+
+
+def _walk(name: str, path: Path) -> Iterator[tuple[str, Path]]:
+    if name.endswith((".lock", ".bak")) or UNFINISHED in path.name:
+        return
+    try:
+        if path.is_dir():
+            for child in sorted(path.iterdir()):
+                yield from _walk(f"{name}/{child.name}", child)
+        elif path.is_file():
+            if ":" in name or "\\" in name:
+                raise Unavailable(f"{path} has a name that `restore` would refuse", "rename it or move it away")
+            yield name, path
+    except OSError as error:
+        raise Unavailable(f"{path} cannot be read ({error.strerror})", "no backup was written") from None

@@ -1,0 +1,60 @@
+"""Syncing the mirror once, rebuilding it, and querying it."""
+
+import asyncio
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import closing, contextmanager, nullcontext
+from itertools import chain
+from typing import Any
+
+import msgspec
+from msgspec import Struct
+
+from cortex.app import open_app
+from cortex.backup.mirror.embedded import ENGINE_FOLDER
+from cortex.backup.mirror.lock import hold_mirror
+from cortex.backup.mirror.session import is_embedded, lock_session, make_connection
+from cortex.base.progress import Progress, silent
+from cortex.errors import NotFound
+from cortex.memory.background.embedder_handle import EmbedderHandle
+from cortex.settings import Settings
+
+
+class MirrorSynced(Struct, frozen=True):
+    """How many records were written and deleted."""
+
+    written: int
+    deleted: int
+    notes: list[str]
+
+
+def sync_mirror(settings: Settings, progress: Progress = silent, *, rebuild: bool = False) -> MirrorSynced:
+    """Send all that changed, or with `rebuild` everything."""
+    with lock_session(settings) as session:
+        if rebuild:
+            session.empty()
+        for scope in chain(session.sync_facts(), session.sync_code()):
+            progress(session.writer.written, 0, f"records mirrored ({scope})")
+        return MirrorSynced(session.writer.written, session.writer.deleted, session.notes)
+
+
+@contextmanager
+def open_deriver(settings: Settings, progress: Progress = silent) -> Iterator[Callable[[], None]]:
+    """A function that makes pending entities and vectors. `cortex store` leaves them to the next search."""
+    with closing(open_app(settings, face="cli", create=False)) as app:
+        yield lambda: asyncio.run(app.context.semantic_index.settle_if_possible(progress))
+
+
+def embed_parameters(settings: Settings, texts: Mapping[str, str]) -> dict[str, list[float]]:
+    """The vector of each text."""
+    embedder = EmbedderHandle(settings)
+    return {name: embedder.vectors([text])[0].tolist() for name, text in texts.items()}
+
+
+def query_mirror(settings: Settings, text: str, parameters: Mapping[str, Any]) -> Any:
+    """The result of the last statement, in the types of JSON."""
+    if is_embedded(settings) and not (settings.mirror_folder / ENGINE_FOLDER).exists():
+        raise NotFound(f"there is no mirror in {settings.mirror_folder}", "`cortex mirror sync` makes it")
+    lock = hold_mirror(settings.mirror_folder) if is_embedded(settings) else nullcontext()
+    with lock, closing(make_connection(settings)) as connection:
+        results = connection.query(text, parameters, repeatable=False)
+    return msgspec.to_builtins(results[-1], enc_hook=str) if results else None

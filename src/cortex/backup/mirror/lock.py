@@ -1,0 +1,43 @@
+"""One process at a time uses the mirror. A follower sees that another one waits, and lets it go first."""
+
+import os
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+from cortex.base.system import private_files
+from cortex.base.system.file_lock import locked, try_lock
+
+WAIT_SECONDS = 120
+
+
+@contextmanager
+def hold_mirror(folder: Path) -> Iterator[None]:
+    """Hold the mirror's lock. Raises Unavailable if it stays taken."""
+    with ExitStack() as stack:
+        handle = stack.enter_context(_open_lock(folder / "using.lock"))
+        with _open_lock(folder / "waiting.lock") as waiting, locked(waiting, folder, seconds=WAIT_SECONDS):
+            stack.enter_context(locked(handle, folder, seconds=WAIT_SECONDS))
+        yield
+
+
+def is_awaited(folder: Path) -> bool:
+    """Whether another process waits for the mirror."""
+    with _open_lock(folder / "waiting.lock") as handle, try_lock(handle) as is_free:
+        return not is_free
+
+
+@contextmanager
+def try_following(folder: Path) -> Iterator[bool]:
+    """Become the mirror's one follower, if there is none. Two would keep handing it to each other."""
+    with _open_lock(folder / "following.lock") as handle, try_lock(handle) as is_ours:
+        yield is_ours
+
+
+@contextmanager
+def _open_lock(path: Path) -> Iterator[int]:
+    handle = private_files.open_private(path, os.O_RDWR | os.O_CREAT, "check the memory's folder")
+    try:
+        yield handle
+    finally:
+        os.close(handle)

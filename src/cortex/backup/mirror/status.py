@@ -1,0 +1,87 @@
+"""How far the mirror is behind. It can be asked while a sync runs, and while SurrealDB is down."""
+
+from contextlib import closing
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from cortex.backup.mirror import fact_changes
+from cortex.backup.mirror.embedded import ENGINE_FOLDER
+from cortex.backup.mirror.fact_changes import ENTITIES, FACTS, MemoryPosition
+from cortex.backup.mirror.lock import try_following
+from cortex.backup.mirror.pool import SurrealPool
+from cortex.backup.mirror.records import EDGE_TABLES, NODE_TABLES
+from cortex.backup.mirror.session import LAST_ERROR, SYNCED_AT, MirrorSession, is_embedded, open_session
+from cortex.backup.mirror.writer import MirrorWriter
+from cortex.base import times
+from cortex.db.backup import read_memory_id
+from cortex.errors import CortexError
+from cortex.settings import Settings
+
+_OK = "ok"
+_UNFILLED = "has to be filled: run `cortex mirror sync`"
+
+
+class MirrorLag(Struct, frozen=True):
+    """What waits to be sent. While facts or entities do, `seconds` is the time since they were last complete."""
+
+    facts: int
+    entities: int
+    code: list[str]
+    seconds: int | None
+
+
+class MirrorStatus(Struct, frozen=True, kw_only=True):
+    """`endpoints` has "ok" or the problem for each; `records` counts what was sent, by table."""
+
+    up_to_date: bool
+    following: bool
+    synced_at: str | None
+    last_error: str | None
+    lag: MirrorLag
+    endpoints: dict[str, str]
+    records: dict[str, int]
+    notes: list[str]
+
+
+def read_status(settings: Settings) -> MirrorStatus:
+    with try_following(settings.mirror_folder) as is_free:
+        following = not is_free
+    with open_session(settings) as session:
+        manifest, backlog = session.manifest, session.code.find_backlog()
+        synced_at = manifest.read_state(SYNCED_AT, str)
+        facts, entities = _count_waiting_facts(session), len(manifest.list_queued(ENTITIES))
+        code = [*backlog.removed, *(part.scope for part in backlog.outdated)]
+        age = round((times.parse(times.now()) - times.parse(synced_at)).total_seconds()) if synced_at else None
+        if is_embedded(settings):  # the engine is not opened, since that needs the lock
+            folder = settings.mirror_folder / ENGINE_FOLDER
+            endpoints = {str(folder): _OK if folder.exists() else _UNFILLED}
+        else:
+            endpoints = {url: _check_endpoint(session, url) for url in settings.surreal_url}
+        return MirrorStatus(
+            up_to_date=_OK in endpoints.values() and not (facts or entities or code or backlog.errors),
+            following=following,
+            synced_at=synced_at,
+            last_error=manifest.read_state(LAST_ERROR, str),
+            lag=MirrorLag(facts, entities, code, age if facts or entities else 0),
+            endpoints=endpoints,
+            records={table: manifest.count_records(table) for table in (*NODE_TABLES, *EDGE_TABLES)},
+            notes=backlog.errors + backlog.hints,
+        )
+
+
+def _count_waiting_facts(session: MirrorSession) -> int:
+    memory, manifest = session.memory, session.manifest
+    with memory, manifest.db:
+        before, now = manifest.read_state(FACTS, MemoryPosition), fact_changes.read_position(memory)
+        waiting = {*manifest.list_queued(FACTS), *fact_changes.list_changed_facts(memory, manifest, before, now)}
+    return len(waiting)
+
+
+def _check_endpoint(session: MirrorSession, url: str) -> str:
+    with closing(SurrealPool(replace(session.settings, surreal_url=(url,), surreal_retries=0))) as pool:
+        writer = MirrorWriter(pool, session.manifest, read_memory_id(session.memory))
+        try:
+            return _OK if writer.matches_mirror() or writer.is_overtaken() else _UNFILLED
+        except CortexError as error:
+            return str(error)

@@ -1,0 +1,45 @@
+"""A local or mounted folder as storage."""
+
+import os
+from collections.abc import Generator, Iterable
+from dataclasses import dataclass
+from pathlib import Path
+
+from cortex.backup.archive import read_chunks
+from cortex.base.system import files
+from cortex.errors import Unavailable
+
+
+@dataclass(frozen=True)
+class FolderStorage:
+    """The folder is never created: a missing one usually means that its disk is not mounted."""
+
+    path: Path
+
+    def locate(self, name: str = "") -> str:
+        return str(self.path / name)
+
+    def list_files(self) -> dict[str, int]:
+        try:
+            entries = [(path.name, files.stat_or_none(path)) for path in self.path.iterdir() if path.is_file()]
+        except OSError as error:
+            raise Unavailable(f"{self.path} cannot be read ({error.strerror})", "mount or create the folder") from None
+        return {name: stat.st_size for name, stat in entries if stat is not None}
+
+    def write(self, name: str, chunks: Iterable[bytes]) -> None:
+        with files.new_file(self.path / name) as file:
+            file.writelines(chunks)
+
+    def read(self, name: str) -> Generator[bytes]:
+        yield from read_chunks(self.path / name)
+
+    def delete(self, name: str) -> None:
+        try:
+            (self.path / name).unlink(missing_ok=True)
+        except OSError as error:
+            raise Unavailable(f"{self.locate(name)} cannot be deleted ({error.strerror})", "check its owner") from None
+
+    def find_mount_point(self) -> str:
+        """Where the file system that holds the folder is mounted."""
+        path = self.path.resolve()
+        return str(next(filter(os.path.ismount, (path, *path.parents)), path.anchor))

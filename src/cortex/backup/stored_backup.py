@@ -1,0 +1,138 @@
+"""Writing an encrypted backup to a file, folder or bucket, and deleting those that are no longer kept."""
+
+import hashlib
+import os
+from contextlib import closing
+from pathlib import Path
+
+from msgspec import Struct
+
+from cortex.app import open_app
+from cortex.backup.archive import encrypt_files
+from cortex.backup.full_backup import BackupContent, open_database
+from cortex.backup.storage import series
+from cortex.backup.storage.folder import FolderStorage
+from cortex.backup.storage.locations import Storage, open_location, write_verified
+from cortex.base.progress import Progress
+from cortex.base.system.files import is_url, names_folder, stat_or_none
+from cortex.db.backup import read_memory_id
+from cortex.errors import CortexError, Unavailable
+from cortex.ledger.node_key import NodeKey
+from cortex.ops.node import backup_status
+from cortex.ops.node.code_files import has_only_code
+from cortex.settings import Settings
+
+
+class FullBackup(Struct, frozen=True, kw_only=True):
+    """An encrypted backup, how many `files` of keys and settings it holds, and those `missing` that settings name.
+
+    `deleted` are the older backups that `backup.keep` removed.
+    """
+
+    path: str
+    bytes: int
+    files: int
+    missing: list[str]
+    deleted: list[str] = []
+    workspace_errors: list[str] = []
+    private_error: str | None = None
+
+    def list_errors(self) -> list[str]:
+        """Why parts were left out."""
+        return [*self.workspace_errors, *filter(None, [self.private_error])]
+
+    @property
+    def exit_code(self) -> int:
+        """1 when a workspace or the private file was left out."""
+        return 1 if self.list_errors() else 0
+
+
+class ListedFile(Struct, frozen=True):
+    """A file in a folder or under a prefix."""
+
+    path: str
+    bytes: int
+
+
+class StorageListing(Struct, frozen=True):
+    """The files by name, which puts numbered ones oldest first."""
+
+    files: list[ListedFile]
+
+
+def back_up_all(settings: Settings, target: Path | str, passphrase: str, progress: Progress) -> FullBackup:
+    """Write the new file or object `target`, or the next numbered backup if it is a folder or prefix.
+
+    The database may be in use. Its plain copy never lies at the target.
+    """
+    if has_only_code(settings):
+        open_app(settings, face="cli", create=True).close()
+    if stat_or_none(settings.db) is None:
+        raise Unavailable(f"there is no file {settings.db}", "check --db; `cortex init` makes a new one")
+    target = str(target)
+    if not is_url(target) and not names_folder(target):
+        return _write_backup(settings, *open_location(settings, target), passphrase, progress)
+    with backup_status.record_attempt(settings) as record:
+        storage, name = open_location(settings, target)
+        if isinstance(storage, FolderStorage):
+            record.mount_points[storage.locate()] = _require_mounted(settings, storage, record.mount_points)
+        result = _write_backup(settings, storage, name, passphrase, progress)
+        record.status.path = result.path
+        if errors := result.list_errors():
+            record.status.error = "; ".join(errors)
+    return result
+
+
+def list_storage(settings: Settings, location: str) -> StorageListing:
+    """The files in a folder or under a prefix, without hidden ones."""
+    storage, _ = open_location(settings, f"{location.removesuffix('/')}/")
+    files = sorted(storage.list_files().items())
+    return StorageListing([ListedFile(storage.locate(name), size) for name, size in files if not name.startswith(".")])
+
+
+def _write_backup(
+    settings: Settings, storage: Storage, name: str | None, passphrase: str, progress: Progress
+) -> FullBackup:
+    writer = None
+    if name is None:
+        writer = _identify_node(settings)
+        series.delete_unfinished_backups(storage, writer)
+        name = series.choose_next_name(storage, "backup", writer)
+    content = BackupContent(settings)
+    with closing(content.read_entries()) as entries:
+        chunks = encrypt_files(entries, passphrase, progress, low_memory=settings.edge_mode == "on")
+        size = write_verified(storage, name, chunks)
+    path = storage.locate(name)
+    # Only older backups have a sound copy of a part that was left out.
+    keep = 0 if content.workspace_errors or content.private_error else settings.backup_keep
+    try:
+        deleted = series.delete_old_backups(storage, writer, keep) if writer else []
+    except CortexError as error:
+        raise type(error)(f"{path} was written, but {error.message}", error.hint) from None
+    return FullBackup(
+        path=path,
+        bytes=size,
+        files=content.files,
+        missing=content.missing,
+        deleted=deleted,
+        workspace_errors=content.workspace_errors,
+        private_error=content.private_error,
+    )
+
+
+def _identify_node(settings: Settings) -> str:
+    """A restored node continues its series. A new empty database does not, even beside the old key."""
+    with open_database(settings) as tx:  # a missing key is made here, but never beside another program's file
+        identity = NodeKey(settings.node_key_path).vkey("cortex/backup") + read_memory_id(tx)
+    return hashlib.sha256(identity.encode()).hexdigest()[:8]
+
+
+def _require_mounted(settings: Settings, folder: FolderStorage, mount_points: dict[str, str]) -> str:
+    """The folder's mount point. Refuses the bare folder that is left where a disk was unmounted."""
+    earlier = mount_points.get(folder.locate())
+    if not series.list_series(folder, "backup") and earlier is not None and not os.path.ismount(earlier):
+        raise Unavailable(
+            f"{earlier} is not mounted, as it was for the last backup",
+            f"mount it; if that is intended, delete {backup_status.locate_record(settings)}",
+        )
+    return folder.find_mount_point()

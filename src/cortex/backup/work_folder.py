@@ -1,0 +1,37 @@
+"""Private temporary folders beside the database. One that a killed process left is removed by the next."""
+
+import shutil
+import tempfile
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+
+from cortex.base.system import file_lock
+from cortex.errors import Unavailable
+
+_LOCK = "work.lock"
+
+
+@contextmanager
+def make_work_folder(database: Path) -> Iterator[Path]:
+    """A folder for its owner only, locked while it is in use."""
+    place, prefix = database.parent, f".{database.name}."
+    with ExitStack() as stack:
+        try:
+            place.mkdir(parents=True, exist_ok=True, mode=0o700)
+            for other in place.iterdir():
+                if other.name.startswith(prefix) and _is_abandoned(other):
+                    shutil.rmtree(other, ignore_errors=True)
+            folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix=prefix, dir=place)))
+            lock = stack.enter_context((folder / _LOCK).open("wb"))
+            stack.enter_context(file_lock.locked(lock.fileno(), folder))
+            lock.truncate(1)  # an empty file means that its owner has yet to lock it
+        except OSError as error:
+            raise Unavailable(f"{place} cannot be written ({error.strerror})", "give another --db") from None
+        yield folder
+
+
+def _is_abandoned(folder: Path) -> bool:
+    with suppress(OSError), (folder / _LOCK).open("rb+") as lock, file_lock.try_lock(lock.fileno()) as is_free:
+        return is_free and (folder / _LOCK).stat().st_size > 0
+    return False

@@ -1,0 +1,76 @@
+"""Restoring one workspace of code memory, and nothing else, from any kind of backup."""
+
+from contextlib import closing
+from pathlib import Path
+
+import apsw
+from msgspec import Struct
+
+from cortex.backup import full_backup
+from cortex.backup.full_restore import unpack_archive
+from cortex.backup.storage import series
+from cortex.backup.storage.locations import open_location
+from cortex.backup.work_folder import make_work_folder
+from cortex.base.progress import Progress
+from cortex.code.workspaces.backup import install_work_file, unpack_work_files
+from cortex.db.connect import connect
+from cortex.db.sqlite_errors import translate
+from cortex.errors import NotFound, Unavailable
+from cortex.settings import Settings
+
+
+class RestoredWorkspace(Struct, frozen=True, kw_only=True):
+    """A restored workspace. Its replaced work file is kept as `before`."""
+
+    workspace: str
+    source: str
+    before: str | None
+    note: str | None
+
+
+def restore_workspace(
+    settings: Settings, source: str, workspace: str, passphrase: str | None, progress: Progress
+) -> RestoredWorkspace:
+    """Restore the workspace with this name or id. Of a folder or prefix, the newest backup that has it is used."""
+    try:
+        if passphrase is None:
+            restored = _install(settings, Path(source), source, workspace, progress)
+        else:
+            restored = _search_archives(settings, source, workspace, passphrase, progress)
+    except apsw.Error as error:
+        raise translate(error, source) from error
+    except OSError as error:
+        raise Unavailable(f"cannot restore: {error.filename or source}: {error.strerror}", "fix that first") from None
+    if restored is None:
+        raise NotFound(f"{source} has no workspace {workspace!r}", "check the name, or use another backup")
+    return restored
+
+
+def _search_archives(
+    settings: Settings, source: str, workspace: str, passphrase: str, progress: Progress
+) -> RestoredWorkspace | None:
+    storage, archive = open_location(settings, source)
+    if archive is None:
+        series.find_newest(storage, "backup")  # refuses a series of several nodes
+    for name in [archive] if archive else [file.name for file in reversed(series.list_series(storage, "backup"))]:
+        with make_work_folder(settings.db) as folder:
+            database = unpack_archive(storage, name, passphrase, folder, progress)[full_backup.DATABASE]
+            if restored := _install(settings, database, storage.locate(name), workspace, progress):
+                return restored
+    return None
+
+
+def _install(
+    settings: Settings, database: Path, source: str, workspace: str, progress: Progress
+) -> RestoredWorkspace | None:
+    with (
+        closing(connect(database, busy_timeout_ms=settings.busy_timeout_ms)) as tx,
+        make_work_folder(settings.db) as folder,
+    ):
+        if not tx.table_exists("main", "packed_work_file"):
+            return None
+        for path in unpack_work_files(tx, folder / "code", progress, only=workspace):
+            done = install_work_file(settings.code_folder, path)
+            before = None if done.kept is None else str(done.kept)
+            return RestoredWorkspace(workspace=path.name, source=source, before=before, note=done.note)
+    return None

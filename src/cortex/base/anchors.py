@@ -1,0 +1,103 @@
+"""The values that tie a fact to code. The memory stores them and code memory checks them, so they lie below both."""
+
+from typing import Annotated, Literal, TypeAlias
+
+from msgspec import Meta, Struct
+
+from cortex.base.quoting import label
+
+ANCHORS_MAX = 20
+_ADDRESS_CHARS_MAX = 200
+
+AnchorState: TypeAlias = Literal["fresh", "stale", "moved", "gone", "unchecked"]
+
+# Records also arrive by import and sync, and parts of them are passed to git.
+_ObjectId = Annotated[str, Meta(pattern=r"\A([0-9a-f]{40}|[0-9a-f]{64})\Z")]
+_Text = Annotated[str, Meta(pattern=r"\A[^\x00]*\Z", max_length=4096)]
+
+
+class AnchorRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A unit as it was when a fact cited it. `name` is its qualified name, and empty for a whole file."""
+
+    workspace: _Text
+    path: _Text
+    name: _Text
+    kind: _Text
+    body_hash: _Text
+    blob: _ObjectId
+    commit: _ObjectId | None = None
+    # Whether it was found in the fact's text.
+    inferred: bool = False
+    # Unlike `body_hash`, it ignores comments and formatting. Older records and files that are not parsed have none.
+    code_hash: _Text | None = None
+
+    @property
+    def address(self) -> str:
+        return format_address(self.path, self.name)
+
+
+class Anchor(Struct, frozen=True, kw_only=True):
+    """A unit that a fact cites, as it is in `tree` now."""
+
+    path: str
+    name: str
+    state: AnchorState
+    line: int | None = None
+    end_line: int | None = None
+    moved_from: str | None = None
+    diff: str | None = None
+    reason: str | None = None
+    workspace: str | None = None
+    tree: str | None = None
+
+    @property
+    def address(self) -> str:
+        return format_address(self.path, self.name)
+
+    @property
+    def is_outdated(self) -> bool:
+        """Whether the fact may no longer hold."""
+        return self.state in ("stale", "gone")
+
+    def describe(self) -> str:
+        """One line: `stale at billing.py:charge, was cart.py:pay`."""
+        origin = f", was {label(self.moved_from, _ADDRESS_CHARS_MAX)}" if self.moved_from else ""
+        preposition = {"moved": "to", "gone": "from"}.get(self.state, "at")
+        return f"{self.state} {preposition} {label(self.address, _ADDRESS_CHARS_MAX)}{origin}"
+
+
+class CodeFact(Struct, frozen=True, kw_only=True):
+    """A fact that is shown beside the code that it cites. `text` is its quoted line.
+
+    `later` has the ids of later facts on the same subject, which precede it and need not cite any code.
+    """
+
+    id: str
+    content: str
+    anchors: list[Anchor]
+    text: str
+    later: list[str] = []
+
+
+def format_address(path: str, name: str) -> str:
+    """`path:name`, as every question about code accepts it."""
+    return f"{path}:{name}" if name else path
+
+
+def leave_unchecked(record: AnchorRecord, reason: str) -> Anchor:
+    """The anchor of a record that could not be compared with any code."""
+    return Anchor(path=record.path, name=record.name, state="unchecked", reason=reason)
+
+
+def lies_within(address: str, place: str) -> bool:
+    """Whether an address is `place` or a part of it. A place is a folder, a file, an address or a unit's name.
+
+    Its leading folders and classes may be left out, unless it begins with a slash.
+    """
+    path, _, name = address.partition(":")
+    wanted_path, _, wanted_name = place.removeprefix("./").strip("/").partition(":")
+    matches = str.startswith if place.startswith("/") else str.__contains__
+    in_path = wanted_path in ("", ".") or matches(f"/{path}/", f"/{wanted_path}/")
+    if wanted_name:
+        return in_path and matches(f".{name}.", f".{wanted_name}.")
+    return in_path or f".{place}." in f".{name}."

@@ -1,0 +1,116 @@
+"""The client's end of a connection to a background process.
+
+The thin client imports this module, so it uses only what Python has loaded at its start. `socket`, `pathlib` and
+`multiprocessing` would each cost as much as that start.
+"""
+
+import _socket
+import os
+import sys
+import zlib
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from multiprocessing.connection import Connection
+    from typing import TypeAlias
+
+    Channel: TypeAlias = "SocketChannel | Connection"
+
+PACKAGE = os.path.dirname(os.path.dirname(os.path.realpath(__file__)))
+# Connecting waits only while the listener's backlog is full.
+CONNECT_SECONDS = 1.0
+_READ_BYTES = 1 << 16
+_HEADER_BYTES = 4
+
+
+class SocketChannel:
+    """Messages over a Unix socket, framed as `multiprocessing.connection` frames them."""
+
+    def __init__(self, address: str) -> None:
+        self._socket = _socket.socket(_socket.AF_UNIX)
+        self._received = bytearray()
+        try:
+            self._socket.settimeout(CONNECT_SECONDS)
+            self._socket.connect(address)
+        except OSError:
+            self.close()
+            raise
+
+    def send_bytes(self, data: bytes) -> None:
+        """Send one message."""
+        self._socket.settimeout(None)
+        self._socket.sendall(len(data).to_bytes(_HEADER_BYTES) + data)
+
+    def poll(self, seconds: float) -> bool:
+        """Wait until a whole message or the end of the connection has arrived. False after `seconds` of silence."""
+        try:
+            self._fill(seconds)
+        except TimeoutError:
+            return False
+        return True
+
+    def recv_bytes(self) -> bytes:
+        """Receive one message. Raises EOFError if the other process has closed the connection."""
+        if (end := self._fill(None)) is None:
+            raise EOFError
+        message = bytes(self._received[_HEADER_BYTES:end])
+        del self._received[:end]
+        return message
+
+    def close(self) -> None:
+        """Close the connection."""
+        self._socket.close()
+
+    def _fill(self, seconds: float | None) -> int | None:
+        """Read until the next message is complete, and return where it ends. None if the connection ends first."""
+        self._socket.settimeout(seconds)
+        while len(self._received) < (end := _HEADER_BYTES + int.from_bytes(self._received[:_HEADER_BYTES])):
+            if not (data := self._socket.recv(_READ_BYTES)):
+                return None
+            self._received += data
+        return end
+
+
+def abbreviate(path: str) -> str:
+    """A short checksum of a path, for use in a file name."""
+    return f"{zlib.crc32(os.fsencode(path)):08x}"
+
+
+def locate_resident(home: str) -> tuple[str, str, str]:
+    """The folder of the resident process's files, the home that it serves, and the name of this installation."""
+    home = os.path.realpath(home)
+    # Two environments may share one checkout, and differ in their Python or their libraries.
+    return os.path.join(home, ".resident"), home, PACKAGE + os.path.realpath(sys.prefix)
+
+
+def name_files(folder: str, place: str, installation: str) -> str:
+    """The path of a background process's files, without a suffix.
+
+    The place is part of the name, so that a copy of the folder does not lead to the process of the original.
+    """
+    return os.path.join(folder, f"{abbreviate(place)}-{abbreviate(installation)}")
+
+
+def read_address(address_file: "str | os.PathLike[str]") -> str | None:
+    """The socket or pipe that a background process has published; None if it has not."""
+    try:
+        with open(address_file, "rb") as file:
+            return os.fsdecode(file.read()) or None
+    except FileNotFoundError:
+        return None
+
+
+def connect(address_file: "str | os.PathLike[str]") -> "Channel | None":
+    """Connect to a background process; None if none listens. Raises OSError where sockets are not allowed."""
+    address = read_address(address_file)
+    if address is None or "\0" in address:
+        return None
+    try:
+        if sys.platform == "win32":
+            from multiprocessing.connection import Client  # slow to import, and needed only for named pipes
+
+            return Client(address)
+        # Another user may have taken the name of a temporary folder that was deleted.
+        return SocketChannel(address) if os.lstat(address).st_uid == os.geteuid() else None
+    except (FileNotFoundError, ConnectionError):
+        return None

@@ -1,0 +1,152 @@
+"""The resident process as other processes see it: whether to use it, and how to start, find and stop it."""
+
+import os
+import sys
+import time
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from cortex.base import channel
+from cortex.base.system import file_lock, invocation
+from cortex.base.system.daemon.files import DaemonFiles
+from cortex.base.system.files import stat_or_none
+from cortex.errors import Unavailable
+
+if TYPE_CHECKING:
+    from cortex.settings import Settings
+
+# Where the process cannot listen, or is killed with each command as in some sandboxes, starting it is a waste.
+# So it is started this often within the window, not counting the starts that succeeded.
+STARTS_MAX = 3
+STARTS_WINDOW_SECONDS = 300
+# How long a new process may take to get its lock.
+STARTING_SECONDS = 10
+# The process waits for a store that is under way, and that may wait for the database's lock.
+STOP_SECONDS = 40
+OPEN_FILES_MIN = 1_024
+_POLL_SECONDS = 0.02
+
+
+def locate_files(home: Path) -> DaemonFiles:
+    """The files of this installation's resident process for a home."""
+    folder, place, installation = channel.locate_resident(str(home))
+    return DaemonFiles(Path(folder), place, installation, title="the resident process", log_name="resident.log")
+
+
+def is_enabled(settings: "Settings") -> bool:
+    """Whether the setting `resident` allows the process here."""
+    if settings.resident == "auto":
+        return settings.edge_mode == "off" and invocation.ENVIRON.get("CI", "").lower() in ("", "0", "false")
+    return settings.resident == "on"
+
+
+def admit(settings: "Settings") -> None:
+    """In the resident process, accept the running command for its memory, or raise RunLocally."""
+    current = invocation.CURRENT.get()
+    if current.is_forwarded:
+        if not (paths := _list_served_files(settings)):
+            raise invocation.RunLocally
+        current.accept(paths)
+
+
+def start_if_wanted(settings: "Settings") -> None:
+    """After a command that found no resident process, start one for the next. Does not wait for it."""
+    if invocation.CURRENT.get().wants_resident and _list_served_files(settings):
+        start(settings)
+
+
+def start(settings: "Settings", *, may_spawn: bool = True) -> bool:
+    """Start the process unless it runs or `may_spawn` is false, and return at once. False if none runs or starts."""
+    files = locate_files(settings.home)
+    with suppress(OSError, Unavailable):  # as in a sandbox; everything works without the process
+        if os.name == "posix" and (status := stat_or_none(settings.home)) and status.st_uid != os.geteuid():
+            return False  # under sudo, the owner could no longer use its files
+        with files.open_file(files.starting_lock) as handle, file_lock.try_lock(handle) as is_ours:
+            if not is_ours or files.is_running() or _is_starting(files, starts := _list_starts(files)):
+                return True
+            if may_spawn and len(starts) < STARTS_MAX and not _is_limited():
+                os.ftruncate(handle, 0)
+                os.write(handle, b" ".join(b"%d" % (at * 1000) for at in (*starts, time.time())))
+                _spawn(settings, files)
+                return True
+    return False
+
+
+def find_pid(home: Path) -> int | None:
+    """The id of this installation's resident process; None unless it is ready for commands."""
+    files = locate_files(home)
+    with suppress(OSError, ValueError):
+        return int(files.listening_lock.read_bytes()) if files.is_running() else None
+    return None
+
+
+def stop(home: Path, seconds: float = STOP_SECONDS) -> list[int]:
+    """End the resident processes of all installations, and return their ids. Raises OSError, TimedOut."""
+    from cortex.base.system.daemon.launch import stop_processes  # a hook has no time to import it
+
+    return stop_processes(locate_files(home), seconds)
+
+
+def await_start(home: Path) -> None:
+    """Wait until a process that is starting can be reached, so that it can be stopped."""
+    files, deadline = locate_files(home), time.monotonic() + STARTING_SECONDS
+    with suppress(OSError):  # none was ever started
+        while time.monotonic() < deadline and (_is_starting(files, _list_starts(files)) or files.is_running()):
+            if (connection := channel.connect(files.address)) is not None:
+                connection.close()
+                return
+            time.sleep(_POLL_SECONDS)
+
+
+def dismiss(home: Path) -> None:
+    """Make the resident processes unreachable without connecting to them. They notice that and end."""
+    for address_file in locate_files(home).list_addresses():
+        with suppress(OSError):  # the home cannot be written, so this process has never used them
+            address_file.unlink()
+
+
+def _list_served_files(settings: "Settings") -> list[Path]:
+    """The files that a client must be able to write; none if the resident process does not serve these settings.
+
+    It does not call other machines, where the proxies and certificates of each client would count.
+    """
+    if not is_enabled(settings) or settings.url is not None or stat_or_none(settings.roster_path) is not None:
+        return []
+    if settings.code_worker == "off" and stat_or_none(settings.code_folder) is not None:
+        return []  # a store or a hook may come to a question about code when it is too late to hand it back
+    databases = [path for path in (settings.db, settings.private_db) if stat_or_none(path) is not None]
+    return databases or list(settings.code_folder.glob("[!.]*/work.db"))[:1]
+
+
+def _is_limited() -> bool:
+    """Whether this process has resource limits that would make the commands of other clients fail."""
+    if sys.platform == "win32":
+        return False
+    import resource
+
+    limits = (resource.RLIMIT_CPU, resource.RLIMIT_FSIZE, resource.RLIMIT_AS, resource.RLIMIT_DATA)
+    is_bounded = any(resource.getrlimit(limit)[0] != resource.RLIM_INFINITY for limit in limits)
+    return is_bounded or 0 <= resource.getrlimit(resource.RLIMIT_NOFILE)[1] < OPEN_FILES_MIN
+
+
+def _list_starts(files: DaemonFiles) -> list[float]:
+    """The times of the recent starts. The starting lock lists them, in milliseconds."""
+    listed = [int(word) / 1000 for word in files.starting_lock.read_bytes().split() if word.isdigit()]
+    return [at for at in listed if abs(time.time() - at) < STARTS_WINDOW_SECONDS]
+
+
+def _is_starting(files: DaemonFiles, starts: list[float]) -> bool:
+    """Whether the process of the last start has yet to get to its lock."""
+    if not starts or time.time() - starts[-1] > STARTING_SECONDS:
+        return False
+    lock = stat_or_none(files.listening_lock)
+    return lock is None or lock.st_mtime < starts[-1]
+
+
+def _spawn(settings: "Settings", files: DaemonFiles) -> None:
+    from cortex.base.system.daemon.launch import spawn_detached  # most commands find the process running
+    from cortex.base.system.python_command import build_python_command
+
+    model = (str(settings.embedder_folder), settings.embedder_local_model) if settings.embedder_kind == "local" else ()
+    spawn_detached(files, build_python_command("-m", "cortex.cli.resident", str(files.folder.parent), *model))

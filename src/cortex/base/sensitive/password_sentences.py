@@ -1,0 +1,229 @@
+"""Passwords that a sentence gives away: "user admin and password …", "pw …", "密码是…".
+
+The clause after a word for "password" is read word by word. The less its grammar says that a word is the password, the
+more that word has to look like one. Reading stops at the next such name, so the time grows with the text.
+"""
+
+import itertools
+import re
+from collections.abc import Iterator
+
+from cortex.base.sensitive import password_words, secret_values
+from cortex.base.sensitive.lazy_pattern import compile_lazily
+from cortex.base.sensitive.match import Match
+from cortex.base.sensitive.password_words import (
+    ACCOUNT_WORDS,
+    AND_WORDS,
+    LINKS,
+    ORDINARY_WORDS,
+    OWNER_WORDS,
+    PLACE_WORDS,
+)
+
+_LOGIN_STEMS = ("login", "log in", "cred", "identified by")
+_ASCII_STEMS = (*password_words.ASCII_STEMS, *_LOGIN_STEMS)
+_OTHER_STEM = compile_lazily("|".join(password_words.OTHER_STEMS))
+
+_CLAUSE_WORDS_MAX = 10
+_CONTEXT_CHARS_MAX = 80
+_VALUE_CHARS_MIN = 5
+
+# Thai, Chinese, Japanese and Korean: a password stands between their characters without a space.
+# The ranges are those of the other scripts, since a large range takes milliseconds to compile.
+_UNSPACED = r"(?:[^\W\x00-\u0dff\u1e00-\u1eff]|[\u0e00-\u0e7f])"
+_SPACED = r"(?:(?![\"`\\،।۔»])[!-~\xa1-\u0dff\u1e00-\u1eff€’])"
+_NAME = compile_lazily(password_words.NAMES)
+_UNSPACED_LINK = compile_lazily(password_words.UNSPACED_LINKS)
+_WORD = compile_lazily(
+    r"[^\S\n]{0,4}+(?:(?P<sign>[-=]>|[:：=—–→](?:\*\*)?)"
+    r"|(?:\\?[\"'`„“‘「『]|«\s?|\*\*)(?P<quoted>[^\s,:\"'`][^\n\"'`“”’»」』]{0,80}?)"
+    r"(?:\\?[\"'`“”’」』]|\s?»|\*\*|…?\Z)"
+    rf"|(?P<unspaced>{_UNSPACED}{{1,16}}+)、?"
+    rf"|(?P<plain>{_SPACED}{{1,128}}+))"
+)
+_CLAUSE_END = compile_lazily(
+    rf"[\"'`”]?\s?(?:\Z|[\n，。、；،।۔]|[.,;!)](?!\w)|{'|'.join(password_words.CLOSING_VERBS)}|(?:and|for|on|to) )"
+)
+_ACCOUNT = compile_lazily(
+    rf"(?:{ACCOUNT_WORDS})(?: is|[:：=])? ?(?P<account>[^\s,，]{{2,40}}+)[,，]? ?(?:(?:{AND_WORDS}|/) )?(?:the )?\Z"
+)
+_ACCOUNT_NAME = compile_lazily(r"\A(?:admin|administrator|root|postgres|sa|deploy|guest|app)\Z|[0-9_@'\"`]")
+_LOGGING_IN = compile_lazily(
+    r"(?:log ?in|sign in|connect)\b.* (?:with|as) user(?:name)? (?!name|id)|user(?:name)?: \w+, \Z"
+)
+_PASSPHRASE = compile_lazily(r"[A-Za-z]{3,}(?:-[A-Za-z]{3,}){3,}|[A-Za-z]{5,}(?:-[A-Za-z]{5,}){2}")
+# A digit, a symbol inside, or capitals in no order.
+_MADE_UP = compile_lazily(r"[0-9A-Z!@#$%^&*](?:(?<=[0-9])|(?<=\w\W)\w|(?<=[a-z][A-Z])[A-Z]{0,2}[a-z]{1,2}[A-Z])")
+# A password without those is known only in quotation marks, as words with hyphens, after an account, or as a favourite.
+_PLAIN_PASSWORD_HINT = compile_lazily(rf"\"|'|`|„|“|‘|「|『|«|\*\*|-\w++-|{ACCOUNT_WORDS}")
+_NOT_A_VALUE = compile_lazily(r"\A[.(\[{<%]|\w=|</|::|\A#[0-9]|[\u0600-\u09ff]")
+# "The password, …, must be changed."
+_APPOSITION = compile_lazily(r"(?:, | \()([^\s,()]{6,64}+)[,)]")
+_BEFORE_NAME = compile_lazily(
+    r"(?<!\S)[\"'`]?(?P<value>[^\s\"'`]{6,64}+)[\"'`]? "
+    rf"(?:{password_words.AS_WORDS}) (?:(?:the|my|our|its) (?:\w+ )?)?\Z"
+)
+_LOGIN = compile_lazily(
+    r"(?:login|log in|credentials|creds|/ ?pass(?:word)?)(?: (?:for|to|of)(?: [\w.-]{1,32}+){1,3}?)?"
+    r"(?::| is| are| with| as)? [\w.@-]{2,40}+(?: / |/|:)(?P<pair>[^\s\"'`,;/]{6,64}+)(?!/)"
+    r"|identified by [\"'](?P<sql>[^\s\"']{6,64}+)"
+)
+
+
+def mentions_password(lowered: str) -> bool:
+    """A quick check of a text in lower case: where it is false, `find_passwords` finds nothing."""
+    for stem in _ASCII_STEMS:
+        if stem in lowered:
+            return True
+    return not lowered.isascii() and _OTHER_STEM().search(lowered) is not None
+
+
+def find_passwords(text: str, lowered: str) -> Iterator[Match]:
+    """The passwords that the sentences of a text give; `lowered` is the text in lower case."""
+    favourites = (word in lowered for word in password_words.FAVOURITE_PASSWORDS)
+    if not (_MADE_UP().search(text) or _PLAIN_PASSWORD_HINT().search(lowered) or any(favourites)):
+        return
+    for name, following in itertools.pairwise(itertools.chain(_NAME().finditer(lowered), [None])):
+        assert name is not None
+        if lowered.startswith((" removed]", " in a url removed]"), name.end()):
+            continue
+        if name[0] == "pass" and not lowered.startswith(" is ", name.end()) and _find_account(name) is None:
+            continue  # tests pass
+        found = _find_after(text, name, following.start() if following else len(text)) or _find_before(text, name)
+        if found is not None:
+            yield found
+    yield from _find_in_logins(text, lowered)
+
+
+def _find_in_logins(text: str, lowered: str) -> Iterator[Match]:
+    """The passwords in "the login is admin / …" and in SQL's IDENTIFIED BY."""
+    for login in _LOGIN().finditer(lowered):
+        start, end = login.span(login.lastgroup or 0)
+        value = text[start:end].rstrip(".)")
+        is_path = text[start - 1] == "/" and not login[0].startswith("/") and not _has_account_name(login[0])
+        if _looks_like_password(value) and (not is_path or _looks_strong(value)):
+            yield Match("password", start, start + len(value))
+
+
+def _has_account_name(login: str) -> bool:
+    return _ACCOUNT_NAME().search(login.rpartition(" ")[2].partition("/")[0]) is not None
+
+
+def _find_after(text: str, name: re.Match[str], stop: int) -> Match | None:
+    """The password in the clause after its name; it begins at `stop` at the latest."""
+    between: list[str] = []
+    at = name.end()
+    if (inserted := _APPOSITION().match(text, at)) and _looks_like_password(inserted[1]) and _looks_strong(inserted[1]):
+        return Match("password", *inserted.span(1))
+    while at <= stop and len(between) < _CLAUSE_WORDS_MAX and (word := _WORD().match(text, at)):
+        kind = word.lastgroup or ""
+        start, raw = word.start(kind), word[kind]
+        if kind == "plain" and start == name.end() and name[0].isascii():
+            break  # part of a longer name, or of code: `password-reset`, `password.strip()`
+        value = raw if kind == "quoted" else raw.rstrip(".,;:!?)'*")
+        if kind != "unspaced" and len(value) >= _VALUE_CHARS_MIN:
+            found = Match("password", start, start + len(value))
+            if _is_value(text, name, between, found, quoted=kind == "quoted"):
+                return found
+        if _is_assignment(name, between, raw) or raw.endswith((".", ",", ";", "!", "?")):
+            break
+        between += [value.lower(), ":"] if value and raw.endswith(":") else [raw.rstrip("*").lower()]
+        at = word.end()
+    return None
+
+
+def _is_assignment(name: re.Match[str], between: list[str], word: str) -> bool:
+    """Whether this is code, which `credentials` reads by stricter rules."""
+    return word == "=" and (bool(between) or name[0].startswith(("pass", "pwd")))
+
+
+def _is_value(text: str, name: re.Match[str], between: list[str], word: Match, *, quoted: bool) -> bool:
+    """Whether a word is the password, given the words between the name and it."""
+    value = text[word.start : word.end]
+    adjacent = all(map(_is_link, between)) and between != ["to"]
+    ends_clause = _CLAUSE_END().match(text, word.end) is not None
+    if not _looks_like_password(value):
+        return ends_clause and _is_plain_password(value, name, between, quoted=quoted)
+    if name[0] in password_words.AMBIGUOUS_NAMES and _find_account(name) is None:
+        return _follows_ambiguous_name(value, name[0], between)
+    if adjacent:
+        return bool(between) or not secret_values.is_identifier(value) or _find_account(name) is not None
+    if _is_link(between[-1]):
+        is_label = between[1:] == [":"] and not name[0].isascii()
+        return between[0] not in password_words.TOPIC_WORDS and (
+            is_label or _names_owner(between) or _looks_strong(value)
+        )
+    # Russian, Arabic and others have no word for "is".
+    has_no_verb = not name[0].isascii() and (len(between) == 1 or _names_owner(between))
+    is_place = between[-1] in PLACE_WORDS or text[word.start - 1] != " "
+    return ends_clause and not is_place and (has_no_verb or (_names_owner(between) and _looks_strong(value)))
+
+
+def _follows_ambiguous_name(value: str, name: str, between: list[str]) -> bool:
+    if name == "pass":
+        return between == ["is"]
+    if not password_words.PROTECTED_THINGS.isdisjoint(between):
+        return _is_link(between[-1])
+    return all(map(_is_link, between)) or (_is_link(between[-1]) and _looks_strong(value))
+
+
+def _is_link(word: str) -> bool:
+    return word in LINKS or (not word.isascii() and _UNSPACED_LINK().fullmatch(word) is not None)
+
+
+def _names_owner(between: list[str]) -> bool:
+    """Whether the words say whose password it is ("of the router"), so that the password is still the subject."""
+    first = between[0]
+    # Arabic joins "for" and "the" to the noun; Indonesian and Vietnamese need no "of".
+    return first in OWNER_WORDS or first.startswith(("(", "ل", "ال")) or between[-1] in {"adalah", "là"}
+
+
+def _is_plain_password(value: str, name: re.Match[str], between: list[str], *, quoted: bool) -> bool:
+    """Whether digits alone or letters alone are the password: only where the sentence leaves no doubt."""
+    adjacent = all(map(_is_link, between))
+    if not adjacent and not (_is_link(between[-1]) and between[-1] != ":" and _names_owner(between)):
+        return False
+    if not value.isascii() or secret_values.is_placeholder(value):
+        return False
+    is_clear = name[0] not in password_words.AMBIGUOUS_NAMES
+    if value.isdigit() or _PASSPHRASE().fullmatch(value) or value.lower() in password_words.FAVOURITE_PASSWORDS:
+        return is_clear or _find_account(name) is not None
+    words = value.lower().split()
+    if not all(map(str.isalpha, words)) or words[-1] in ORDINARY_WORDS or value.endswith(("ed", "ing", "ion", "ly")):
+        return False
+    if quoted and is_clear and between and between[-1].isalpha() and between[-1] != "to":
+        return True
+    account = _find_account(name) if adjacent else None
+    return account is not None and account != value.lower()
+
+
+def _find_account(name: re.Match[str]) -> str | None:
+    """The account that is named just before: "user admin and", but not "user registration and"."""
+    before = name.string[max(0, name.start() - _CONTEXT_CHARS_MAX) : name.start()]
+    found = _ACCOUNT().search(before)
+    if found and (_ACCOUNT_NAME().search(found["account"]) or _LOGGING_IN().search(before)):
+        return found["account"].strip("\"'`")
+    return None
+
+
+def _find_before(text: str, name: re.Match[str]) -> Match | None:
+    """The password in "use … as the password"."""
+    if name[0] in password_words.AMBIGUOUS_NAMES or not _CLAUSE_END().match(text, name.end()):
+        return None
+    found = _BEFORE_NAME().search(text, max(0, name.start() - _CONTEXT_CHARS_MAX), name.start())
+    return Match("password", *found.span("value")) if found and _looks_like_password(found["value"]) else None
+
+
+def _looks_like_password(value: str) -> bool:
+    if " " in value or not _MADE_UP().search(value) or _NOT_A_VALUE().search(value):
+        return False
+    if secret_values.is_weak_password(value):
+        return True
+    return secret_values.is_password(value) and not (
+        secret_values.is_code(value) or secret_values.is_technical_name(value)
+    )
+
+
+def _looks_strong(value: str) -> bool:
+    """Whether it has capitals, small letters and more than one digit or symbol, as few names do."""
+    return value not in {value.lower(), value.upper()} and sum(char in "0123456789!@#$%^&*" for char in value) > 1

@@ -1,0 +1,56 @@
+"""Personal data in a text: mail addresses, phone numbers, and by their check digits bank accounts and cards."""
+
+import re
+
+from cortex.base.sensitive.match import Match, without_overlaps
+
+_MAIL = re.compile(
+    r"(?<![\w.%+-])(?P<name>[\w.%+-]{1,64}+)@(?P<host>(?:[A-Za-z0-9-]{1,63}+\.){1,8}[A-Za-z]{2,24})(?![\w-])", re.ASCII
+)
+# Nobody's: names kept for examples (RFC 2606), addresses that nobody reads, and how git is reached.
+_NOBODY = re.compile(
+    r"@(?:[\w.-]*\.)?example(?:\.(?:com|net|org|edu))?\Z|\.(?:test|invalid|localhost|local)\Z|\A(?:no-?reply|git|user)@"
+    r"|@users\.noreply\.",
+    re.IGNORECASE | re.ASCII,
+)
+# A letter behind a backslash is a line break or a tab, as JSON writes them: what follows stands by itself.
+_PHONE = re.compile(
+    r"(?<!(?<!\\)[\w+.])(?<![0-9][ -])(?:\+|00)[1-9][0-9]{0,3}(?:[ ./-]?\(?[0-9]{1,5}\)?){2,7}(?![\w.]?[0-9])", re.ASCII
+)
+_DIGITS = re.compile(r"(?<!(?<!\\)[\w.+-])[0-9](?:[ -]?[0-9]){12,18}(?![\w-]|\.[0-9])", re.ASCII)
+_ACCOUNT = re.compile(r"(?<!(?<!\\)\w)[A-Z]{2}[0-9]{2}(?: ?[A-Z0-9]{4}){2,7}(?: ?[A-Z0-9]{1,3})?(?!\w)", re.ASCII)
+
+_PHONE_DIGITS = range(8, 16)  # E.164 has at most 15
+_LONG_NUMBER = re.compile(r"[0-9][ ()./-]{0,2}[0-9][ ()./-]{0,2}[0-9][ ()./-]{0,2}[0-9][ ()./-]{0,2}[0-9]{2}")
+
+
+def find(text: str) -> tuple[Match, ...]:
+    """The personal data in a text, in their order."""
+    found: list[Match] = []
+    if "@" in text:
+        found += [Match("mail address", *m.span()) for m in _MAIL.finditer(text) if not _NOBODY.search(m[0])]
+    if _LONG_NUMBER.search(text):
+        found += [Match("bank account", *m.span()) for m in _ACCOUNT.finditer(text) if _is_account(m[0])]
+        found += [Match("card number", *m.span()) for m in _DIGITS.finditer(text) if _is_card(m[0])]
+        found += [Match("phone number", *m.span()) for m in _PHONE.finditer(text) if _is_phone(m[0])]
+    return without_overlaps(found) if found else ()
+
+
+def _is_account(text: str) -> bool:
+    """Whether the check digits of an IBAN (ISO 13616) are right."""
+    plain = text.replace(" ", "")
+    turned = "".join(str(int(char, 36)) for char in plain[4:] + plain[:4])
+    return int(turned) % 97 == 1
+
+
+def _is_card(text: str) -> bool:
+    """Whether it begins as cards of the large networks do, and Luhn's sum (ISO 7812) is right."""
+    digits = [int(char) for char in text if char.isdigit()]
+    if digits[0] not in {2, 3, 4, 5, 6} or len(set(digits)) == 1:
+        return False
+    doubled = [sum(divmod(2 * digit, 10)) for digit in digits[-2::-2]]
+    return (sum(digits[-1::-2]) + sum(doubled)) % 10 == 0
+
+
+def _is_phone(text: str) -> bool:
+    return sum(map(str.isdigit, text)) in _PHONE_DIGITS

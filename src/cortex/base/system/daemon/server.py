@@ -1,0 +1,127 @@
+"""A background process's main loop: it takes connections, and ends when it is idle, unreachable or told to."""
+
+import logging
+import os
+import signal
+import sys
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from multiprocessing.connection import Connection, Listener
+
+import msgspec
+
+from cortex.base.system import file_lock, machine
+from cortex.base.system.daemon import endpoint
+from cortex.base.system.daemon.files import DaemonFiles
+from cortex.base.system.daemon.handshake import STOP_ORDER, Greeting
+
+LOG_BYTES_MAX = 1 << 20
+CHECK_SECONDS = 0.5
+# How long a connection waits for its order.
+ORDER_SECONDS = 60
+# How long an ending process waits for its last answers to go out.
+CLOSE_SECONDS = 1
+_LOCK_SECONDS = 2
+
+logger = logging.getLogger("cortex.daemon")
+
+
+@contextmanager
+def run_alone(files: DaemonFiles) -> Iterator[None]:
+    """Set this process up and hold its lock. SIGTERM ends the block. Raises Unavailable if another one runs."""
+    logging.basicConfig(level=logging.WARNING, format="%(asctime)s process %(process)d: %(message)s")
+    logger.setLevel(logging.INFO)
+    machine.save_memory(small=True)  # each request has a new thread, which should reuse what the last one freed
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    with (
+        suppress(KeyboardInterrupt),
+        files.listening_lock.open("ab") as lock,
+        file_lock.locked(lock.fileno(), files.listening_lock, seconds=_LOCK_SECONDS),
+    ):
+        logger.info("started")
+        yield
+
+
+class DaemonServer:
+    """Serves each connection in a thread of its own, so that a client that stops reading holds up nobody."""
+
+    def __init__(self, files: DaemonFiles, *, idle_seconds: float, build: int = 0) -> None:
+        self.idle_seconds = idle_seconds
+        self.connections = 0
+        self.stopping = threading.Event()
+        self.files = files
+        self._greeting = msgspec.msgpack.encode(Greeting(os.getpid(), build))
+        self._changed = threading.Condition()
+        # Left open until the process ends, which is how their clients learn of it.
+        self._stoppers: list[Connection] = []
+        self._used_at = time.monotonic()
+
+    def follow_order(self, connection: Connection, order: bytes) -> bool:
+        """Answer the first message of a connection. Returns whether that counts as a use of the process."""
+        raise NotImplementedError  # each kind of process has its own orders
+
+    def is_needed(self) -> bool:
+        """Whether the process has to stay although it is idle."""
+        return False
+
+    def rest(self, idle_seconds: float) -> None:
+        """Do housekeeping. It is called twice a second while there is no connection; by default there is none."""
+
+    def serve(self, listener: Listener) -> None:
+        """Return when it is time to end."""
+        threading.Thread(target=self._accept, args=(listener,), daemon=True).start()
+        while not self.stopping.wait(CHECK_SECONDS) and endpoint.is_reachable(self.files, listener):
+            with self._changed:
+                is_idle = not self.connections and time.monotonic() - self._used_at > self.idle_seconds
+                if is_idle and not self.is_needed():
+                    self.stopping.set()
+            if not self.connections:
+                self.rest(time.monotonic() - self._used_at)
+            if os.fstat(sys.stderr.fileno()).st_size > LOG_BYTES_MAX:
+                os.ftruncate(sys.stderr.fileno(), 0)
+                logger.info("emptied the log")
+
+    def close(self) -> None:
+        """Take no more connections, and let the last answers go out."""
+        self.stopping.set()
+        with self._changed:
+            self._changed.wait_for(lambda: not self.connections, CLOSE_SECONDS)
+
+    def _accept(self, listener: Listener) -> None:
+        while True:
+            try:
+                connection = listener.accept()
+            except OSError as error:
+                logger.warning("a connection was not accepted: %s", error)
+                time.sleep(CHECK_SECONDS)
+                continue
+            with self._changed:
+                if self.stopping.is_set() or not endpoint.is_own_peer(connection):
+                    connection.close()  # a client that is not greeted starts a new process, or does without
+                    continue
+                self.connections += 1
+            threading.Thread(target=self._serve_connection, args=(connection,), daemon=True).start()
+
+    def _serve_connection(self, connection: Connection) -> None:
+        is_use = False
+        try:
+            with suppress(EOFError, OSError):  # the client left
+                connection.send_bytes(self._greeting)
+                if connection.poll(ORDER_SECONDS):
+                    order = connection.recv_bytes()
+                    is_use = True
+                    if order == STOP_ORDER:
+                        self._stoppers.append(connection)
+                        self.stopping.set()
+                    else:
+                        is_use = self.follow_order(connection, order)
+        finally:
+            if connection not in self._stoppers:
+                connection.close()
+            with self._changed:
+                self.connections -= 1
+                if is_use:
+                    self._used_at = time.monotonic()
+                self._changed.notify_all()

@@ -1,0 +1,232 @@
+"""The parts of a node put together, for as long as it runs."""
+
+import asyncio
+import gc
+import importlib
+import signal
+import socket
+import sys
+from collections.abc import Callable
+from contextlib import AbstractContextManager, AsyncExitStack, ExitStack, nullcontext
+from functools import partial
+from typing import Any, cast
+
+from starlette.types import ASGIApp
+from uvicorn.middleware.proxy_headers import ProxyHeadersMiddleware
+
+from cortex.app import App, open_app
+from cortex.base.system import machine
+from cortex.db.connect import value
+from cortex.errors import Invalid
+from cortex.mcp.transports.lazy_asgi import Mcp
+from cortex.ops.node import api_keys, disk_reserve
+from cortex.ops.sync.hub import apply_hub_settings
+from cortex.server import cache_warmup, node_file, server, tls
+from cortex.server.authentication import Authenticator
+from cortex.server.dashboard.app import Dashboard
+from cortex.server.host_check import HostCheck
+from cortex.server.node_file import NodeAddress
+from cortex.server.observe import node_log, traces
+from cortex.server.observe.access_log import AccessLog
+from cortex.server.observe.middleware import RequestObserver
+from cortex.server.rest.app import Rest
+from cortex.server.rest.docs_pages import DocsApp
+from cortex.server.rest.health import HealthPart
+from cortex.server.rest.metrics import MetricsPart
+from cortex.server.router import PathRouter, PortRouter
+from cortex.settings import Settings
+
+# Objects that a node makes, beyond those it lets go of, before it looks for some that hold each other.
+COLLECTED_AFTER = 20_000
+# How soon a single node notices `cluster init` or `cluster join` on its file.
+MEMBERSHIP_POLL_SECONDS = 0.5
+
+
+def run(
+    settings: Settings,
+    ready: Callable[[str], None],
+    *,
+    note: Callable[[str], None] = lambda _: None,
+    mcp_alone: bool = False,
+    http2: bool = False,
+) -> None:
+    """Serve until a signal ends it. `ready` gets the URL once requests are answered, `note` what a person may miss.
+
+    `mcp_alone` leaves out REST, and listens on the port of MCP.
+    """
+    tls.ssl_context(settings)  # what is wrong there is told before anything listens
+    if http2 and settings.mcp_listen == "on" and not mcp_alone:
+        raise Invalid("HTTP/2 is served on one port only", "leave out --http2, or --mcp-port and mcp.listen")
+    machine.save_memory(small=settings.edge_mode == "on")
+    port = settings.mcp_port if mcp_alone else settings.serve_port
+    listening = server.listen(settings.serve_host, port)
+    with listening, node_log.log_to(settings), asyncio.Runner(loop_factory=_loop_factory()) as runner:
+        if settings.cluster_peers and not mcp_alone:
+            from cortex.server.forming_node import become_member  # a single node never imports it
+
+            runner.run(become_member(settings, listening))
+        again = runner.run(_run(settings, ready, note, listening, mcp_alone=mcp_alone, http2=http2))
+        while again is not None:
+            gc.unfreeze()
+            gc.collect()
+            with again:
+                again = runner.run(_run(settings, lambda _: None, note, again, mcp_alone=mcp_alone, http2=http2))
+
+
+async def _run(
+    settings: Settings,
+    ready: Callable[[str], None],
+    note: Callable[[str], None],
+    listening: socket.socket,
+    *,
+    mcp_alone: bool,
+    http2: bool,
+) -> socket.socket | None:
+    """Serve the file. If it joins or leaves a cluster, return the socket on which to serve it anew."""
+    app = await asyncio.to_thread(open_app, settings, face="node")
+    url = server.url_of(listening, tls=settings.serve_tls_cert is not None)
+    async with AsyncExitStack() as stack:
+        stack.push_async_callback(asyncio.to_thread, app.close)
+        await apply_hub_settings(app.context)
+        watch = _MembershipWatch(settings, listening)
+        if not mcp_alone and await _is_member(app):
+            from cortex.server.member_port import run_member  # a single node never imports it
+
+            watch.left = await stack.enter_async_context(run_member(app, url))
+        await _start_mirror(app, stack)
+        await _prepare_api_keys(app, note)
+        stack.enter_context(_schedule_backups(settings, mcp_alone=mcp_alone))
+        authenticator, access = Authenticator(app), AccessLog()
+        mcp = Mcp(app, authenticator)
+        with traces.tracing_middleware() as traced, ExitStack() as told:
+
+            def answering() -> None:
+                if settings.serve_tls_cert is None:
+                    behaviour = "" if mcp_alone else node_file.digest_behaviour(settings)
+                    address = NodeAddress(node_file.local_url(url), authenticator.own_secret, behaviour)
+                    told.enter_context(node_file.publish(settings.db, address))
+                    if watch.left is not None and (record := node_file.find_port_record(address.url)):
+                        told.enter_context(node_file.publish(record, address))
+                if not mcp_alone:
+                    watch.start()
+                _resume_garbage_collection()
+                ready(url)
+
+            async def ending() -> None:
+                watch.stop()
+                await mcp.close()
+
+            build = partial(build_site, app, authenticator, access, traced, mcp)
+            site, more = (build(alone=True), []) if mcp_alone else _add_mcp_port(settings, build, told, note)
+            serve = importlib.import_module("cortex.server.http2").serve if http2 else server.serve
+            warmed = asyncio.create_task(cache_warmup.warm_cache(app))
+            hub_watch = asyncio.create_task(app.context.sync.watch_hub_file())
+            await serve(site, settings, listening, answering, ending, *more)
+            warmed.cancel()
+            hub_watch.cancel()
+        await cache_warmup.save_top_questions(app)
+        access.finish()
+        await authenticator.close()
+    return watch.kept_socket
+
+
+def _add_mcp_port(
+    settings: Settings, build: Callable[..., ASGIApp], stack: ExitStack, note: Callable[[str], None]
+) -> tuple[ASGIApp, list[socket.socket]]:
+    """The whole site, and with `mcp.listen` a second socket on which it answers neither REST nor the dashboard."""
+    if settings.mcp_listen == "off":
+        return build(), []
+    listening = stack.enter_context(server.listen(settings.serve_host, settings.mcp_port))
+    if settings.log_format == "text":
+        note(f"MCP is also at {server.url_of(listening, tls=settings.serve_tls_cert is not None)}/mcp")
+    return PortRouter(listening.getsockname()[1], build(alone=True), build()), [listening]
+
+
+def _schedule_backups(settings: Settings, *, mcp_alone: bool) -> AbstractContextManager[None]:
+    if mcp_alone or not settings.backup_every_seconds:
+        return nullcontext()
+    from cortex.backup.backup_schedule import schedule_backups  # other nodes need not load it
+
+    return schedule_backups(settings)
+
+
+def _resume_garbage_collection() -> None:
+    # What was loaded is left out from now on: a look at all of it would stop every request for 50 ms.
+    gc.freeze()
+    # Requests leave next to nothing that only the collector finds, so it need not look after every few.
+    gc.set_threshold(COLLECTED_AFTER, 10, 10)
+    gc.enable()
+
+
+async def _start_mirror(app: App, stack: AsyncExitStack) -> None:
+    context = app.context
+    if context.settings.surreal_url:
+        from cortex.backup.mirror.supervisor import supervise_follower  # a node without a mirror never imports it
+
+        await stack.enter_async_context(supervise_follower(context.settings, context.semantic_index.left_pending))
+
+
+async def _prepare_api_keys(app: App, note: Callable[[str], None]) -> None:
+    """Set disk space aside for revoking keys, or say how to create the first."""
+    settings = app.context.settings
+    if await app.context.database.read(api_keys.any_valid):
+        disk_reserve.fill_reserve(settings.db)
+    elif settings.log_format == "text":  # for people alone: programs read the log where it is JSON
+        note("Nobody has an API key yet. This makes one: cortex key create --name me --scopes admin")
+
+
+async def _is_member(app: App) -> bool:
+    """Whether the file or the folder beside it says so. If only one does, the member refuses to start."""
+    cluster = await app.context.database.read(lambda tx: value(tx, "SELECT cluster FROM member"))
+    return cluster is not None or app.context.settings.roster_path.exists()
+
+
+class _MembershipWatch:
+    """Ends the server when its file joins or leaves a cluster, and keeps the port open meanwhile."""
+
+    def __init__(self, settings: Settings, listening: socket.socket) -> None:
+        self.left: asyncio.Event | None = None
+        self.kept_socket: socket.socket | None = None
+        self._roster = settings.roster_path
+        self._listening = listening
+        self._timer: asyncio.TimerHandle | None = None
+
+    def start(self) -> None:
+        self._timer = asyncio.get_running_loop().call_later(MEMBERSHIP_POLL_SECONDS, self._check)
+
+    def stop(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _check(self) -> None:
+        if self._roster.exists() if self.left is None else self.left.is_set():
+            self.kept_socket = self._listening.dup()
+            signal.raise_signal(signal.SIGTERM)  # both kinds of server then finish the requests under way
+        else:
+            self.start()
+
+
+def build_site(
+    app: App, authenticator: Authenticator, access: AccessLog, traced: traces.Wrap, mcp: ASGIApp, *, alone: bool = False
+) -> ASGIApp:
+    """Every part of a node at its place; `alone` leaves out REST and the dashboard."""
+    parts: dict[str, ASGIApp] = {"mcp": mcp, "sse": mcp, "messages": mcp}
+    parts |= {"": mcp} if alone else {"": Dashboard(app, authenticator), "v1": Rest(app, authenticator)}
+    if not alone:
+        parts |= dict.fromkeys(("openapi.json", "docs"), DocsApp())
+    parts |= {"health": HealthPart(app), "metrics": MetricsPart(app, authenticator)}
+    settings = app.context.settings
+    site: Any = RequestObserver(traced(HostCheck(PathRouter(parts, talking=mcp), settings)), access)
+    if settings.serve_proxies:
+        # The client is the last address that is no proxy's: what stands before it, the client may have made up.
+        site = ProxyHeadersMiddleware(site, [*settings.serve_proxies])
+    return cast("ASGIApp", site)
+
+
+def _loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
+    """Uvloop where it is to be had; Windows has its own."""
+    if sys.platform == "win32":
+        return None
+    import uvloop
+
+    return uvloop.new_event_loop

@@ -1,0 +1,129 @@
+"""Activity for a client of a node. Its hooks record on this machine, and the node records the tool calls it answers."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Any, TypeAlias
+
+from msgspec import structs
+
+from cortex.base import times
+from cortex.base.system.machine import name_agent_here
+from cortex.errors import CortexError, Unavailable
+from cortex.memory.activity.joining import IDLE_SECONDS, JoinedSession
+from cortex.memory.activity.record import ActivityRecord
+from cortex.memory.project_access import EVERYWHERE
+from cortex.ops.activity import sessions
+from cortex.ops.activity.clients import list_clients, sort_clients
+from cortex.ops.activity.model import (
+    SESSIONS_MAX,
+    Activity,
+    ActivityEvent,
+    AgentSession,
+    ClientActivity,
+    ListActivity,
+    ToldRevision,
+)
+from cortex.ops.node.database_file import Status
+from cortex.settings import Settings
+
+Call: TypeAlias = Callable[[Any], Awaitable[Any]]
+
+
+async def call_with_record(settings: Settings, call: Call, request: Any) -> Any:
+    """Run a listing of activity, a status or a `forget` on the node by `call`, and do this machine's part of it."""
+    if isinstance(request, ListActivity):
+        return await _merge_activity(settings, call, request)
+    response = await call(request)
+    if isinstance(response, Status):
+        return await _add_local_clients(settings, response)
+    return await _clear_forgotten(settings, call, response)
+
+
+async def _merge_activity(settings: Settings, call: Call, request: ListActivity) -> Activity:
+    """The sessions of this machine and of the node as one list."""
+    record = ActivityRecord.locate(settings)
+    joined = await sessions.read_sessions(record, EVERYWHERE)
+    await _remove_forgotten(record, joined, call)
+    is_named = request.session not in (None, sessions.LAST)
+    # The node's part of a session has an id of its own, and is not among the latest if the session is old.
+    wide = ListActivity(client=request.client, limit=SESSIONS_MAX if is_named else request.limit, full=True)
+    on_node: Activity = await call(wide)
+    merged = _merge_sessions(await sessions.describe_sessions(joined, wide, call), on_node.sessions)
+    clients = _merge_clients(await asyncio.to_thread(list_clients, settings), on_node.clients)
+    if is_named:
+        merged = [session for session in merged if session.id == request.session]
+    activity = sessions.build_activity(merged, clients, request)
+    recorded = [*(one.events[0].client for one in joined), *on_node.other_clients]
+    activity = sessions.add_other_clients(activity, request, recorded)
+    return structs.replace(activity, more=request.session is None and (activity.more or on_node.more))
+
+
+async def _add_local_clients(settings: Settings, status: Status) -> Status:
+    """The node's status with the clients that are installed on this machine."""
+    clients = _merge_clients(await asyncio.to_thread(list_clients, settings), status.clients)
+    last = max(filter(None, [status.last_activity_at, *(client.last_used_at for client in clients)]), default=None)
+    return structs.replace(status, clients=clients, last_activity_at=last)
+
+
+async def _clear_forgotten(settings: Settings, call: Call, receipt: Any) -> Any:
+    """After a `forget`, remove the facts from this machine's record. The receipt says so if that fails."""
+    if receipt.state == "preview":
+        return receipt
+    record = ActivityRecord.locate(settings)
+    try:
+        await _remove_forgotten(record, await sessions.read_sessions(record, EVERYWHERE), call)
+    except CortexError as error:
+        problem = f"This machine's activity record may still have ids ({error.message}): `cortex activity` clears them"
+        return structs.replace(receipt, note=f"{problem}. {receipt.note}")
+    return receipt
+
+
+async def _remove_forgotten(record: ActivityRecord, joined: list[JoinedSession], call: Call) -> None:
+    """A node does not say which facts it has erased, so it is asked which of the recorded ones it still has."""
+    named = (ref.id for session in joined for event in session.events for ref in (*event.shown, *event.changed))
+    # No revision has this number, so no text is sent.
+    found = await sessions.look_up_all((ToldRevision(id=one, revision=1 << 30) for one in named), call)
+    try:
+        await asyncio.to_thread(record.remove_facts, [told.id for told, fact in found.items() if fact is None])
+    except OSError as error:
+        raise Unavailable(f"cannot change {record.folder}: {error.strerror}", "check its mode, or delete it") from None
+
+
+def _merge_sessions(local: list[AgentSession], on_node: list[AgentSession]) -> list[AgentSession]:
+    """Move each tool call into the session of the same agent and project that was last active before it."""
+    events = {session.id: list(session.events) for session in local}
+    others = []
+    for session in on_node:
+        same = [one for one in local if (one.agent, one.project) == (session.agent, session.project)]
+        rest: list[ActivityEvent] = []
+        for event in session.events:
+            host = _find_host(event, {one.id: events[one.id] for one in same}) if event.kind == "tool" else None
+            (rest if host is None else events[host]).append(event)
+        if rest:
+            others.append(session if len(rest) == len(session.events) else _replace_events(session, rest))
+    merged = [*(_replace_events(session, events[session.id]) for session in local), *others]
+    return sorted(merged, key=lambda session: session.last_at, reverse=True)
+
+
+def _find_host(call: ActivityEvent, candidates: dict[str, list[ActivityEvent]]) -> str | None:
+    earliest = times.later(call.at, seconds=-IDLE_SECONDS)
+    before = [(one.at, name) for name, events in candidates.items() for one in events if earliest <= one.at <= call.at]
+    return max(before)[1] if before else None
+
+
+def _replace_events(session: AgentSession, events: list[ActivityEvent]) -> AgentSession:
+    ordered = sorted(events, key=lambda event: event.at)
+    return sessions.summarize_session(session.id, session.client, session.agent, session.project, ordered)
+
+
+def _merge_clients(local: list[ClientActivity], on_node: list[ClientActivity]) -> list[ClientActivity]:
+    """The local clients, and the others that the node has seen. A node names a caller with an API key by agent."""
+    merged = {client.name: client for client in local}
+    own_agents = {name_agent_here(client.name): client.name for client in local}
+    for client in on_node:
+        if client.last_used_at is None:
+            continue
+        name = own_agents.get(client.name, client.name)
+        known = merged.get(name) or structs.replace(client, installed=False)
+        merged[name] = structs.replace(known, last_used_at=max(known.last_used_at or "", client.last_used_at))
+    return sort_clients(merged.values())

@@ -1,0 +1,92 @@
+"""Importing into a node: folders and archives are listed here, and their files are sent a few hundred at a time."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+from msgspec import structs
+
+from cortex.base.progress import Progress, silent
+from cortex.base.system import files
+from cortex.base.system.invocation import current_folder
+from cortex.errors import Invalid
+from cortex.importers import document_names
+from cortex.importers.sources.collect import SourceFile
+from cortex.ops.private import marks
+from cortex.ops.transfer.documents import EndDocuments, list_all_names
+from cortex.ops.transfer.import_request import FileImported, ImportFiles, ImportReport
+from cortex.ops.transfer.import_sources import import_sources
+
+CLIENT_IMPORT_FILES = 200
+CLIENT_IMPORT_BYTES = 64 << 20
+
+Ask = Callable[..., Awaitable[Any]]
+
+
+async def import_into_node(ask: Ask, request: ImportFiles, project: str, progress: Progress) -> ImportReport:
+    """Run an import with `ask`, which sends one request. `project` is the one that the client works in."""
+    here = await asyncio.to_thread(
+        document_names.naming_context, current_folder(), request.project or project, shared=True
+    )
+    node = _NodeTarget(ask, request, progress)
+    report = await import_sources(request, node, here, {})
+    last = node.last_report or report
+    return structs.replace(report, project=last.project, pending=last.pending)
+
+
+class _NodeTarget:
+    def __init__(self, ask: Ask, request: ImportFiles, progress: Progress) -> None:
+        self._ask, self._request, self._progress = ask, request, progress
+        self._names: set[str] | None = None
+        self.last_report: ImportReport | None = None
+
+    async def import_files(self, sources: Sequence[SourceFile]) -> list[FileImported]:
+        for source in sources:
+            if await asyncio.to_thread(marks.has_mark, Path(source.path)):
+                raise Invalid(
+                    f"cannot import into a node: {source.shown} holds private facts",
+                    "export and import one shared project at a time",
+                )
+        reports: list[FileImported] = []
+        one, many = (self._progress, silent) if len(sources) == 1 else (silent, self._progress)
+        for group in _group_sources(sources):
+            many(len(reports), len(sources), "files")
+            paths = [source.shown for source in group]
+            request = structs.replace(self._request, paths=paths, format=group[0].format, name=None)
+            self.last_report = answer = await self._ask(request, progress=one, uploads=group)
+            reports += answer.files
+            many(len(reports), len(sources), "files")
+        return reports
+
+    async def find_names(self, names: Sequence[str]) -> set[str]:
+        if self._names is None:
+            self._names = set(await self.list_documents())
+        return self._names.intersection(names)
+
+    async def list_documents(self) -> Sequence[str]:
+        return await list_all_names(self._ask, self._request.project)
+
+    async def end_document(self, name: str) -> int:
+        request = EndDocuments(names=[name], project=self._request.project, dry_run=self._request.dry_run)
+        try:
+            ended = await self._ask(structs.replace(request, missing=True))
+        except Invalid:  # an older node does not know this field
+            ended = await self._ask(request)
+        return int(ended.documents[0].facts)
+
+
+def _group_sources(sources: Sequence[SourceFile]) -> Iterator[list[SourceFile]]:
+    group: list[SourceFile] = []
+    total = 0
+    for source in sources:
+        found = files.stat_or_none(Path(source.path))
+        size = found.st_size if found else 0
+        is_full = len(group) == CLIENT_IMPORT_FILES or total + size > CLIENT_IMPORT_BYTES
+        if group and (is_full or source.format != group[0].format):
+            yield group
+            group, total = [], 0
+        group.append(source)
+        total += size
+    if group:
+        yield group

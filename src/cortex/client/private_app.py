@@ -1,0 +1,30 @@
+"""A node and the private file as one application, for an MCP server that must not pass everything on."""
+
+from typing import TypeVar
+
+from msgspec import Struct, structs
+
+from cortex.app import App, open_private_app
+from cortex.client.client import Client
+from cortex.ops.context import Context
+from cortex.ops.operation import Request
+from cortex.settings import Settings
+
+R = TypeVar("R", bound=Struct)
+
+
+class NodeApp(App):
+    """Its context is that of the private file. Requests go through a client, which routes them."""
+
+    def __init__(self, settings: Settings) -> None:
+        super().__init__(open_private_app(settings, face="mcp").context)
+        self._settings = settings
+        self._clients: dict[str, Client] = {}
+
+    async def call(self, request: Request[R], *, context: Context | None = None) -> R:
+        """Run a request on the node, on the private file, or on both."""
+        context = context or self.context
+        project = context.caller.project
+        if project not in self._clients:
+            self._clients[project] = Client(structs.replace(self._settings, project=project), face="mcp")
+        return await self._clients[project].call(request, progress=context.progress, private=context)

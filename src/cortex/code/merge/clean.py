@@ -1,0 +1,38 @@
+"""The attempt to merge a parsed file without any conflict: by lines, then by trees, each through the gates."""
+
+from contextlib import suppress
+
+from cortex.code.merge.diff import merge_lines, split_lines
+from cortex.code.merge.gates.integrity import check_indentation, check_syntax, check_tokens
+from cortex.code.merge.results import MergeMethod
+from cortex.code.merge.tokens import count_tokens
+from cortex.code.merge.tree.merger import TreeMerger
+from cortex.code.merge.tree.nodes import MergeNode
+from cortex.code.merge.versions import Three, Unmergeable
+
+
+def merge_cleanly(roots: Three[MergeNode], merger: TreeMerger) -> tuple[bytes, MergeMethod]:
+    """Raises Unmergeable."""
+    texts = roots.map(lambda root: root.source)
+    if (merged := merge_lines(texts)) is not None:
+        # The trees may do better: they keep once what both sides added in different places.
+        with suppress(Unmergeable):
+            check_syntax(roots, merged)
+            return merged, "lines"
+    merged = merger.merge_roots(roots)
+    if _is_complete_side(texts, merged):
+        return merged, "syntax"
+    check_syntax(roots, merged)
+    if not merger.has_shifted_lines:
+        check_indentation(roots, merged)
+    check_tokens(texts, count_tokens(merged))
+    return merged, "syntax"
+
+
+def _is_complete_side(texts: Three[bytes], merged: bytes) -> bool:
+    """Whether the result is a side that already has the other's edits, which the token gate would count twice."""
+    if merged not in (texts.ours, texts.theirs):
+        return False
+    other = texts.theirs if merged == texts.ours else texts.ours
+    before, edited, after = ({line.rstrip(b",") for line in split_lines(text)} for text in (texts.base, other, merged))
+    return before != edited and edited - before <= after and after.isdisjoint(before - edited)

@@ -1,0 +1,172 @@
+"""Patience diff and diff3 over sequences of lines or other hashable items."""
+
+from bisect import bisect_left
+from collections import Counter
+from collections.abc import Hashable, Iterator, Sequence
+from difflib import Match, SequenceMatcher
+from typing import Any, Literal, NamedTuple, TypeVar
+
+from cortex.code.merge.deadline import check_deadline
+from cortex.code.merge.versions import Three, VersionName
+
+T = TypeVar("T")
+H = TypeVar("H", bound=Hashable)
+Pairs = list[tuple[int, int]]
+ChunkKind = Literal["unchanged", "ours", "theirs", "both", "conflict"]
+
+# A stretch without unique items is compared in quadratic time. A larger one counts as replaced.
+_COMPARISONS_MAX = 4_000_000
+
+
+class DiffChunk(NamedTuple):
+    """Corresponding stretches of three sequences. `kind` says who changed them; `both` made the same change."""
+
+    kind: ChunkKind
+    spans: Three[slice]
+
+    def cut(self, sequences: Three[list[T]]) -> Three[list[T]]:
+        return Three(*(items[span] for items, span in zip(sequences, self.spans, strict=True)))
+
+
+def split_lines(text: bytes) -> list[bytes]:
+    return text.split(b"\n")
+
+
+def match_items(old: Sequence[H], new: Sequence[H]) -> Pairs:
+    """The positions of the items that stayed, ascending in both sequences."""
+    pairs: Pairs = []
+    pending = [(0, len(old), 0, len(new))]
+    while pending:
+        old_start, old_end, new_start, new_end = pending.pop()
+        while old_start < old_end and new_start < new_end and old[old_start] == new[new_start]:
+            pairs.append((old_start, new_start))
+            old_start, new_start = old_start + 1, new_start + 1
+        while old_start < old_end and new_start < new_end and old[old_end - 1] == new[new_end - 1]:
+            old_end, new_end = old_end - 1, new_end - 1
+            pairs.append((old_end, new_end))
+        if old_start == old_end or new_start == new_end:
+            continue
+        check_deadline()
+        middles = old[old_start:old_end], new[new_start:new_end]
+        anchors = [(old_start + i, new_start + j) for i, j in _match_unique(*middles)]
+        if not anchors:
+            pairs += [(old_start + i, new_start + j) for i, j in _match_longest_runs(*middles)]
+            continue
+        pairs += anchors
+        for i, j in [*anchors, (old_end, new_end)]:
+            if old_start < i and new_start < j:
+                pending.append((old_start, i, new_start, j))
+            old_start, new_start = i + 1, j + 1
+    return sorted(pairs)
+
+
+def find_edits(old: Sequence[H], new: Sequence[H]) -> Iterator[tuple[slice, slice]]:
+    """Each stretch of `old` that was replaced, with the stretch of `new` that replaces it."""
+    old_start = new_start = 0
+    for i, j in [*match_items(old, new), (len(old), len(new))]:
+        if i > old_start or j > new_start:
+            yield slice(old_start, i), slice(new_start, j)
+        old_start, new_start = i + 1, j + 1
+
+
+def diff_three(sequences: Three[list[H]]) -> Iterator[DiffChunk]:
+    """Cut the sequences at the items that both sides kept. Changes that touch are one chunk."""
+    base, ours, theirs = sequences
+    in_theirs = dict(match_items(base, theirs))
+    stable = [(i, j, in_theirs[i]) for i, j in match_items(base, ours) if i in in_theirs]
+    end = (len(base), len(ours), len(theirs))
+    run_start = run_end = (0, 0, 0)
+    for place in [*stable, end]:
+        if (place != run_end or place == end) and run_start != run_end:
+            yield DiffChunk("unchanged", Three(*map(slice, run_start, run_end)))
+        if place != run_end:
+            spans = Three(*map(slice, run_end, place))
+            yield DiffChunk(_classify_change(base[spans.base], ours[spans.ours], theirs[spans.theirs]), spans)
+            run_start = place
+        run_end = (place[0] + 1, place[1] + 1, place[2] + 1)
+
+
+def merge_sequences(sequences: Three[list[H]]) -> list[H] | None:
+    """The sequence with both sides' changes, or None if changes touch."""
+    chunks = list(diff_three(sequences))
+    return None if any(chunk.kind == "conflict" for chunk in chunks) else _apply_chunks(chunks, sequences, "ours")
+
+
+def merge_lines(texts: Three[bytes]) -> bytes | None:
+    base, ours, theirs = lines = texts.map(split_lines)
+    merged = merge_sequences(lines)
+    if merged is None:
+        return None
+    # Among equal lines the two diffs can put one edit in two places, and diff3 would apply it twice.
+    if _includes_edits(base, ours, theirs):
+        return texts.ours
+    return texts.theirs if _includes_edits(base, theirs, ours) else b"\n".join(merged)
+
+
+def settle_lines(texts: Three[bytes], winner: VersionName) -> bytes:
+    """The line merge, with the lines of `winner` wherever changes touch."""
+    lines = texts.map(split_lines)
+    return b"\n".join(_apply_chunks(list(diff_three(lines)), lines, winner))
+
+
+def _includes_edits(base: list[bytes], side: list[bytes], other: list[bytes]) -> bool:
+    """Whether `other` lies on a shortest way of edits from `base` to `side`."""
+    start, middle, end = Counter(base), Counter(other), Counter(side)
+    if start == middle or not start & end <= middle <= start | end:
+        return False
+    return _count_edits(base, other) + _count_edits(other, side) == _count_edits(base, side)
+
+
+def _count_edits(old: list[bytes], new: list[bytes]) -> int:
+    return len(old) + len(new) - 2 * len(match_items(old, new))
+
+
+def _apply_chunks(chunks: list[DiffChunk], sequences: Three[list[T]], winner: VersionName) -> list[T]:
+    sources: dict[ChunkKind, VersionName] = {"theirs": "theirs", "conflict": winner}
+    return [item for chunk in chunks for item in chunk.cut(sequences).get(sources.get(chunk.kind, "ours"))]
+
+
+def _classify_change(base: list[H], ours: list[H], theirs: list[H]) -> ChunkKind:
+    if base == ours:
+        return "theirs"
+    if base == theirs:
+        return "ours"
+    return "both" if ours == theirs else "conflict"
+
+
+def _match_unique(old: Sequence[H], new: Sequence[H]) -> Pairs:
+    """The longest ascending series of the items that occur once in each sequence."""
+    in_new = _locate_unique(new)
+    in_old = {in_new[item]: i for item, i in _locate_unique(old).items() if item in in_new}
+    pile_tops: list[int] = []
+    predecessors: dict[int, int | None] = {}
+    for j in in_old:
+        pile = bisect_left(pile_tops, j)
+        pile_tops[pile : pile + 1] = [j]
+        predecessors[j] = pile_tops[pile - 1] if pile else None
+    series: Pairs = []
+    last = pile_tops[-1] if pile_tops else None
+    while last is not None:
+        series.append((in_old[last], last))
+        last = predecessors[last]
+    return series[::-1]
+
+
+def _locate_unique(items: Sequence[H]) -> dict[H, int]:
+    places: dict[H, int | None] = {}
+    for place, item in enumerate(items):
+        places[item] = None if item in places else place
+    return {item: place for item, place in places.items() if place is not None}
+
+
+class _TimedMatcher(SequenceMatcher[Hashable]):
+    def find_longest_match(self, *bounds: Any, **named_bounds: Any) -> Match:
+        check_deadline()
+        return super().find_longest_match(*bounds, **named_bounds)
+
+
+def _match_longest_runs(old: Sequence[H], new: Sequence[H]) -> Pairs:
+    if len(old) * len(new) >= _COMPARISONS_MAX:
+        return []
+    runs = _TimedMatcher(None, old, new, autojunk=False).get_matching_blocks()
+    return [(i + offset, j + offset) for i, j, size in runs for offset in range(size)]

@@ -1,0 +1,191 @@
+"""The gate against siblings that exclude each other, such as cases with one label or enum members with one value."""
+
+import re
+from collections import Counter
+from collections.abc import Callable, Iterator
+from typing import NamedTuple
+
+from cortex.code.merge.gates.contradictions import (
+    list_assigned_constants,
+    list_exclusive_modifiers,
+    list_fields_named_like_methods,
+    list_twice_implemented,
+)
+from cortex.code.merge.gates.imports import map_imported_names
+from cortex.code.merge.tokens import quote_code
+from cortex.code.merge.tree.kinds import FUNCTIONS, KEYED_ENTRIES, SCRIPT_LANGUAGES, parse_kinds
+from cortex.code.merge.tree.names import read_name, read_overload, unwrap_declaration
+from cortex.code.merge.tree.nodes import MergeNode
+from cortex.code.merge.tree.records import list_enum_values, list_misplaced_fields
+from cortex.code.merge.versions import Three, Unmergeable
+
+_CASES = parse_kinds("switch_case expression_case case_statement match_arm when")
+_PARAMETER_LISTS = parse_kinds("formal_parameters parameter_list method_parameters")
+_CLAIMS: dict[str, tuple[str, Callable[[MergeNode], bytes | None]]] = {
+    **dict.fromkeys(KEYED_ENTRIES | {"array_element_initializer", "argument", "value_argument"}, ("key", read_name)),
+    **dict.fromkeys(_CASES, ("case", lambda node: node.read_field("pattern", "value"))),
+    "export_specifier": ("export", lambda node: node.read_field("alias", "name")),
+    **dict.fromkeys(("annotation", "marker_annotation"), ("annotation", read_name)),
+    "requires_module_directive": ("required module", lambda node: node.read_field("module")),
+    "exports_module_directive": ("exported package", lambda node: node.read_field("package")),
+    "opens_module_directive": ("opened package", lambda node: node.read_field("package")),
+    "provides_module_directive": ("provided service", lambda node: node.read_field("provided")),
+    # In TypeScript the decorators of different methods are siblings.
+    "decorator": ("decorator", lambda node: node.text if node.language == "python" else None),
+}
+_SCRIPT_DEFINITIONS = parse_kinds("""
+    function_declaration class_declaration lexical_declaration type_alias_declaration enum_declaration
+""")
+# A scope can have each name only once among these.
+_DEFINITIONS = {
+    **dict.fromkeys(SCRIPT_LANGUAGES, _SCRIPT_DEFINITIONS),
+    "rust": parse_kinds("function_item struct_item enum_item trait_item type_item const_item static_item"),
+    "java": parse_kinds("class_declaration interface_declaration enum_declaration record_declaration"),
+    "python": parse_kinds("function_definition class_definition"),
+    "go": parse_kinds("const_spec short_var_declaration var_declaration"),
+    "c": parse_kinds("function_definition"),
+    "csharp": parse_kinds("local_declaration_statement"),
+    "kotlin": parse_kinds("property_declaration"),
+    "shell": parse_kinds("function_definition"),
+}
+# What a whole document can have only once.
+_DOCUMENT_CLAIMS = {
+    "html": ("id", re.compile(rb"\sid=[\"']([\w-]+)[\"']")),
+    "yaml": ("anchor", re.compile(rb"[:-] +&([\w.-]+)")),
+}
+
+
+class _Clash(NamedTuple):
+    """`description` completes "the merged file would have". `subject` is a word of the offending lines."""
+
+    description: str
+    subject: bytes
+
+
+def check_clashes(roots: Three[MergeNode], merged: MergeNode) -> None:
+    """Raise Unmergeable for a clash that only the combination of the sides has."""
+    for clash in dict.fromkeys(clash for node in _list_combined_nodes(roots, merged) for clash in _list_clashes(node)):
+        base, ours, theirs, result = (_count_clash(root, clash) for root in (*roots, merged))
+        if result > max(ours, theirs, ours + theirs - base):
+            raise Unmergeable("duplicate", f"the merged file would have {clash.description}", clash.subject)
+
+
+def _list_combined_nodes(roots: Three[MergeNode], merged: MergeNode) -> Iterator[MergeNode]:
+    """The nodes of the result whose text neither side has at the same depth."""
+    level, sides = [merged], [roots.ours, roots.theirs]
+    while level:
+        common = {node.text for node in level} & {node.text for node in sides}
+        combined = [node for node in level if node.text not in common]
+        yield from combined
+        level = [child for node in combined for child in node.children]
+        sides = [child for node in sides if node.text not in common for child in node.children]
+
+
+def _count_clash(root: MergeNode, clash: _Clash) -> int:
+    count, pending = 0, [root]
+    while pending:
+        node = pending.pop()
+        count += sum(found == clash for found in _list_clashes(node))
+        pending += [child for child in node.children if clash.subject.lower() in child.text.lower()]
+    return count
+
+
+def _list_clashes(node: MergeNode) -> Iterator[_Clash]:
+    claims = Counter(claim for child in node.children for claim in _list_claims(unwrap_declaration(child), node))
+    if node.parent is None:
+        claims.update(("name", name) for name in map_imported_names(node))
+    if node.kind == "document" and node.language in _DOCUMENT_CLAIMS:
+        what, pattern = _DOCUMENT_CLAIMS[node.language]
+        claims.update((what, name) for name in pattern.findall(node.text))
+    for (what, text), count in claims.items():
+        if count > 1 and text not in {b"", b"_"}:
+            yield from [_Clash(f"the {what} {quote_code(text)} twice", text.partition(b"(")[0] or text)] * (count - 1)
+    owners: dict[bytes | int, bytes] = {}
+    for name, value in list_enum_values(node):
+        if owners.setdefault(value, name) != name:
+            yield _Clash(f"{quote_code(name)} with the value of another enum member", name)
+    for name in list_misplaced_fields(node):
+        yield _Clash(f"the field {quote_code(name)} behind one that has to follow it", name)
+    yield from _list_contradictions(node)
+
+
+def _list_contradictions(node: MergeNode) -> Iterator[_Clash]:
+    for name in list_assigned_constants(node):
+        yield _Clash(f"an assignment to the constant {quote_code(name)}", name)
+    for trait in list_twice_implemented(node):
+        yield _Clash(f"{quote_code(trait)} both derived and implemented", trait)
+    if node.kind == "delegation_specifiers":
+        classes = [_name_supertype(child) for child in node.children if child.find_child("constructor_invocation")]
+        yield from (_Clash(f"{quote_code(name)} as a second base class", name) for name in classes[1:])
+    for first, second in list_exclusive_modifiers(node):
+        yield _Clash(f"{quote_code(first)} together with {quote_code(second)}", second)
+    for name in list_fields_named_like_methods(node):
+        yield _Clash(f"{quote_code(name)} as a field and as a method", name)
+
+
+def _list_claims(node: MergeNode, parent: MergeNode) -> Iterator[tuple[str, bytes]]:
+    """What no sibling of a node may have too, and the word for it."""
+    if _is_definition(node, parent):
+        yield from (("name", name) for name in _list_defined_names(node))
+    elif node.kind in _CLAIMS:
+        what, read = _CLAIMS[node.kind]
+        yield what, read(node) or b""
+    elif label := node.find_child("switch_label"):
+        yield "label", label.text
+    elif parent.kind in {"type_list", "delegation_specifiers"} and node.is_code:
+        yield "supertype", _name_supertype(node)
+    elif parent.kind in _PARAMETER_LISTS:
+        yield "parameter", read_name(node.find_field("pattern", "left") or node) or b""
+    else:
+        yield from _list_claims_by_language(node)
+
+
+def _list_claims_by_language(node: MergeNode) -> Iterator[tuple[str, bytes]]:
+    if node.language == "css" and node.kind == "declaration":
+        yield "property", node.children[0].text
+    elif node.language == "php" and node.kind in FUNCTIONS:
+        yield "function", node.read_field("name").lower()
+    elif node.language in {"c", "cpp"}:
+        yield from (("enum member", name) for name in _list_unscoped_enumerators(node))
+    elif node.language == "java" and (overload := read_overload(node)):
+        yield "signature", node.read_field("name") + _erase_type_arguments(overload)
+
+
+def _name_supertype(node: MergeNode) -> bytes:
+    """Java and Kotlin allow a supertype only once, whatever its arguments."""
+    return re.split(rb"[<(]|\sby\s", node.text)[0]
+
+
+def _list_unscoped_enumerators(declaration: MergeNode) -> Iterator[bytes]:
+    """The members of a plain C enum are names of the scope around it."""
+    enum = declaration.find_child("enum_specifier") or declaration
+    body = enum.find_child("enumerator_list")
+    if body and not (enum.find_child("class") or enum.find_child("struct")):
+        yield from filter(None, map(read_name, body.children))
+
+
+def _is_definition(node: MergeNode, parent: MergeNode) -> bool:
+    if node.language in {"c", "cpp"} and node.kind == "declaration":
+        return parent.kind == "compound_statement"  # Outside a function a declaration may be repeated.
+    if node.language == "python" and node.kind == "expression_statement":
+        return parent.kind == "module"
+    return node.kind in _DEFINITIONS.get(node.language, ())
+
+
+def _list_defined_names(node: MergeNode) -> list[bytes]:
+    if node.kind == "short_var_declaration":
+        return [node.read_field("left")]
+    if (assignment := node.find_child("assignment")) and (targets := assignment.find_child("pattern_list")):
+        return [target.text for target in targets.children if target.kind == "identifier"]
+    if name := read_name(node) or read_name(node.find_child("variable_declaration")):
+        declarator = node.find_child("variable_declarator")
+        pattern = declarator and declarator.find_field("name")
+        if pattern and pattern.children:
+            return [read_name(part.find_field("value", "left") or part) or b"" for part in pattern.children]
+        return [name]
+    return [read_name(child) or b"" for child in node.children if child.kind == "variable_declarator"]
+
+
+def _erase_type_arguments(types: bytes) -> bytes:
+    erased = re.sub(rb" ?<[^<>]*>", b"", types)
+    return types if erased == types else _erase_type_arguments(erased)

@@ -1,0 +1,119 @@
+"""Gates against a damaged result: new syntax errors, lost or invented tokens, changed indentation."""
+
+from collections import Counter
+
+from cortex.code.merge.deadline import check_deadline
+from cortex.code.merge.diff import find_edits, split_lines
+from cortex.code.merge.gates.clashes import check_clashes
+from cortex.code.merge.gates.duplicates import check_duplicates
+from cortex.code.merge.gates.imports import map_imported_names
+from cortex.code.merge.gates.lines import check_moves, check_runs
+from cortex.code.merge.gates.nesting import check_nesting
+from cortex.code.merge.gates.validity import check_validity
+from cortex.code.merge.tokens import count_tokens, quote_code
+from cortex.code.merge.tree.kinds import IMPORTS
+from cortex.code.merge.tree.names import read_name
+from cortex.code.merge.tree.nodes import MergeNode, parse_root
+from cortex.code.merge.versions import Three, Unmergeable
+
+# The merge adds and drops these when it joins lists.
+_PUNCTUATION = frozenset(bytes([character]) for character in b",;\"'`()[]{}")
+
+
+def check_syntax(roots: Three[MergeNode], text: bytes) -> None:
+    """Raise Unmergeable if the merged text has syntax errors, duplicates or losses that neither side has."""
+    merged = parse_root(text, roots.base.language)
+    # The grammar of SQL knows too little of each dialect for its errors to mean anything.
+    if merged.language != "sql" and _count_errors(merged) > max(_count_errors(roots.ours), _count_errors(roots.theirs)):
+        raise Unmergeable("broken", "the merged file would have a syntax error that neither side has")
+    if _has_empty_block(merged) and not any(map(_has_empty_block, roots)):
+        raise Unmergeable("broken", "together the sides delete every statement of a block")
+    _check_comments(roots, merged)
+    _check_lost_names(roots, merged)
+    check_duplicates(roots, merged)
+    check_clashes(roots, merged)
+    check_nesting(roots, merged)
+    check_runs(roots, merged)
+    check_moves(roots.map(lambda root: root.source), text)
+    check_validity(roots, merged)
+
+
+def check_indentation(roots: Three[MergeNode], text: bytes) -> None:
+    """Raise Unmergeable if a line of Python or YAML has an indentation that it has in no version."""
+    if roots.base.language not in {"python", "yaml"}:
+        return
+    indented = {line.rstrip() for root in roots for line in split_lines(root.source)}
+    known = {line.lstrip() for line in indented if line and not line.lstrip().startswith(b"#")}
+    for line in split_lines(text):
+        if line.strip() in known and line.rstrip() not in indented:
+            raise Unmergeable("broken", f"merging would change the indentation of {quote_code(line)}")
+
+
+def check_tokens(texts: Three[bytes], merged: Counter[bytes]) -> None:
+    """Raise Unmergeable unless each token's count is the sum of both sides' changes, which may overlap."""
+    base = count_tokens(texts.base)
+    ours_added, ours_removed = _count_changes(texts.base, texts.ours)
+    theirs_added, theirs_removed = _count_changes(texts.base, texts.theirs)
+    for token in sorted({*base, *merged, *ours_added, *theirs_added} - _PUNCTUATION):
+        added, removed = (ours_added[token], theirs_added[token]), (ours_removed[token], theirs_removed[token])
+        if not max(added) - sum(removed) <= merged[token] - base[token] <= sum(added) - max(removed):
+            raise Unmergeable("broken", f"merging would lose or repeat {quote_code(token)}")
+
+
+def _count_changes(base: bytes, side: bytes) -> tuple[Counter[bytes], Counter[bytes]]:
+    """The tokens that a side added and removed, without those that only moved within one edit."""
+    old_lines, new_lines = split_lines(base), split_lines(side)
+    added, removed = Counter[bytes](), Counter[bytes]()
+    for old_span, new_span in find_edits(old_lines, new_lines):
+        old, new = count_tokens(b"\n".join(old_lines[old_span])), count_tokens(b"\n".join(new_lines[new_span]))
+        added.update(new - old)
+        removed.update(old - new)
+    return added, removed
+
+
+def _check_comments(roots: Three[MergeNode], merged: MergeNode) -> None:
+    """Code that is joined to a line with a comment becomes part of the comment, and no token count shows it."""
+    known = {line for root in roots for line in split_lines(root.source)}
+    end = -1
+    for line in split_lines(merged.source):
+        end += len(line) + 1
+        node = merged.raw.descendant_for_byte_range(end - 1, end) if line and line not in known else None
+        if node and "comment" in node.type:
+            check_deadline()
+            comment = merged.source[max(node.start_byte, end - len(line)) : end].strip()
+            if not any(comment in root.source for root in roots):
+                raise Unmergeable("broken", f"merging would put code into the comment {quote_code(comment)}")
+
+
+def _check_lost_names(roots: Three[MergeNode], merged: MergeNode) -> None:
+    """Of a name that the base defines twice at the top level, each side may have removed another definition."""
+    ours, theirs, result = map(_list_top_level_names, (roots.ours, roots.theirs, merged))
+    for name in sorted((ours & theirs) - result):
+        raise Unmergeable("reference", f"each side removed another definition of {quote_code(name)}", name)
+
+
+def _list_top_level_names(root: MergeNode) -> set[bytes]:
+    declared = (read_name(child) for child in root.children if child.kind not in IMPORTS)
+    return {*filter(None, declared), *map_imported_names(root)}
+
+
+def _has_empty_block(root: MergeNode) -> bool:
+    """Python's grammar accepts a block without statements, which Python does not."""
+    pending = [root.raw] if root.language == "python" else []
+    while pending:
+        node = pending.pop()
+        children = [child for child in node.named_children if not child.is_extra]
+        if node.type == "block" and not children:
+            return True
+        pending += [child for child in children if child.type.endswith(("block", "statement", "definition", "clause"))]
+    return False
+
+
+def _count_errors(root: MergeNode) -> int:
+    count, pending = 0, [root.raw]
+    while pending:
+        node = pending.pop()
+        count += node.is_error or node.is_missing
+        if node.has_error:
+            pending += node.children
+    return count

@@ -1,0 +1,84 @@
+"""Gates against what a line merge cannot see: moved lines, and the same lines added in two places."""
+
+from collections import Counter, defaultdict
+from itertools import accumulate
+
+from cortex.code.merge.deadline import check_deadline
+from cortex.code.merge.diff import match_items, split_lines
+from cortex.code.merge.tokens import compile_word, measure_indentation, quote_code
+from cortex.code.merge.tree.kinds import COMMENTS
+from cortex.code.merge.tree.names import read_name
+from cortex.code.merge.tree.nodes import MergeNode
+from cortex.code.merge.units import UnitFinder
+from cortex.code.merge.versions import Three, Unmergeable
+
+_RUN_LINES = 4
+_RUN_BYTES_MIN = 100
+
+
+def check_moves(texts: Three[bytes], merged: bytes) -> None:
+    """Raise Unmergeable if the result has a line that one side moved and the other deleted or moved elsewhere."""
+    lines = texts.map(_list_significant_lines)
+    (base, ours, theirs), result = lines.map(Counter), Counter(_list_significant_lines(merged))
+    surplus = [
+        line
+        for line, count in base.items()
+        if count == max(ours[line], theirs[line]) == 1 and result[line] == ours[line] + theirs[line]
+    ]
+    if not surplus:
+        return
+    in_place = {lines.base[old] for side in (lines.ours, lines.theirs) for old, _ in match_items(lines.base, side)}
+    for line in surplus:
+        if line in in_place:
+            continue
+        if result[line] > 1:
+            raise Unmergeable("duplicate", f"the sides moved {quote_code(line)} to different places", line)
+        raise Unmergeable("deleted_and_changed", f"one side moved {quote_code(line)}, and the other deleted it", line)
+
+
+def check_runs(roots: Three[MergeNode], merged: MergeNode) -> None:
+    """Raise Unmergeable if lines that both sides added stand twice, unless different new functions share them."""
+    base, ours, theirs = roots.map(lambda root: _locate_runs(root.source))
+    units = UnitFinder(merged)
+    for run, places in _locate_runs(merged.source).items():
+        counts = [len(side.get(run, ())) for side in (ours, theirs)]
+        if len(base.get(run, ())) < min(counts) and max(counts) < len(places):
+            check_deadline()
+            excused = sum(any(_is_new(_find_owner(units, offset), roots) for offset in place) for place in places)
+            if excused < 2 * (len(places) - max(counts)):
+                reason = f"both sides added the same lines in different places, from {quote_code(run[0])}"
+                raise Unmergeable("duplicate", reason, max(run, key=len))
+
+
+def _find_owner(units: UnitFinder, offset: int) -> MergeNode | None:
+    """The function around a byte, or the one that a comment there documents."""
+    node = next((each.raw for each in units.root.descend_to(offset) if each.is_comment), None)
+    while node and node.type in COMMENTS | {"attribute_item"}:
+        node = node.next_sibling
+    return units.find_function(offset) or (units.find_function(node.end_byte - 1) if node else None)
+
+
+def _is_new(function: MergeNode | None, roots: Three[MergeNode]) -> bool:
+    """Whether only one side knows the function's name."""
+    name = (read_name(function) or b"").rpartition(b".")[2]
+    return bool(name) and sum(bool(compile_word(name).search(root.source)) for root in roots) == 1
+
+
+def _list_significant_lines(text: bytes) -> list[bytes]:
+    return [line.rstrip(b" \t\r,;") for line in split_lines(text) if line.strip(b" \t\r,;()[]{}/*#\"'-")]
+
+
+def _locate_runs(text: bytes) -> dict[tuple[bytes, ...], list[list[int]]]:
+    """Each run of lines, with the offsets of its lines wherever it stands."""
+    lines, offsets = [], []
+    every_line = split_lines(text)
+    for line, end in zip(every_line, accumulate(len(line) + 1 for line in every_line), strict=True):
+        if len(line.strip()) > 1:
+            lines.append(line.strip())
+            offsets.append(end - 1 - len(line) + measure_indentation(line))
+    places = defaultdict(list)
+    for start in range(len(lines) - _RUN_LINES + 1):
+        run = tuple(lines[start : start + _RUN_LINES])
+        if sum(map(len, run)) >= _RUN_BYTES_MIN:
+            places[run].append(offsets[start : start + _RUN_LINES])
+    return places

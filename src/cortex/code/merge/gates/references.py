@@ -1,0 +1,224 @@
+"""The reference gate: one side removed a definition or import, and the other side added uses of it."""
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Container, Iterator
+from typing import Literal
+
+from tree_sitter import Node
+
+from cortex.code.merge.deadline import check_deadline
+from cortex.code.merge.gates.imports import list_imports
+from cortex.code.merge.results import Side
+from cortex.code.merge.tokens import compile_word, quote_code
+from cortex.code.merge.tree.kinds import LANGUAGES_WITHOUT_BINDINGS, parse_kinds
+from cortex.code.merge.tree.names import read_name
+from cortex.code.merge.tree.nodes import MergeNode
+from cortex.code.merge.units import UnitFinder
+from cortex.code.merge.versions import Three, Unmergeable
+
+_IDENTIFIER = re.compile(rb"[A-Za-z_\x80-\xff][\w\x80-\xff]*")
+_YAML_ANCHOR = re.compile(rb"(?<=[&*])[\w.-]+")
+_IMPORT_KIND = re.compile(r"import|use_declaration|using_directive|include")
+_TEXT_KIND = re.compile(r"comment|string|content|scalar")
+_BINDING_FIELDS = ("name", "left", "alias", "pattern", "declarator", "parameter")
+_BINDING_DEPTH_MAX = 4
+_SELF = frozenset({"self", "this", "cls", "Self", "static"})
+_QUALIFIER = re.compile(rb"(?<![\w.>])(\w+)(?:\??\.|->|::)$")
+_QUALIFIER_BYTES_MAX = 100
+_RECEIVER = re.compile(rb"\(\s*(\w+)")
+_EXPORTS = re.compile(rb"^__all__\b[^=\n]*= *[\[(][^\])]*", re.MULTILINE)
+
+_MEMBER_ACCESSES = parse_kinds("attribute member_expression field_expression selector_expression")
+# These have a `name` or `left` that is read, not bound.
+_USES = _MEMBER_ACCESSES | parse_kinds("""
+    keyword_argument call call_expression method_invocation pair keyed_element field_initializer
+    type generic_type scoped_identifier qualified_identifier scoped_type_identifier
+    binary binary_expression binary_operator boolean_operator member_call_expression scoped_call_expression
+    jsx_opening_element jsx_closing_element jsx_self_closing_element
+""")
+_BINDERS = parse_kinds("""
+    parameters formal_parameters parameter_list typed_parameter default_parameter lambda_parameters
+    method_parameters as_pattern_target object_pattern array_pattern namespace_use_clause anchor
+""")
+# These pass the question on to their parent.
+_PATTERNS = parse_kinds("""
+    pattern_list tuple_pattern dotted_name aliased_import expression_list pointer_declarator array_declarator
+    init_declarator required_parameter
+""")
+_QUALIFIED_NAMES = parse_kinds("scoped_identifier scoped_type_identifier qualified_name field_access")
+_IMPORT_PATHS = parse_kinds("scoped_identifier qualified_identifier qualified_name use_list scoped_use_list")
+_SIDE_PAIRS: tuple[tuple[Side, Side], ...] = (("ours", "theirs"), ("theirs", "ours"))
+
+
+def find_broken_references(roots: Three[MergeNode], package_names: Container[str] = ()) -> Iterator[Unmergeable]:
+    if roots.base.language in LANGUAGES_WITHOUT_BINDINGS - {"yaml"}:
+        return
+    pattern = _YAML_ANCHOR if roots.base.language == "yaml" else _IDENTIFIER
+    counts = roots.map(lambda root: Counter(pattern.findall(root.source)))
+    rules = (_is_left_unbound, _is_member_left_undefined)
+    for remover, user in _SIDE_PAIRS:
+        fewer, more = counts.get(remover), counts.get(user)
+        for name, count in counts.base.items():
+            if (
+                fewer[name] < count < more[name]
+                and any(rule(name, roots.base, roots.get(remover), roots.get(user)) for rule in rules)
+                and name.decode() not in package_names
+            ):
+                reason = f"{remover} removed the definition or import of {quote_code(name)}, and {user} has new uses"
+                yield Unmergeable("reference", reason, name)
+
+
+def find_identifiers(root: MergeNode, name: bytes) -> Iterator[Node]:
+    """Each occurrence of a name outside strings and comments."""
+    for match in compile_word(name).finditer(root.source):
+        check_deadline()
+        node = root.raw.descendant_for_byte_range(*match.span())
+        if node and node.byte_range == match.span() and node.is_named and not _TEXT_KIND.search(node.type):
+            yield node
+
+
+def is_binding(node: Node) -> bool:
+    """Whether an identifier is being imported, defined or assigned."""
+    if _is_imported(node):
+        return True
+    for _ in range(_BINDING_DEPTH_MAX):
+        parent = node.parent
+        if parent is None or parent.type in _USES:
+            return False
+        if _IMPORT_KIND.search(parent.type) or parent.type in _BINDERS:
+            return parent.child_by_field_name("value") != node
+        if any(node in parent.children_by_field_name(field) for field in _BINDING_FIELDS):
+            return True
+        if parent.type not in _PATTERNS:
+            return False
+        node = parent
+    return False
+
+
+def _is_imported(node: Node) -> bool:
+    """Whether an identifier is the last part of an imported path, as in `import a.B` and `use a::{B, C}`."""
+    parent = node.parent
+    if parent is None or (parent.type != "use_list" and parent.end_byte != node.end_byte):
+        return False
+    while parent.type in _IMPORT_PATHS and parent.parent:
+        if parent.parent.type == "scoped_identifier" and parent.parent.end_byte != node.end_byte:
+            return False
+        parent = parent.parent
+    return parent.type in {"import_declaration", "import", "use_declaration", "namespace_use_clause"}
+
+
+def _is_left_unbound(name: bytes, base: MergeNode, remover: MergeNode, user: MergeNode) -> bool:
+    if "binding" in _list_roles(remover, name):
+        return _is_local_left_unbound(name, base, remover, user)
+    before = Counter(_list_roles(base, name))
+    if not before["binding"] or _count_wildcards(remover) > _count_wildcards(base):
+        return False
+    after = Counter(_list_roles(user, name))
+    return after["use"] > before["use"] and after["binding"] <= before["binding"]
+
+
+def _is_local_left_unbound(name: bytes, base: MergeNode, remover: MergeNode, user: MergeNode) -> bool:
+    """Whether one function lost a parameter or variable, while other functions still have one of that name."""
+    before, remaining, after = (_count_roles_by_function(root, name) for root in (base, remover, user))
+    return not remaining[""]["binding"] and any(
+        function
+        and not remaining[function]
+        and 0 < after[function]["binding"] <= roles["binding"]
+        and after[function]["use"] > roles["use"]
+        and _has_function(remover, function)
+        for function, roles in before.items()
+    )
+
+
+def _count_roles_by_function(root: MergeNode, name: bytes) -> defaultdict[str, Counter[str]]:
+    """What stands outside of functions, as their own names do, is counted under ""."""
+    units, roles = UnitFinder(root), defaultdict[str, Counter[str]](Counter)
+    for node in find_identifiers(root, name):
+        # The name of a keyword argument or of a called method is no variable.
+        is_label = node.parent and node.parent.type in _USES and node.parent.child_by_field_name("name") == node
+        if not is_label and not _is_member(node, root.source):
+            function = units.find_function(node.start_byte)
+            scope = units.name_unit(node.start_byte) if function and read_name(function) != name else ""
+            roles[scope]["binding" if is_binding(node) else "use"] += 1
+    return roles
+
+
+def _has_function(root: MergeNode, function: str) -> bool:
+    units, name = UnitFinder(root), re.split(r"[.:]", function)[-1].encode()
+    return any(units.name_unit(node.start_byte) == function for node in find_identifiers(root, name))
+
+
+def _count_wildcards(root: MergeNode) -> int:
+    """A new wildcard import may stand for the imports that its side removed."""
+    return sum(node.text.rstrip(b"; ").endswith((b".*", b"::*")) for node in list_imports(root))
+
+
+def _list_roles(root: MergeNode, name: bytes) -> Iterator[Literal["binding", "use"]]:
+    if root.language == "go":  # A package is bound by the end of a string.
+        endings = (b'"' + name + b'"', b"/" + name + b'"')
+        if any(node.text.endswith(endings) for node in list_imports(root)):
+            yield "binding"
+    for exports in _EXPORTS.findall(root.source) if root.language == "python" else ():
+        if compile_word(name).search(exports):
+            yield "use"
+    for node in find_identifiers(root, name):
+        if is_binding(node):
+            yield "binding"
+        elif not _is_member(node, root.source):
+            yield "use"
+
+
+def _is_member(node: Node, source: bytes) -> bool:
+    """Whether a name is looked up in something else, as in `a.name` and `a::name`."""
+    parent = node.parent
+    if parent is None or parent.start_byte == node.start_byte:
+        return False
+    is_own = source.startswith((b"Self::", b"self::", b"this."), parent.start_byte)
+    return parent.type in _MEMBER_ACCESSES or (parent.type in _QUALIFIED_NAMES and not is_own)
+
+
+def _is_member_left_undefined(name: bytes, base: MergeNode, remover: MergeNode, user: MergeNode) -> bool:
+    """Whether a type lost a member and all uses of it, and got new uses on the other side."""
+    before, remaining, after = Three(base, remover, user).map(lambda root: _count_member_roles(root, name))
+    return not remaining and any(
+        role == "definition" and after[owner, role] <= count and after[owner, "use"] > before[owner, "use"]
+        for (owner, role), count in before.items()
+    )
+
+
+def _count_member_roles(root: MergeNode, name: bytes) -> Counter[tuple[str, str]]:
+    """Definitions and uses, each under the name of its type."""
+    units, roles = UnitFinder(root), Counter[tuple[str, str]]()
+    for node in find_identifiers(root, name):
+        function = units.find_function(node.start_byte)
+        *owners, unit = units.name_unit(node.start_byte).split(".")
+        owner = owners[-1].partition("<")[0] if owners else ""
+        match = _QUALIFIER.search(root.source[max(node.start_byte - _QUALIFIER_BYTES_MAX, 0) : node.start_byte])
+        if match is None:
+            if owner and ((unit == name.decode() and is_binding(node)) or _is_parameter_property(node)):
+                roles[owner, "definition"] += 1
+        elif match[1].decode() in _SELF or match[1] == _read_receiver(function):
+            roles[owner, "definition" if _creates_attribute(node, root.language) else "use"] += 1
+        elif match[1][:1].isupper():
+            roles[match[1].decode(), "use"] += 1
+    return roles
+
+
+def _is_parameter_property(node: Node) -> bool:
+    """As in TypeScript's `constructor(private a: A)`."""
+    parameter = node.parent
+    if parameter is None or parameter.child_by_field_name("pattern") != node:
+        return False
+    return any(child.type in {"accessibility_modifier", "readonly"} for child in parameter.children)
+
+
+def _read_receiver(function: MergeNode | None) -> bytes | None:
+    match = _RECEIVER.match(function.read_field("receiver")) if function else None
+    return match[1] if match else None
+
+
+def _creates_attribute(node: Node, language: str) -> bool:
+    access = node.parent
+    statement = access.parent if access and language in {"python", "javascript"} else None
+    return bool(statement and statement.type.startswith("assignment") and statement.children[0] == access)

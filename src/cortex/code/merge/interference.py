@@ -1,0 +1,142 @@
+"""Warnings of changes that merge but may not fit. Calls are recognised by name, within the one file."""
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+from itertools import accumulate, islice, product
+
+from tree_sitter import Node
+
+from cortex.code.merge.deadline import check_deadline
+from cortex.code.merge.diff import find_edits, split_lines
+from cortex.code.merge.gates.references import find_identifiers, is_binding
+from cortex.code.merge.results import MergeWarning, Side
+from cortex.code.merge.tokens import measure_indentation
+from cortex.code.merge.tree.kinds import LANGUAGES_WITHOUT_BINDINGS
+from cortex.code.merge.tree.nodes import MergeNode
+from cortex.code.merge.units import UnitFinder
+from cortex.code.merge.versions import Three
+
+_WARNINGS_MAX = 20
+_CONSTRUCTORS = ("__init__", "__new__", "__post_init__", "constructor", "initialize", "__construct")
+_ARGUMENTS = re.compile(rb"\s*\(")
+# Python's special methods, with the token that calls each and the kinds of node in which it does.
+_OPERATORS = {
+    f"__{method}__": (token.encode(), kinds)
+    for kinds, tokens in {
+        ("comparison_operator", "not in"): "contains:in eq:== ne:!= lt:< le:<= gt:> ge:>=",
+        ("binary_operator",): "add:+ sub:- mul:* truediv:/ floordiv:// mod:% pow:** matmul:@ and:& or:| xor:^",
+        ("augmented_assignment",): "iadd:+= isub:-= imul:*= ior:|=",
+        ("subscript",): "getitem:[ setitem:[ delitem:[",
+        ("for_statement", "for_in_clause"): "iter:for",
+        ("with_statement",): "enter:with exit:with aenter:with aexit:with",
+        ("call",): "len:len str:str repr:repr hash:hash bool:bool next:next",
+    }.items()
+    for method, token in (pair.split(":") for pair in tokens.split())
+}
+
+
+@dataclass(frozen=True)
+class _SideChanges:
+    """The rows that a side wrote, and the existing functions that it changed, each with its new tokens."""
+
+    side: Side
+    units: UnitFinder
+    rows: set[int]
+    functions: dict[str, list[bytes]]
+
+
+def find_interferences(roots: Three[MergeNode]) -> tuple[MergeWarning, ...]:
+    if roots.base.language in LANGUAGES_WITHOUT_BINDINGS:
+        return ()
+    base = UnitFinder(roots.base)
+    ours, theirs = _read_changes(base, roots.ours, "ours"), _read_changes(base, roots.theirs, "theirs")
+    warnings = [
+        *islice(_warn_of_callees(ours, theirs), _WARNINGS_MAX),
+        *islice(_warn_of_callees(theirs, ours), _WARNINGS_MAX),
+    ]
+    return tuple(warnings or islice(_warn_of_common_callers(base, ours, theirs), _WARNINGS_MAX))
+
+
+def _warn_of_callees(changer: _SideChanges, user: _SideChanges) -> Iterator[MergeWarning]:
+    for unit, tokens in changer.functions.items():
+        if user.functions.get(unit) == tokens:
+            continue
+        calls = (call for call in find_calls(user.units.root, unit) if call.start_point[0] in user.rows)
+        for caller in sorted({user.units.name_unit(call.start_byte) for call in calls} - {unit}):
+            place = f"in `{caller}`" if caller else "at the top level"
+            message = f"{changer.side} changed `{unit}`, which new or changed lines of {user.side} call {place}"
+            yield MergeWarning(kind="changed_callee", message=message, side=changer.side, unit=unit, other_unit=caller)
+
+
+def _warn_of_common_callers(base: UnitFinder, ours: _SideChanges, theirs: _SideChanges) -> Iterator[MergeWarning]:
+    only_ours, only_theirs = ours.functions.keys() - theirs.functions, theirs.functions.keys() - ours.functions
+    if not (only_ours and only_theirs):
+        return
+    callers = {
+        unit: {base.name_unit(call.start_byte) for call in find_calls(base.root, unit)} - {"", unit}
+        for unit in only_ours | only_theirs
+    }
+    for unit, other in product(sorted(only_ours), sorted(only_theirs)):
+        if common := callers[unit] & callers[other]:
+            message = f"ours changed `{unit}` and theirs changed `{other}`, and `{min(common)}` calls both"
+            yield MergeWarning(kind="common_caller", message=message, side="ours", unit=unit, other_unit=other)
+
+
+def _read_changes(base: UnitFinder, root: MergeNode, side: Side) -> _SideChanges:
+    units = UnitFinder(root)
+    edits = list(find_edits(split_lines(base.root.source), split_lines(root.source)))
+    before = _read_functions(base, [old for old, _ in edits])
+    after = _read_functions(units, [new for _, new in edits])
+    functions = {name: after.get(name, []) for name, tokens in before.items() if after.get(name) != tokens}
+    return _SideChanges(side, units, {row for _, new in edits for row in range(new.start, new.stop)}, functions)
+
+
+def _read_functions(units: UnitFinder, spans: list[slice]) -> dict[str, list[bytes]]:
+    """The tokens of the functions in and next to these lines."""
+    lines = split_lines(units.root.source)
+    offsets = [0, *accumulate(len(line) + 1 for line in lines)]
+    functions: dict[str, list[bytes]] = {}
+    seen: set[MergeNode] = set()
+    for span in spans:
+        check_deadline()
+        above = next((row for row in reversed(range(span.start)) if lines[row].strip()), 0)
+        below = next((row for row in range(span.stop, len(lines)) if lines[row].strip()), len(lines) - 1)
+        for row in range(above, below + 1):
+            # Both ends of the line: `export const` stands before a function, a comment may stand behind it.
+            for column in (measure_indentation(lines[row]), max(len(lines[row].rstrip(b" \r;,")) - 1, 0)):
+                function = units.find_function(offsets[row] + column)
+                if function and function not in seen:
+                    seen.add(function)
+                    functions.setdefault(units.name_unit(function.start), []).extend(_list_tokens(function))
+    return functions
+
+
+def _list_tokens(function: MergeNode) -> Iterator[bytes]:
+    """The code of a function without layout, comments and docstrings."""
+    pending = [function]
+    while pending:
+        node = pending.pop()
+        if not node.is_comment and not (node.kind == "expression_statement" and node.find_child("string")):
+            pending += node.children
+            yield node.kind.encode() if node.children else node.text
+
+
+def find_calls(root: MergeNode, unit: str) -> Iterator[Node]:
+    *owners, name = re.split(r"\.|::", unit)
+    if name in _OPERATORS:
+        yield from _find_operators(root, *_OPERATORS[name])
+        return
+    for node in find_identifiers(root, (owners[-1] if owners and name in _CONSTRUCTORS else name).encode()):
+        before = root.source[max(node.start_byte - 5, 0) : node.start_byte]
+        has_arguments = _ARGUMENTS.match(root.source, node.end_byte) or root.language == "ruby"
+        if before.endswith((b"self.", b"this.")) or (has_arguments and (before.endswith(b".") or not is_binding(node))):
+            yield node
+
+
+def _find_operators(root: MergeNode, token: bytes, parent_kinds: tuple[str, ...]) -> Iterator[Node]:
+    for match in re.finditer(re.escape(token), root.source):
+        check_deadline()
+        node = root.raw.descendant_for_byte_range(*match.span())
+        if node and node.byte_range == match.span() and node.parent and node.parent.type in parent_kinds:
+            yield node

@@ -1,0 +1,99 @@
+"""Resolving the conflicts of a merged file, or writing them out between markers. Loads no grammar."""
+
+import io
+from dataclasses import dataclass
+from itertools import takewhile
+from typing import Literal
+
+from msgspec.structs import replace
+
+from cortex.code.merge.results import FileMerge, MergeConflict, Side
+from cortex.errors import Invalid, NotFound
+
+ConflictChoice = Literal["ours", "theirs", "base", "proposal"]
+
+
+@dataclass(frozen=True)
+class MarkerStyle:
+    """The labels and length of conflict markers, and whether the base is shown between the sides."""
+
+    ours: str = "ours"
+    base: str = "base"
+    theirs: str = "theirs"
+    size: int = 7
+    shows_base: bool = False
+
+
+def resolve_by_choice(merge: FileMerge, number: int, choice: ConflictChoice) -> FileMerge:
+    """Resolve one conflict with one of its own texts."""
+    conflict = _find_conflict(merge, number)
+    text: str | None = getattr(conflict, choice)
+    if text is None:
+        raise Invalid(f"conflict {number} has no proposal", "choose a side or give a text")
+    return _replace_conflict(merge, conflict, text)
+
+
+def resolve_with_text(merge: FileMerge, number: int, text: str) -> FileMerge:
+    """Resolve one conflict with other lines, which get the file's line ends and encoding."""
+    conflict = _find_conflict(merge, number)
+    if conflict.kind == "binary":
+        raise Invalid("this file is not merged as text", "choose a side")
+    if "\r\n" not in conflict.ours + conflict.theirs:
+        text = text.replace("\r\n", "\n")
+    merge.text_format.encode(text)  # Refuse now what could not be written later.
+    return _replace_conflict(merge, conflict, text and text.removesuffix("\n") + "\n")
+
+
+def resolve_all(merge: FileMerge, side: Side) -> FileMerge:
+    """Let one side win every open conflict. The other side's changes outside the conflicts stay."""
+    return replace(merge, parts=tuple(part if isinstance(part, str) else getattr(part, side) for part in merge.parts))
+
+
+def render_markers(merge: FileMerge, style: MarkerStyle) -> bytes:
+    """The file with git's markers around each open conflict. A binary file stays ours, as in git."""
+    text_format = merge.text_format
+    if merge.parts and isinstance(merge.parts[-1], MergeConflict):
+        text_format = replace(text_format, omits_last_line_end=False)
+    texts = (part if isinstance(part, str) else _mark(part, style, text_format.encoding) for part in merge.parts)
+    return text_format.encode("".join(texts))
+
+
+def _mark(conflict: MergeConflict, style: MarkerStyle, encoding: str) -> str:
+    if conflict.kind == "binary":
+        return conflict.ours
+
+    def marker(sign: str, label: str) -> str:
+        line = sign * style.size + " " + " ".join(label.splitlines())
+        return line.encode(encoding, "replace").decode(encoding) + "\n"
+
+    if style.shows_base:
+        before, ours, theirs, after = "", conflict.ours + marker("|", style.base) + conflict.base, conflict.theirs, ""
+    else:
+        before, ours, theirs, after = _split_common_lines(conflict.ours, conflict.theirs)
+    return (
+        before + marker("<", style.ours) + ours + "=" * style.size + "\n" + theirs + marker(">", style.theirs) + after
+    )
+
+
+def _split_common_lines(ours: str, theirs: str) -> tuple[str, ...]:
+    """The lines with which both sides start, the rest of each, and the lines with which both end."""
+    first, second = (io.StringIO(text).readlines() for text in (ours, theirs))
+    start = _count_equal_lines(first, second)
+    tail = _count_equal_lines(first[start:][::-1], second[start:][::-1])
+    end = len(first) - tail
+    return tuple(map("".join, (first[:start], first[start:end], second[start : len(second) - tail], first[end:])))
+
+
+def _count_equal_lines(first: list[str], second: list[str]) -> int:
+    return sum(takewhile(bool, map(str.__eq__, first, second)))
+
+
+def _find_conflict(merge: FileMerge, number: int) -> MergeConflict:
+    for conflict in merge.conflicts:
+        if conflict.number == number:
+            return conflict
+    raise NotFound(f"the file has no open conflict {number}")
+
+
+def _replace_conflict(merge: FileMerge, conflict: MergeConflict, text: str) -> FileMerge:
+    return replace(merge, parts=tuple(text if part is conflict else part for part in merge.parts))

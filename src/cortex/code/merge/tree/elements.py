@@ -1,0 +1,193 @@
+"""Cutting a list node into its elements, each with the comments and attributes that belong to it."""
+
+import re
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from itertools import groupby, pairwise
+
+from cortex.code.merge.tokens import strip_layout
+from cortex.code.merge.tree.kinds import TAGS
+from cortex.code.merge.tree.list_rules import ListRule
+from cortex.code.merge.tree.nodes import MergeNode
+
+_REMARK = re.compile(rb"((?:[ \t]*,)?)([ \t]*(?:(?:#|//)[^\r\n]*|/\*[^\r\n]*\*/))(\r?\n.*)", re.DOTALL)
+_FILE_HEADER = re.compile(rb"^#!|coding[:=]|copyright|licen[cs]e|frozen_string_literal", re.IGNORECASE)
+# Nodes in which white space outside quotes is content.
+_SPACED_CONTENT = re.compile(r"heredoc|nowdoc|block_scalar|regex|text_block|multiline_string")
+
+# Lists that have other named children beside their elements.
+_SELECTORS: dict[str, Callable[[MergeNode], bool]] = {
+    **dict.fromkeys(TAGS, lambda child: child.kind in {"attribute", "jsx_attribute", "jsx_expression"}),
+    "import_from_statement": lambda child: child.field == "name",
+    "modifiers": lambda _child: True,
+    "preproc_ifdef": lambda child: child.raw.is_named and child.field != "name",
+    **dict.fromkeys(("table", "table_array_element"), lambda child: child.kind == "pair"),
+    "struct_pattern": lambda child: child.is_code and child.field != "type",
+    "type_declaration": lambda child: child.kind in {"type_spec", "type_alias"},
+}
+
+
+@dataclass(slots=True, eq=False)
+class ListElement:
+    """`nodes` are `main` and what is attached to it.
+
+    `gap` is the text since the previous element, None for the first. `remark` is a comment behind the element's comma.
+    """
+
+    nodes: list[MergeNode]
+    main: MergeNode
+    gap: bytes | None = None
+    remark: bytes = b""
+
+    @property
+    def kind(self) -> str:
+        return self.main.kind
+
+    @property
+    def start(self) -> int:
+        return self.nodes[0].start
+
+    @property
+    def end(self) -> int:
+        return self.nodes[-1].end
+
+    @property
+    def text(self) -> bytes:
+        return self.main.source[self.start : self.end]
+
+    def read_content(self) -> tuple[bytes, bytes]:
+        """A value that is equal for elements that differ only in layout."""
+        text = self.text.rstrip(b";,") if self.kind.endswith("_signature") else self.text
+        return strip_layout(text + self.remark), read_structure(self.main)
+
+
+@dataclass(frozen=True, slots=True)
+class ElementList:
+    """A list node as its elements and the text before and after them."""
+
+    node: MergeNode
+    head: bytes
+    elements: list[ListElement]
+    tail: bytes
+
+
+def read_structure(node: MergeNode) -> bytes:
+    """What white space contributes to a node's meaning: the nesting in Python, `a - -b`, the lines of a heredoc."""
+    shape = " ".join(_list_kinds(node))
+    return node.text if _SPACED_CONTENT.search(shape) else shape.encode()
+
+
+def _list_kinds(node: MergeNode) -> Iterator[str]:
+    pending = [node.raw]
+    while pending:
+        raw = pending.pop()
+        children = [child for child in raw.named_children if not child.is_extra]
+        yield f"{raw.type}/{len(children)}"
+        pending += children
+
+
+def split_list(node: MergeNode, rule: ListRule) -> ElementList:
+    elements = _find_elements(node, rule)
+    if not elements:
+        return ElementList(node, b"", [], b"")
+    for previous, element in pairwise(elements):
+        element.gap = _detach_remark(previous, node.source[previous.end : element.start], rule)
+    tail = _detach_remark(elements[-1], node.source[elements[-1].end : node.end], rule)
+    return ElementList(node, node.source[node.start : elements[0].start], elements, tail)
+
+
+def _detach_remark(element: ListElement, following: bytes, rule: ListRule) -> bytes:
+    match = _REMARK.fullmatch(following) if rule.separator and rule.mode != "ordered" else None
+    if match is None:
+        return following
+    element.remark = match[2]
+    return match[1] + match[3]
+
+
+def _find_elements(node: MergeNode, rule: ListRule) -> list[ListElement]:
+    if node.kind == "token_tree":  # `derive(a::B, C)` is parsed as bare tokens.
+        runs = groupby(node.children[1:-1], lambda child: child.text == b",")
+        paths = [list(run) for is_comma, run in runs if not is_comma]
+        return [ListElement(path, path[-1]) for path in paths]
+    if node.kind == "union_type":
+        return [ListElement([member], member) for member in _flatten_union(node)]
+    if rule.separator:
+        return _group_separated(node, _SELECTORS.get(node.kind, lambda child: child.is_code))
+    return _group_children(node, _SELECTORS.get(node.kind, lambda child: child.raw.is_named))
+
+
+def _flatten_union(node: MergeNode) -> Iterator[MergeNode]:
+    for child in node.children:
+        if child.kind == "union_type":
+            yield from _flatten_union(child)
+        elif child.raw.is_named:
+            yield child
+
+
+def _group_separated(node: MergeNode, is_element: Callable[[MergeNode], bool]) -> list[ListElement]:
+    elements = []
+    leading: list[MergeNode] = []
+    for child in node.children:
+        if child.kind == "attribute_item" or (child.is_comment and not child.line_prefix.strip()):
+            leading.append(child)
+        elif not child.is_comment:
+            if is_element(child):
+                elements.append(ListElement([*leading, child], child))
+            leading = []
+    return elements
+
+
+def _group_children(node: MergeNode, is_element: Callable[[MergeNode], bool]) -> list[ListElement]:
+    elements: list[ListElement] = []
+    leading: list[MergeNode] = []  # Comments and attributes that wait for their element.
+    for child in node.children:
+        is_selected = is_element(child) or child.is_comment
+        if child.is_comment and not (elements or is_element(child)) and child.line_prefix.strip():
+            continue  # It is on the line of the list's head.
+        if elements and not leading and _trails(elements[-1], child):
+            elements[-1].nodes.append(child)
+            continue
+        if leading and not (is_selected and _leads(leading, child)):
+            elements += [ListElement([loose], loose) for loose in leading]
+            leading = []
+        if is_selected and _is_annotation(child):
+            leading.append(child)
+        elif is_selected:
+            elements.append(ListElement([*leading, child], child))
+            leading = []
+    return elements + [ListElement([loose], loose) for loose in leading]
+
+
+def read_comments_above(element: ListElement) -> bytes:
+    """The element's text before its code, if that is nothing but comments."""
+    leading = element.nodes[: element.nodes.index(element.main)]
+    return element.text[: element.main.start - element.start] if all(node.is_comment for node in leading) else b""
+
+
+def is_file_header(node: MergeNode) -> bool:
+    """Whether it is a first comment that speaks of the file, and so stays on top."""
+    return node.start == 0 and node.is_comment and bool(_FILE_HEADER.search(node.text))
+
+
+def _leads(annotations: list[MergeNode], node: MergeNode) -> bool:
+    """Whether these comments and attributes belong with the node below them."""
+    if is_file_header(annotations[0]) and not node.is_comment:
+        return False
+    return node.source.count(b"\n", annotations[-1].end, node.start) <= 1
+
+
+def _is_annotation(node: MergeNode) -> bool:
+    return node.is_comment or node.kind in {"attribute_item", "decorator"}
+
+
+def _trails(element: ListElement, node: MergeNode) -> bool:
+    """Whether `node` is the element's terminator, a comment on its line, or the docstring of a Python attribute."""
+    if not node.raw.is_named:
+        return node.text in {b";", b",", b":"}
+    if _is_annotation(node):
+        return b"\n" not in node.source[element.end : node.start]
+    return node.language == "python" and _is_statement(element.main, "assignment") and _is_statement(node, "string")
+
+
+def _is_statement(node: MergeNode, kind: str) -> bool:
+    return node.kind == "expression_statement" and any(child.kind == kind for child in node.children[:1])

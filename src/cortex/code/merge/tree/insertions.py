@@ -1,0 +1,118 @@
+"""Whether, and in which order, elements that the two sides inserted at the same place can stand together."""
+
+import re
+
+from cortex.code.merge.deadline import check_deadline
+from cortex.code.merge.tokens import compile_word
+from cortex.code.merge.tree import kinds
+from cortex.code.merge.tree.elements import ListElement, is_file_header
+from cortex.code.merge.tree.list_rules import ListRule
+from cortex.code.merge.tree.matching import ElementKey, KeyedElements
+from cortex.code.merge.tree.names import is_keyword_argument, is_prototype, read_name, read_overload, unwrap_declaration
+from cortex.code.merge.tree.nodes import MergeNode
+from cortex.code.merge.tree.records import belongs_last, is_positional_field, is_required_field
+
+_RUN_IN_ORDER = kinds.SCRIPT_LANGUAGES | {"python"}
+_CATCH_ALL_TYPE = re.compile(rb"\b(any|unknown|object)\b")
+_REQUIRE = re.compile(rb"var \w+ = require\(|require(_relative)? [\"']")
+
+
+def can_insert_both(ours: KeyedElements, theirs: KeyedElements, rule: ListRule) -> bool:
+    if all(any(map(_is_order_significant, side.values())) for side in (ours, theirs)):
+        return False
+    return all(
+        _are_order_free(side, rule)
+        and not _mentions_value(side, other)
+        and not _needs_declaration(side, other)
+        and not _shadows_overload(side, other)
+        for side, other in ((ours, theirs), (theirs, ours))
+    )
+
+
+def order_insertions(ours: KeyedElements, theirs: KeyedElements) -> list[ElementKey]:
+    """Ours first, except for those of theirs that the language requires to stand higher. Each side keeps its order."""
+    order: list[ElementKey] = []
+    waiting = list(reversed(theirs))
+    for key, element in ours.items():
+        while waiting and _rank(theirs[waiting[-1]].main) < _rank(element.main):
+            order.append(waiting.pop())
+        order.append(key)
+    return order + waiting[::-1]
+
+
+def _rank(node: MergeNode) -> int:
+    """Lower ranks stand higher in the file."""
+    if is_file_header(node):
+        return -1
+    if node.kind == "future_import_statement":
+        return 0
+    if node.kind == "namespace_definition" and not node.find_field("body"):  # PHP's, which holds all below it.
+        has_earlier = node.parent and node.parent.find_child(node.kind) is not node
+        return 3 if has_earlier else 0
+    if node.parent and node.parent.kind == "modifiers" and b"\n" in node.following_space:
+        return 1  # An annotation on its own line.
+    is_import = (node.kind in kinds.IMPORTS and node.language != "rust") or _REQUIRE.match(node.text)
+    is_toml_key = node.language == "toml" and node.kind == "pair"  # Below a new table it would belong to that table.
+    if is_import or is_toml_key or is_required_field(node):
+        return 1
+    return 3 if belongs_last(node) else 2
+
+
+def _are_order_free(inserted: KeyedElements, rule: ListRule) -> bool:
+    """Loose comments go along with the code that they were inserted with."""
+    code = {key: element for key, element in inserted.items() if not element.main.is_comment}
+    return all(_is_order_free(key, element, rule) for key, element in (code or inserted).items())
+
+
+def _is_order_free(key: ElementKey, element: ListElement, rule: ListRule) -> bool:
+    if rule.mode == "set":
+        return element.kind not in kinds.SPREADS
+    if key.repetition and not element.main.is_comment:
+        return False
+    if rule.mode == "keywords":
+        return is_keyword_argument(element.main)
+    if (element.main.language, element.kind) in {("python", "expression_statement"), ("ruby", "assignment")}:
+        return read_name(element.main) is not None
+    return rule.mode == "modifiers" or element.kind in kinds.DECLARATIONS or bool(_REQUIRE.match(element.main.text))
+
+
+def _mentions_value(users: KeyedElements, definers: KeyedElements) -> bool:
+    values = b"\n".join(each.main.text for each in users.values() if each.kind in kinds.VALUE_DECLARATIONS)
+    for element in definers.values():
+        check_deadline()
+        name = read_name(element.main) if element.kind in kinds.VALUE_DECLARATIONS else None
+        if name and not is_prototype(element.main) and compile_word(name).search(values):
+            return True
+    return False
+
+
+def _needs_declaration(users: KeyedElements, definers: KeyedElements) -> bool:
+    """Whether a value or a base class names a declaration of the other side, which may then come too late."""
+    names = {read_name(element.main) for element in definers.values()}
+    declarations = (unwrap_declaration(element.main) for element in users.values())
+    pending = [
+        node if node.kind in kinds.VALUE_DECLARATIONS else node.find_field("superclasses") for node in declarations
+    ]
+    while pending:
+        node = pending.pop()
+        if node and node.language in _RUN_IN_ORDER and node.kind not in kinds.FUNCTION_VALUES:
+            if node.kind == "identifier" and node.field not in {"name", "attribute"} and node.text in names:
+                return True
+            pending += node.children
+    return False
+
+
+def _is_order_significant(element: ListElement) -> bool:
+    """Whether its order among others of its kind matters: an initializer, a bare import, a positional field."""
+    node = element.main
+    if node.parent and node.parent.kind in kinds.SUPERTYPE_LISTS:  # Whether it may be the base class.
+        return element.gap is None or node.find_child("constructor_invocation") is not None
+    is_bare_import = node.kind == "import_statement" and node.children[1].field == "source"
+    return is_bare_import or node.kind in kinds.INITIALIZERS or is_positional_field(node) or is_file_header(node)
+
+
+def _shadows_overload(first: KeyedElements, second: KeyedElements) -> bool:
+    """TypeScript takes the first signature that fits, so one that accepts anything hides those below it."""
+    names = {read_name(element.main) for element in second.values()}
+    signatures = (element.main for element in first.values() if element.kind == "method_signature")
+    return any(read_name(node) in names and _CATCH_ALL_TYPE.search(read_overload(node)) for node in signatures)

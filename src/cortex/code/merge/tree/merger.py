@@ -1,0 +1,219 @@
+"""Walks three trees from the root and chooses the rule for each node that both sides changed."""
+
+from itertools import pairwise
+
+from cortex.code.merge.deadline import check_deadline
+from cortex.code.merge.diff import merge_lines, settle_lines
+from cortex.code.merge.tokens import strip_layout
+from cortex.code.merge.tree.children import merge_children
+from cortex.code.merge.tree.context import Places, refuse_node
+from cortex.code.merge.tree.elements import ElementList, ListElement, read_structure, split_list
+from cortex.code.merge.tree.kinds import MERGED_BY_CHILD
+from cortex.code.merge.tree.layout import merge_layout
+from cortex.code.merge.tree.list_rules import ListRule, find_list_rule
+from cortex.code.merge.tree.names import is_keyword_argument, read_name, read_scalar, unwrap_declaration
+from cortex.code.merge.tree.nodes import MergeNode
+from cortex.code.merge.tree.ordered_lists import merge_ordered
+from cortex.code.merge.tree.unions import unite_alternatives, unite_sets
+from cortex.code.merge.tree.unordered_lists import merge_unordered
+from cortex.code.merge.tree.wrapped_blocks import merge_wrapped
+from cortex.code.merge.versions import Three, Unmergeable, VersionName
+
+
+class TreeMerger:
+    """A merge that is clean or raises Unmergeable. With `is_proposal` it also applies the less certain rules."""
+
+    def __init__(self, *, is_proposal: bool = False) -> None:
+        self.is_proposal = is_proposal
+        self.has_shifted_lines = False
+        self._outcomes: dict[tuple[Three[MergeNode], bool], bytes | Unmergeable] = {}
+
+    def merge_roots(self, roots: Three[MergeNode]) -> bytes:
+        before = merge_layout(roots.map(lambda root: root.source[: root.start]))
+        after = merge_layout(roots.map(lambda root: root.source[root.end :]))
+        merged = self.merge_nodes(roots)
+        return merged and (before + merged + after).removesuffix(b"\n") + b"\n"
+
+    def merge_nodes(self, nodes: Three[MergeNode], *, in_statement: bool = False) -> bytes:
+        if (nodes, in_statement) not in self._outcomes:
+            try:
+                self._outcomes[nodes, in_statement] = self._apply_rules(nodes, in_statement=in_statement)
+            except Unmergeable as refusal:
+                self._outcomes[nodes, in_statement] = refusal
+        outcome = self._outcomes[nodes, in_statement]
+        if isinstance(outcome, Unmergeable):
+            raise outcome
+        return outcome
+
+    def merge_elements(self, elements: Three[ListElement], *, in_statement: bool = False) -> bytes:
+        if (merged := elements.map(lambda element: element.text).merge_trivially()) is not None:
+            return merged
+        main = self.merge_nodes(elements.map(lambda element: element.main), in_statement=in_statement)
+        trailing = _merge_attached(elements.map(lambda each: each.main.source[each.main.end : each.end]))
+        return self._merge_leading(elements) + main + trailing
+
+    def settle(self, refusal: Unmergeable, places: Places) -> VersionName:
+        raise refusal
+
+    def _apply_rules(self, nodes: Three[MergeNode], *, in_statement: bool) -> bytes:
+        check_deadline()
+        if (merged := nodes.map(lambda node: node.text).merge_trivially()) is not None:
+            return merged
+        if _differ_only_in_layout(nodes.ours, nodes.theirs):
+            return nodes.ours.text
+        if not nodes.map(lambda node: node.kind).are_equal():
+            return unite_alternatives(nodes) or self._merge_decorated(nodes)
+        if rule := find_list_rule(nodes.base):
+            return self._merge_list(nodes, rule, in_statement=in_statement)
+        return self._merge_fixed_shape(nodes, in_statement=in_statement)
+
+    def _merge_decorated(self, nodes: Three[MergeNode]) -> bytes:
+        """A declaration got or lost `export` or its only decorators."""
+        inner = nodes.map(unwrap_declaration)
+        prefix = nodes.map(lambda node: node.source[node.start : unwrap_declaration(node).start]).merge_trivially()
+        ends_alike = all(outer.end == node.end for outer, node in zip(nodes, inner, strict=True))
+        if prefix is None or not ends_alike or not inner.map(lambda node: node.kind).are_equal():
+            raise refuse_node(nodes.base)
+        return prefix + self.merge_nodes(inner)
+
+    def _merge_list(self, nodes: Three[MergeNode], rule: ListRule, *, in_statement: bool) -> bytes:
+        if rule.mode != "ordered":
+            if not nodes.map(find_list_rule).are_equal():
+                raise Unmergeable("order", "one side added an entry whose place matters, and both changed the list")
+            lists = nodes.map(lambda node: split_list(node, rule))
+            if rule.mode != "keywords" or lists.map(_list_positional).are_equal():
+                return merge_unordered(self, lists, rule)
+        if (merged := self._merge_by_lines(nodes)) is not None:
+            return merged
+        lists = nodes.map(lambda node: split_list(node, ListRule("ordered", rule.separator)))
+        return merge_ordered(self, lists, rule.separator, in_statement=in_statement)
+
+    def _merge_fixed_shape(self, nodes: Three[MergeNode], *, in_statement: bool) -> bytes:
+        """A declaration is tried by child and then by lines, anything else by lines and then by child."""
+        in_statement = in_statement or not _has_independent_children(nodes)
+        if in_statement and (merged := self._merge_by_lines(nodes)) is not None:
+            return merged
+        try:
+            if not _has_matchable_children(nodes):
+                raise refuse_node(nodes.base)
+            return merge_children(self, nodes, in_statement=in_statement)
+        except Unmergeable as refusal:
+            # Of an element that both sides added in different places, the lines would keep both versions.
+            if in_statement or refusal.kind == "both_added" or (merged := self._merge_by_lines(nodes)) is None:
+                raise
+            return merged
+
+    def _merge_by_lines(self, nodes: Three[MergeNode]) -> bytes | None:
+        texts = nodes.map(lambda node: node.text)
+        if b"\n" not in texts.base:
+            return None
+        merged = merge_lines(texts)
+        if merged is not None or nodes.base.language in {"markdown", "yaml", "sql"}:
+            return merged
+        # The first line gets its indentation back, unless the node starts within that line.
+        prefixes = nodes.map(lambda node: None if node.line_prefix.strip() else node.line_prefix)
+        prefix = prefixes.base or b""
+        merged = merge_wrapped(texts.map(lambda text: prefix + text)) if prefixes.are_equal() else None
+        if merged is None or not merged.startswith(prefix):
+            return None
+        self.has_shifted_lines = True
+        return merged.removeprefix(prefix)
+
+    def _merge_leading(self, elements: Three[ListElement]) -> bytes:
+        """The comments and attributes above an element: as text, else one by one, as for Rust's `derive`."""
+        try:
+            return _merge_attached(elements.map(lambda each: each.main.source[each.start : each.main.start]))
+        except Unmergeable:
+            leading = elements.map(lambda each: each.nodes[: each.nodes.index(each.main)])
+            keyed = leading.map(_key_annotations)
+            order = keyed.map(list).merge_trivially()
+            if order is None or keyed.base.keys() - order:
+                raise
+        longer: VersionName = "ours" if list(keyed.ours) == order else "theirs"
+        parts = []
+        for key, (node, following) in zip(order, pairwise(elements.get(longer).nodes), strict=False):
+            if key in keyed.base:
+                parts.append(self.merge_nodes(Three(*(version[key] for version in keyed))))
+            elif all(version.get(key, node).text == node.text for version in keyed):
+                parts.append(node.text)
+            elif united := unite_sets(keyed.ours[key], keyed.theirs[key]):
+                parts.append(united)
+            else:
+                raise Unmergeable("both_added", "both sides added the same attribute, differently")
+            parts.append(node.source[node.end : following.start])
+        return b"".join(parts)
+
+
+class SettlingMerger(TreeMerger):
+    """A merge that goes on where `clean` refuses: it takes `winner` there and records the refusal."""
+
+    def __init__(self, clean: TreeMerger, winner: VersionName) -> None:
+        super().__init__()
+        self._clean = clean
+        self._winner: VersionName = winner
+        self.refusals: list[tuple[Unmergeable, Places]] = []
+
+    def merge_nodes(self, nodes: Three[MergeNode], *, in_statement: bool = False) -> bytes:
+        # The clean merge comes first because a rule further up may succeed where one further down refuses.
+        try:
+            return self._clean.merge_nodes(nodes, in_statement=in_statement)
+        except Unmergeable:
+            return self._settle_nodes(nodes, in_statement=in_statement)
+
+    def settle(self, refusal: Unmergeable, places: Places) -> VersionName:
+        self.refusals.append((refusal, places))
+        return self._winner
+
+    def _settle_nodes(self, nodes: Three[MergeNode], *, in_statement: bool) -> bytes:
+        try:
+            return self._apply_rules(nodes, in_statement=in_statement)
+        except Unmergeable as refusal:
+            winner = self.settle(refusal, nodes.map(lambda node: [node]))
+        texts = nodes.map(lambda node: node.text)
+        # If the lines merge cleanly, they do not show the conflict: then it is the whole node.
+        return settle_lines(texts, winner) if merge_lines(texts) is None else texts.get(winner)
+
+
+def _has_independent_children(nodes: Three[MergeNode]) -> bool:
+    base = nodes.base
+    if base.language == "python" and base.kind == "attribute":  # `a.b`, where other grammars mean an annotation.
+        return False
+    if base.kind == "arrow_function":
+        return base.find_child("statement_block") is not None
+    # Nothing tells a renamed key from another key with the same plain value.
+    if read_scalar(base) and not nodes.map(lambda node: node.children[0].text.strip(b"\"'")).are_equal():
+        return False
+    return base.kind in MERGED_BY_CHILD
+
+
+def _has_matchable_children(nodes: Three[MergeNode]) -> bool:
+    counts = nodes.map(lambda node: len(node.children))
+    if nodes.base.language == "markdown":  # Only its top sections, and they are known only by their place.
+        return nodes.base.parent is None and counts.are_equal() and all(counts)
+    return nodes.base.language != "sql" and all(counts)
+
+
+def _differ_only_in_layout(ours: MergeNode, theirs: MergeNode) -> bool:
+    return (
+        ours.language not in {"python", "yaml", "markdown"}
+        and strip_layout(ours.text) == strip_layout(theirs.text)
+        and read_structure(ours) == read_structure(theirs)
+    )
+
+
+def _list_positional(arguments: ElementList) -> list[bytes]:
+    return [element.text for element in arguments.elements if not is_keyword_argument(element.main)]
+
+
+def _key_annotations(nodes: list[MergeNode]) -> dict[tuple[bytes, int, int], MergeNode]:
+    """Comments and attributes by their name, by how many have that name, and by their place among those."""
+    names = [read_name(node.find_child("attribute")) or node.kind.encode() for node in nodes]
+    return {(name, names.count(name), names[:place].count(name)): nodes[place] for place, name in enumerate(names)}
+
+
+def _merge_attached(texts: Three[bytes]) -> bytes:
+    base, *sides = texts.map(strip_layout)
+    merged = merge_layout(texts) if base in sides else merge_lines(texts)
+    if merged is None:
+        raise Unmergeable("both_changed", "both sides changed the same comment or attribute")
+    return merged

@@ -1,0 +1,126 @@
+"""Syntax nodes as the merge sees them: strings and comments are atoms, and no node ends in blank lines."""
+
+import re
+from bisect import bisect_right
+from collections.abc import Iterator, Sequence
+
+from tree_sitter import Node
+
+from cortex.code.merge.deadline import check_deadline
+from cortex.code.merge.tree.comments import adopts_comments, find_overrun_comments, starts_line
+from cortex.code.merge.tree.kinds import COMMENTS
+from cortex.code.syntax.parsing import parse_source
+
+_VERBATIM_KIND = re.compile(r"string(?!_array)|char|heredoc|template_substitution|regex|text|content|scalar")
+_COMPOSITE_STRINGS = ("concatenated_string", "template_string", "string_array", "interpolated")
+_SPACE = re.compile(rb"\s+")
+_MISPLACING_COMMENTS = ("python", "ruby", "yaml", "toml")
+
+
+class MergeNode:
+    """A node of one version's tree. `field` is its role in the parent; children are made on first use."""
+
+    __slots__ = ("_adopted", "_children", "end", "field", "kind", "language", "parent", "raw", "source", "start")
+
+    def __init__(
+        self, raw: Node, source: bytes, language: str, parent: "MergeNode | None" = None, field: str | None = None
+    ) -> None:
+        self.raw, self.source, self.language, self.parent, self.field = raw, source, language, parent, field
+        self.kind, self.start, self.end = raw.type, raw.start_byte, raw.end_byte
+        self._children: list[MergeNode] | None = None
+        self._adopted: Sequence[Node] = ()
+        if source[self.end - 1 : self.end] == b"\n" and not _VERBATIM_KIND.search(self.kind):
+            self.end = self.start + len(self.text.rstrip(b" \t\r\n") or self.text)
+
+    @property
+    def text(self) -> bytes:
+        return self.source[self.start : self.end]
+
+    @property
+    def is_comment(self) -> bool:
+        return self.kind in COMMENTS
+
+    @property
+    def is_code(self) -> bool:
+        """Whether it is neither punctuation, a keyword nor a comment."""
+        return self.raw.is_named and not self.is_comment
+
+    @property
+    def line_prefix(self) -> bytes:
+        """What stands before the node on its first line."""
+        return self.source[self.source.rfind(b"\n", 0, self.start) + 1 : self.start]
+
+    @property
+    def following_space(self) -> bytes:
+        """The white space behind the node."""
+        match = _SPACE.match(self.source, self.end)
+        return match[0] if match else b""
+
+    @property
+    def children(self) -> list["MergeNode"]:
+        if self._children is None:
+            self._children = list(self._read_children()) if self.raw.child_count and not self._is_atom() else []
+            if self._children and self.language in _MISPLACING_COMMENTS:
+                self._children = self._move_comments(self._children)
+        return self._children
+
+    def find_field(self, *fields: str) -> "MergeNode | None":
+        """The child in the first of these fields that the node has."""
+        return next((child for field in fields for child in self.children if child.field == field), None)
+
+    def read_field(self, *fields: str) -> bytes:
+        child = self.find_field(*fields)
+        return child.text if child else b""
+
+    def find_child(self, kind: str) -> "MergeNode | None":
+        return next((child for child in self.children if child.kind == kind), None)
+
+    def list_ancestors(self) -> Iterator["MergeNode"]:
+        node = self.parent
+        while node:
+            yield node
+            node = node.parent
+
+    def descend_to(self, offset: int) -> Iterator["MergeNode"]:
+        """The descendants that contain a byte, outermost first."""
+        node = self
+        while place := bisect_right(node.children, offset, key=lambda child: child.start):
+            node = node.children[place - 1]
+            if offset >= node.end:
+                return
+            yield node
+
+    def adopt_comment(self, comment: Node) -> None:
+        """Make the comment above the node its first child. Only before the children are read."""
+        self._adopted, self.start = [comment, *self._adopted], comment.start_byte
+
+    def _is_atom(self) -> bool:
+        is_string = "string" in self.kind and not self.kind.startswith(_COMPOSITE_STRINGS) and self.language != "yaml"
+        return is_string or "comment" in self.kind
+
+    def _read_children(self) -> Iterator["MergeNode"]:
+        check_deadline()
+        yield from (MergeNode(raw, self.source, self.language, self) for raw in self._adopted)
+        cursor = self.raw.walk()
+        has_next = cursor.goto_first_child()
+        while has_next:
+            if (raw := cursor.node) and raw.end_byte > raw.start_byte:
+                yield MergeNode(raw, self.source, self.language, self, cursor.field_name)
+            has_next = cursor.goto_next_sibling()
+
+    def _move_comments(self, parsed: list["MergeNode"]) -> list["MergeNode"]:
+        """Make a comment above a member or key its sibling, as the grammars of other languages do."""
+        children: list[MergeNode] = []
+        for child in parsed:
+            if child.raw.type == "block_mapping" or adopts_comments(child.raw):
+                while children and children[-1].is_comment and starts_line(children[-1].raw, self.source):
+                    child.adopt_comment(children.pop().raw)
+            overrun = find_overrun_comments(child.raw, self.source)
+            if child.end > (end := min([self.end, *(comment.start_byte for comment in overrun)])):
+                child.end = child.start + len(self.source[child.start : end].rstrip())
+            children += [child, *(MergeNode(raw, self.source, self.language, self) for raw in overrun)]
+        return [child for child in children if child.start < self.end]
+
+
+def parse_root(source: bytes, language: str) -> MergeNode:
+    return MergeNode(parse_source(source, language, check_deadline()).root_node, source, language)

@@ -1,0 +1,95 @@
+"""Merges a file with conflicts three times: with the base, ours and theirs winning them.
+
+The three variants agree on all that merged, so their differences are exactly the conflicts.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from cortex.code.merge.diff import find_edits, settle_lines, split_lines
+from cortex.code.merge.gates.integrity import check_indentation, check_syntax, check_tokens
+from cortex.code.merge.tokens import compile_word, count_tokens
+from cortex.code.merge.tree.context import Places
+from cortex.code.merge.tree.merger import SettlingMerger, TreeMerger
+from cortex.code.merge.tree.nodes import MergeNode, parse_root
+from cortex.code.merge.versions import VERSION_NAMES, Three, Unmergeable
+
+# Each round can find one more duplicate.
+_ROUNDS_MAX = 8
+
+
+@dataclass(frozen=True)
+class MergeVariants:
+    """The three results, and why they differ: refusals of gates, refusals of rules, and one for anything else."""
+
+    texts: Three[bytes]
+    general_refusal: Unmergeable | None = None
+    gate_refusals: Sequence[Unmergeable] = ()
+    rule_refusals: Sequence[tuple[Unmergeable, Places]] = ()
+
+
+def build_line_variants(texts: Three[bytes], refusal: Unmergeable | None = None) -> MergeVariants:
+    """Variants by lines alone. If the lines merge although the file was refused, every change is a conflict."""
+    variants = VERSION_NAMES.map(lambda winner: settle_lines(texts, winner))
+    return MergeVariants(texts if refusal and variants.ours == variants.theirs else variants, refusal)
+
+
+def build_variants(roots: Three[MergeNode], merger: TreeMerger, refusals: list[Unmergeable]) -> MergeVariants:
+    """Variants of a file that was refused for these reasons. The variants of the sides always differ."""
+    texts = roots.map(lambda root: root.source)
+    gate_refusals = [refusal for refusal in refusals if refusal.subject]
+    for _ in range(_ROUNDS_MAX):
+        inputs = _withhold_changes(texts, gate_refusals)
+        try:
+            variants = _settle_trees(roots, inputs, merger, gate_refusals)
+        except Unmergeable as refusal:
+            if refusal.subject and all(refusal.subject != known.subject for known in gate_refusals):
+                gate_refusals.append(refusal)
+                continue
+            variants = MergeVariants(Three(*map(settle_lines, inputs, VERSION_NAMES)), None, gate_refusals)
+        if variants.texts.ours != variants.texts.theirs:
+            return variants
+        break
+    return MergeVariants(texts, refusals[0], gate_refusals)
+
+
+def _withhold_changes(texts: Three[bytes], refusals: list[Unmergeable]) -> Three[Three[bytes]]:
+    """The inputs of each variant: a side that loses goes without its edits that contain what a gate refused."""
+    base, ours, theirs = texts
+    losing_ours, losing_theirs = (_revert_edits(base, side, refusals) for side in (ours, theirs))
+    return Three(
+        base=Three(base, losing_ours, losing_theirs),
+        ours=Three(base, ours, losing_theirs),
+        theirs=Three(base, losing_ours, theirs),
+    )
+
+
+def _revert_edits(base: bytes, side: bytes, refusals: list[Unmergeable]) -> bytes:
+    if not refusals:
+        return side
+    patterns = [compile_word(line.strip()) for each in refusals for line in split_lines(each.subject) if line.strip()]
+    old_lines, lines = split_lines(base), split_lines(side)
+    for old, new in reversed(list(find_edits(old_lines, lines))):
+        edit = b"\n".join(old_lines[old] + lines[new])
+        if any(pattern.search(edit) for pattern in patterns):
+            lines[new] = old_lines[old]
+    return b"\n".join(lines)
+
+
+def _settle_trees(
+    roots: Three[MergeNode], inputs: Three[Three[bytes]], clean: TreeMerger, gate_refusals: list[Unmergeable]
+) -> MergeVariants:
+    """Variants by the tree merge. Raises Unmergeable if what it merged around the conflicts fails a gate."""
+    parsed = {root.source: root for root in roots}
+    parsed |= {text: parse_root(text, roots.base.language) for text in inputs.base if text not in parsed}
+    mergers = VERSION_NAMES.map(lambda winner: SettlingMerger(clean, winner))
+    variants = VERSION_NAMES.map(lambda name: mergers.get(name).merge_roots(inputs.get(name).map(parsed.__getitem__)))
+    for text in (variants.ours, variants.theirs):
+        check_syntax(roots, text)
+        if not clean.has_shifted_lines:
+            check_indentation(roots, text)
+    # What merged is in all three variants, so this sum has each change of either side once.
+    tokens = count_tokens(variants.ours + variants.theirs)
+    tokens.subtract(count_tokens(variants.base))
+    check_tokens(roots.map(lambda root: root.source), tokens)
+    return MergeVariants(variants, None, gate_refusals, mergers.ours.refusals + mergers.theirs.refusals)

@@ -1,0 +1,165 @@
+"""The content of a file that both sides kept, wherever each has put it."""
+
+import posixpath
+from collections.abc import Callable
+from functools import partial
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from cortex.code.merge.resolution import resolve_by_choice, resolve_with_text
+from cortex.code.merge.results import FileMerge, MergeConflict, Side
+from cortex.code.merge.versions import Three
+from cortex.code.merge.worktree.decisions import MergeDecisions, show_content, show_files
+from cortex.code.merge.worktree.drafts import read_available, read_shareable
+from cortex.code.merge.worktree.file_merger import FileMerger
+from cortex.code.merge.worktree.merge_orders import MergeOrder
+from cortex.code.trees import paths
+from cortex.code.trees.blobs import hash_blob
+from cortex.code.trees.model import LINK, FileEntry
+from cortex.code.trees.tree import Tree
+from cortex.code.units import MODULE_UNIT
+from cortex.code.workspaces.workspace import Workspace
+
+# In these languages the files of a folder see each other's names without imports.
+_PACKAGE_SUFFIXES = (".go", ".java", ".kt", ".cs")
+
+
+class MergedContent(NamedTuple):
+    """An entry of the merged tree, and how to read it."""
+
+    entry: FileEntry
+    read: Callable[[], bytes]
+
+
+class ContentMerger:
+    """Merges files of three trees. `places` is a file's path in each tree. Where a conflict is open, ours stays."""
+
+    def __init__(self, workspace: Workspace, trees: Three[Tree], files: FileMerger, decisions: MergeDecisions) -> None:
+        self.trees = trees
+        self.decisions = decisions
+        self.warnings: list[str] = []
+        self._workspace = workspace
+        self._files = files
+
+    def list_entries(self, places: Three[str | None]) -> Three[FileEntry | None]:
+        """The file's entry in each tree."""
+        return Three(*(tree.files[path] if path else None for tree, path in zip(self.trees, places, strict=True)))
+
+    def take_side(self, places: Three[str | None], side: Side) -> MergedContent:
+        """The file as one side has it."""
+        tree, path = self.trees.get(side), places.get(side)
+        assert path is not None
+        return MergedContent(tree.files[path], partial(tree.read, path))
+
+    def choose_side(self, places: Three[str | None], kind: str, reason: str) -> Side:
+        """The winner of a conflict over the whole file."""
+        path, subject = places.theirs or places.ours or "", (places, self.list_entries(places))
+        resolution = self.decisions.decide(path, kind, reason, subject, **show_files(self.trees, places))
+        return "theirs" if resolution and resolution.choice == "theirs" else "ours"
+
+    def merge(self, path: str, places: Three[str | None]) -> MergedContent:
+        """The merged content and mode of the file that will be at `path`."""
+        entries = self.list_entries(places)
+        if entry := entries.merge_trivially():
+            return self.take_side(places, "ours" if entry == entries.ours else "theirs")
+        modes = entries.map(lambda entry: entry.mode if entry else 0)
+        blobs = entries.map(lambda entry: entry.blob if entry else "")
+        if LINK in modes:
+            return self._take_winner(places, "link", "both sides changed a path that is or was a symbolic link")
+        mode = modes.merge_trivially() or modes.get(
+            self.choose_side(places, "mode", "both sides added the file, and only one made it executable")
+        )
+        if blob := blobs.merge_trivially():
+            merged = self.take_side(places, "ours" if blob == blobs.ours else "theirs")
+        else:
+            merged = self._merge_bytes(path, places)
+        return MergedContent(FileEntry(merged.entry.blob, mode), merged.read)
+
+    def _take_winner(self, places: Three[str | None], kind: str, reason: str) -> MergedContent:
+        return self.take_side(places, self.choose_side(places, kind, reason))
+
+    def _merge_bytes(self, path: str, places: Three[str | None]) -> MergedContent:
+        base, ours, theirs = map(read_shareable, self.trees, places)
+        if ours is None or theirs is None or (places.base and base is None):
+            if (content := self._merge_unshown(path, places)) is not None:
+                return self._wrap(content)
+            reason = "both sides changed the file, and a version of it is too large, secret or no longer kept"
+            return self._take_winner(places, "unreadable", reason)
+        merge = self._run_merger(MergeOrder(path, base or b"", ours, theirs))
+        if merge is None:
+            return self._take_winner(places, "limit", "the merge of the file ran out of time or memory")
+        if merge.conflicts and merge.conflicts[0].kind == "binary":
+            return self._take_winner(places, "binary", merge.conflicts[0].reason)
+        self.warnings += [f"{path}: {one.message}" for one in merge.warnings]
+        if self.decisions.strategy == "manual" and not merge.conflicts:
+            return self._review(path, places, merge)
+        for conflict in merge.conflicts:
+            merge = self._settle(path, merge, conflict)
+        return self._wrap(merge.content)
+
+    def _merge_unshown(self, path: str, places: Three[str | None]) -> bytes | None:
+        """Merge a secrets file, if that needs no decision. Conflicts and warnings would quote it."""
+        base, ours, theirs = map(read_available, self.trees, places)
+        if base is None or ours is None or theirs is None or self.decisions.strategy == "manual":
+            return None
+        merge = self._files.merge(MergeOrder(path, base, ours, theirs))
+        return merge.content if merge and not (merge.conflicts or merge.warnings) else None
+
+    def _run_merger(self, order: MergeOrder) -> FileMerge | None:
+        merge = self._files.merge(order)
+        if merge and order.path.endswith(_PACKAGE_SUFFIXES) and any(one.kind == "reference" for one in merge.conflicts):
+            return self._files.merge(replace(order, package_names=self._list_package_names(order.path)))
+        return merge
+
+    def _list_package_names(self, path: str) -> tuple[str, ...]:
+        """The top-level names of the changed files beside `path`: a definition may have moved there."""
+        folder, suffix = paths.parent(path), posixpath.splitext(path)[1]
+        return tuple(
+            unit.name
+            for tree in (self.trees.ours, self.trees.theirs)
+            for other, entry in tree.files.items()
+            if other != path and other.endswith(suffix) and paths.parent(other) == folder
+            if entry != self.trees.base.files.get(other)
+            for unit in self._workspace.units_of(tree, other, entry.blob)
+            if unit.parent == MODULE_UNIT and unit.kind != "method"
+        )
+
+    def _settle(self, path: str, merge: FileMerge, conflict: MergeConflict) -> FileMerge:
+        texts = {name: getattr(conflict, name) for name in ("base", "ours", "theirs", "proposal")}
+        resolution = self.decisions.decide(
+            path,
+            conflict.kind,
+            conflict.reason,
+            (conflict.base_lines.start, texts),
+            unit=conflict.unit,
+            line=conflict.theirs_lines.start,
+            choices=(*(name for name, text in texts.items() if text is not None), "text"),
+            **texts,
+        )
+        if resolution is None:
+            return resolve_by_choice(merge, conflict.number, "ours")
+        if resolution.choice == "text":
+            return resolve_with_text(merge, conflict.number, resolution.text or "")
+        assert resolution.choice != "accept"
+        return resolve_by_choice(merge, conflict.number, resolution.choice)
+
+    def _review(self, path: str, places: Three[str | None], merge: FileMerge) -> MergedContent:
+        resolution = self.decisions.decide(
+            path,
+            "manual",
+            "both sides changed the file; the proposal has both edits",
+            self.list_entries(places),
+            proposal=show_content(merge.content),
+            choices=("ours", "theirs", "proposal", "text"),
+            **show_files(self.trees, places),
+        )
+        if resolution and resolution.text is not None:
+            return self._wrap(merge.text_format.encode(resolution.text.replace("\r\n", "\n")))
+        if resolution and resolution.choice == "proposal":
+            return self._wrap(merge.content)
+        return self.take_side(places, "theirs" if resolution and resolution.choice == "theirs" else "ours")
+
+    def _wrap(self, content: bytes | None) -> MergedContent:
+        assert content is not None, "every conflict of the file was settled"
+        return MergedContent(FileEntry(hash_blob(content, self._workspace.trees.algorithm)), lambda: content)

@@ -1,0 +1,90 @@
+"""The gate against new lines that rely on a key or a signature which the other side changed in another file."""
+
+import posixpath
+import re
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+
+from cortex.code.answers.inquiry import Inquiry
+from cortex.code.merge.results import Side
+from cortex.code.merge.worktree.decisions import MergeDecisions
+from cortex.code.merge.worktree.drafts import read_shareable
+from cortex.code.merge.worktree.file_merger import FileMerger
+from cortex.code.merge.worktree.merge_orders import UseCheckOrder
+from cortex.code.merge.worktree.trees import OTHER_SIDE, MergedTree
+from cortex.code.trees.tree import Tree
+
+_DATA_SUFFIXES = (".json", ".yaml", ".yml", ".toml")
+# In these languages the files of one folder use each other without an import.
+_PACKAGE_SUFFIXES = (".go", ".java", ".kt", ".cs")
+_READ = re.compile(r"""["'`]([^"'`\s]+)["'`]|[.:](\w+)""")
+
+
+def check_contracts(
+    merger: FileMerger,
+    side: Inquiry,
+    tree: Tree,
+    merged: MergedTree,
+    user: Side,
+    new_lines: Mapping[str, set[str]],
+    decisions: MergeDecisions,
+) -> None:
+    """Add a conflict for each new line of `user`, whose tree `side` indexes, that the merged tree no longer fits."""
+    changed = {
+        place: file.path
+        for file in merged.files
+        if (place := file.places.get(user)) and file.path and tree.files[place] != merged.tree.files.get(file.path)
+    }
+    for file in merged.files if changed else ():
+        place = file.places.get(user)
+        if not (place and file.path) or file.path not in new_lines or place not in side.view.sources:
+            continue
+        kept = (read_shareable(merged.tree, file.path) or b"").decode(errors="replace").split("\n")
+        wanted = new_lines[file.path].intersection(map(str.strip, kept))
+        lines = {
+            number: text for number, text in enumerate(map(str.strip, side.read_lines(place)), 1) if text in wanted
+        }
+        for order in _plan_checks(side, tree, merged.tree, place, lines, changed):
+            broken = merger.check_uses(order)
+            if broken is None:
+                reason = f"its uses of {order.path} could not be checked"
+                decisions.decide(file.path, "limit", reason, (order.path, merged.tree.revision), choices=("accept",))
+            by_line = dict(sorted(broken or [], reverse=True))
+            for change, line in {change: line for line, change in by_line.items()}.items():  # the first use of each
+                reason = (
+                    f"{OTHER_SIDE[user]} {change} in {order.path}, and {user} has a new use that needs the old form"
+                )
+                details = {"line": line, user: f"{lines[line]}\n"}
+                decisions.decide(file.path, "reference", reason, (reason, lines[line]), choices=("accept",), **details)
+
+
+def _plan_checks(
+    side: Inquiry, tree: Tree, merged: Tree, path: str, lines: Mapping[int, str], changed: Mapping[str, str]
+) -> Iterator[UseCheckOrder]:
+    """One order for each changed file that the lines call, or from which they may read a key."""
+    content = read_shareable(tree, path)
+    if content is None or not lines:
+        return
+    calls = defaultdict[str, set[tuple[int, str]]](set)
+    for edge in side.ask(side.resolver.calls_in, path):
+        if edge.target and edge.target.path in changed and edge.certainty == "certain" and edge.line in lines:
+            calls[edge.target.path].add((edge.line, side.locate(edge.target).qualified_name))
+    imported = {edge.target.path for edge in side.ask(side.resolver.imports, path) if edge.target}
+    words = {(quoted or dotted).encode() for text in lines.values() for quoted, dotted in _READ.findall(text)}
+    for other, merged_path in changed.items():
+        if other == path or not (other in calls or other in imported or _uses_without_import(path, content, other)):
+            continue
+        before, after = read_shareable(tree, other), read_shareable(merged, merged_path)
+        if before and after and (other in calls or any(_count(word, before) > _count(word, after) for word in words)):
+            yield UseCheckOrder(other, before, after, path, content, tuple(lines), tuple(sorted(calls.get(other, ()))))
+
+
+def _count(word: bytes, content: bytes) -> int:
+    return len(re.findall(rb"(?<!\w)%b(?!\w)" % re.escape(word), content)) if word in content else 0
+
+
+def _uses_without_import(path: str, content: bytes, other: str) -> bool:
+    if other.endswith(_DATA_SUFFIXES):
+        return posixpath.basename(other).encode(errors="replace") in content
+    is_package = path.endswith(_PACKAGE_SUFFIXES) and other.endswith(_PACKAGE_SUFFIXES)
+    return is_package and posixpath.dirname(path) == posixpath.dirname(other)

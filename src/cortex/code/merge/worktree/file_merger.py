@@ -1,0 +1,61 @@
+"""Merging single files in a child process, with a memory of recent results."""
+
+import hashlib
+import subprocess
+from collections.abc import Callable
+from contextlib import suppress
+from weakref import WeakKeyDictionary
+
+import msgspec
+
+from cortex.code.index.child_process import ask_child, start_child
+from cortex.code.merge.results import FileMerge
+from cortex.code.merge.worktree.merge_orders import MERGER_MODULE, MergeOrder, UseCheckOrder
+from cortex.code.workspaces.workspace import Workspace
+
+_REMEMBERED_BYTES_MAX = 4 << 20
+
+# The preview, each resolution and the merge itself all merge the same files.
+_answers: WeakKeyDictionary[Workspace, dict[bytes, bytes]] = WeakKeyDictionary()
+
+
+class FileMerger:
+    """The merger process of one job, started when it is needed. Close it."""
+
+    def __init__(self, workspace: Workspace, check_cancelled: Callable[[], None]) -> None:
+        self._answers = _answers.setdefault(workspace, {})
+        self._check_cancelled = check_cancelled
+        self._process: subprocess.Popen[bytes] | None = None
+
+    def merge(self, order: MergeOrder) -> FileMerge | None:
+        """None if the process ran out of time or memory over this file."""
+        answer = self._ask(order)
+        return msgspec.msgpack.decode(answer, type=FileMerge) if answer else None
+
+    def check_uses(self, order: UseCheckOrder) -> list[tuple[int, str]] | None:
+        """The broken lines, each with the change that breaks it. None if the process ran out of time or memory."""
+        answer = self._ask(order)
+        return msgspec.msgpack.decode(answer, type=list[tuple[int, str]]) if answer else None
+
+    def _ask(self, order: MergeOrder | UseCheckOrder) -> bytes | None:
+        self._check_cancelled()
+        request = msgspec.msgpack.encode(order)
+        key = hashlib.blake2b(request).digest()
+        answer = self._answers.get(key)
+        if answer is None:
+            self._process = self._process or start_child(MERGER_MODULE)
+            answer = ask_child(self._process, request)
+            if not answer:
+                self.close()
+                return None
+            self._answers[key] = answer
+            if sum(map(len, self._answers.values())) > _REMEMBERED_BYTES_MAX:
+                self._answers.clear()
+        return answer
+
+    def close(self) -> None:
+        """End the process."""
+        if self._process is not None:
+            with suppress(OSError), self._process:  # closing the pipe fails if a file was not sent in full
+                self._process.kill()
+            self._process = None

@@ -1,0 +1,50 @@
+"""The process that merges single files. It ends itself if a grammar's scanner hangs, which no deadline can stop."""
+
+import os
+import sys
+
+import msgspec
+
+from cortex.code.index.frames import read_frame, write_frame
+from cortex.code.index.process_limits import limit_memory, limit_time
+from cortex.code.merge.file import merge_file
+from cortex.code.merge.gates.contracts import find_broken_uses
+from cortex.code.merge.gates.outline import Outline
+from cortex.code.merge.tree.nodes import parse_root
+from cortex.code.merge.worktree.merge_orders import MergeOrder, UseCheckOrder
+from cortex.code.syntax.detection import detect_language
+
+MEMORY_BYTES_MAX = 1 << 30
+
+
+def serve() -> None:
+    """Answer orders on standard input until it is closed."""
+    answers = os.fdopen(os.dup(1), "wb")
+    os.dup2(2, 1)  # a grammar's scanner may print
+    limit_own_memory()
+    while request := read_frame(sys.stdin.buffer):
+        write_frame(answers, answer_order(msgspec.msgpack.decode(request, type=MergeOrder | UseCheckOrder)))
+
+
+def limit_own_memory() -> None:
+    """Call it once, before the first order."""
+    limit_memory(MEMORY_BYTES_MAX)
+
+
+def answer_order(order: MergeOrder | UseCheckOrder) -> bytes:
+    """Return the encoded result. Call it only in a child process: the time limit ends the process."""
+    limit_time(2 * order.seconds_max)  # the merge's own limit comes first where it can
+    result = merge_file(**msgspec.structs.asdict(order)) if isinstance(order, MergeOrder) else _check_uses(order)
+    return msgspec.msgpack.encode(result)
+
+
+def _check_uses(order: UseCheckOrder) -> list[tuple[int, str]]:
+    language, user_language = detect_language(order.path, order.before), detect_language(order.user_path, order.user)
+    if language is None or user_language is None:
+        return []
+    before, after = (Outline(parse_root(text, language)) for text in (order.before, order.after))
+    return list(find_broken_uses(before, after, parse_root(order.user, user_language), order.lines, order.calls))
+
+
+if __name__ == "__main__":
+    serve()

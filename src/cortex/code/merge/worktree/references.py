@@ -1,0 +1,170 @@
+"""The gates on a merged tree: what worked on one side must not be broken by the other's changes to other files."""
+
+import posixpath
+import time
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+from contextlib import closing
+from typing import NamedTuple
+
+from cortex.code.answers.changes import find_dangling_uses, list_unit_changes
+from cortex.code.answers.inquiry import Inquiry, file_unit
+from cortex.code.index.view import IndexedTree
+from cortex.code.merge.results import Side
+from cortex.code.merge.versions import Three
+from cortex.code.merge.worktree.contracts import check_contracts
+from cortex.code.merge.worktree.decisions import MergeDecisions, show_content
+from cortex.code.merge.worktree.drafts import DraftTree, read_available
+from cortex.code.merge.worktree.file_merger import FileMerger
+from cortex.code.merge.worktree.migrations import check_migrations
+from cortex.code.merge.worktree.trees import OTHER_SIDE, MergedTree, TrackedFile
+from cortex.code.resolve.edges import CodeEdge
+from cortex.code.trees.tree import Tree
+from cortex.code.units import MODULE_UNIT, UnitId
+from cortex.code.worker.context import JobContext
+from cortex.code.workspaces.access import OpenedTree
+from cortex.code.workspaces.workspace import Workspace
+
+CHECK_SECONDS_MAX = 120
+
+
+class _BrokenUse(NamedTuple):
+    """A line of the merged tree, written by `user`, and the address of what it can no longer reach."""
+
+    source: UnitId
+    line: int
+    user: Side
+    address: str
+
+
+def check_merged_tree(
+    ctx: JobContext, workspace: Workspace, trees: Three[Tree], merged: MergedTree, decisions: MergeDecisions
+) -> None:
+    """Add a conflict for each new use of something that the other side removed, and for each new syntax error."""
+    if merged.tree.revision in {trees.ours.revision, trees.theirs.revision}:
+        return
+    check_migrations(trees, merged.tree, decisions)
+    result = _open_inquiry(ctx, workspace, merged.tree)
+    sides = {side: _open_inquiry(ctx, workspace, trees.get(side)) for side in OTHER_SIDE}
+    _check_syntax(result, sides, merged.files, decisions)
+    first_uses: dict[tuple[str, str], _BrokenUse] = {}
+    for user, inquiry in sides.items():
+        new_lines = {
+            file.path: lines for file in merged.files if file.path and (lines := _list_new_lines(trees, file, user))
+        }
+        with closing(FileMerger(workspace, ctx.check_cancelled)) as merger:
+            check_contracts(merger, inquiry, trees.get(user), merged, user, new_lines, decisions)
+        uses = [*_find_lost_edges(result, inquiry, merged.files, user, new_lines)]
+        uses += _find_removed_names(result, trees, merged.files, user, new_lines)
+        for use in uses:
+            first_uses.setdefault((use.source.path, use.address), use)
+    for (path, address), use in sorted(first_uses.items()):
+        text, unit = _read_line(result, path, use.line), result.locate(use.source).qualified_name
+        reason = f"{use.user} has a new use of {address}, which {OTHER_SIDE[use.user]} removed or moved"
+        details = {"unit": unit, "line": use.line, use.user: f"{text}\n"}
+        decisions.decide(path, "reference", reason, (address, text), choices=("accept",), **details)
+    if any(inquiry.partial or inquiry.view.tree.unindexed for inquiry in (result, *sides.values())):
+        reason = "not all references of the merged tree could be checked"
+        decisions.decide(".", "limit", reason, merged.tree.revision, choices=("accept",))
+
+
+def _open_inquiry(ctx: JobContext, workspace: Workspace, tree: Tree) -> Inquiry:
+    """The view is not the workspace's, where it would push out the caches of the trees that agents ask about."""
+    view = IndexedTree(workspace.record.name, DraftTree(tree), workspace.indexer)
+    view.catch_up(ctx.progress, None)
+    return Inquiry(OpenedTree(workspace, view, ""), time.monotonic() + CHECK_SECONDS_MAX, ctx.check_cancelled)
+
+
+def _check_syntax(
+    result: Inquiry, sides: dict[Side, Inquiry], files: list[TrackedFile], decisions: MergeDecisions
+) -> None:
+    """The merge of a file checks its own result, but not what resolutions made of it."""
+    for file in files:
+        was_broken = any(file.places.get(side) in inquiry.view.syntax_errors for side, inquiry in sides.items())
+        if file.path in result.view.syntax_errors and not was_broken:
+            line, entry = result.view.syntax_errors[file.path], result.view.files[file.path]
+            reason = "as resolved, the file has a syntax error that neither side has"
+            decisions.decide(file.path, "broken", reason, entry, line=line, choices=("accept",))
+
+
+def _list_new_lines(trees: Three[Tree], file: TrackedFile, side: Side) -> set[str]:
+    """The stripped lines that a side added to a file."""
+    before, after = file.places.base, file.places.get(side)
+    if after is None or (before and trees.base.files[before] == trees.get(side).files[after]):
+        return set()
+    old, new = (
+        Counter(map(str.strip, (show_content(read_available(tree, path)) or "").split("\n")))
+        for tree, path in ((trees.base, before), (trees.get(side), after))
+    )
+    return set(new - old)
+
+
+def _find_lost_edges(
+    result: Inquiry, side: Inquiry, files: list[TrackedFile], user: Side, new_lines: dict[str, set[str]]
+) -> Iterator[_BrokenUse]:
+    """New imports and calls that resolve on their own side and not in the merged tree: moved modules, lost exports."""
+    for file in files:
+        place = file.places.get(user)
+        if place is None or file.path not in new_lines or file.path not in result.view.sources:
+            continue
+        before, after = _group_edges(side, place), _group_edges(result, file.path)
+        for number, line in enumerate(map(str.strip, result.read_lines(file.path)), 1):
+            for edge in before[line] if line in new_lines[file.path] else ():
+                if edge.target and edge.certainty == "certain" and _is_lost(side, edge, before[line], after[line]):
+                    source = after[line][0].source if after[line] else file_unit(file.path)
+                    if not _is_replaced(result, side, edge.target, after[line]) and not result.partial:
+                        yield _BrokenUse(source, number, user, side.locate(edge.target).address)
+
+
+def _group_edges(inquiry: Inquiry, path: str) -> defaultdict[str, list[CodeEdge]]:
+    """The imports and calls of a file by the text of their line, which a merge keeps while the number shifts."""
+    groups = defaultdict(list)
+    for edge in (*inquiry.ask(inquiry.resolver.imports, path), *inquiry.ask(inquiry.resolver.calls_in, path)):
+        groups[_read_line(inquiry, path, edge.line)].append(edge)
+    return groups
+
+
+def _is_lost(side: Inquiry, edge: CodeEdge, before: list[CodeEdge], after: list[CodeEdge]) -> bool:
+    """Methods are not judged here, since any change may hide the type of a receiver."""
+    assert edge.target is not None
+    if edge.kind in {"import", "type_import"}:
+        return {one.target.path for one in after if one.target} <= {_name_package_file(edge.target.path)}
+    unresolved = [{one.name for one in edges if one.certainty != "certain"} for edges in (before, after)]
+    return side.get_unit(edge.target).parent == MODULE_UNIT and bool(unresolved[1] - unresolved[0])
+
+
+def _is_replaced(result: Inquiry, side: Inquiry, target: UnitId, after: list[CodeEdge]) -> bool:
+    """Whether the line still reaches something of the target's name, in the tree or in a library."""
+    name = side.locate(target).name
+    reached = (edge.target for edge in after if edge.target and (edge.certainty != "possible" or edge.kind != "call"))
+    outside = (edge.name.rpartition(".")[2] for edge in after if edge.certainty == "outside")
+    return name in {*(result.locate(unit).name for unit in reached), *outside}
+
+
+def _name_package_file(path: str) -> str:
+    """Where Python's `from package import module` ends once the module is gone."""
+    return posixpath.join(posixpath.dirname(path.removesuffix("/__init__.py")), "__init__.py")
+
+
+def _find_removed_names(
+    result: Inquiry, trees: Three[Tree], files: list[TrackedFile], user: Side, new_lines: dict[str, set[str]]
+) -> Iterator[_BrokenUse]:
+    """New uses of any kind, also of constants, types and methods, of units that the merged tree no longer has."""
+    places = filter(None, (file.places.get(user) for file in files))
+    own = trees.get(user).files
+    blobs = {path: own[path].blob for path in places if own[path] != result.view.files.get(path)}
+    written = "\n".join(line for lines in new_lines.values() for line in lines)
+    changes = [
+        change
+        for path in filter(result.has_edges, blobs)
+        for change in list_unit_changes(result, result.view.tree, path, blobs[path])
+        if change.unit.name and change.unit.name in written and change.unit.kind != "constructor"
+    ]
+    for step in find_dangling_uses(result, changes, blobs):
+        for line in step.lines if step.certainty != "possible" else ():
+            if _read_line(result, step.site, line) in new_lines.get(step.site, ()):
+                yield _BrokenUse(step.unit, line, user, step.via)
+
+
+def _read_line(inquiry: Inquiry, path: str, number: int) -> str:
+    return "".join(inquiry.read_lines(path)[number - 1 : number]).strip()

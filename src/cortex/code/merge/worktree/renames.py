@@ -1,0 +1,113 @@
+"""Which files and folders one side of a merge has moved."""
+
+import posixpath
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+
+from cortex.code.merge.worktree.drafts import read_available
+from cortex.code.trees import paths
+from cortex.code.trees.model import PathChange
+from cortex.code.trees.tree import Tree
+
+# The share of their text that two files must have in common. It is git's default.
+SIMILARITY_MIN = 0.5
+# A line that more added files than this have, such as a licence, says nothing about where a file went.
+_FILES_WITH_LINE_MAX = 50
+_NEAR_TIE = 0.05
+
+
+def find_renames(old: Tree, new: Tree, changes: Sequence[PathChange]) -> dict[str, str]:
+    """The new path of each deleted file that has one clear successor among the added ones."""
+    deleted = [change.path for change in changes if change.new is None]
+    added = [change.path for change in changes if change.old is None]
+    if not (deleted and added):
+        return {}
+    renames = _pair_identical(old, new, deleted, added)
+    deleted, added = sorted({*deleted} - {*renames}), sorted({*added} - {*renames.values()})
+    if deleted and added:
+        renames |= _pair_similar(old, new, deleted, added)
+    # Empty and rewritten files are recognised only by moving with their folder.
+    folders, unpaired = find_folder_moves(new, renames), {*added} - {*renames.values()}
+    for path in deleted:
+        if path not in renames and (moved := follow_folder_moves(path, folders)) in unpaired:
+            renames[path] = moved
+            unpaired.remove(moved)
+    return renames
+
+
+def find_folder_moves(new: Tree, renames: Mapping[str, str]) -> dict[str, str]:
+    """The folders that are gone from `new`, each with the folder that got most of its moved files."""
+    remaining = list_folders(new.files) if renames else set()
+    votes: dict[str, Counter[str]] = defaultdict(Counter)
+    for source, destination in renames.items():
+        for before, after in zip(paths.ancestors(source), paths.ancestors(destination), strict=False):
+            if before not in remaining:
+                votes[before][after] += 1
+            if posixpath.basename(before) != posixpath.basename(after):
+                break
+    return {
+        folder: after
+        for folder, counts in votes.items()
+        for after, count in counts.most_common(1)
+        if count * 2 > counts.total()
+    }
+
+
+def follow_folder_moves(path: str, moves: Mapping[str, str]) -> str:
+    """Where a path is after these moves."""
+    folder = next((folder for folder in paths.ancestors(path) if folder in moves), None)
+    return path if folder is None else paths.join(moves[folder], path.removeprefix(f"{folder}/"))
+
+
+def list_folders(files: Iterable[str]) -> set[str]:
+    """All folders above these files."""
+    parents = set(map(paths.parent, files))
+    return parents.union(*map(paths.ancestors, parents))
+
+
+def _pair_identical(old: Tree, new: Tree, deleted: list[str], added: list[str]) -> dict[str, str]:
+    sources, destinations = defaultdict(list), defaultdict(list)
+    for path in deleted:
+        sources[old.files[path].blob].append(path)
+    for path in added:
+        destinations[new.files[path].blob].append(path)
+    return {
+        found[0]: destinations[blob][0]
+        for blob, found in sources.items()
+        if len(found) == len(destinations[blob]) == 1 and read_available(old, found[0])
+    }
+
+
+def _pair_similar(old: Tree, new: Tree, deleted: list[str], added: list[str]) -> dict[str, str]:
+    """Pairs in which each file is the other's clear favourite. An index of lines avoids comparing all with all."""
+    sizes, files_by_line = {}, defaultdict(list)
+    for path in added:
+        lines = _measure_lines(new, path)
+        sizes[path] = sum(lines.values())
+        for line in lines:
+            files_by_line[line].append(path)
+    scores: dict[str, dict[str, float]] = defaultdict(dict)
+    for source in deleted:
+        lines, shared = _measure_lines(old, source), Counter[str]()
+        for line, length in lines.items():
+            if len(holders := files_by_line.get(line, [])) <= _FILES_WITH_LINE_MAX:
+                shared.update(dict.fromkeys(holders, length))
+        size = sum(lines.values())
+        for path, length in shared.items():
+            if (score := length / max(size, sizes[path])) >= SIMILARITY_MIN:
+                scores[source][path] = scores[path][source] = score
+    favourites = {path: _choose_favourite(path, rivals) for path, rivals in scores.items()}
+    return {source: best for source in deleted if (best := favourites.get(source)) and favourites[best] == source}
+
+
+def _choose_favourite(path: str, scores: Mapping[str, float]) -> str | None:
+    highest = max(scores.values())
+    best = [other for other, score in scores.items() if score >= highest - _NEAR_TIE]
+    best = [other for other in best if posixpath.basename(other) == posixpath.basename(path)] or best
+    return best[0] if len(best) == 1 else None
+
+
+def _measure_lines(tree: Tree, path: str) -> dict[int, int]:
+    """The length of each distinct line, by its hash."""
+    lines = map(bytes.strip, (read_available(tree, path) or b"").splitlines())
+    return {hash(line): len(line) for line in lines if line}

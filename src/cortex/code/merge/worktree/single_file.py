@@ -1,0 +1,91 @@
+"""Merging one file in a child process, without a workspace.
+
+The merger is imported inside functions, so that only the child loads it, unless the child is killed.
+"""
+
+import os
+import signal
+import sys
+from contextlib import suppress
+from typing import NoReturn
+
+import msgspec
+
+from cortex.code.index.child_process import ask_child, start_child
+from cortex.code.index.frames import read_frame, write_frame
+from cortex.code.merge.results import FileMerge
+from cortex.code.merge.worktree.merge_orders import MERGER_MODULE, MergeOrder
+from cortex.errors import Unavailable
+
+_HINT = "merge it with `git merge-file`"
+
+
+def merge_in_child(order: MergeOrder) -> FileMerge:
+    """A parser that hangs or crashes gives conflicts of the kind `limit`. Any other failure raises Unavailable."""
+    answer, exit_code = _ask_fork(order) if _can_fork() else _ask_new_process(order)
+    if answer:
+        return msgspec.msgpack.decode(answer, type=FileMerge)
+    if exit_code == 1 and sys.platform != "win32":  # there the time limit exits with 1 too
+        raise Unavailable(f"the process that merges {order.path} failed", _HINT)
+    from cortex.code.merge.file import refuse_file
+
+    return refuse_file(order.base, order.ours, order.theirs, "the parser crashed, or ran out of time or memory")
+
+
+def _can_fork() -> bool:
+    """A fork is safe only with a single thread. Linux lists them all, including those of native libraries."""
+    with suppress(OSError):
+        return sys.platform == "linux" and len(os.listdir("/proc/self/task")) == 1  # noqa: PTH208
+    return False
+
+
+def _ask_new_process(order: MergeOrder) -> tuple[bytes, int]:
+    process, answer = start_child(MERGER_MODULE), b""
+    with suppress(OSError), process:  # closing the pipe fails if the file was not sent in full
+        answer = ask_child(process, msgspec.msgpack.encode(order))
+    return answer, process.returncode
+
+
+def _ask_fork(order: MergeOrder) -> tuple[bytes, int]:
+    """Like `_ask_new_process`, without the cost of starting Python again."""
+    reading, writing = os.pipe()
+    with os.fdopen(reading, "rb") as pipe:
+        try:
+            if (pid := os.fork()) == 0:
+                _answer_in_fork(order, reading, writing)
+        except OSError as error:
+            raise Unavailable(f"cannot start a process to merge {order.path} ({error.strerror})", _HINT) from None
+        finally:
+            os.close(writing)
+        try:
+            answer = read_frame(pipe)
+        except BaseException:  # also Ctrl-C: the child must not outlive the command
+            with suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+            raise
+        finally:
+            exit_code = _wait_for_exit(pid)
+    return answer, exit_code
+
+
+def _answer_in_fork(order: MergeOrder, reading: int, writing: int) -> NoReturn:
+    """Never returns or raises: the callers' code, exit handlers and buffered output belong to the parent."""
+    try:
+        os.close(reading)  # otherwise a long answer would block forever after the parent's death
+        null = os.open(os.devnull, os.O_WRONLY)
+        for output in {1, 2} - {writing}:  # a grammar's scanner may print
+            os.dup2(null, output)
+        from cortex.code.merge.worktree import merger_process
+
+        merger_process.limit_own_memory()
+        write_frame(os.fdopen(writing, "wb"), merger_process.answer_order(order))
+        os._exit(0)
+    finally:
+        os._exit(1)
+
+
+def _wait_for_exit(pid: int) -> int:
+    try:
+        return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+    except ChildProcessError:  # SIGCHLD is ignored, so the system has discarded the exit code
+        return 0

@@ -1,0 +1,156 @@
+"""The merge of three trees: which files belong together, and where each ends up."""
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from cortex.code.merge.results import Side
+from cortex.code.merge.versions import Three
+from cortex.code.merge.worktree.contents import ContentMerger, MergedContent
+from cortex.code.merge.worktree.drafts import DraftTree
+from cortex.code.merge.worktree.renames import find_folder_moves, find_renames, follow_folder_moves, list_folders
+from cortex.code.trees import paths
+from cortex.code.trees.model import compare_files
+from cortex.code.trees.tree import Tree
+
+OTHER_SIDE: dict[Side, Side] = {"ours": "theirs", "theirs": "ours"}
+
+
+@dataclass
+class TrackedFile:
+    """A file that a side changed, with its path in each tree. `path` is None if the merged tree does not have it."""
+
+    places: Three[str | None]
+    path: str | None = None
+    content: MergedContent | None = None
+    is_conflicted: bool = False
+    was_displaced: bool = False
+
+    def list_paths(self) -> set[str]:
+        """Every path that it has anywhere."""
+        return {path for path in (*self.places, self.path) if path}
+
+
+class MergedTree(NamedTuple):
+    """The result, which is provisional while a conflict is open, and the files that went into it."""
+
+    tree: DraftTree
+    files: list[TrackedFile]
+
+
+def merge_trees(merger: ContentMerger) -> MergedTree:
+    """Merge the merger's trees. Conflicts go to its decisions."""
+    trees, decisions = merger.trees, merger.decisions
+    changes = {side: compare_files(trees.base.files, trees.get(side).files) for side in OTHER_SIDE}
+    renames = {side: find_renames(trees.base, trees.get(side), changes[side]) for side in OTHER_SIDE}
+    moves = {side: find_folder_moves(trees.get(side), renames[side]) for side in OTHER_SIDE}
+    changed = sorted({change.path for side in OTHER_SIDE for change in changes[side]})
+    files = list(_track_files(trees, changed, renames))
+    for file in files:
+        open_before = len(decisions.open)
+        _merge_file(merger, file)
+        _follow_folder(merger, file, moves)
+        file.is_conflicted = len(decisions.open) > open_before
+    while clashes := _find_clashes(files):
+        for path, rivals in clashes.items():
+            _settle_clash(merger, path, rivals)
+    result = DraftTree(trees.ours)
+    for path in changed:
+        result.remove_file(path)
+    for file in files:
+        if file.path and file.content:
+            result.put_file(file.path, *file.content)
+    return MergedTree(result, files)
+
+
+def overwrite_tree(trees: Three[Tree]) -> tuple[DraftTree, list[str]]:
+    """Ours with every file that theirs changed as theirs has it, and the paths where that undoes a change of ours."""
+    changed = {change.path for change in compare_files(trees.base.files, trees.theirs.files)}
+    written = changed & trees.theirs.files.keys()
+    folders = list_folders(written)
+    changed.update(path for path in trees.ours.files if path in folders or paths.is_below(path, written))
+    result = DraftTree(trees.ours)
+    result.take_files(trees.theirs, changed)
+    base, ours, theirs = (tree.files for tree in trees)
+    return result, sorted(path for path in changed if ours.get(path) not in {base.get(path), theirs.get(path)})
+
+
+def _track_files(
+    trees: Three[Tree], changed: list[str], renames: Mapping[Side, dict[str, str]]
+) -> Iterator[TrackedFile]:
+    destinations = {side: set(renames[side].values()) for side in OTHER_SIDE}
+
+    def find_place(path: str, side: Side) -> str | None:
+        return path if path in trees.get(side).files and path not in destinations[side] else renames[side].get(path)
+
+    for path in changed:
+        places = Three(path if path in trees.base.files else None, find_place(path, "ours"), find_place(path, "theirs"))
+        if any(places):
+            yield TrackedFile(places)
+
+
+def _merge_file(merger: ContentMerger, file: TrackedFile) -> None:
+    places = file.places
+    if places.ours and places.theirs:
+        reason = f"ours moved {places.base} to {places.ours}, and theirs to {places.theirs}"
+        file.path = places.merge_trivially() or places.get(merger.choose_side(places, "both_renamed", reason))
+        file.content = merger.merge(file.path or places.ours, places)
+    elif places.ours or places.theirs:
+        keeper: Side = "ours" if places.ours else "theirs"
+        if places.base is None or _survives_deletion(merger, places, keeper):
+            file.path, file.content = places.get(keeper), merger.take_side(places, keeper)
+
+
+def _survives_deletion(merger: ContentMerger, places: Three[str | None], keeper: Side) -> bool:
+    entries, deletion = merger.list_entries(places), f"{OTHER_SIDE[keeper]} deleted {places.base}, and {keeper}"
+    if places.get(keeper) != places.base:
+        reason = f"{deletion} moved it to {places.get(keeper)}"
+        return keeper == merger.choose_side(places, "deleted_and_renamed", reason)
+    if entries.get(keeper) != entries.base:
+        return keeper == merger.choose_side(places, "deleted_and_changed", f"{deletion} changed it")
+    return False
+
+
+def _follow_folder(merger: ContentMerger, file: TrackedFile, moves: Mapping[Side, dict[str, str]]) -> None:
+    """A new file in a folder that the other side moved. Its code may name the folder, so moving it is a proposal."""
+    if file.path is None or file.places.count(file.path) != 1:
+        return
+    mover: Side = "theirs" if file.path == file.places.ours else "ours"
+    moved = follow_folder_moves(file.path, moves[mover])
+    if moved != file.path and moved not in merger.trees.base.files:
+        reason = f"{OTHER_SIDE[mover]} put the file into a folder that {mover} moved; the proposal is its new path"
+        resolution = merger.decisions.decide(
+            file.path, "folder_moved", reason, moved, proposal=moved, choices=("ours", "theirs", "proposal")
+        )
+        if resolution and resolution.choice in {mover, "proposal"}:
+            file.path = moved
+
+
+def _find_clashes(files: list[TrackedFile]) -> dict[str, list[TrackedFile]]:
+    """The paths that different files want, or that one wants as a file and others as their folder."""
+    taken, groups = {file.path for file in files if file.path}, defaultdict(list)
+    for file in files:
+        if file.path:
+            groups[min(taken.intersection(paths.ancestors(file.path)), default=file.path)].append(file)
+    return {
+        path: rivals
+        for path, rivals in groups.items()
+        if len({(file.path, file.content and file.content.entry) for file in rivals}) > 1
+    }
+
+
+def _settle_clash(merger: ContentMerger, path: str, rivals: list[TrackedFile]) -> None:
+    """Each rival goes where the winning side has it. A file that loses twice is dropped, so that this ends."""
+    if all(file.path == path for file in rivals):
+        kind, reason = "same_path", "each side put a different file at this path"
+    else:
+        owner: Side = "ours" if path in merger.trees.ours.files else "theirs"
+        kind, reason = "file_and_folder", f"{owner} has a file here, and {OTHER_SIDE[owner]} a folder"
+    subject = [(file.places, merger.list_entries(file.places)) for file in rivals]
+    resolution = merger.decisions.decide(path, kind, reason, subject)
+    for file in rivals:
+        file.is_conflicted |= resolution is None
+        place = file.places.theirs if resolution and resolution.choice == "theirs" else file.places.ours
+        if place != file.path:
+            file.path, file.was_displaced = None if file.was_displaced else place, True

@@ -1,1 +1,0 @@
-"""The three-way merge of whole trees, which hands single files to `cortex.merge`."""

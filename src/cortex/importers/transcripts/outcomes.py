@@ -1,0 +1,58 @@
+"""Signs of how a session went that need no model to read: the results of tests, and the lessons in its answers."""
+
+from cortex.base.sensitive.lazy_pattern import compile_lazily
+
+_OUTPUT_TAIL_CHARS = 4_000
+
+# The runner must be in the position of a program: `grep pytest` runs no tests.
+_TEST_COMMAND = compile_lazily(
+    r"(?m)(?:^|[;&|(]|[ ']-l?c\b|\b(?:run|exec|npx|timeout \w+)\b| -m\b)[ '\",]{0,8}"
+    r"(?:\w+=\S{0,200} ){0,8}(?:[\w./-]{0,200}/)?"
+    r"(?:pytest|unittest|tox|jest|vitest|mocha|rspec|phpunit|ctest"
+    r"|(?:make|cargo|go|npm|pnpm|yarn|bun|dotnet|mvn|gradlew?|rake)(?: run)? test)(?![\w.-])"
+)
+_FAILED = compile_lazily(
+    r"(?m)\b[1-9]\d* (?:tests? )?(?:failed|failing|failures?|errors?)\b|^(?:--- )?FAIL|^Failed!|BUILD FAIL"
+)
+_PASSED = compile_lazily(
+    r"(?m)\b[1-9]\d*%? (?:tests )?pass(?:ed|ing)\b|\b0 failures\b|^(?:ok|OK|PASS)\b|^Passed!|BUILD SUCCESS"
+)
+_COLOUR = compile_lazily(r"\x1b\[[\d;]*m")
+_SENTENCE_END = compile_lazily(r"(?<=[.!?]) |\n")
+_LESSON = compile_lazily(
+    r"(?i)^(?:lessons?(?: learned)?|gotcha|caveat|takeaway|(?:root )?cause): *[\w`'\"]"
+    r"|\b(?:next time|turn(?:s|ed) out|the (?:root )?(?:cause|problem|bug|issue) was|root cause (?:is|was))\b"
+    r"[,:]? [\w`'\"]"
+)
+# A question, or what the model is about to do.
+_NO_LESSON = compile_lazily(r"(?i)\?$|\b(?:let me|let['’]s|I['’]ll|I will)\b|^(?:if|whether)\b.*\bturns out\b")
+_FENCE = compile_lazily(r"(?ms)^[ \t]*(?:[-*+] |\d+[.)] )?(`{3,}|~{3,})[^`\n]*$.*?(?:^[ \t]*\1[`~]*[ \t\r]*$|\Z)")
+_NOT_PROSE = compile_lazily(r"\s*(?:[|>]|[-=*_:| ]{3,}$)|(?: {4}|\t)(?!\s*(?:[-*+•]|\d+[.)]) )|.* \| .* \| ")
+_LINE_MARK = compile_lazily(r"^\s*(?:#{1,6}|[-*+•]|\d+[.)]) +")
+
+
+def runs_tests(command: str) -> bool:
+    """Whether a shell command starts a common test runner."""
+    return _TEST_COMMAND().search(command) is not None
+
+
+def read_test_result(output: str) -> bool | None:
+    """Whether a runner says that its tests passed; None if it does not say. A pipe would hide its exit status."""
+    tail = _COLOUR().sub("", output[-_OUTPUT_TAIL_CHARS:])
+    if _FAILED().search(tail):
+        return False
+    return True if _PASSED().search(tail) else None
+
+
+def extract_prose(answer: str) -> str:
+    """The lines of a Markdown text without code blocks, tables, quotations and the marks of lists and headings."""
+    lines = (line.rstrip() for line in _FENCE().sub("", answer).splitlines())
+    return "\n".join(
+        _LINE_MARK().sub("", line).replace("**", "") for line in lines if line and not _NOT_PROSE().match(line)
+    )
+
+
+def find_lessons(answer: str) -> list[str]:
+    """The English sentences that name a cause, or something to know next time."""
+    sentences = (part.replace("**", "").strip(" -*#") for part in _SENTENCE_END().split(answer))
+    return [sentence for sentence in sentences if _LESSON().search(sentence) and not _NO_LESSON().search(sentence)]

@@ -1,0 +1,302 @@
+"""Find the rules that a person states in a prompt, such as "from now on, use pnpm". English only."""
+
+import re
+from collections.abc import Iterable, Iterator
+
+from cortex.base.sensitive.lazy_pattern import compile_lazily
+from cortex.importers.transcripts.cues import TYPED_PROMPT_CHARS, may_hint_at_rule, may_state_rule
+from cortex.importers.transcripts.private_text import list_words
+
+RULE_WORDS = range(4, 61)
+CANDIDATE_WORDS = range(3, 51)
+# Stands for text that was taken out of a prompt. A sentence that holds it is incomplete, and gives no rule.
+GAP = "\0"
+# A sentence of an answer repeats a rule if it has this share of the rule's words.
+_ECHO_SHARE = 0.6
+
+# The start of a clause, with the filler that people put before an order.
+_FILLER = r"(?:(?:ok|okay|also|please|pls|just|now|no|yes|oh|btw|always|and|but|so),? )*"
+_CLAUSE = rf"(?:^|[,;:] |[-–—] |\b(?:and|but|so) ){_FILLER}"
+_REMEMBER = (
+    r"(?:(?:i (?:want|need) you to )?remember|keep in mind|bear in mind|(?:don't|dont|do not|never) forget)"
+    r"(?: that\b(?! (?:thing|time|one|bug)\b)|[:,]| (?=(?:we|you|to (?:always|never))\b)"
+    r"| (?:this|(?:these|the following)(?: \w+)?|for (?:next time|later|the future)):"
+    # Without "that", only a whole statement counts: "remember the expiry time" is a task.
+    r"| (?=(?:i|our|my|the)\b.* (?:is|are|must|should|always|never|prefer|needs?|uses?|runs|requires)\b))"
+)
+_HENCEFORTH = (
+    r"\b(?:from now on|from here on(?: out)?|from (?:this point|today) (?:on(?:wards?)?|forward)|for future reference"
+    r"|note for the future|in (?:the )?future(?=,? (?:please |always |never |don't |do not |use ))"
+    r"|(?:in|for) (?:all )?future sessions|as a general rule|as a rule(?=[,:.]|$| (?:we|i|always|never)\b))\b"
+    rf"|{_CLAUSE}going forward\b|\bgoing forward(?=[,:.!]|$)"
+)
+_EXPLICIT = compile_lazily(rf"(?i){_CLAUSE}{_REMEMBER}|{_HENCEFORTH}")
+# Wording that may state a rule, and about as often does not.
+_CANDIDATE = compile_lazily(
+    # An order, and no report such as "always fails" or "never worked".
+    rf"(?i){_CLAUSE}(?:always|never) (?!(?:mind|\w+(?:[^e]ed|[^s]s)|\w{{3,}}ing)\b)\w"
+    r"|\b(?:we(?: will)?|you (?:need|have) to) (?:always|never) (?!(?:\w+[^e]ed|had|did|got|saw|was|were)\b)\w"
+    r"|\b(?:should|must|make sure to|make sure you|we (?:need|have) to) (?:always|never)\b"
+    r"|\b(?:whenever|every time|any time) you\b"
+    rf"|{_CLAUSE}(?:in this (?:repo|repository|project|codebase) )?"
+    r"(?:we|i) (?:(?:don'?t|do not|only) use|use|prefer|always (?:use|prefer))\b(?! to\b)"
+    r"|\b(?:our|the project'?s?) (?:convention|policy|rule|standard) is\b"
+)
+# A reaction to what the model just did. Its words make sense only in that conversation.
+_CORRECTION = compile_lazily(
+    r"(?i)^\W*(?:no+|nope|wrong|actually|wait|stop|again|ugh)\b(?:[,.!:]| [-–—]| (?:we|i|you|always|never)\b)"
+    r"|\bi(?:'ve| have)? (?:already |just )?told you\b|\byou (?:forgot|keep|broke|ignored)\b"
+    r"|\b(?:that'?s|that is|this is) (?:not right|not what|wrong)\b"
+)
+_ORDER = compile_lazily(rf"(?i){_HENCEFORTH}|\b(?:always|never|prefers?|must|should)\b")
+_OPENER = compile_lazily(rf"(?i)^{_FILLER}(?:{_REMEMBER}|{_HENCEFORTH})[,:]? *")
+_FRAMING = compile_lazily(
+    r"(?i)^(?:(?:ok|okay|also|please|pls|oh|btw|and|but|so),? )+|(?:,? (?:from now on|going forward|please))?[.!]*$"
+)
+_QUESTION = compile_lazily(
+    r"(?i)\?\W*$|^(?:(?:so|and|but|ok|also),? )*"
+    r"(?:why|how|what|where|which|who|is|are|does|did|should|shall|(?:do|can|could|would|will) (?:you|we|i))\b"
+)
+_ONE_OFF = compile_lazily(
+    r"(?i)\b(?:yet|for now|right now|rn|at the moment|this time|(?<!from )today|tonight|tomorrow|temporarily|let'?s try"
+    r"|maybe|i think|i guess|(?<!from )here(?!\W*$)|(?:the|see|as) (?:above|below)|(?:above|below)\W*$"
+    r"|the plan(?=[,.]|$)|in this case"
+    r"|for this(?! (?:repo|repository|project|codebase))|(?:this|the rest of the) (?:test|file|function|one|step|task"
+    r"|session|chat|conversation|pr|branch|change|ticket)|(?:you|we|i) (?:just|were|was)"
+    r"|i (?:said|asked|showed|mentioned)|earlier|in a hurry|finish this|(?:you|we|i) haven't"
+    r"|(?:still|currently) (?:needs?|ha(?:ve|s) to|fail(?:s|ing)|broken|missing|down|open|running|working))\b"
+)
+# How a piece of the program is to behave "from now on". That is the task, and no rule for later ones.
+_PROGRAM_PART = (
+    r"the (?:function|method|class|constructor|endpoint|route|handler|callback|loop|variable|parameter|argument|query"
+    r"|component|button|checkbox|field|form|page|screen|modal|dialog|popup|menu|list|link|counter|timer)"
+)
+_CHANGE_REQUEST = compile_lazily(
+    rf"(?i)^{_PROGRAM_PART} (?:should|must|shall|will|can|only|always|never|no longer|\w+s)\b"
+    rf"|^{_FILLER}(?:make|let|have) (?:{_PROGRAM_PART}|it)\b"
+    r"|\bso that,? (?:from now on|going forward)\b"
+    r"|^(?!(?:every|each|any|no|if|when|whenever)\b)(?:\S+ ){1,3}(?:returns|raises|throws)\b"
+)
+_FROM_NOW_ON = compile_lazily(rf"(?i){_HENCEFORTH}")
+# An item below "Remember:" without one of these words is a to-do.
+_STATEMENT = compile_lazily(
+    r"(?i)\b(?:is|are|has|must|should|always|never|only|no|not|don't|we|i|our|prefers?|uses?|needs|runs|requires)\b"
+)
+# Words that point at something outside the sentence.
+_DEPENDS_ON_CONTEXT = compile_lazily(
+    r"(?i)^(?:(?:and|but|so|also),? )*(?:it(?! is (?:\w+ )?(?:\w+ to|our)\b)|they|that|these|those"
+    r"|this(?! (?:repo|repository|project|codebase|team)))\b"
+    r"|^(?:\w+,? ){0,2}(?:do|use|run|add|change|touch|say|keep|want|like|prefer|edit|create|avoid)"
+    r" (?:it|that|this|them|those|these)\b|\b(?:option|variant|approach) (?:\d|[a-d])\b|:$"
+)
+# Somebody else's words, or text that the model is to write.
+_REPORTED = compile_lazily(
+    r"(?i)\b(?:says?|said|wrote|writes|reads|told (?:me|us)|saying|stating|telling|announcing"
+    r"|translate|rephrase|proofread|summari[sz]e)\b"
+    # The name of a speaker in a pasted chat.
+    r"|^(?!(?:note|important|rule|reminder|also|btw|fyi|ps|nb|tip|feedback|preference|convention|policy|ok|okay)\b)"
+    r"@?[\w.-]+(?-i: [A-Z]\w+)?(?: [\[(]?\d+:\d\d(?: ?[ap]m)?[\])]?)?: *$"
+    r"|\b(?:text|label|message|banner|title|comment|line|sentence)(?: \w+)?: *$"
+)
+_INTRODUCES_PASTE = compile_lazily(
+    r"(?i)\b(?:says?|said|wrote|reads|sent|pasted?|quote|e-?mail|message|comment|issue|ticket|log|output|text|readme"
+    r"|transcript|thread|review|translate|rephrase|proofread|summari[sz]e|here(?:'s| is| are))\b"
+)
+_BLOCK_START = compile_lazily(r'```|~~~|"""|<!--|<([a-zA-Z][\w-]{0,40})(?: [^<>]{0,200})?>')
+_PASTED_LINE = compile_lazily(
+    r"^(?: {4}|\t|\s*(?:[>$#|{\[]|//|/\*|at \S+[(:]|\d+:\d\d|\d{4}-\d\d-\d\d[ T]\d|\w*(?:Error|Warning):"
+    r"|(?i:user|assistant|human):))|[{};]\s*$"
+)
+_QUOTED = compile_lazily(
+    r"""(?s)"[^"]*"|“[^”]*”|«[^»]*»|`[^`\n]*`|(?<!\w)['‘](?:[^'’\n]|(?<=\w)['’](?=\w))*['’](?!\w)"""
+)
+_SENTENCE_END = compile_lazily(r"(?<!\be\.g\.)(?<!\bi\.e\.)(?<!\bvs\.)(?<=[.!?])\s+|\n")
+_LIST_MARK = compile_lazily(r"^\s*(?:[-*•]|\d+[.)])\s+")
+_ITEM = "•"
+# A line that was wrapped by hand.
+_WRAPPED = compile_lazily(r"(?<=[\w,:])\n(?= ?[a-z])")
+_ACKNOWLEDGES = compile_lazily(
+    r"(?i)\b(?:noted|saved|stored|remember(?:ed)?|understood|got it|in mind|from now on|going forward|future|rule"
+    r"|preference|i(?:['’]ll| will| won['’]t))\b"
+)
+_SLASH_COMMAND = compile_lazily(r"\s*(?:[/$][\w:-]+(?:\s|$)|!)")
+_HINT = compile_lazily(
+    r"(?i)\b(?:always|never(?! ?mind)|remember|keep in mind|from now on|going forward|next time|prefer"
+    r"|(?:every time|any time|whenever) you|i (?:already |just )?(?:told|asked) you"
+    r"|you(?: are|'re) (?:not|still|supposed)"
+    r"|you (?:forgot|keep|should(?:n't| not))|why (?:are|did|didn'?t|do) (?:you|we)|we (?:don'?t|do not|only|use)"
+    r"|(?:that'?s|that is|this is) (?:not right|not what|wrong)|(?:don'?t|do not) (?:use|ever)|i (?:only )?use"
+    r"|(?:convention|policy|rule|standard) is|stop (?:using|adding|creating|running))\b|^\W*no[,.!] \w+ \w+ \w"
+    rf"|{_CLAUSE}(?:use \S+(?: \S+)?,? (?:not|instead of|rather than) \S|(?:don'?t|do not) (?:run|commit|push|edit)\b)"
+    r"|^(?:nope|wrong|actually)[,.!] .*\b(?:use|uses|using|should|instead)\b"
+)
+
+
+def find_rules(prompt: str) -> list[str]:
+    """The sentences in which the user says explicitly that something holds beyond this task, as they were typed.
+
+    Each item of a list below a line such as "From now on:" is a rule, which begins with that line.
+    """
+    if not may_state_rule(prompt):
+        return []
+    return list(dict.fromkeys(sentence for sentence, own in _split_typed(prompt) if _is_rule(own)))
+
+
+def find_candidates(prompt: str) -> list[str]:
+    """The sentences that may state a rule without saying so, such as "always run the linter", as they were typed."""
+    return list(dict.fromkeys(sentence for sentence, own in _split_typed(prompt) if _is_candidate(own)))
+
+
+def hints_at_rule(prompt: str) -> bool:
+    """Whether the typed words hint at a rule or a correction. This is often wrong, so a model has to decide."""
+    return any(_HINT().search(own) or _EXPLICIT().search(own) for _, own in _split_typed(prompt))
+
+
+def is_order(rule: str) -> bool:
+    """Whether a rule says how to work, as opposed to something to know."""
+    return _ORDER().search(rule) is not None and not rule.lower().startswith("for future reference")
+
+
+def strip_opener(rule: str) -> str:
+    """A rule without its leading "remember that" or "from now on"."""
+    return _OPENER().sub("", rule, count=1)
+
+
+def strip_framing(rule: str) -> str:
+    """A rule without its opener, filler words before it, a closing "from now on", and its final punctuation."""
+    return _FRAMING().sub("", strip_opener(rule))
+
+
+class StatedRules:
+    """The rules of a session. They are private, so its shared episode must not repeat them.
+
+    `notes` are what the model saved in its client's memory. Only the sentences that confirm those are removed.
+    """
+
+    def __init__(self, prompts: Iterable[str], notes: Iterable[str] = ()) -> None:
+        readings = [text for prompt in prompts for text in _list_readings(prompt)]
+        self._rules = [rule for text in readings for rule in find_rules(text)]
+        self._candidates = [one for text in readings if may_hint_at_rule(text) for one in find_candidates(text)]
+        self._statements = [_flatten(strip_opener(rule)).rstrip(".!") for rule in self._rules]
+        self._words = [words for one in self._statements if (words := list_words(_EXPLICIT().sub(" ", one)))]
+        self._saved_words = list_words(" ".join(notes)).union(*self._words)
+
+    def remove_from(self, prompt: str) -> str:
+        """A prompt without the rules and the candidates for rules."""
+        if self._rules or self._candidates:
+            prompt = " ".join(prompt.replace("**", "").split())
+        for rule in self._rules:
+            prompt = prompt.replace(rule if rule in prompt else rule.partition(": ")[2] or rule, "")
+        for candidate in self._candidates:
+            prompt = prompt.replace(candidate, "")
+        return prompt.strip()
+
+    def are_quoted_in(self, text: str) -> bool:
+        """Whether a text holds a rule word for word."""
+        return any(statement in _flatten(text) for statement in self._statements)
+
+    def remove_echoes(self, answer: str) -> str:
+        """An answer without the sentences that repeat a rule, also in other words."""
+        if not (self._rules or self._saved_words):
+            return answer
+        return "\n".join(one for one in _SENTENCE_END().split(answer) if one and not self._is_echo(one))
+
+    def _is_echo(self, sentence: str) -> bool:
+        words = list_words(sentence)
+        # The hook has the model confirm a rule, and "Noted: pnpm it is" gives it away in one word.
+        if _ACKNOWLEDGES().search(sentence) and words & self._saved_words:
+            return True
+        return self.are_quoted_in(sentence) or any(len(words & rule) >= _ECHO_SHARE * len(rule) for rule in self._words)
+
+
+def _list_readings(prompt: str) -> set[str]:
+    """A long prompt is cut in a transcript, perhaps inside a pasted element, so its beginning is also read alone."""
+    return {prompt, prompt[:TYPED_PROMPT_CHARS]}
+
+
+def _flatten(text: str) -> str:
+    return " ".join(text.casefold().split())
+
+
+def _is_rule(sentence: str) -> bool:
+    cue = _EXPLICIT().search(sentence)
+    if cue is None or len(sentence.split()) not in RULE_WORDS:
+        return False
+    statement = strip_opener(sentence)
+    if len(_EXPLICIT().sub(" ", sentence).strip(" ,.!").split()) < 2 or _REPORTED().search(sentence[: cue.start()]):
+        return False
+    if _QUESTION().search(sentence) or _ONE_OFF().search(sentence):
+        return False
+    if _FROM_NOW_ON().search(sentence) and _CHANGE_REQUEST().search(statement):
+        return False
+    return not any(map(_DEPENDS_ON_CONTEXT().search, (sentence, statement, statement.partition(": ")[2])))
+
+
+def _is_candidate(sentence: str) -> bool:
+    cue = _CANDIDATE().search(sentence)
+    if cue is None or len(sentence.split()) not in CANDIDATE_WORDS or _REPORTED().search(sentence[: cue.start()]):
+        return False
+    # A sentence with an explicit cue is a rule already, or was found to be none.
+    reasons = (_EXPLICIT, _CORRECTION, _QUESTION, _ONE_OFF, _CHANGE_REQUEST, _DEPENDS_ON_CONTEXT)
+    return not any(reason().search(sentence) for reason in reasons)
+
+
+def _split_typed(prompt: str) -> Iterator[tuple[str, str]]:
+    """Each sentence that the user typed, and the same with its quotations blanked. List items get their heading."""
+    heading = ("", "")
+    for sentence, own, begins_line in _split_sentences(prompt):
+        if sentence.startswith(_ITEM):
+            is_lasting = _FROM_NOW_ON().search(heading[1]) or _STATEMENT().search(own)
+            above = heading if is_lasting and not _EXPLICIT().search(own[1:]) else ("", "")
+            yield f"{above[0]} {sentence[1:]}".strip(), f"{above[1]} {own[1:]}".strip()
+            continue
+        if own.endswith(":") and _EXPLICIT().search(own) and ": " not in sentence:
+            heading = sentence, own
+        elif begins_line:
+            heading = ("", "")
+        yield sentence, own
+
+
+def _split_sentences(prompt: str) -> Iterator[tuple[str, str, bool]]:
+    """Each typed sentence, its blanked copy, and whether it begins a line. That of a list item begins with _ITEM."""
+    if _SLASH_COMMAND().match(prompt):
+        return
+    typed = _remove_blocks(prompt.replace("\r\n", "\n")).replace("**", "")
+    if len(typed) > TYPED_PROMPT_CHARS:
+        return
+    lines = []
+    for line in typed.split("\n"):
+        lines.append("" if _PASTED_LINE().search(line) else _LIST_MARK().sub(_ITEM, line).strip())
+        if line.rstrip().endswith(":") and _INTRODUCES_PASTE().search(line) and not _EXPLICIT().search(line):
+            break
+    typed = _WRAPPED().sub(" ", "\n".join(lines))
+    own = _QUOTED().sub(_blank_quotation, typed).replace("’", "'")
+    start = 0
+    for end in [*(found.end() for found in _SENTENCE_END().finditer(own)), len(own)]:
+        # A gap before a sentence takes nothing from it.
+        sentence, blanked = (" ".join(text[start:end].split()).lstrip(f"{GAP} ") for text in (typed, own))
+        if sentence and GAP not in sentence:
+            yield sentence, blanked, own.endswith("\n", 0, start)
+        start = end
+
+
+def _blank_quotation(found: re.Match[str]) -> str:
+    """As long as the quotation, so that both texts split at the same places. One that ends a sentence still does."""
+    return "x" * (len(found[0]) - 1) + ("." if found[0][-2] in ".!?" and found[0][0] != "`" else "x")
+
+
+def _remove_blocks(prompt: str) -> str:
+    """Replace each fenced block and element by a GAP."""
+    parts, start = [], 0
+    unclosed: set[str] = set()  # each is searched for once
+    for found in _BLOCK_START().finditer(prompt):
+        closing = f"</{found[1]}>" if found[1] else found[0].replace("<!--", "-->")
+        if found.start() < start or closing in unclosed:
+            continue
+        end = prompt.find(closing, found.end())
+        if end < 0 and found[1]:
+            unclosed.add(closing)
+            continue
+        parts.append(prompt[start : found.start()])
+        start = len(prompt) if end < 0 else end + len(closing)
+    return GAP.join([*parts, prompt[start:]])

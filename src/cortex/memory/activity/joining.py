@@ -1,0 +1,70 @@
+"""Group events into agent sessions. Hooks know their session's id; tool calls are matched to it."""
+
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from cortex.base import ids, times
+from cortex.memory.activity.events import RecordedEvent
+
+# After this long without an event, a tool call begins a session of its own, unless its process shows where it belongs.
+IDLE_SECONDS = 2 * 3_600
+# Process ids are reused, so they count only for this long.
+SAME_PROCESS_SECONDS = 24 * 3_600
+# How many of a client's latest sessions in a project are considered for a tool call.
+_CANDIDATES_MAX = 20
+
+
+@dataclass
+class JoinedSession:
+    """The events of one session, oldest first. `processes` are the ancestors of its last hook."""
+
+    id: str
+    events: list[RecordedEvent] = field(default_factory=list)
+    processes: tuple[int, ...] = ()
+    # The connection that is known to belong to the same process as the hooks.
+    connection: str | None = None
+
+
+def join_sessions(events: Sequence[RecordedEvent]) -> list[JoinedSession]:
+    """The sessions of events that are in order of time, the last active first."""
+    sessions: list[JoinedSession] = []
+    by_source: dict[tuple[object, ...], JoinedSession] = {}
+    # By client and project, the session with the latest hook last.
+    hooked: dict[tuple[str, str], list[JoinedSession]] = defaultdict(list)
+    for event in events:
+        is_tool = event.kind == "tool"
+        candidates = hooked[event.client, event.project]
+        session = _find_hooked(event, candidates) if is_tool else None
+        if session is None:
+            key = is_tool, event.source, event.client, event.project, event.agent if is_tool else ""
+            session = by_source.get(key)
+            has_id = bool(event.source) and not is_tool
+            if session is None or not (has_id or _is_recent(session, event, IDLE_SECONDS)):
+                name = repr((key, "" if has_id else event.at))
+                session = by_source[key] = JoinedSession(ids.short(ids.uuid8(name)))
+                sessions.append(session)
+        session.events.append(event)
+        if event.processes and not is_tool:
+            if event.processes[-1:] != session.processes[-1:]:
+                session.connection = None  # it was resumed in another process
+            session.processes = event.processes
+        if not is_tool and event.kind != "capture":
+            candidates[:] = [*(other for other in candidates[1 - _CANDIDATES_MAX :] if other is not session), session]
+    return sorted(sessions, key=lambda session: session.events[-1].at, reverse=True)
+
+
+def _find_hooked(call: RecordedEvent, candidates: list[JoinedSession]) -> JoinedSession | None:
+    """The session whose hooks ran in the caller's process; else the latest one that no other process has claimed."""
+    # A caller with an API key may be on another machine, whose client has the same name.
+    latest_first = [one for one in reversed(candidates) if not call.has_key or one.events[0].agent == call.agent]
+    for session in latest_first:
+        if set(call.processes) & set(session.processes) and _is_recent(session, call, SAME_PROCESS_SECONDS):
+            session.connection = call.source
+            return session
+    unclaimed = (one for one in latest_first if one.connection in (None, call.source))
+    return next((one for one in unclaimed if _is_recent(one, call, IDLE_SECONDS)), None)
+
+
+def _is_recent(session: JoinedSession, event: RecordedEvent, seconds: int) -> bool:
+    return times.micros(event.at) - times.micros(session.events[-1].at) <= seconds * 1_000_000

@@ -1,0 +1,21 @@
+"""The process ids by which a hook and an MCP server are recognised as children of the same client."""
+
+from pathlib import Path
+
+from cortex.base.system import invocation
+
+# A client starts a hook through a shell, and perhaps a launcher.
+_ANCESTORS_MAX = 3
+
+
+def list_ancestors() -> tuple[int, ...]:
+    """The parent of the running command and, on Linux, its next ancestors."""
+    ancestors = [invocation.CURRENT.get().parent_pid]
+    while len(ancestors) < _ANCESTORS_MAX and ancestors[-1] > 1:
+        try:
+            # The command's name is in brackets and may contain any character. State and parent follow it.
+            stat = Path(f"/proc/{ancestors[-1]}/stat").read_bytes()
+            ancestors.append(int(stat.rpartition(b")")[2].split()[1]))
+        except (OSError, IndexError, ValueError):
+            break
+    return tuple(pid for pid in ancestors if pid > 1)

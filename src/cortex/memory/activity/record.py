@@ -1,0 +1,257 @@
+"""The files of the activity record: lines of JSON in a private folder next to the database.
+
+Hooks import this module, so it imports only what they load anyway.
+"""
+
+import os
+import time
+import zlib
+from collections.abc import Callable, Collection, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import TypeAlias
+
+import msgspec
+from msgspec import structs
+
+from cortex.base import times
+from cortex.base.system import file_lock
+from cortex.errors import Unavailable
+from cortex.memory.activity.events import RecordedEvent
+from cortex.settings import Settings
+
+KEEP_DAYS = 30
+RECORD_BYTES_MAX = 8 << 20
+SEGMENT_BYTES_MAX = 512 << 10
+# An agent may still have in its context what it was shown this long ago.
+CONTEXT_SECONDS = 24 * 3_600
+MARKS_MAX = 1_000
+# A client waits for an append. If the lock takes longer, the event is dropped and the gap is marked.
+APPEND_WAIT_SECONDS = 0.05
+# The name in a mark that concerns every client.
+EVERYONE = "all.clients"
+
+# For more ids than this, decoding a file is faster than searching it for each.
+_SEARCHED_IDS_MAX = 20
+_DAY_SECONDS = 24 * 3_600
+_SUFFIX = ".activity"
+_SEGMENT = ".jsonl"
+_DRAFT = "rewritten"
+_APPEND = os.O_WRONLY | os.O_APPEND | os.O_CREAT | getattr(os, "O_BINARY", 0)
+_encode = msgspec.json.Encoder().encode
+_decode = msgspec.json.Decoder(RecordedEvent).decode
+
+_Change: TypeAlias = Callable[[RecordedEvent], RecordedEvent | None]
+
+
+class ActivityRecord:
+    """The record of one memory on this machine.
+
+    Events are in one file for each day, which is renamed when it is full. Marks are empty files whose modification time
+    is the data: `used` for a client's last use, `gap` for facts that were shown and not recorded, `off` for --no-keep,
+    and `remote` for an agent or API key that is also shown facts on another machine.
+    """
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self._prefix = f"{folder}{os.sep}"
+
+    @classmethod
+    def locate(cls, settings: Settings) -> "ActivityRecord":
+        """The record of the memory that the settings name. A client of a node has one for each node."""
+        node = "" if settings.url is None else f"-{_digest(settings.url.rstrip('/'))}"
+        return cls(settings.db.with_name(f"{_name_shared_file(settings)}{_SUFFIX}{node}"))
+
+    def append(self, event: RecordedEvent) -> None:
+        """Add an event. Never raises: if it cannot be written, the gap is marked."""
+        path = f"{self._prefix}{event.at[:10]}{_SEGMENT}"
+        # The newline comes first, so that a line that a full disk cut short does not spoil the next one.
+        line = b"\n" + _encode(event)
+        try:
+            with self._lock(APPEND_WAIT_SECONDS):
+                handle = os.open(path, _APPEND, 0o600)
+                try:
+                    written, size = os.write(handle, line), os.fstat(handle).st_size
+                finally:
+                    os.close(handle)
+                if size > SEGMENT_BYTES_MAX:
+                    Path(path).rename(f"{self._prefix}{event.at[:10]}-{time.time_ns()}{_SEGMENT}")
+                if size == written:
+                    self._prune()
+        except (OSError, Unavailable):
+            written = 0
+        if written < len(line):
+            self.mark("gap", event.client)
+
+    def read_events(self) -> list[RecordedEvent]:
+        """The events of the last KEEP_DAYS days, oldest first. Raises OSError, Unavailable."""
+        first = times.later(times.now(), seconds=-KEEP_DAYS * _DAY_SECONDS)
+        events = [event for data in self.read_segments() for event in decode_lines(data) if event.at >= first]
+        return sorted(events, key=lambda event: event.at)
+
+    def read_segments(self) -> list[bytes]:
+        """The content of each file of events. Raises OSError, Unavailable."""
+        for _ in range(3):
+            paths = self._list_segments()
+            with suppress(FileNotFoundError):
+                contents = [path.read_bytes() for path in paths]
+                if paths == self._list_segments():  # else a full file was renamed meanwhile
+                    return contents
+        with self._lock(None):
+            return [path.read_bytes() for path in self._list_segments()]
+
+    def remove_facts(self, fact_ids: Collection[str]) -> None:
+        """Remove every mention of these facts, and the events that had no others. Raises OSError, Unavailable."""
+        gone = frozenset(fact_ids)
+
+        def strip(event: RecordedEvent) -> RecordedEvent | None:
+            shown = tuple(ref for ref in event.shown if ref.id not in gone)
+            changed = tuple(ref for ref in event.changed if ref.id not in gone)
+            if (shown, changed) == (event.shown, event.changed):
+                return event
+            return structs.replace(event, shown=shown, changed=changed) if shown or changed else None
+
+        def may_mention(data: bytes) -> bool:
+            return len(gone) > _SEARCHED_IDS_MAX or any(fact_id.encode() in data for fact_id in gone)
+
+        if gone:
+            self._rewrite(strip, may_mention)
+
+    def remove_events(self, is_unwanted: Callable[[RecordedEvent], bool]) -> None:
+        """Remove the events that pass a test. Raises OSError, Unavailable."""
+        self._rewrite(lambda event: None if is_unwanted(event) else event, lambda _data: True)
+
+    def mark(self, kind: str, name: str) -> bool:
+        """Set a mark to the present time. Returns whether it could be written."""
+        path = f"{self._prefix}{name}.{kind}"
+        try:
+            try:
+                os.utime(path)
+            except FileNotFoundError:
+                os.close(self._create(path))
+        except OSError:
+            return False
+        return True
+
+    def has_mark(self, kind: str, name: str) -> bool:
+        """Whether a mark is set."""
+        return os.access(f"{self._prefix}{name}.{kind}", os.F_OK)
+
+    def unmark(self, kind: str, name: str) -> None:
+        """Remove a mark. Raises OSError."""
+        Path(f"{self._prefix}{name}.{kind}").unlink(missing_ok=True)
+
+    def read_marks(self, kind: str) -> dict[str, float]:
+        """The time of each mark of a kind, by name, in seconds since 1970. Raises OSError."""
+        marks = {}
+        for path in self._list_files(f".{kind}"):
+            with suppress(FileNotFoundError):
+                marks[path.stem] = path.stat().st_mtime
+        return marks
+
+    def _list_files(self, suffix: str) -> list[Path]:
+        try:
+            return sorted(path for path in self.folder.iterdir() if path.suffix == suffix)
+        except FileNotFoundError:
+            return []
+
+    def _list_segments(self) -> list[Path]:
+        """Oldest first: a day's full files sort before its current one."""
+        return self._list_files(_SEGMENT)
+
+    def _create(self, path: str) -> int:
+        try:
+            return os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
+        except FileNotFoundError:
+            # A client of a node may have no folder for a database.
+            self.folder.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            self.folder.mkdir(mode=0o700, exist_ok=True)
+            return os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
+
+    @contextmanager
+    def _lock(self, seconds: float | None) -> Iterator[None]:
+        handle = self._create(f"{self._prefix}lock")
+        try:
+            with file_lock.locked(handle, "the activity record", seconds=seconds):
+                yield
+        finally:
+            os.close(handle)
+
+    def _prune(self) -> None:
+        """Delete the files beyond the limits of age and size. The caller holds the lock."""
+        now, total = time.time(), SEGMENT_BYTES_MAX
+        first_day = times.later(times.now(), seconds=-KEEP_DAYS * _DAY_SECONDS)[:10]
+        for path in reversed(self._list_segments()):
+            stat = path.stat()
+            total += stat.st_size
+            if path.name < first_day:
+                path.unlink()
+            elif total > RECORD_BYTES_MAX:
+                if now - stat.st_mtime < CONTEXT_SECONDS:
+                    self.mark("gap", EVERYONE)
+                path.unlink()
+        for kind in ("used", "gap", "remote"):
+            marks = self.read_marks(kind)
+            for name in sorted(marks, key=marks.__getitem__)[:-MARKS_MAX]:
+                self.unmark(kind, name)
+
+    def _rewrite(self, change: _Change, is_affected: Callable[[bytes], bool]) -> None:
+        """Apply `change` to every event. The lock is released after each file, so that appends go on."""
+        done: set[Path] = set()
+        # The current file goes first. If it is renamed before its turn, the second pass finds it.
+        for _ in range(2):
+            for path in reversed([path for path in self._list_segments() if path not in done]):
+                done.add(path)
+                with self._lock(None), suppress(FileNotFoundError):
+                    (self.folder / _DRAFT).unlink(missing_ok=True)  # a crash may have left one, with ids
+                    if is_affected(path.read_bytes()):
+                        self._rewrite_segment(path, change)
+
+    def _rewrite_segment(self, path: Path, change: _Change) -> None:
+        before, stat = path.read_bytes(), path.stat()
+        after = b"".join(b"\n" + _encode(kept) for event in decode_lines(before) if (kept := change(event)))
+        if not after:
+            path.unlink()
+        elif after != before:
+            draft = self.folder / _DRAFT
+            os.close(self._create(str(draft)))
+            draft.write_bytes(after)
+            os.utime(draft, ns=(stat.st_atime_ns, stat.st_mtime_ns))
+            draft.replace(path)
+
+
+def decode_lines(data: bytes) -> Iterator[RecordedEvent]:
+    """The events in some lines. Damaged lines are skipped."""
+    for line in data.split(b"\n"):
+        try:
+            event = _decode(line)
+        except (msgspec.DecodeError, UnicodeDecodeError):
+            continue
+        if times.is_stored(event.at):
+            yield event
+
+
+def list_records(settings: Settings) -> list[ActivityRecord]:
+    """The records next to a database: its own, and those of the nodes that share its private file."""
+    beginning = f"{_name_shared_file(settings)}{_SUFFIX}"
+    try:
+        return [ActivityRecord(path) for path in settings.db.parent.iterdir() if _is_record(path, beginning)]
+    except FileNotFoundError:
+        return []
+
+
+def name_project_mark(client: str, project: str) -> str:
+    """The name of a mark that concerns a client in one project."""
+    return f"{client}.{_digest(project)}"
+
+
+def _is_record(path: Path, beginning: str) -> bool:
+    return path.name.startswith(beginning) and path.is_dir()
+
+
+def _name_shared_file(settings: Settings) -> str:
+    return settings.db.stem if settings.is_private_file else settings.db.name
+
+
+def _digest(text: str) -> str:
+    return f"{zlib.crc32(text.encode(errors='replace')):08x}"

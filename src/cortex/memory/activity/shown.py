@@ -1,0 +1,75 @@
+"""Tell an independent statement from an echo: which facts was an agent shown?
+
+Both functions read files, so call them outside the writer's transaction. In doubt, a fact counts as shown.
+"""
+
+import os
+import time
+from collections.abc import Iterable
+
+from cortex.errors import Unavailable
+from cortex.memory.activity.client_names import name_client
+from cortex.memory.activity.record import CONTEXT_SECONDS, EVERYONE, KEEP_DAYS, ActivityRecord, decode_lines
+from cortex.settings import Settings
+
+
+def list_shown(settings: Settings, agent: str, fact_ids: Iterable[str]) -> set[str]:
+    """Those of the facts that a hook or a tool showed to the agent's client lately, or that the client changed.
+
+    Any revision, session and project counts. If the record cannot be read, all facts are returned.
+    """
+    wanted = set(fact_ids)
+    try:
+        segments = ActivityRecord.locate(settings).read_segments()
+    except (OSError, Unavailable):
+        return wanted
+    clients = _list_clients(segments, agent)
+    return {
+        fact_id
+        for fact_id in wanted
+        if any(event.client in clients for line in _find_lines(segments, fact_id) for event in decode_lines(line))
+    }
+
+
+def can_tell(settings: Settings, agent: str, api_key: str | None = None) -> bool:
+    """Whether everything that hooks and tools show to the agent is recorded here.
+
+    False with --no-keep, after an event was lost, and for an agent whose hooks run on another machine. `api_key` is
+    the id of the caller's API key, since hooks name no agent. Reads on the command line, in Python and over REST are
+    never recorded.
+    """
+    record = ActivityRecord.locate(settings)
+    try:
+        off, gaps, remote = record.read_marks("off"), record.read_marks("gap"), record.read_marks("remote")
+        clients = _list_clients(record.read_segments(), agent) if off or gaps else set()
+    except (OSError, Unavailable):
+        return False
+    now = time.time()
+    return not (
+        settings.url is not None
+        or (record.folder.exists() and not os.access(record.folder, os.W_OK))
+        or any(name.partition(".")[0] in clients for name in off)
+        or any(now - gaps.get(name, 0) < CONTEXT_SECONDS for name in (*clients, EVERYONE))
+        or any(now - remote.get(name, 0) < KEEP_DAYS * CONTEXT_SECONDS for name in (agent, api_key or ""))
+    )
+
+
+def _list_clients(segments: list[bytes], agent: str) -> set[str]:
+    """The client that the agent's name stands for, and those through which it has called tools."""
+    clients = {name_client(agent)}
+    field = f'","agent":"{agent}"'.encode()
+    for data in segments:
+        *before, _ = data.split(field)
+        clients.update(part[part.rfind(b'"') + 1 :].decode(errors="replace") for part in before)
+    return clients
+
+
+def _find_lines(segments: list[bytes], text: str) -> Iterable[bytes]:
+    """The lines that contain a text, newest first. This is much faster than decoding all of them."""
+    needle = text.encode()
+    for data in reversed(segments):
+        end = len(data)
+        while (found := data.rfind(needle, 0, end)) > 0:
+            end = max(0, data.rfind(b"\n", 0, found))
+            stop = data.find(b"\n", found)
+            yield data[end : stop if stop >= 0 else None]

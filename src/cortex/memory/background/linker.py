@@ -1,0 +1,217 @@
+"""Rounds that compare facts with their neighbours: status, repeats and links to later facts (memory/updates/).
+
+`cortex.memory.updates.linking` is imported only when a fact waits, so that other commands start as fast as before.
+"""
+
+import asyncio
+import importlib
+import math
+import time
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from cortex.db.connect import Tx
+from cortex.db.database import Database
+from cortex.memory.background import backlog
+from cortex.memory.background.bounded_call import call_with_timeout
+from cortex.memory.background.embedder_handle import EmbedderHandle
+from cortex.memory.updates import progress, tables
+from cortex.memory.updates.weights import LINKS, WORDS
+
+if TYPE_CHECKING:
+    from cortex.retrieval.index.vector_index import VectorIndex
+
+# How many facts one round judges: by meaning, by words, and before they are embedded.
+ROUND_FACTS = 256
+ROUND_FACTS_BY_WORDS = 64
+PROVISIONAL_FACTS = 8
+# How many sessions are embedded sentence by sentence in one round.
+ROUND_SESSIONS = 4
+# The sentences of a session, its own file, the other file.
+ROUNDS_OF_A_STORE = 3
+# How long a read waits for another writer before it goes on without the newest links.
+LOCK_WAIT_MS = 500
+# A round of so many facts reads much of the file, so it empties the page caches that it filled.
+BULK_FACTS = 48
+
+
+class LinkMethod(NamedTuple):
+    """The model that a round compares with. If this process `embeds` with it, a fact waits for its vectors."""
+
+    model: str
+    embeds: bool
+
+    @property
+    def round_facts(self) -> int:
+        """How many facts one round judges."""
+        return ROUND_FACTS_BY_WORDS if self.model == WORDS else ROUND_FACTS
+
+
+class Linker:
+    """Links the facts of one file. That of the private file has the `shared` one's, and links across both too."""
+
+    def __init__(self, database: Database, embedder: EmbedderHandle, open_index: Callable[[], "VectorIndex"]) -> None:
+        self.database, self._embedder, self._open_index = database, embedder, open_index
+        self.shared: Linker | None = None
+        # The facts that were embedded, or linked in a bulk round, since memory was last given back.
+        self.bulk_facts = 0
+
+    async def has_work(self, *, large: bool) -> bool:
+        """Whether a fact waits to be linked. Unless `large`, a large backlog does not count."""
+        waiting = self.database.try_read_now(progress.count_waiting)
+        if (waiting or await self.database.read(progress.count_waiting)).list_tasks(large=large):
+            return True
+        if self.shared is None:
+            return False
+        shared = self.shared.database
+        behind = self.database.try_read_now(lambda tx: shared.try_read_now(partial(progress.is_behind, tx)))
+        return await self.database.read_with(shared, progress.is_behind) if behind is None else behind
+
+    async def run(self, *, large: bool, seconds: float = math.inf, loads_model: bool = True) -> None:
+        """Run rounds until nothing is left or the time is over. Those that one store needs always run.
+
+        A short run is part of a read, so it does nothing while another process holds the write lock.
+        """
+        is_short = seconds < math.inf and not large
+        if is_short and await self.has_work(large=False) and await self._is_locked():
+            return
+        until, rounds = time.monotonic() + seconds, 1
+        while await self.run_round(large=large, loads_model=loads_model):
+            if time.monotonic() >= until and (large or rounds >= ROUNDS_OF_A_STORE):
+                break
+            rounds += 1
+
+    async def run_round(self, *, large: bool, loads_model: bool = True, most: int = ROUND_FACTS) -> bool:
+        """Link up to `most` waiting facts, the latest first. False if nothing is left that can be done now."""
+        step = None
+        if self.database.try_read_now(progress.count_waiting) != (0, 0):
+            step = await self.database.read(partial(self._plan, large=large, loads_model=loads_model, most=most))
+        if step is None and self.shared is not None:
+            step = await self.database.read_with(
+                self.shared.database, partial(self._plan_crossing, provisional=False, loads_model=loads_model)
+            )
+        if step is not None:
+            await step()
+        return step is not None
+
+    async def link_provisionally(self, count: int) -> None:
+        """Link the last `count` facts by words, for a process that ends before it embeds them. They keep waiting."""
+        if step := await self.database.read(partial(self._plan_provisional, count=count)):
+            await step()
+        if self.shared is not None:
+            plan = partial(self._plan_crossing, provisional=True, loads_model=False)
+            if step := await self.database.read_with(self.shared.database, plan):
+                await step()
+
+    def choose_method(self, tx: Tx) -> LinkMethod:
+        """By the vectors of a local model if the file has or will have them, and else by words."""
+        name, stored = self._embedder.name, backlog.embedder_of_vectors(tx)
+        if name in LINKS and name is not None and stored in {None, name} and not self._embedder.unavailable_reason():
+            return LinkMethod(name, embeds=True)
+        return LinkMethod(stored if stored is not None and stored in LINKS else WORDS, embeds=False)
+
+    async def _is_locked(self) -> bool:
+        return await asyncio.to_thread(self.database.is_locked, LOCK_WAIT_MS)
+
+    def _plan(self, tx: Tx, *, large: bool, loads_model: bool, most: int) -> Callable[[], Any] | None:
+        """Do the reading of the next round. Returns the rest of it."""
+        waiting = progress.count_waiting(tx)
+        if waiting.fresh > progress.SMALL_BACKLOG:
+            return partial(self.database.write, progress.postpone_fresh)
+        for task in waiting.list_tasks(large=large):
+            if task == tables.BACKLOG and progress.needs_upgrade_step(tx):
+                return partial(self.database.write, progress.take_upgrade_step)
+            method = self.choose_method(tx)
+            rows = progress.choose_rows(tx, task, min(most, method.round_facts), embedded=method.embeds)
+            if method.embeds and (sessions := progress.list_unembedded_sessions(tx, method.model, rows)):
+                if loads_model:
+                    return partial(self._embed_sessions, method.model, sessions[:ROUND_SESSIONS])
+                rows = [row_id for row_id in rows if row_id not in {session[0] for session in sessions}]
+            if rows:
+                judged = _linking().judge_rows(self.open_reader(tx, 0, method.model), rows, method.model)
+                self._release_pages(tx, len(rows))
+                return partial(self.database.write, partial(self._write_judgements, judged, rows))
+            if progress.has_stray_rows(tx, task):
+                return partial(self.database.write, progress.delete_stray_rows)
+        return None
+
+    def _write_judgements(self, judged: list[Any], rows: list[int], tx: Tx) -> None:
+        _linking().write_judgements(tx, judged, rows)
+        self._release_pages(tx, len(rows))
+
+    def _release_pages(self, tx: Tx, fact_count: int) -> None:
+        """Empty the page cache after a bulk round. A reader would drop it anyway once the round is committed."""
+        if fact_count >= BULK_FACTS:
+            tx.release_memory()
+            self.bulk_facts += fact_count
+
+    def _plan_provisional(self, tx: Tx, count: int) -> Callable[[], Any] | None:
+        rows = progress.choose_rows(tx, tables.FRESH, PROVISIONAL_FACTS, embedded=False)
+        if not rows:
+            return None
+        # Without a model to wait for, this is all that there will be.
+        is_final = self.choose_method(tx).model == WORDS
+        judged = _linking().judge_rows(self.open_reader(tx, 0, WORDS), rows if is_final else rows[:count], WORDS)
+        if is_final:
+            return partial(self.database.write, partial(self._write_judgements, judged, rows))
+        found = [one for one in judged if one.repeats or one.links or one.text.trait]
+        return partial(self.database.write, lambda tx: _linking().add_judgements(tx, found)) if found else None
+
+    def _plan_crossing(
+        self, private: Tx, shared: Tx, *, provisional: bool, loads_model: bool
+    ) -> Callable[[], Any] | None:
+        assert self.shared is not None
+        method = self.choose_method(private)
+        if provisional or method != self.shared.choose_method(shared):
+            method = LinkMethod(WORDS, embeds=False)
+        marks: dict[str, Any] = {}
+        if provisional:
+            rows = progress.list_latest_uncrossed(shared, private)
+        else:
+            rows, marks = progress.choose_crossing(
+                shared, private, method.model, method.round_facts, embedded=method.embeds
+            )
+        if not (marks or any(rows)):
+            return None
+        linking = _linking()
+        readers = [
+            self.shared.open_reader(shared, linking.SHARED, method.model),
+            self.open_reader(private, linking.PRIVATE, method.model),
+        ]
+        judged = linking.judge_across(readers, rows, method.model)
+        for snapshot in (shared, private):
+            self._release_pages(snapshot, sum(map(len, rows)))
+
+        def write(tx: Tx) -> None:
+            linking.write_across(tx, judged, only_adds=provisional)
+            progress.store_marks(tx, marks)
+
+        return partial(self.database.write, write)
+
+    def open_reader(self, tx: Tx, file: int, model: str) -> Any:
+        """A `FileReader` on a snapshot of this file."""
+
+        def open_index() -> "VectorIndex":
+            if model == self._embedder.name:
+                return self._open_index()
+            # The vectors are those of a model that this process does not use.
+            return importlib.import_module("cortex.retrieval.index.vector_index").VectorIndex(model)  # type: ignore[no-any-return]
+
+        return _linking().FileReader(tx, file, model, open_index)
+
+    async def _embed_sessions(self, model: str, sessions: list[tuple[int, str, str]]) -> None:
+        """A session's own vector is mostly of its boilerplate and file names, so its sentences get theirs."""
+        from cortex.memory.updates.texts import list_sentences
+        from cortex.retrieval.index.vector_segments import quantise
+
+        def embed(content: str) -> bytes:
+            sentences = list_sentences(content)
+            return b"".join(codes for _, codes in quantise(self._embedder.vectors(sentences))) if sentences else b""
+
+        made = await call_with_timeout(lambda: [(row_id, rev, embed(content)) for row_id, rev, content in sessions])
+        await self.database.write(lambda tx: progress.store_outcome_vectors(tx, model, made))
+
+
+def _linking() -> Any:
+    return importlib.import_module("cortex.memory.updates.linking")

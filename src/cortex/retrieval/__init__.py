@@ -1,0 +1,1 @@
+"""Search indexes and the embedding models that fill them."""

@@ -1,0 +1,194 @@
+"""The local models: their names and pins, where they lie and whether they are whole. Imports nothing heavy."""
+
+import hashlib
+from pathlib import Path
+from typing import Literal
+
+from msgspec import Struct
+
+from cortex.base import limits
+from cortex.base.system import files
+from cortex.errors import Corrupt, NotFound, Unavailable
+from cortex.settings import Settings
+
+DIMENSION = 384
+
+ModelChoice = Literal["english", "multilingual", "reranker"]
+State = Literal["whole", "missing", "damaged"]
+
+
+class PinnedFile(Struct, frozen=True):
+    """A file of which only one content is right."""
+
+    name: str
+    bytes: int
+    sha256: str
+
+
+class LocalModel(Struct, frozen=True, kw_only=True):
+    """A MiniLM that Cortex can fetch, convert to 8 bits and run."""
+
+    choice: ModelChoice
+    repository: str
+    # As the repository has them.
+    published: PinnedFile
+    tokenizer: PinnedFile
+    # `quantize.convert` gives the same weights on every machine; `scripts/make_graph.py` made the graph.
+    weights: PinnedFile
+    graph: PinnedFile
+    layers: int
+    words: int
+    tokens_max: int = limits.LOCAL_TOKENS_MAX
+    # What it adds to the memory of a process, with room to work.
+    memory_mb: int
+    # Of an embedder: the cosine below which two texts are unrelated. Without it every search would find something.
+    alike_from: float = 0.0
+
+    @property
+    def name(self) -> str:
+        """What its publisher calls it."""
+        return self.repository.partition("/")[2]
+
+    @property
+    def version(self) -> str:
+        """Its folder's name, and the name stored with each vector: another conversion is another model."""
+        return f"{self.name}-int8-1"
+
+    @property
+    def files(self) -> tuple[PinnedFile, ...]:
+        """What its folder holds."""
+        return self.graph, self.weights, self.tokenizer
+
+    @property
+    def bytes(self) -> int:
+        """The size of its folder."""
+        return sum(file.bytes for file in self.files)
+
+    @property
+    def reads_pairs(self) -> bool:
+        """Whether it scores a pair of texts instead of embedding one."""
+        return self.choice == "reranker"
+
+    @property
+    def pull_command(self) -> str:
+        """The command that fetches it."""
+        return "cortex model pull" if self.choice == "english" else f"cortex model pull {self.choice}"
+
+    @property
+    def pull_hint(self) -> str:
+        """What to do where it is missing or damaged."""
+        return f"get it with `{self.pull_command}`"
+
+
+ENGLISH = LocalModel(
+    choice="english",
+    repository="sentence-transformers/all-MiniLM-L6-v2",
+    published=PinnedFile(
+        "model.safetensors", 90_868_376, "53aa51172d142c89d9012cce15ae4d6cc0ca6895895114379cacb4fab128d9db"
+    ),
+    tokenizer=PinnedFile("tokenizer.json", 466_247, "be50c3628f2bf5bb5e3a7f17b1f74611b2561a3a27eeab05e5aa30f411572037"),
+    weights=PinnedFile("minilm.bin", 23_058_432, "a7664f48cbffac76173385cb8b4ddd276eb1ecb250a1b274fad685be55a1920c"),
+    graph=PinnedFile("minilm.onnx", 19_315, "4a060c29fde8b94995bff2e4ce2273cf98797827ab9d75d9068ba545a596c698"),
+    layers=6,
+    words=30_522,
+    memory_mb=50,
+    # The suite `retrieval` scores with it as without; from 0.2 on right answers go, too.
+    alike_from=0.15,
+)
+MULTILINGUAL = LocalModel(
+    choice="multilingual",
+    repository="sentence-transformers/paraphrase-multilingual-MiniLM-L12-v2",
+    published=PinnedFile(
+        "model.safetensors", 470_641_600, "eaa086f0ffee582aeb45b36e34cdd1fe2d6de2bef61f8a559a1bbc9bd955917b"
+    ),
+    tokenizer=PinnedFile(
+        "tokenizer.json", 9_081_518, "2c3387be76557bd40970cec13153b3bbf80407865484b209e655e5e4729076b8"
+    ),
+    weights=PinnedFile(
+        "multilingual.bin", 119_049_856, "567c25b53c716b433b41061be0946e3b39c747d7920f783ff39701c45c1b1605"
+    ),
+    graph=PinnedFile("multilingual.onnx", 38_993, "2e3a44fc3ca6bcaa6c43b073c7a3fd80b9032173b8fd8a2790621e667422a68d"),
+    layers=12,
+    words=250_037,
+    memory_mb=200,
+    # Of the right facts of tests/languages, about one in a hundred is below it; of all others, two thirds.
+    alike_from=0.15,
+)
+RERANKER = LocalModel(
+    choice="reranker",
+    repository="cross-encoder/ms-marco-MiniLM-L6-v2",
+    published=PinnedFile(
+        "model.safetensors", 90_870_598, "821d1aa69520101d6e0737f78a042ae25b19e5cb9160701909d10434f4aeb0ae"
+    ),
+    tokenizer=PinnedFile("tokenizer.json", 711_396, "d241a60d5e8f04cc1b2b3e9ef7a4921b27bf526d9f6050ab90f9267a1f9e5c66"),
+    weights=PinnedFile("reranker.bin", 23_457_796, "248141fc5027dc002fbcf63b359c99e2d9d84280d69221fe22d7c3ef6748b339"),
+    graph=PinnedFile("reranker.onnx", 20_417, "489ba716b38575b12989445b6cb31bb16089ba483ca089a8bfdabd3696f29f31"),
+    layers=6,
+    words=30_522,
+    tokens_max=128,
+    memory_mb=50,
+)
+MODELS = {model.choice: model for model in (ENGLISH, MULTILINGUAL, RERANKER)}
+
+# Of the default model.
+VERSION = ENGLISH.version
+
+
+def find_embedder(name: str | None) -> LocalModel | None:
+    """The local model whose vectors are stored under `name`; None for any other embedder."""
+    return next((model for model in (ENGLISH, MULTILINGUAL) if model.version == name), None)
+
+
+def chosen_model(settings: Settings) -> LocalModel:
+    """The local model that `embedder.local_model` names."""
+    return MODELS[settings.embedder_local_model]
+
+
+def graph_file(model: LocalModel = ENGLISH) -> Path:
+    """The graph as it comes with Cortex."""
+    return Path(__file__).with_name(model.graph.name)
+
+
+def model_folder(settings: Settings, model: LocalModel | None = None) -> Path:
+    """Where a model lies, or will; by default the chosen one."""
+    return settings.embedder_folder / (model or chosen_model(settings)).version
+
+
+def is_installed(where: Path, model: LocalModel = ENGLISH) -> bool:
+    """Whether all files are there in their right size: a glance, no proof."""
+    return all(
+        (at := files.stat_or_none(where / file.name)) is not None and at.st_size == file.bytes for file in model.files
+    )
+
+
+def check(where: Path, model: LocalModel = ENGLISH) -> None:
+    """Read every file, and raise NotFound where one is missing, Corrupt where one is not what it should be."""
+    for file in model.files:
+        check_file(where / file.name, file, model.pull_hint)
+
+
+def check_file(path: Path, pinned: PinnedFile, hint: str = "") -> None:
+    """Raise NotFound where there is no such file, Corrupt where it holds something else than what is pinned."""
+    at = files.stat_or_none(path)
+    if at is None:
+        raise NotFound(f"there is no {path}", hint)
+    if at.st_size != pinned.bytes:
+        raise Corrupt(f"{path} has {at.st_size} bytes instead of {pinned.bytes}", hint)
+    try:
+        with path.open("rb") as file:
+            digest = hashlib.file_digest(file, "sha256").hexdigest()
+    except OSError as error:
+        raise Unavailable(f"{path} cannot be read ({error.strerror})", "make it readable") from None
+    if digest != pinned.sha256:
+        raise Corrupt(f"{path} was altered: its SHA-256 is {digest}", hint)
+
+
+def state(where: Path, model: LocalModel = ENGLISH) -> State:
+    """Whether the model is there and unchanged. Reads all of it."""
+    try:
+        check(where, model)
+    except NotFound:
+        return "missing"
+    except Corrupt:
+        return "damaged"
+    return "whole"

@@ -1,0 +1,86 @@
+"""The local model of the resident process, used from another process so that a machine loads it only once."""
+
+import marshal
+import os
+import threading
+import time
+from collections.abc import Sequence
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from cortex.base import resident
+from cortex.base.system.daemon import launch
+from cortex.errors import TimedOut
+from cortex.retrieval.embed import choose
+from cortex.retrieval.embed.embedder import Embedder, Vectors
+from cortex.retrieval.embed.model_files import DIMENSION, LocalModel
+from cortex.settings import Settings
+
+# Texts in one message. Between two, the resident process can end or serve another client.
+TEXTS_MAX = 16
+# After this long without an answer, this process loads the model itself. It is within `embedder.timeout_ms`.
+ANSWER_SECONDS = 7
+
+
+class SharedEmbedder:
+    """Asks the resident process, which it starts if `may_start`. Where that fails, it loads the model itself."""
+
+    def __init__(self, settings: Settings, folder: Path, model: LocalModel, *, may_start: bool = True) -> None:
+        """Raises as loading the model does."""
+        self.name = model.version
+        self._settings, self._folder, self._model = settings, folder, model
+        self._files = resident.locate_files(settings.home)
+        self._may_start = may_start
+        self._own: Embedder | None = None
+        self._loading = threading.Lock()
+        if self._ask("open", None) is None:
+            self._load_own()
+
+    def embed(self, texts: Sequence[str], /) -> Vectors:
+        """One row for each text."""
+        parts = [self._embed_part(list(texts[start : start + TEXTS_MAX])) for start in range(0, len(texts), TEXTS_MAX)]
+        return np.concatenate(parts) if parts else np.empty((0, DIMENSION), "f4")
+
+    def knows_words(self, text: str) -> bool:
+        """As `LocalEmbedder.knows_words`."""
+        answer = self._ask("knows_words", text)
+        return bool(self._load_own().knows_words(text) if answer is None else answer)
+
+    def _embed_part(self, texts: list[str]) -> Vectors:
+        data = self._ask("embed", texts)
+        vectors: Vectors = self._load_own().embed(texts) if data is None else np.frombuffer(data, "f4")
+        return vectors.reshape(len(texts), DIMENSION)
+
+    def _load_own(self) -> Any:
+        with self._loading:
+            self._own = self._own or choose.load_model(self._folder, self._model)
+            return self._own
+
+    def _ask(self, question: str, value: str | list[str] | None) -> Any:
+        """The answer of the resident process; None if it has none, now or for good."""
+        if self._own is not None:
+            return None
+        order = marshal.dumps(
+            (question, str(self._folder), self._model.version, value, os.nice(0) if os.name == "posix" else 0)
+        )
+        check = launch.limit_wait(self._files, seconds=ANSWER_SECONDS)
+        with suppress(OSError, TimedOut):  # a sandbox, or a process that hangs
+            while (answer := self._exchange(order, check)) is None:
+                if not resident.start(self._settings, may_spawn=self._may_start):
+                    return None
+                check()
+                time.sleep(launch.POLL_SECONDS)
+            return marshal.loads(answer)  # noqa: S302 - from a process of this user  # nosec B302
+        return None
+
+    def _exchange(self, order: bytes, check: launch.WaitCheck) -> bytes | None:
+        """Send an order and return the answer; None if no process runs, or it ended meanwhile."""
+        if (greeted := launch.await_greeting(self._files.address, check)) is None:
+            return None
+        with closing(greeted[0]) as connection, suppress(ConnectionError):
+            connection.send_bytes(order)
+            return launch.receive(connection, check)
+        return None

@@ -1,0 +1,92 @@
+"""Other spellings of the words of a search: `strasse` finds Straße, `Łódź` finds lodz, `getUser` finds getUserProfile.
+
+The index drops accents, but keeps letters such as ß and ł, and holds an identifier as one word. The query makes up for
+that, so the index needs no further words: stores cost nothing more, and there is nothing more to forget.
+"""
+
+import re
+import unicodedata
+from collections.abc import Iterator
+
+from msgspec import structs
+
+from cortex.db.connect import Tx
+from cortex.retrieval.index import full_text
+from cortex.retrieval.index.full_text import Query
+
+# Bounds on the work: words that are respelled, their length, and spellings of one word.
+WORDS_MAX = 16
+WORD_CHARS_MAX = 40
+SPELLINGS_MAX = 8
+
+# Each letter with the ways to write it in ASCII, the usual one first.
+_LETTERS = {
+    "ß": ("ss",), "ł": ("l",), "ø": ("o", "oe"), "æ": ("ae",), "œ": ("oe",), "đ": ("d", "dj"), "ð": ("d",),
+    "þ": ("th",), "ı": ("i",), "ħ": ("h",),
+}  # fmt: skip
+_TO_ASCII = [str.maketrans({letter: forms[which] for letter, forms in _LETTERS.items()}) for which in (0, -1)]
+_PAIRS = [(form, letter) for letter, forms in _LETTERS.items() for form in forms]
+_CAMEL_CASE = re.compile(r"(?<![^\W_])[A-Z]*[a-z][a-z0-9]*[A-Z][A-Za-z0-9]*(?![^\W_])")
+
+
+def parse_search(tx: Tx, words: str, project_ids: tuple[int, ...] | None) -> Query | None:
+    """As `full_text.parse`, with the other spellings that these projects may have."""
+    parsed = full_text.parse(words, project_ids)
+    if parsed is None:
+        return None
+    typed = dict.fromkeys(name.lower() for name in _CAMEL_CASE.findall(words[: WORDS_MAX * WORD_CHARS_MAX]))
+    names = [name for name in typed if name in parsed.terms][:WORDS_MAX]
+    # The stemmer also cuts prefixes: "getuser" to "getus", "getkey" to "getkei". After an added e it cuts only that.
+    extended = [name for name in names if _has_match(tx, parsed, f'"{name}e" * NOT "{name}"')]
+    prefixes = [*(f"{name}e" for name in extended), *_respell(tx, parsed, parsed.prefixes)]
+    # Such a name counts twice, so that it ranks above the longer ones.
+    others = [*extended, *_respell(tx, parsed, parsed.terms)]
+    phrases = [parsed.words, *(f'"{word}"' for word in others), *(f'"{prefix}" *' for prefix in prefixes)]
+    return structs.replace(
+        parsed, words=" OR ".join(phrases), prefixes=(*parsed.prefixes, *prefixes), spellings=tuple(others)
+    )
+
+
+def _respell(tx: Tx, parsed: Query, words: tuple[str, ...]) -> list[str]:
+    """The spellings of these words in ASCII, and those with special letters that may be in the index."""
+    typed = [_drop_accents(word) for word in words[:WORDS_MAX] if len(word) <= WORD_CHARS_MAX]
+    plain = dict.fromkeys(word for each in typed for table in _TO_ASCII if (word := each.translate(table)).isascii())
+    spellings = list(plain)
+    # As a rule, one lookup shows that there is no other spelling of any word.
+    if _has_prefix(tx, parsed, [start for word in plain for start, _ in _replace_next("", word)]):
+        spellings += [spelling for word in plain for spelling in _find_spellings(tx, parsed, word)]
+    return [word for word in dict.fromkeys(spellings) if word not in typed]
+
+
+def _find_spellings(tx: Tx, parsed: Query, word: str) -> list[str]:
+    """Replace letters from left to right, as long as a word in the index starts like that."""
+    found = [("", word)]
+    for start, rest in found:
+        if len(found) <= SPELLINGS_MAX:
+            found += [pair for pair in _replace_next(start, rest) if _has_prefix(tx, parsed, [pair[0]])]
+    return [start + rest for start, rest in found[1 : SPELLINGS_MAX + 1]]
+
+
+def _replace_next(start: str, rest: str) -> Iterator[tuple[str, str]]:
+    """For each place in `rest` where a special letter may stand: the word up to that letter, and what follows."""
+    for form, letter in _PAIRS:
+        at = rest.find(form)
+        while at >= 0:
+            yield start + rest[:at] + letter, rest[at + len(form) :]
+            at = rest.find(form, at + 1)
+
+
+def _has_prefix(tx: Tx, parsed: Query, prefixes: list[str]) -> bool:
+    return bool(prefixes) and _has_match(tx, parsed, " OR ".join(f'"{prefix}" *' for prefix in prefixes))
+
+
+def _has_match(tx: Tx, parsed: Query, words: str) -> bool:
+    asked = structs.replace(parsed, words=words)
+    sql = "SELECT 1 FROM revision_fts WHERE revision_fts MATCH ? LIMIT 1"
+    return tx.execute(sql, (asked.expression(full_text.FACTS),)).fetchone() is not None
+
+
+def _drop_accents(word: str) -> str:
+    if word.isascii():
+        return word
+    return "".join(char for char in unicodedata.normalize("NFD", word) if not unicodedata.combining(char))

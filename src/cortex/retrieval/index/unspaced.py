@@ -1,0 +1,105 @@
+"""Scripts that do not part words by spaces, or hang endings on them: what of a question tells facts apart.
+
+Such texts are looked up by pairs of characters, any of which is enough. Pairs that are grammar stand in every other
+text: they are left out where others are left.
+"""
+
+import functools
+import re
+from collections.abc import Iterable, Sequence
+
+from cortex.base.sensitive.lazy_pattern import compile_lazily
+
+_UNSPACED = (
+    "\u0e00-\u0eff\u1000-\u109f\u1780-\u17ff\u3040-\u30ff\u31f0-\u31ff\u3400-\u4dbf\u4e00-\u9fff"
+    "\uac00-\ud7af\uf900-\ufaff\uff66-\uff9f\U00020000-\U0003ffff"
+)
+_RUN = compile_lazily(f"[{_UNSPACED}]+")
+_HIRAGANA = compile_lazily("[\u3041-\u309f]+")
+_HAN = compile_lazily("[\u3400-\u4dbf\u4e00-\u9fff\uf900-\ufaff\U00020000-\U0003ffff]")
+# A word of one character before its particle, in Japanese or Korean. With another particle it shares no pair.
+_SHORT_WORD = compile_lazily(
+    "(?:^|(?<=[ぁ-ゟ]))[^ぁ-ヿ何誰](?=[はがをにでへのとも])|^[^누뭐](?=(?:[은는이가을를의에로]|에서|으로)$)"
+)
+
+# Hiragana that stand between words rather than in them.
+_PARTICLES = frozenset("はがをにでへのともかやねよっ")
+_GRAMMAR = frozenset(
+    """
+    です ます した して てい いる いた いま まし ませ せん ない なか たい から まで より など こと どこ いつ なに なん
+    だれ どう これ それ あれ ここ そこ この その ある あり りま れる られ れた でき きる くだ ださ さい する すれ しま
+    しょ ょう うか ろう たら なら なり えば いう いい くて くな さん たち
+
+    什么 么时 时候 什麼 麼時 時候 怎么 怎麼 么样 哪里 哪裡 哪裏 哪个 哪個 哪些 哪儿 在哪 多少 多久 为什 為什 是什 有什
+    请问 請問 如何 是否 可以 我们 我們 你们 你們 的是 是谁 是誰 何時 何処 何が 何を 何で 誰が 誰の 誰に
+
+    니다 습니 입니 합니 됩니 나요 까요 어요 아요 해요 세요 에요 예요 인가 가요 있나 있습 있어 있는 있다 하는 하나 한다
+    된다 되나 에서 에게 으로 부터 까지 무엇 무슨 언제 어디 디에 디서 어떻 떻게 어떤 어느 누가 누구 얼마 우리
+    """.split()  # noqa: SIM905 - a list of quoted words is harder to read
+)
+# Thai words have more letters than a pair, so its grammar is taken out as whole words.
+_THAI_GRAMMAR = compile_lazily(
+    "อะไร|อย่างไร|ยังไง|เมื่อไหร่|เมื่อไร|เท่าไหร่|เท่าไร|ที่ไหน|แค่ไหน|ไหน|ทำไม|ใคร|หรือเปล่า|หรือไม่|หรือ|ไหม|บ้าง"
+    "|ครับ|ค่ะ|ของ|และ|เป็น|อยู่|ได้|ต้อง|ควร|เรา|จะ"
+)
+# Two letters, and the vowel and tone marks between them.
+_MARKED_PAIR = compile_lazily(r"(?=(\w\W*\w))")
+
+
+@functools.cache
+def patterns() -> tuple[re.Pattern[str], re.Pattern[str]]:
+    """A run of characters of unspaced scripts; and that or a run of others. Compiling them takes milliseconds."""
+    return _RUN(), re.compile(f"[{_UNSPACED}]+|[^{_UNSPACED}]+")
+
+
+def holds_any(text: str) -> bool:
+    """Whether a text has characters of these scripts."""
+    return not text.isascii() and not _is_plain_word(text) and _RUN().search(text) is not None
+
+
+def _is_plain_word(text: str) -> bool:
+    """A word in Latin, Cyrillic or another script before these in Unicode: a hook need not compile a pattern for it."""
+    return text.isalnum() and max(text) < _UNSPACED[0]
+
+
+def find_runs(text: str) -> list[str]:
+    """The runs of characters of these scripts."""
+    return _RUN().findall(text) if holds_any(text) else []
+
+
+def drop_thai_grammar(text: str) -> str:
+    """The text with a space in place of each such word."""
+    return text if text.isascii() else _THAI_GRAMMAR().sub(" ", text)
+
+
+def others(words: Iterable[str]) -> list[str]:
+    """The parts of words that are in other scripts."""
+    return [part for word in words for part in (_RUN().split(word) if holds_any(word) else [word]) if part]
+
+
+def pairs(run: str) -> list[str]:
+    """The overlapping pairs of characters of a run; none for one character."""
+    return [run[i : i + 2] for i in range(len(run) - 1)]
+
+
+def telling_pairs(runs: Sequence[str]) -> list[str]:
+    """What texts with something of these runs are found by: pairs, and characters that stand alone.
+
+    Grammar is left out, and so are lone characters of scripts in which one is no word, unless nothing else is left.
+    """
+    telling = filter(is_telling, _split_runs(piece for run in runs for piece in _THAI_GRAMMAR().split(run)))
+    short_words = [word for run in runs for word in _SHORT_WORD().findall(run)]
+    return list(dict.fromkeys([*telling, *short_words] or _split_runs(runs)))
+
+
+def _split_runs(runs: Iterable[str]) -> list[str]:
+    return [part for run in runs for part in _MARKED_PAIR().findall(run) or filter(str.isalnum, run)]
+
+
+def is_telling(part: str) -> bool:
+    """Whether a pair or a lone character is more than grammar."""
+    if len(part) == 1:
+        return _HAN().match(part) is not None or "\uac00" <= part <= "\ud7af"
+    if part in _GRAMMAR:
+        return False
+    return not (_HIRAGANA().fullmatch(part) and _PARTICLES.intersection(part))

@@ -1,0 +1,22 @@
+"""Recent agent sessions, and the facts that one of them was shown and changed."""
+
+from starlette.responses import Response
+
+from cortex.memory.activity.record import KEEP_DAYS
+from cortex.ops.activity import labels
+from cortex.ops.activity.model import SESSIONS_DEFAULT, SESSIONS_MAX, ListActivity
+from cortex.server.dashboard import rendering
+from cortex.server.dashboard.request import PageRequest
+
+
+async def show_all(request: PageRequest) -> Response:
+    """The sessions with their counts and tokens, of all clients or of one."""
+    client, limit = request.asked("client"), SESSIONS_MAX if request.asked("more") else SESSIONS_DEFAULT
+    activity = await request.call(ListActivity(client=client, limit=limit))
+    return rendering.page("activity.html", request=request, activity=activity, client=client, days=KEEP_DAYS)
+
+
+async def show(request: PageRequest) -> Response:
+    """One session, event by event."""
+    (session,) = (await request.call(ListActivity(session=request.path["id"]))).sessions
+    return rendering.page("activity_session.html", request=request, session=session, labels=labels)

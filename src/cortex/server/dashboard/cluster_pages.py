@@ -1,0 +1,46 @@
+"""The members of the cluster, the hub, and the conflicts between nodes."""
+
+from starlette.responses import RedirectResponse, Response
+
+from cortex.errors import Conflict, CortexError, Invalid, NotFound
+from cortex.ops.cluster import conflicts
+from cortex.ops.cluster.conflicts import ListConflicts, SettleConflict
+from cortex.ops.cluster.status import ReadClusterStatus
+from cortex.ops.sync.hub import ReadHubStatus
+from cortex.server.dashboard import rendering
+from cortex.server.dashboard.request import PageRequest
+from cortex.server.problems import status_of
+
+CONFLICTS_PER_PAGE = 20
+
+
+async def show_cluster(request: PageRequest) -> Response:
+    """Members and lag. The hub is shown as of the last sync, so that the page does not wait on a device offline."""
+    status = await request.call(ReadClusterStatus())
+    hub = await request.call(ReadHubStatus(offline=True))
+    return rendering.page("cluster.html", request=request, status=status, hub=hub)
+
+
+async def show_conflicts(request: PageRequest, fault: CortexError | None = None) -> Response:
+    """The open conflicts, each with both texts."""
+    listed = await request.call(ListConflicts(limit=CONFLICTS_PER_PAGE, cursor=request.asked("cursor")))
+    return rendering.page(
+        "conflicts.html",
+        200 if fault is None else status_of(fault),
+        request=request,
+        listed=listed,
+        may_settle=request.may(conflicts.settle_conflict),
+        fault=fault,
+    )
+
+
+async def settle_conflict(request: PageRequest) -> Response:
+    """Keep the chosen side. The form names both revisions, so a text that the reader has not seen is never replaced."""
+    fact, keep, kept, other = (request.form.get(name, "") for name in ("id", "keep", "kept", "other"))
+    if keep not in {"kept", "other"}:
+        raise Invalid("no side was chosen", "use the button below one of the texts")
+    try:
+        await request.call(SettleConflict(id=fact, keep="kept" if keep == "kept" else "other", kept=kept, other=other))
+    except (Conflict, NotFound) as error:
+        return await show_conflicts(request, error)
+    return RedirectResponse("/conflicts", 303)

@@ -1,0 +1,88 @@
+"""A unit with its callers, callees and impact; the dependencies of a file or folder; cycles."""
+
+import posixpath
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import replace
+
+from starlette.responses import Response
+
+from cortex.code.answers import questions
+from cortex.code.answers.results import RelatedUnit, UnitLocation
+from cortex.server.dashboard.code.colouring import colour_source
+from cortex.server.dashboard.code.picture import PictureNode, lay_out_picture
+from cortex.server.dashboard.code.visit import WorkspaceVisit
+
+_SOURCE_TOKENS = 8_000
+_EDGES_MAX = 1_000
+_IMPORTS_MAX = 20_000
+
+
+async def show_unit(visit: WorkspaceVisit) -> Response:
+    """The page of the unit that `name` stands for, with its overloads. Several units are offered as a list."""
+    listing = await visit.ask(questions.ShowCode(name=visit.read_text("name"), max_tokens=_SOURCE_TOKENS))
+    if len({unit.address for unit in listing.units}) != 1:
+        return visit.render("matches", listing=listing)
+    unit = listing.units[-1]
+    if not unit.qualified_name:
+        return visit.redirect("file", path=unit.path)
+    incoming = await visit.ask(questions.FindCallers(name=unit.address, depth=2, limit=_EDGES_MAX))
+    outgoing = await visit.ask(questions.FindCallees(name=unit.address, depth=2, limit=_EDGES_MAX))
+    picture = lay_out_picture(
+        replace(_describe_unit(visit, unit, "centre"), link="#edges"),
+        _build_branches(visit, incoming.callers or []),
+        _build_branches(visit, outgoing.callees or []),
+    )
+    return visit.render(
+        "unit",
+        unit=unit,
+        listing=listing,
+        sources=[(one, colour_source(one.source or "", one.path)) for one in listing.units],
+        incoming=incoming,
+        outgoing=outgoing,
+        impact=await visit.ask(questions.AssessImpact(name=unit.address, limit=_EDGES_MAX)),
+        picture=picture,
+    )
+
+
+async def show_dependencies(visit: WorkspaceVisit) -> Response:
+    """What crosses the border of a file or folder. For the whole tree: its files, ranked by imports."""
+    path = visit.read_text("path")
+    report = await visit.ask(questions.ListDependencies(path=f"./{path}", limit=_IMPORTS_MAX))
+    imported = Counter(link.target for link in report.dependencies).most_common()
+    importing = Counter(link.path for link in (report.dependents if path else report.dependencies)).most_common()
+    picture = lay_out_picture(
+        replace(_describe_path(visit, path), link="#edges", style="centre"),
+        [_describe_path(visit, other) for other, _ in importing],
+        [_describe_path(visit, other) for other, _ in imported],
+    )
+    return visit.render(
+        "dependencies", path=path, report=report, imported=imported, importing=importing, picture=picture
+    )
+
+
+async def show_cycles(visit: WorkspaceVisit) -> Response:
+    calls = visit.request.chosen("of", "imports", "calls") == "calls"
+    return visit.render("cycles", report=await visit.ask(questions.FindCycles(calls=calls)))
+
+
+def _build_branches(visit: WorkspaceVisit, units: Sequence[RelatedUnit]) -> list[PictureNode]:
+    """The units one edge away, each with those beyond it. Overloads share an address, and so a box."""
+    near: dict[str, PictureNode] = {}
+    beyond: dict[str, dict[str, PictureNode]] = {}
+    for unit in units:
+        column = near if unit.depth == 1 else beyond.setdefault(unit.via, {})
+        column.setdefault(unit.address, _describe_unit(visit, unit, unit.certainty))
+    return [replace(node, further=list(beyond.get(address, {}).values())) for address, node in near.items()]
+
+
+def _describe_unit(visit: WorkspaceVisit, unit: UnitLocation, style: str) -> PictureNode:
+    file, link = posixpath.basename(unit.path), visit.link("unit", name=unit.address)
+    if not unit.qualified_name:
+        return PictureNode(file, "top level", link, style)
+    return PictureNode(unit.name, unit.qualified_name.removesuffix(unit.name).rstrip(".") or file, link, style)
+
+
+def _describe_path(visit: WorkspaceVisit, path: str) -> PictureNode:
+    folder, name = posixpath.split(path)
+    return PictureNode(name, folder, visit.link("dependencies", path=path))

@@ -1,0 +1,42 @@
+"""Which function answers `/code`, `/code/WORKSPACE` and `/code/WORKSPACE/PAGE`."""
+
+from collections.abc import Awaitable, Callable
+
+from starlette.responses import Response
+
+from cortex.errors import NotFound
+from cortex.server.dashboard.code import graph_pages, session_pages, source_pages, version_pages, workspace_pages
+from cortex.server.dashboard.code.visit import WorkspaceVisit
+from cortex.server.dashboard.request import PageRequest
+
+_PAGES: dict[tuple[str, str], Callable[[WorkspaceVisit], Awaitable[Response]]] = {
+    ("GET", ""): workspace_pages.show_workspace,
+    ("POST", "retry"): workspace_pages.retry_quarantined,
+    ("GET", "search"): source_pages.show_search,
+    ("GET", "folder"): source_pages.show_folder,
+    ("GET", "file"): source_pages.show_file,
+    ("GET", "unit"): graph_pages.show_unit,
+    ("GET", "dependencies"): graph_pages.show_dependencies,
+    ("GET", "cycles"): graph_pages.show_cycles,
+    ("GET", "versions"): version_pages.show_recent_versions,
+    ("GET", "history"): version_pages.show_file_history,
+    ("POST", "restore"): version_pages.restore_version,
+    ("GET", "sessions"): session_pages.show_sessions,
+    ("GET", "session"): session_pages.show_session,
+    ("POST", "extend"): session_pages.extend_session,
+    ("POST", "abandon"): session_pages.abandon_session,
+    ("GET", "merge"): session_pages.preview_merge,
+    ("POST", "merge"): session_pages.merge_session,
+    ("POST", "resolve"): session_pages.resolve_conflict,
+    ("POST", "unlock"): session_pages.release_lock,
+}
+
+
+async def answer_request(method: str, request: PageRequest) -> Response:
+    """Show a page of code memory, or carry out one of its forms."""
+    if "workspace" not in request.path:
+        return await workspace_pages.show_workspaces(request)
+    page = _PAGES.get((method, request.path.get("page", "")))
+    if page is None:
+        raise NotFound("there is no such page", "Code in the menu leads to those there are")
+    return await page(WorkspaceVisit(request, request.path["workspace"], request.query.get("tree") or None))

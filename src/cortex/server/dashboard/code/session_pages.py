@@ -1,0 +1,120 @@
+"""Sessions side by side with the locks, one session's changes, and its merge with the conflicts."""
+
+from typing import cast
+
+from starlette.responses import Response
+
+from cortex.code.locks.jobs import ListLocks, ReleaseLock
+from cortex.code.merge.worktree.model import MergeStrategy, ResolutionChoice, TreeConflict
+from cortex.code.sessions import jobs
+from cortex.code.sessions.results import CodeSession, SessionChanges, SessionMerge
+from cortex.errors import Conflict, CortexError, Invalid, NotFound
+from cortex.server.dashboard import rendering
+from cortex.server.dashboard.code.colouring import split_change
+from cortex.server.dashboard.code.visit import WorkspaceVisit
+from cortex.server.problems import status_of
+
+_SESSIONS_PER_PAGE = 6
+_ITEMS_PER_SESSION = 8
+_FILES_SHOWN = 100
+
+
+async def show_sessions(visit: WorkspaceVisit) -> Response:
+    offset, with_ended = visit.read_number("offset") or 0, visit.read_text("state") == "all"
+    listing = await visit.ask(
+        jobs.ListSessions(state="all" if with_ended else "open", offset=offset, limit=_SESSIONS_PER_PAGE)
+    )
+    return visit.render(
+        "sessions",
+        total=listing.total,
+        columns=[(session, *await _read_status(visit, session)) for session in listing.sessions],
+        with_ended=with_ended,
+        next_offset=offset + _SESSIONS_PER_PAGE,
+        locks=(await visit.ask(ListLocks())).locks,
+    )
+
+
+async def show_session(visit: WorkspaceVisit) -> Response:
+    name = visit.read_text("session")
+    details = await visit.ask(jobs.ShowSession(session=name))
+    status, fault = await _read_status(visit, details.session, _FILES_SHOWN)
+    changes = None if fault else await visit.ask(jobs.DiffSession(session=name, limit=_FILES_SHOWN))
+    return visit.render("session", details=details, status=status, changes=changes, fault=fault)
+
+
+async def extend_session(visit: WorkspaceVisit) -> Response:
+    details = await visit.ask(jobs.ExtendSession(session=visit.read_text("session")))
+    return visit.redirect("session", session=details.session.name)
+
+
+async def abandon_session(visit: WorkspaceVisit) -> Response:
+    details = await visit.ask(jobs.AbandonSession(session=visit.read_text("session")))
+    return visit.redirect("session", session=details.session.name)
+
+
+async def preview_merge(visit: WorkspaceVisit, fault: CortexError | None = None) -> Response:
+    """What a merge would do now. `fault` is why the form that was just sent has been refused."""
+    job = jobs.PreviewMerge(
+        session=visit.read_text("session"), strategy=_read_strategy(visit), patch=True, limit=_FILES_SHOWN
+    )
+    return _render_merge(visit, await visit.ask(job), fault)
+
+
+async def merge_session(visit: WorkspaceVisit) -> Response:
+    """Merge, unless the target or the result has changed since the preview."""
+    job = jobs.MergeSession(
+        session=visit.read_text("session"),
+        strategy=_read_strategy(visit),
+        expected_revision=visit.read_text("revision"),
+        expected_result=visit.read_text("result"),
+    )
+    try:
+        merge = await visit.ask(job)
+    except Conflict as error:
+        return await preview_merge(visit, error)
+    return _render_merge(visit, merge, None if merge.ok else Conflict("nothing was merged"))
+
+
+async def resolve_conflict(visit: WorkspaceVisit) -> Response:
+    form, name = visit.request.form, visit.read_text("session")
+    take = cast("ResolutionChoice", form.get("take", ""))  # the operation checks it
+    # Browsers send CRLF; the merge gives the text the line ends of its file.
+    text = form.get("text", "").replace("\r\n", "\n") if take == "text" else None
+    conflict, strategy = visit.read_text("conflict"), _read_strategy(visit)
+    try:
+        await visit.ask(jobs.ResolveConflict(session=name, strategy=strategy, conflict=conflict, take=take, text=text))
+    except (Conflict, Invalid, NotFound) as error:
+        return await preview_merge(visit, error)
+    return visit.redirect("merge", session=name, strategy=strategy)
+
+
+async def release_lock(visit: WorkspaceVisit) -> Response:
+    await visit.ask(ReleaseLock(token=visit.read_number("token"), force=True))
+    return visit.redirect("sessions")
+
+
+def _read_strategy(visit: WorkspaceVisit) -> MergeStrategy:
+    return cast("MergeStrategy", visit.read_text("strategy") or "auto")  # the operation checks it
+
+
+async def _read_status(
+    visit: WorkspaceVisit, session: CodeSession, limit: int = _ITEMS_PER_SESSION
+) -> tuple[SessionChanges | None, CortexError | None]:
+    """A session's changes, or why they cannot be read: one broken session must not hide the others."""
+    try:
+        return await visit.ask(jobs.ShowSessionStatus(session=session.name, limit=limit)), None
+    except CortexError as error:
+        return None, error
+
+
+def _render_merge(visit: WorkspaceVisit, merge: SessionMerge, fault: CortexError | None) -> Response:
+    drafts = {conflict.id: _choose_draft(conflict) for conflict in (*merge.conflicts, *merge.resolved)}
+    return visit.render(
+        "merge", status_of(fault) if fault else 200, merge=merge, drafts=drafts, split_change=split_change, fault=fault
+    )
+
+
+def _choose_draft(conflict: TreeConflict) -> str:
+    """The text to start editing from; none if the page cannot show it exactly, since it would come back altered."""
+    text = conflict.proposal or conflict.theirs or conflict.ours or ""
+    return "" if conflict.abridged or rendering.plain(text) != text else text

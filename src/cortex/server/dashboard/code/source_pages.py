@@ -1,0 +1,55 @@
+"""Searching code, and browsing folders and files."""
+
+from typing import cast, get_args
+
+from starlette.responses import Response
+
+from cortex.code.answers.questions import ShowCode
+from cortex.code.search.jobs import SearchCode, SearchMode
+from cortex.code.vfs.jobs import ListFiles, ReadFile
+from cortex.errors import Invalid, NotFound
+from cortex.server.dashboard.code.colouring import colour_source
+from cortex.server.dashboard.code.visit import WorkspaceVisit
+
+_HITS_SHOWN = 30
+_ITEMS_PER_PAGE = 500
+_LINES_PER_PAGE = 1_000
+_OUTLINE_TOKENS = 30_000
+
+
+async def show_search(visit: WorkspaceVisit) -> Response:
+    """The form and its results. A query that cannot be run, such as half a pattern, is explained in their place."""
+    request, modes = visit.request, get_args(SearchMode)
+    hits = fault = None
+    if query := request.asked("q"):
+        search = SearchCode(
+            query=query,
+            mode=cast("SearchMode", request.chosen("mode", *modes)),
+            language=request.asked("language"),
+            path=request.asked("path"),
+            limit=_HITS_SHOWN,
+        )
+        try:
+            hits = await visit.ask(search)
+        except (Invalid, NotFound) as error:
+            fault = error
+    return visit.render("search", hits=hits, fault=fault, modes=modes)
+
+
+async def show_folder(visit: WorkspaceVisit) -> Response:
+    path, offset = visit.read_text("path"), visit.read_number("offset") or 0
+    listing = await visit.ask(ListFiles(path=path or "/", offset=offset, limit=_ITEMS_PER_PAGE))
+    return visit.render("folder", path=path, listing=listing, next_offset=offset + _ITEMS_PER_PAGE)
+
+
+async def show_file(visit: WorkspaceVisit) -> Response:
+    """A file's outline, and the page of its source that holds `line`."""
+    line = max(1, visit.read_number("line") or 1)
+    first = line - (line - 1) % _LINES_PER_PAGE
+    last = first + _LINES_PER_PAGE - 1
+    file = await visit.ask(ReadFile(path=visit.read_text("path"), start_line=first, end_line=last))
+    outline = None
+    if file.language and file.size and file.encoding == "utf-8":
+        outline = await visit.ask(ShowCode(name=f"./{file.path}", mode="outline", max_tokens=_OUTLINE_TOKENS))
+    lines = colour_source(file.content, file.path) if file.encoding == "utf-8" else []
+    return visit.render("file", file=file, outline=outline, lines=lines, first=first, last=last)

@@ -1,0 +1,54 @@
+"""The versions that were kept of files: the latest of all trees, those of one file, and restoring one."""
+
+from starlette.responses import Response
+
+from cortex.code.vfs.jobs import DiffFiles, RestoreFiles, ShowFileHistory, ShowVersionsStatus
+from cortex.errors import Conflict, NotFound
+from cortex.server.dashboard.code.visit import WorkspaceVisit
+
+_VERSIONS_SHOWN = 100
+
+
+async def show_recent_versions(visit: WorkspaceVisit) -> Response:
+    history = await visit.ask(ShowFileHistory(all_trees=visit.tree is None, limit=_VERSIONS_SHOWN))
+    return visit.render("versions", history=history, status=await visit.ask(ShowVersionsStatus()))
+
+
+async def show_file_history(visit: WorkspaceVisit) -> Response:
+    """A file's versions, and what the chosen one changed. The first one is compared with the current one instead."""
+    path, number = visit.read_text("path"), visit.read_number("version")
+    history = await visit.ask(ShowFileHistory(path=path, limit=_VERSIONS_SHOWN))
+    versions = [version for version in history.versions if version.path == path]
+    chosen = next((version for version in versions if number in (None, version.version)), None)
+    if chosen is None:
+        raise NotFound(f"{path} has no such version among its latest", "`cortex vfs history` lists them all")
+    previous = next((version for version in versions if version.version < chosen.version), None)
+    older, newer = (previous, chosen) if previous else (chosen, versions[0])
+    differences = fault = None
+    try:
+        differences = await visit.ask(DiffFiles(path=path, version=older.version, to_version=newer.version))
+    except NotFound as error:  # the content of one side was not kept
+        fault = error
+    return visit.render(
+        "history",
+        history=history,
+        versions=versions,
+        chosen=chosen,
+        compared=(older, newer),
+        differences=differences,
+        fault=fault,
+    )
+
+
+async def restore_version(visit: WorkspaceVisit) -> Response:
+    """Restore a version, unless the file has changed since its page was shown. `source` is a removed worktree."""
+    path = visit.read_text("path")
+    job = RestoreFiles(
+        path=path,
+        version=visit.read_number("version"),
+        source=visit.read_text("source") or None,
+        expected_version=visit.read_number("expected"),
+    )
+    if skipped := (await visit.ask(job)).skipped:
+        raise Conflict(f"{path} was not restored: {'; '.join(skipped.values())}")
+    return visit.redirect("history", path=path)

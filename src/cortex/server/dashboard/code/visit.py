@@ -1,0 +1,54 @@
+"""A request for a page of one workspace: its jobs, links and templates all get that workspace and tree."""
+
+from dataclasses import dataclass
+from typing import TypeVar
+
+from msgspec import Struct
+from msgspec.structs import replace
+from starlette.responses import RedirectResponse, Response
+
+from cortex.code.jobs import TreeJob, WorkspaceJob
+from cortex.errors import Invalid
+from cortex.ops.catalog import BY_NAME
+from cortex.server.dashboard import rendering
+from cortex.server.dashboard.request import PageRequest
+
+R = TypeVar("R", bound=Struct)
+
+
+@dataclass(frozen=True)
+class WorkspaceVisit:
+    """`tree` is None for the workspace's main tree."""
+
+    request: PageRequest
+    workspace: str
+    tree: str | None
+
+    async def ask(self, job: WorkspaceJob[R]) -> R:
+        """Run a job on this workspace and tree, with the permissions of the visitor's key."""
+        tree = {"tree": self.tree} if isinstance(job, TreeJob) else {}
+        return await self.request.call(replace(job, workspace=self.workspace, **tree))
+
+    def may(self, operation: str) -> bool:
+        return self.request.may(BY_NAME[operation])
+
+    def read_text(self, name: str) -> str:
+        """A field of the query, unstripped because paths may end in spaces; empty if it is missing."""
+        return self.request.query.get(name, "")
+
+    def read_number(self, name: str) -> int | None:
+        text = self.read_text(name)
+        try:
+            return int(text) if text else None
+        except ValueError:
+            raise Invalid(f"{name} is not a whole number", "use the links of the pages") from None
+
+    def link(self, *page: str, **query: object) -> str:
+        """The address of a page of this workspace, in the same tree unless `query` names another."""
+        return rendering.link("code", self.workspace, *page, **{"tree": self.tree, **query})
+
+    def redirect(self, *page: str, **query: object) -> Response:
+        return RedirectResponse(self.link(*page, **query), 303)
+
+    def render(self, template: str, http_status: int = 200, **values: object) -> Response:
+        return rendering.page(f"code/{template}.html", http_status, request=self.request, visit=self, **values)

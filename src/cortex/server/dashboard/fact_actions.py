@@ -1,0 +1,189 @@
+"""The actions on facts. Each reads its form, calls the operation and reports the result."""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Any, Literal
+
+from cortex.base.ids import short
+from cortex.errors import Invalid, RevisionConflict
+from cortex.memory.model import Fact, WrittenFact
+from cortex.ops.facts import pin, write
+from cortex.ops.facts.pin import PinFact, UnpinFact
+from cortex.ops.facts.read import FactView, ShowFact
+from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact, StoreFact
+from cortex.ops.operation import Operation
+from cortex.ops.votes import ballots, resolve
+from cortex.ops.votes.ballots import CastVote
+from cortex.ops.votes.last_resolution import Truth
+from cortex.ops.votes.resolve import ResolveFact
+from cortex.server.dashboard import forms
+from cortex.server.dashboard.notices import ActionNotice
+from cortex.server.dashboard.request import PageRequest
+
+
+@dataclass(frozen=True)
+class ActionResult:
+    """A notice, and the id of the fact to show next; None if that fact no longer exists."""
+
+    notice: ActionNotice
+    fact: str | None
+
+
+@dataclass(frozen=True)
+class FactAction:
+    """An action on one fact, and the operation whose permission it needs."""
+
+    operation: Operation
+    run: Callable[[PageRequest, Fact], Awaitable[ActionResult]]
+
+
+def list_allowed(request: PageRequest) -> set[str]:
+    """The names of the actions that the caller has the permission for."""
+    return {name for name, action in ACTIONS.items() if request.may(action.operation)}
+
+
+def find_action(request: PageRequest) -> FactAction:
+    """The action that the form names. Raises Invalid or Forbidden."""
+    action = ACTIONS.get(request.form.get("action", ""))
+    if action is None:
+        raise Invalid("the form names no known action", "use the buttons of the page")
+    request.permit(action.operation)
+    return action
+
+
+async def read_unchanged(request: PageRequest, fact_id: str, revision: str) -> FactView:
+    """Read a fact, and raise RevisionConflict unless it is at the revision that the page showed.
+
+    Pinning, replacing and forgetting take no revision, so for them this is the only check.
+    """
+    shown = forms.parse_revision(revision)
+    fact = await request.call(ShowFact(id=fact_id))
+    if fact.revision != shown:
+        raise RevisionConflict(
+            f"fact {short(fact.id)} changed after the page was loaded: it is at revision {fact.revision}, not {shown}",
+            "read its current text, then try again",
+        )
+    return fact
+
+
+async def add_fact(request: PageRequest) -> ActionResult:
+    """Store the fact of the form."""
+    stored = await request.call(
+        StoreFact(
+            content=forms.read_text(request).rstrip(),
+            project=forms.read_line(request, "project"),
+            type=forms.read_line(request, "type"),
+            tags=forms.split_words(forms.read_line(request, "tags")),
+            private="private" in request.form,
+        )
+    )
+    return _report_written("This fact was already stored." if stored.duplicate else "Stored the fact.", stored)
+
+
+async def _edit(request: PageRequest, fact: Fact) -> ActionResult:
+    # Only changed fields are passed: the same text would confirm the cited code, and a tag may contain a comma.
+    changes: dict[str, Any] = {}
+    if (content := forms.read_text(request).rstrip()) != fact.content.rstrip():
+        changes["content"] = content
+    if (kind := forms.read_line(request, "type")) not in {None, fact.type.strip()}:
+        changes["type"] = kind
+    tags = forms.split_words(forms.read_line(request, "tags"))
+    if "tags" in request.form and tags != forms.split_words(",".join(fact.tags)):
+        changes["tags"] = tags
+    if not changes:
+        return _report("Nothing was changed.", fact)
+    return _report_written(
+        "Saved the changes.", await request.call(ReviseFact(id=fact.id, if_revision=fact.revision, **changes))
+    )
+
+
+async def _confirm(request: PageRequest, fact: Fact) -> ActionResult:
+    revised = await request.call(ReviseFact(id=fact.id, confirm=True, if_revision=fact.revision))
+    return _report_written("Confirmed for the current code.", revised)
+
+
+async def _replace(request: PageRequest, fact: Fact) -> ActionResult:
+    content = forms.read_text(request).rstrip()
+    stored = await request.call(
+        StoreFact(
+            content=content, project=fact.project, type=fact.type, tags=fact.tags, key=fact.key, replaces=[fact.id]
+        )
+    )
+    return _report_written(f"This fact replaces {short(fact.id)}.", stored)
+
+
+async def _replace_by_later(request: PageRequest, fact: Fact) -> ActionResult:
+    later = await read_unchanged(request, request.form.get("later", ""), request.form.get("later_revision", ""))
+    revised = await request.call(ReviseFact(id=later.id, replaces=[fact.id], if_revision=later.revision))
+    return _report_written(f"This fact replaces {short(fact.id)}.", revised)
+
+
+async def _reopen(request: PageRequest, fact: Fact) -> ActionResult:
+    revised = await request.call(ReviseFact(id=fact.id, clear=["valid_until"], if_revision=fact.revision))
+    return _report_written("Undid the replacement.", revised)
+
+
+async def _pin(request: PageRequest, fact: Fact) -> ActionResult:
+    return _report("Pinned the fact.", fact, (await request.call(PinFact(id=fact.id))).notes)
+
+
+async def _unpin(request: PageRequest, fact: Fact) -> ActionResult:
+    return _report("Unpinned the fact.", fact, (await request.call(UnpinFact(id=fact.id))).notes)
+
+
+async def _retract(request: PageRequest, fact: Fact) -> ActionResult:
+    retracted = await request.call(RetractFact(id=fact.id, if_revision=fact.revision))
+    return _report("Retracted the fact. Its history stays.", fact, retracted.notes)
+
+
+async def _forget(request: PageRequest, fact: Fact) -> ActionResult:
+    receipt = await request.call(ForgetFact(id=fact.id))
+    return ActionResult(ActionNotice(f"Erased fact {short(fact.id)}.", [receipt.note]), None)
+
+
+def _make_vote(vote: Literal[1, -1, 0], summary: str) -> FactAction:
+    async def cast(request: PageRequest, fact: Fact) -> ActionResult:
+        reason = forms.read_line(request, "reason")
+        if vote < 0 and reason is None:
+            raise Invalid("a vote against a fact needs a reason", "say why it is wrong; agents see that with the fact")
+        counted = await request.call(CastVote(id=fact.id, vote=vote, reason=reason, revision=fact.revision))
+        weightless = [f"The vote has no weight: {counted.why_zero}"] if vote and counted.why_zero else []
+        return _report(summary, fact, [*weightless, *counted.notes])
+
+    return FactAction(ballots.cast, cast)
+
+
+def _make_resolution(truth: Truth, summary: str) -> FactAction:
+    async def settle(request: PageRequest, fact: Fact) -> ActionResult:
+        reason = forms.read_line(request, "reason")
+        resolved = await request.call(ResolveFact(id=fact.id, truth=truth, reason=reason, revision=fact.revision))
+        return _report(summary, fact, resolved.notes)
+
+    return FactAction(resolve.resolve, settle)
+
+
+def _report(summary: str, fact: Fact, notes: list[str] | None = None) -> ActionResult:
+    return ActionResult(ActionNotice(summary, notes or []), fact.id)
+
+
+def _report_written(summary: str, fact: WrittenFact) -> ActionResult:
+    return _report(summary, fact, [*fact.notes, *(f"It contains personal data ({one})." for one in fact.personal)])
+
+
+ACTIONS = {
+    "edit": FactAction(write.revise, _edit),
+    "confirm": FactAction(write.revise, _confirm),
+    "replace": FactAction(write.store, _replace),
+    "replace_by_later": FactAction(write.revise, _replace_by_later),
+    "reopen": FactAction(write.revise, _reopen),
+    "pin": FactAction(pin.pin, _pin),
+    "unpin": FactAction(pin.unpin, _unpin),
+    "retract": FactAction(write.retract, _retract),
+    "forget": FactAction(write.forget, _forget),
+    "vote_for": _make_vote(1, "Voted for the fact."),
+    "vote_against": _make_vote(-1, "Voted against the fact."),
+    "withdraw": _make_vote(0, "Withdrew your vote."),
+    "resolve_true": _make_resolution("true", "Resolved as true."),
+    "resolve_false": _make_resolution("false", "Resolved as false."),
+    "resolve_open": _make_resolution("open", "The votes decide again."),
+}

@@ -1,0 +1,175 @@
+"""The page of one fact: its text, history, votes and ledger entries, and the forms that change it."""
+
+from dataclasses import dataclass
+
+import msgspec
+from msgspec import Struct
+from starlette.responses import Response
+
+from cortex.base import ids, times
+from cortex.errors import CortexError, Invalid, NotFound
+from cortex.ops.agents import agents
+from cortex.ops.facts.read import FactView, ShowFact
+from cortex.ops.ledger import ledger
+from cortex.ops.ledger.ledger import ProveFact, ReadLedgerHistory
+from cortex.ops.votes import fact_votes, history_and_proofs
+from cortex.ops.votes.fact_votes import FactVotes, ReadVotes
+from cortex.ops.votes.history_and_proofs import ProveVote
+from cortex.server.dashboard import fact_actions, forms, rendering
+from cortex.server.dashboard.charts import TimeScale
+from cortex.server.dashboard.request import PageRequest
+from cortex.server.problems import status_of
+
+_YEARS_SHOWN = 50
+
+
+@dataclass(frozen=True)
+class Bar:
+    """A stretch of time on a lane; places in percent. `fact` is the id of another fact that it leads to."""
+
+    start: float
+    end: float
+    text: str
+    about: str
+    current: bool
+    fact: str | None = None
+
+
+@dataclass(frozen=True)
+class Timeline:
+    """What was true in the world, and what was believed of this fact, over one scale of time."""
+
+    scale: TimeScale
+    true: list[Bar]
+    believed: list[Bar]
+    now: float
+
+
+async def show(request: PageRequest, fault: CortexError | None = None) -> Response:
+    """Show a fact, also by its short id. With a `fault`, the refused form is shown again as it was filled in."""
+    fact = await request.call(ShowFact(id=request.path["id"], history=True))
+    history = await request.call(ReadLedgerHistory(fact=fact.id)) if request.may(ledger.ledger_history) else None
+    votes, is_private = None, False
+    try:
+        votes = await request.call(ReadVotes(id=fact.id)) if request.may(fact_votes.read) else None
+    except Invalid:  # the id is valid, so this is the refusal to vote on a private fact
+        is_private = True
+    return rendering.page(
+        "fact.html",
+        200 if fault is None else status_of(fault),
+        request=request,
+        fact=fact,
+        votes=votes,
+        is_private=is_private,
+        entries=history.entries if history else [],
+        timeline=_timeline(fact, request.context.now()),
+        may_verify=request.may(ledger.verify),
+        may_see_agents=request.may(agents.show),
+        may_prove=request.may(ledger.prove),
+        may_prove_votes=request.may(history_and_proofs.prove),
+        offered=_list_offered(request, fact, votes),
+        notice=forms.pop_notice(request),
+        fault=fault,
+    )
+
+
+async def act(request: PageRequest) -> Response:
+    """Apply the action of a form to the fact. Forgetting asks first."""
+    action = fact_actions.find_action(request)
+    try:
+        fact = await fact_actions.read_unchanged(request, request.path["id"], request.form.get("revision", ""))
+        if request.form["action"] == "forget" and "confirmed" not in request.form:
+            back = rendering.link("facts", fact.id)
+            return rendering.page(
+                "confirm.html", request=request, action="forget", facts=[fact], failures=[], back=back
+            )
+        result = await action.run(request, fact)
+    except CortexError as error:
+        try:
+            return await show(request, error)
+        except NotFound:
+            return rendering.page("unsaved.html", status_of(error), request=request, fault=error)
+    return forms.redirect_with_notice(request, result.notice, "facts", *filter(None, [result.fact]))
+
+
+def _list_offered(request: PageRequest, fact: FactView, votes: FactVotes | None) -> set[str]:
+    """The actions that the caller may take and that make sense for this fact."""
+    offered = {"forget", "unpin"} if fact.pinned else {"forget"}
+    if fact.retired_at is not None:
+        return offered & fact_actions.list_allowed(request)
+    offered |= {"edit", "confirm", "retract"}
+    if fact.replaced_by:
+        offered.add("reopen")
+    if not fact.replaced_by or fact.replaced_by[0].retracted:
+        offered |= {"replace", "replace_by_later"}
+    if not (fact.pinned or fact.replaced_by):
+        offered.add("pin")
+    if votes is not None:
+        offered |= {"vote_for", "vote_against", "resolve_true", "resolve_false"}
+        if votes.more or any(vote.vote and vote.agent == request.context.caller.actor for vote in votes.votes):
+            offered.add("withdraw")
+        if fact.resolved:
+            offered.add("resolve_open")
+    return offered & fact_actions.list_allowed(request)
+
+
+async def proof(request: PageRequest) -> Response:
+    """The proof that a fact is in the ledger, as a file that `verify.py` checks."""
+    proved = await request.call(ProveFact(id=request.path["id"]))
+    return _download(proved, f"fact-{ids.short(request.path['id'])}")
+
+
+async def vote_proof(request: PageRequest) -> Response:
+    """The proof that a vote was counted."""
+    proved = await request.call(ProveVote(vote=request.path["id"]))
+    return _download(proved, f"vote-{ids.short(request.path['id'])}")
+
+
+def _download(proved: Struct, name: str) -> Response:
+    kept = "".join(sign for sign in name if sign.isascii() and (sign.isalnum() or sign == "-"))
+    headers = {"content-disposition": f'attachment; filename="{kept}.proof.json"'}
+    return Response(msgspec.json.format(msgspec.json.encode(proved)), media_type="application/json", headers=headers)
+
+
+def _timeline(fact: FactView, now: str) -> Timeline:
+    spans = [(span.since, span.until) for span in fact.slot] or [(fact.valid_from, fact.valid_until)]
+    moments = [*(at for span in spans for at in span), *(held.recorded_at for held in fact.revisions)]
+    # A time such as the end of the year 9999 stands for ever: a bar goes there, the scale does not.
+    known = [at for at in moments if at is not None and times.is_stored(at)]
+    near = [at for at in known if abs(int(at[:4]) - int(now[:4])) <= _YEARS_SHOWN]
+    scale = TimeScale.over([now, *near], margin=0.02)
+    true = [
+        Bar(
+            start=scale.place(span.since),
+            end=scale.place(span.until),
+            text=span.content,
+            about=f"true {_stretch(span.since, span.until)}",
+            current=span.since <= now and (span.until is None or span.until > now),
+            fact=None if span.id == fact.id else span.id,
+        )
+        for span in fact.slot
+    ] or [
+        Bar(
+            start=scale.place(fact.valid_from),
+            end=scale.place(fact.valid_until),
+            text=fact.content,
+            about=f"true {_stretch(fact.valid_from, fact.valid_until)}",
+            current=fact.valid_from <= now and (fact.valid_until is None or fact.valid_until > now),
+        )
+    ]
+    believed = [
+        Bar(
+            start=scale.place(held.recorded_at),
+            end=scale.place(held.retired_at or now),
+            text=f"revision {held.revision}: {held.content}",
+            about=f"revision {held.revision}, believed {_stretch(held.recorded_at, held.retired_at)}",
+            current=held.retired_at is None,
+        )
+        for held in fact.revisions
+    ]
+    return Timeline(scale, true, believed, scale.place(now))
+
+
+def _stretch(since: str, until: str | None) -> str:
+    end = f"until {rendering.format_time(until)}" if until else "until today"
+    return f"from {rendering.format_time(since)} {end}"

@@ -1,0 +1,47 @@
+"""Reading the fields of forms that change facts, and redirecting afterwards."""
+
+from starlette.responses import RedirectResponse, Response
+
+from cortex.errors import Invalid
+from cortex.server.dashboard import rendering
+from cortex.server.dashboard.notices import ActionNotice
+from cortex.server.dashboard.request import PageRequest
+
+_REVISION_DIGITS_MAX = 15
+
+
+def read_text(request: PageRequest, name: str = "content") -> str:
+    """Read a textarea. Browsers send its line ends as CRLF.
+
+    A page shows invisible characters as `[U+202E]`. Those that the text had, which the form lists, are restored.
+    """
+    text = request.form.get(name, "").replace("\r\n", "\n")
+    return rendering.restore_unseen(text, request.form.get("unseen", ""))
+
+
+def read_line(request: PageRequest, name: str) -> str | None:
+    """Read a one-line field; None if it is empty."""
+    return read_text(request, name).strip() or None
+
+
+def split_words(text: str | None) -> list[str]:
+    """Split a comma-separated list."""
+    return [word.strip() for word in (text or "").split(",") if word.strip()]
+
+
+def parse_revision(text: str) -> int:
+    """Parse the revision that a page showed. Raises Invalid."""
+    if not (text.isascii() and text.isdigit() and len(text) <= _REVISION_DIGITS_MAX):
+        raise Invalid("the form has no valid revision", "reload the page and try again")
+    return int(text)
+
+
+def redirect_with_notice(request: PageRequest, notice: ActionNotice, *segments: str, **query: object) -> Response:
+    """Redirect to a page that shows the notice."""
+    token = request.notices.add(request.context.caller.grant.key, notice)
+    return RedirectResponse(rendering.link(*segments, **query, done=token), 303)
+
+
+def pop_notice(request: PageRequest) -> ActionNotice | None:
+    """The notice of the action that led to this page."""
+    return request.notices.pop(request.context.caller.grant.key, request.query.get("done", ""))

@@ -1,0 +1,96 @@
+"""The ledgers: signed checkpoints, and a verification that anyone who sees everything may start."""
+
+import asyncio
+import logging
+from dataclasses import dataclass, field, replace
+
+from starlette.responses import RedirectResponse, Response
+
+from cortex.errors import CortexError, Internal
+from cortex.ledger.findings import CODES, Finding, Verification
+from cortex.ops.ledger import ledger
+from cortex.ops.ledger.checkpoints import ListCheckpoints
+from cortex.ops.ledger.ledger import VerifyLedger
+from cortex.ops.node import database_file
+from cortex.ops.node.database_file import ReadStatus
+from cortex.ops.verification.run import VotesReport
+from cortex.ops.verification.witnesses import LogName
+from cortex.ops.votes import log
+from cortex.ops.votes.log import VerifyVotes
+from cortex.server.dashboard import rendering
+from cortex.server.dashboard.request import PageRequest
+
+logger = logging.getLogger("cortex.dashboard.ledger_page")
+
+_SHOWN = 10
+LOGS: tuple[LogName, ...] = ("transactions", "votes")
+
+
+@dataclass
+class VerificationJob:
+    """A verification of both logs: how far it is, or what it came to."""
+
+    started_at: str
+    done: int = 0
+    total: int = 0
+    doing: str = "the ledger of facts"
+    ended_at: str | None = None
+    facts: Verification | None = None
+    votes: VotesReport | None = None
+    fault: CortexError | None = None
+    task: "asyncio.Task[None] | None" = field(default=None, repr=False)
+
+    def tell(self, done: int, total: int, label: str) -> None:
+        """Progress, from whichever thread does the work."""
+        self.done, self.total, self.doing = done, total, label
+
+    @property
+    def findings(self) -> list[Finding]:
+        """What was found in both logs."""
+        return [finding for report in (self.facts, self.votes) if report is not None for finding in report.findings]
+
+
+class LedgerPage:
+    """The page of the ledgers, with the last verification that was started from it. One runs at a time."""
+
+    def __init__(self) -> None:
+        self._last: VerificationJob | None = None
+
+    async def show(self, request: PageRequest) -> Response:
+        """Checkpoints, the record of verifications, and the one under way."""
+        may = request.may(ledger.verify) and request.may(log.verify)
+        signed = [await request.call(ListCheckpoints(log=log, limit=_SHOWN)) for log in LOGS] if may else []
+        return rendering.page(
+            "ledger.html",
+            request=request,
+            status=await request.lately(ReadStatus()) if request.may(database_file.status) else None,
+            signed=signed,
+            may=may,
+            last=self._last if may else None,
+            codes=CODES,
+        )
+
+    async def verify(self, request: PageRequest) -> Response:
+        """Start a verification, unless one is under way, and go to where its progress is shown."""
+        for operation in (ledger.verify, log.verify):
+            request.permit(operation)
+        if self._last is None or self._last.ended_at is not None:
+            checking = VerificationJob(started_at=request.context.now())
+            checking.task = asyncio.create_task(_run(request, checking))
+            self._last = checking
+        return RedirectResponse("/ledger", 303)
+
+
+async def _run(request: PageRequest, checking: VerificationJob) -> None:
+    context = replace(request.context, progress=checking.tell)
+    try:
+        checking.facts = await request.app.call(VerifyLedger(), context=context)
+        checking.tell(0, 0, "the ledger of votes")
+        checking.votes = await request.app.call(VerifyVotes(), context=context)
+    except CortexError as error:
+        checking.fault = error
+    except Exception:  # nobody awaits this task: the log and the page say that it failed
+        logger.exception("the verification failed")
+        checking.fault = Internal("the verification failed", "the node's log has the details")
+    finally:
+        checking.ended_at = request.context.now()

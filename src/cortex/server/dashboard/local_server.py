@@ -1,0 +1,71 @@
+"""The server of `cortex ui`: only the dashboard, on loopback, for the file's owner."""
+
+import asyncio
+import errno
+import signal
+import socket
+from collections.abc import Callable
+from contextlib import ExitStack
+
+from msgspec import structs
+
+from cortex.app import App, open_app
+from cortex.errors import Unavailable
+from cortex.server import server
+from cortex.server.dashboard.link_login import Ending, LinkLogin
+from cortex.server.dashboard.load_samples import LoadSampler
+from cortex.server.dashboard.routes import DashboardRoutes
+from cortex.server.observe import node_log
+from cortex.server.router import PathRouter
+from cortex.settings import Settings
+
+ENDING_POLL_SECONDS = 0.5
+
+
+def serve_dashboard(settings: Settings, ready: Callable[[str], None], *, checks_user: bool) -> Ending | None:
+    """Serve until the link or the session ends, and return why; None after a signal. `ready` gets the link."""
+    with ExitStack() as stack:
+        sockets = [stack.enter_context(server.listen("127.0.0.1", 0))]
+        if not checks_user:
+            sockets += map(stack.enter_context, _listen_on_ipv6(sockets[0].getsockname()[1]))
+        stack.enter_context(node_log.log_to(settings))
+        app = open_app(settings, face="dashboard")
+        stack.callback(app.close)
+        return asyncio.run(_serve(app, sockets, ready, checks_user=checks_user))
+
+
+def _listen_on_ipv6(port: int) -> list[socket.socket]:
+    """Browsers try ::1 first for a name under `localhost`, so nobody else may listen on that port there."""
+    try:
+        return [socket.create_server(("::1", port), family=socket.AF_INET6)]
+    except OSError as error:
+        if error.errno in {errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL}:
+            return []  # this machine has no IPv6
+        raise Unavailable(f"cannot listen on [::1]:{port} ({error.strerror})", "run `cortex ui` again") from None
+
+
+async def _serve(
+    app: App, sockets: list[socket.socket], ready: Callable[[str], None], *, checks_user: bool
+) -> Ending | None:
+    login = LinkLogin(app, sockets[0].getsockname()[1], checks_user=checks_user)
+    load = LoadSampler(app.context.database)
+    tasks: list[asyncio.Task[None]] = []
+
+    async def stop_at_ending() -> None:
+        while login.ending is None:  # noqa: ASYNC110 (the deadline moves with each request)
+            await asyncio.sleep(ENDING_POLL_SECONDS)
+        signal.raise_signal(signal.SIGTERM)  # the server then finishes the requests under way
+
+    def start() -> None:
+        tasks.extend((asyncio.create_task(load.run()), asyncio.create_task(stop_at_ending())))
+        ready(login.link)
+
+    async def cancel_tasks() -> None:
+        for task in tasks:
+            task.cancel()
+
+    site = PathRouter({"": DashboardRoutes(app, login, load)})
+    # The certificate of `cortex serve` is for other names than this server's.
+    plain = structs.replace(app.context.settings, serve_tls_cert=None, serve_tls_key=None)
+    await server.serve(site, plain, sockets[0], start, cancel_tasks, *sockets[1:])
+    return login.ending

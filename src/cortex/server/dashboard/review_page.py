@@ -1,0 +1,166 @@
+"""The review queue: up to ten items of one kind at a time, decided by keys or buttons."""
+
+from dataclasses import dataclass
+from itertools import takewhile
+from typing import Any
+
+from starlette.responses import JSONResponse, Response
+
+from cortex.base.plurals import counted
+from cortex.errors import CortexError, Invalid
+from cortex.memory.review.cases import KINDS
+from cortex.ops.facts.projects import ListProjects
+from cortex.ops.review import deciding
+from cortex.ops.review.actions import ACTIONS
+from cortex.ops.review.model import (
+    REVIEW_PAGE_ITEMS,
+    DecideReview,
+    ListReview,
+    ReviewAction,
+    ReviewItem,
+    ReviewKind,
+    ReviewOutcome,
+    ReviewQueue,
+    UndoReview,
+)
+from cortex.server.dashboard import forms, rendering
+from cortex.server.dashboard.notices import ActionFailure, ActionNotice
+from cortex.server.dashboard.request import PageRequest
+from cortex.server.problems import status_of
+
+_OFFSET_DIGITS_MAX = 6
+
+
+@dataclass(frozen=True)
+class QueuePage:
+    """Items of one kind. `offset` counts the items of that kind before them, which were skipped."""
+
+    queue: ReviewQueue
+    items: list[ReviewItem]
+    offset: int
+
+    @property
+    def bulk_actions(self) -> list[ReviewAction]:
+        """The actions that can be applied to the whole page, each once."""
+        return list({one.name: one for item in self.items for one in item.actions if not one.needs_text}.values())
+
+    @property
+    def project(self) -> str | None:
+        """The project of the page's facts, if they all have the same."""
+        names = {entry.fact.project for item in self.items for entry in item.facts}
+        return names.pop() if len(names) == 1 else None
+
+    def list_ids(self, action: str) -> list[str]:
+        """The ids of the items that have an action."""
+        return [item.id for item in self.items if any(one.name == action for one in item.actions)]
+
+
+async def show(request: PageRequest, fault: CortexError | None = None) -> Response:
+    """Show the page of the queue that the query names, by default the first."""
+    return rendering.page(
+        "review.html",
+        200 if fault is None else status_of(fault),
+        request=request,
+        page=await _read_page(request),
+        projects=(await request.lately(ListProjects())).projects,
+        may_act=request.may(deciding.decide),
+        notice=forms.pop_notice(request),
+        fault=fault,
+    )
+
+
+async def act(request: PageRequest) -> Response:
+    """Decide items or undo decisions. The page's script asks for JSON, and a plain form is redirected."""
+    wants_json = request.form.get("reply") == "json"
+    try:
+        outcome = await request.call(_read_decision(request))
+    except CortexError as error:
+        if wants_json:
+            return JSONResponse({"error": rendering.plain(str(error))}, status_of(error))
+        return await show(request, error)
+    notice = _summarize(outcome, request.form["action"])
+    if wants_json:
+        return JSONResponse(_describe(outcome, notice))
+    if notice.failures and "content" in request.form:
+        return await show(request, Invalid(notice.failures[0].message))  # keeps the text that was typed
+    place = {name: request.asked(name) for name in ("project", "before", "kind", "offset")}
+    return forms.redirect_with_notice(request, notice, "review", **place)
+
+
+async def _read_page(request: PageRequest) -> QueuePage:
+    """Read the page at `kind` and `offset`. If that kind has no more items, go on to the next one."""
+    kind, offset = request.asked("kind"), request.asked("offset") or "0"
+    if kind not in {None, *KINDS} or not (offset.isascii() and offset.isdigit() and len(offset) <= _OFFSET_DIGITS_MAX):
+        raise Invalid("the address names no page of the review queue", "open Review from the menu")
+    if kind is None:
+        return await _read_items(request, KINDS, 0)
+    position = KINDS.index(kind)
+    page = await _read_items(request, KINDS[position : position + 1], int(offset))
+    later = KINDS[position + 1 :]
+    if page.items or not any(group.count and group.kind in later for group in page.queue.groups):
+        return page
+    return await _read_items(request, later, 0)
+
+
+async def _read_items(request: PageRequest, kinds: tuple[ReviewKind, ...], offset: int) -> QueuePage:
+    project = request.asked("project")
+    queue = await request.call(
+        ListReview(
+            project=project,
+            all_projects=project is None,
+            kinds=list(kinds),
+            limit=REVIEW_PAGE_ITEMS,
+            offset=offset,
+            before=request.asked("before"),
+        )
+    )
+    return QueuePage(queue, list(takewhile(lambda item: item.kind == queue.items[0].kind, queue.items)), offset)
+
+
+def _read_decision(request: PageRequest) -> DecideReview | UndoReview:
+    """The form has the items, or the decisions to undo, in fields named `id0`, `id1` and so on."""
+    ids = [value for name, value in request.form.items() if name.startswith("id")]
+    if not ids:
+        raise Invalid("the form names no item", "use the buttons of the page")
+    action: Any = request.form.get("action", "")
+    if action == "undo":
+        return UndoReview(decisions=ids)
+    text = forms.read_text(request).rstrip() if "content" in request.form else None
+    return DecideReview(items=ids, action=action, text=text)
+
+
+def _summarize(outcome: ReviewOutcome, action: str) -> ActionNotice:
+    total, done = len(outcome.outcomes), [one for one in outcome.outcomes if one.error is None]
+    if total == len(done) == 1:
+        summary = done[0].summary
+    else:
+        count = counted(total, "decision" if action == "undo" else "item")
+        count = count if len(done) == total else f"{len(done)} of {count}"
+        if action == "undo":
+            summary = f"Undid {count}."
+        elif not done:
+            summary = f"Decided {count}."
+        else:
+            summary = f"{'Proposed for ' * outcome.proposed}{count}: {_find_label(done[0].item, action)}."
+    failures = [ActionFailure(one.summary) for one in outcome.outcomes if one.error is not None]
+    return ActionNotice(summary, outcome.notes, failures, [one.undo for one in outcome.outcomes if one.undo])
+
+
+def _find_label(item_id: str, action: str) -> str:
+    """The words for an action that an item took. They depend on its kind, with which its id begins."""
+    kind = next(kind for kind in KINDS if item_id.strip().startswith(f"{kind}-"))
+    return next(one.label for one in ACTIONS[kind] if one.name == action)
+
+
+def _describe(outcome: ReviewOutcome, notice: ActionNotice) -> dict[str, object]:
+    """The reply to the script. Invisible characters are written out, as on every page."""
+    return {
+        "summary": rendering.plain(notice.summary),
+        "notes": [rendering.plain(note) for note in notice.notes],
+        "ok": outcome.ok,
+        "proposed": outcome.proposed,
+        "outcomes": [
+            {"item": one.item, "summary": rendering.plain(one.summary), "error": one.error, "undo": one.undo}
+            for one in outcome.outcomes
+        ],
+    }

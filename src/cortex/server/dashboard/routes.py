@@ -1,0 +1,231 @@
+"""Every path of the dashboard, who may ask for it, and what all answers have in common."""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from starlette.datastructures import MutableHeaders
+from starlette.exceptions import HTTPException
+from starlette.requests import Request as HttpRequest
+from starlette.responses import RedirectResponse, Response
+from starlette.routing import Route, Router
+from starlette.types import Message, Receive, Scope, Send
+
+from cortex.app import App
+from cortex.errors import CortexError, Internal, Invalid, NotFound, TooLarge
+from cortex.ops.catalog import load_operations
+from cortex.server.dashboard import (
+    activity_page,
+    agent_pages,
+    cluster_pages,
+    fact_list_page,
+    fact_page,
+    graph_page,
+    key_page,
+    ledger_page,
+    menu,
+    overview_page,
+    rendering,
+    review_page,
+    search_page,
+    server_page,
+)
+from cortex.server.dashboard.load_samples import LoadSampler
+from cortex.server.dashboard.login import Login
+from cortex.server.dashboard.notices import NoticeStore
+from cortex.server.dashboard.request import (
+    FACT_FORM_BYTES_MAX,
+    FORM_BYTES_MAX,
+    PageRequest,
+    check_origin,
+    form_of,
+    theme_of,
+)
+from cortex.server.dashboard.slow_query_cache import SlowQueryCache
+from cortex.server.problems import status_of
+from cortex.server.request_info import request_info
+
+logger = logging.getLogger("cortex.dashboard.site_map")
+
+Shown = Callable[[PageRequest], Awaitable[Response]]
+
+_POLICY = (
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self';"
+    " base-uri 'none'; frame-ancestors 'none'"
+)
+_HEADERS = {
+    "content-security-policy": _POLICY,
+    "x-content-type-options": "nosniff",
+    "x-frame-options": "DENY",
+    # Without one, browsers would not say from which page of ours a form comes.
+    "referrer-policy": "same-origin",
+    "cross-origin-opener-policy": "same-origin",
+    "cross-origin-resource-policy": "same-origin",
+}
+
+_TAKES_FACT_TEXT = (fact_list_page.act, fact_page.act, review_page.act)
+
+ASSETS = ("actions.css", "actions.js", "dashboard.css", "dashboard.js", "graph.js", "mark.svg", "review.js")
+
+
+class DashboardRoutes:
+    """The pages as an ASGI application."""
+
+    def __init__(self, app: App, login: Login, load: LoadSampler) -> None:
+        self._app = app
+        self._kept = SlowQueryCache()
+        self._notices = NoticeStore()
+        self._login = login
+        ledger = ledger_page.LedgerPage()
+        shown: tuple[tuple[str, str, Shown], ...] = (
+            ("GET", "/", overview_page.show),
+            ("GET", "/server", partial(server_page.show, load)),
+            ("GET", "/search", search_page.show),
+            ("GET", "/review", review_page.show),
+            ("POST", "/review", review_page.act),
+            ("GET", "/facts", fact_list_page.show),
+            ("POST", "/facts", fact_list_page.act),
+            ("GET", "/facts/{id}", fact_page.show),
+            ("POST", "/facts/{id}", fact_page.act),
+            ("GET", "/facts/{id}/proof.json", fact_page.proof),
+            ("GET", "/votes/{id}/proof.json", fact_page.vote_proof),
+            ("GET", "/activity", activity_page.show_all),
+            ("GET", "/activity/{id}", activity_page.show),
+            ("GET", "/agents", agent_pages.show_all),
+            ("GET", "/agents/{name}", agent_pages.show),
+            ("GET", "/ledger", ledger.show),
+            ("POST", "/ledger/verify", ledger.verify),
+            ("GET", "/graph", graph_page.show),
+            ("GET", "/code", partial(_answer_about_code, "GET")),
+            ("GET", "/code/{workspace}", partial(_answer_about_code, "GET")),
+            ("GET", "/code/{workspace}/{page}", partial(_answer_about_code, "GET")),
+            ("POST", "/code/{workspace}/{page}", partial(_answer_about_code, "POST")),
+            ("GET", "/cluster", cluster_pages.show_cluster),
+            ("GET", "/conflicts", cluster_pages.show_conflicts),
+            ("POST", "/conflicts", cluster_pages.settle_conflict),
+            ("GET", "/keys", key_page.show),
+            ("POST", "/keys", key_page.create),
+            ("POST", "/keys/revoke", key_page.revoke),
+        )
+        self._router = Router(
+            [
+                Route("/assets/{name}", _asset),
+                Route("/login", self._login.show, methods=["GET"]),
+                Route("/login", self._login.enter, methods=["POST"]),
+                Route("/logout", self._login.leave, methods=["POST"]),
+                Route("/theme", _theme, methods=["POST"]),
+                *(Route(path, self._for_signed_in(page), methods=[method]) for method, path, page in shown),
+            ],
+            default=_nowhere,
+            redirect_slashes=False,
+        )
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        async def guarded(message: Message) -> None:
+            if message["type"] == "http.response.start":
+                headers = MutableHeaders(scope=message)
+                for name, value in _HEADERS.items():
+                    headers.setdefault(name, value)
+                headers.setdefault("cache-control", "no-store")
+            await send(message)
+
+        request_info(scope).route = "dashboard"
+        try:
+            await self._login.check(HttpRequest(scope))
+            await self._router(scope, receive, guarded)
+        except HTTPException as error:
+            fault = CortexError(error.detail, "use the links and buttons of the pages")
+            await _failed(scope, fault, error.status_code)(scope, receive, guarded)
+        except CortexError as error:
+            await _failed(scope, error, status_of(error))(scope, receive, guarded)
+        except Exception:  # whatever a page raises is logged here, and the reader told that it failed
+            logger.exception("a page failed")
+            fault = Internal("this page could not be made", "the node's log has the details")
+            await _failed(scope, fault, 500)(scope, receive, guarded)
+
+    def _for_signed_in(self, page: Shown) -> Callable[[HttpRequest], Awaitable[Response]]:
+        """A page for those who are signed in; others are led to the login page and back."""
+
+        async def answer(request: HttpRequest) -> Response:
+            if request.method == "POST":
+                check_origin(request)
+            admitted = self._login.admit(request)
+            if admitted is None:
+                return await _ask_to_sign_in(request, takes_text=page in _TAKES_FACT_TEXT)
+            request_info(request.scope).key = admitted.context.caller.grant.key
+            bytes_max = FACT_FORM_BYTES_MAX if page in _TAKES_FACT_TEXT else FORM_BYTES_MAX
+            form = await form_of(request, bytes_max) if request.method == "POST" else {}
+            page_request = PageRequest(
+                app=self._app,
+                context=admitted.context,
+                key_name=admitted.name,
+                theme=theme_of(request),
+                path=request.path_params,
+                query=dict(request.query_params),
+                form=form,
+                kept=self._kept,
+                notices=self._notices,
+            )
+            page_request = replace(page_request, menu=await menu.list_pages(page_request, request.url.path))
+            request.state.page_request = page_request
+            answer = await page(page_request)
+            if request.method == "POST":
+                self._kept = SlowQueryCache()  # the next page must show the change
+            return answer
+
+        return answer
+
+
+async def _ask_to_sign_in(request: HttpRequest, *, takes_text: bool) -> Response:
+    """Redirect to the login page. A form with typed text gets that text back instead, or it would be lost."""
+    here = request.url.path + (f"?{request.url.query}" if request.url.query else "")
+    form: dict[str, str] = {}
+    if takes_text:
+        with suppress(TooLarge, Invalid):  # the smaller limit, because anybody can send this request
+            form = await form_of(request)
+    if (form.get("content") or form.get("reason")) and form.get("reply") != "json":
+        return rendering.page("session_ended.html", 401, form=form, next=here, theme=theme_of(request))
+    return RedirectResponse(rendering.link("login", next=here if request.method == "GET" else ""), 303)
+
+
+async def _answer_about_code(method: str, request: PageRequest) -> Response:
+    await asyncio.to_thread(load_operations)  # most of the importing, which would hold up the event loop
+    from cortex.server.dashboard.code import pages  # a node that shows no page of code memory imports none of it
+
+    return await pages.answer_request(method, request)
+
+
+async def _asset(request: HttpRequest) -> Response:
+    name = request.path_params["name"]
+    if name not in ASSETS:
+        raise NotFound("there is no such file", "")
+    kind = rendering.KINDS[name[name.rindex(".") :]]
+    # The address changes with the file.
+    lasting = {"cache-control": "public, max-age=31536000, immutable"} if request.query_params.get("v") else {}
+    return Response(rendering.asset(name), media_type=kind, headers=lasting)
+
+
+async def _theme(request: HttpRequest) -> Response:
+    """Remember light or dark in a cookie, and go back to where the button was."""
+    chosen = (await form_of(request)).get("theme")
+    back = request.headers.get("referer", "")
+    where = back.partition("://")[2].partition("/")
+    answer = RedirectResponse(f"/{where[2].lstrip('/')}" if where[0] == request.headers.get("host") else "/", 303)
+    answer.set_cookie(
+        "theme", chosen if chosen in {"light", "dark"} else "", max_age=31_536_000, httponly=True, samesite="strict"
+    )
+    return answer
+
+
+async def _nowhere(scope: Scope, receive: Receive, send: Send) -> None:
+    raise NotFound("there is no such page", "the overview leads to those there are")
+
+
+def _failed(scope: Scope, error: CortexError, status: int) -> Response:
+    request_info(scope).error = error.kind
+    page_request: Any = scope.get("state", {}).get("page_request")
+    return rendering.page("error.html", status, error=error, request=page_request, theme=theme_of(HttpRequest(scope)))

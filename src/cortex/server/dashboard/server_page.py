@@ -1,0 +1,26 @@
+"""The server's page: its load, its health and the state of the ledgers."""
+
+from starlette.responses import Response
+
+from cortex.ops.cluster import status
+from cortex.ops.node import api_keys, database_file
+from cortex.ops.node.database_file import ReadStatus
+from cortex.ops.node.health import ReadHealth
+from cortex.server.dashboard import rendering
+from cortex.server.dashboard.charts import line
+from cortex.server.dashboard.load_samples import LoadSampler
+from cortex.server.dashboard.request import PageRequest
+
+
+async def show(load: LoadSampler, request: PageRequest) -> Response:
+    """Statistics and health, with links to the pages that the menu shows only when they are in use."""
+    return rendering.page(
+        "server.html",
+        request=request,
+        status=await request.lately(ReadStatus()) if request.may(database_file.status) else None,
+        health=await request.call(ReadHealth()),
+        load=load,
+        line=line,
+        may_see_cluster=request.may(status.show_status),
+        may_see_keys=request.may(api_keys.list_keys),
+    )

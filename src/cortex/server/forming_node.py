@@ -1,0 +1,111 @@
+"""A node of cluster.peers until it is a member: it answers the other nodes and liveness probes, and no clients."""
+
+import asyncio
+import gc
+import logging
+import socket
+import ssl
+from contextlib import closing
+
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import JSONResponse, Response
+from starlette.types import Receive, Scope, Send
+
+from cortex.app import open_app
+from cortex.cluster.membership import addresses, certificates, discovery, forming, tables
+from cortex.cluster.membership.folder import MemberFolder
+from cortex.cluster.membership.messages import PATH_PREFIX
+from cortex.cluster.membership.roster import RosterEntry
+from cortex.cluster.membership.tokens import ParsedToken
+from cortex.errors import Conflict, CortexError, Unavailable
+from cortex.ops.context import Context
+from cortex.server import problems, server, tls
+from cortex.server.member_port import JOIN_BYTES_MAX, read_body, serve_in_background
+from cortex.settings import Settings
+
+SURVEY_SECONDS = 0.5
+# After a failed join, which may have downloaded a snapshot.
+RETRY_SECONDS = 2
+
+logger = logging.getLogger("cortex.cluster")
+
+
+async def become_member(settings: Settings, listening: socket.socket) -> None:
+    """Return once the file is a member's, however long the other nodes take. `listening` is the client port."""
+    peers = discovery.read_peer_list(settings)
+    if MemberFolder(settings).roster.exists():
+        return
+    gc.enable()  # it is off for a quick start, but this wait has no limit
+    with closing(await asyncio.to_thread(open_app, settings, face="cli", create=True)) as app:
+        async with serve_in_background(_refuse_client, listening.dup(), tls.ssl_context(settings)):
+            await _FormingNode(app.context, peers).run()
+
+
+class _FormingNode:
+    def __init__(self, ctx: Context, peers: discovery.PeerList) -> None:
+        self._ctx = ctx
+        self._peers = peers
+        self._folder = MemberFolder(ctx.settings)
+        self._id = self._folder.ensure_key()
+        self._logged = ""
+
+    async def run(self) -> None:
+        own, secure, pause = self._peers.own, self._make_interim_tls(), 0
+        while not self._folder.roster.exists():
+            try:
+                await asyncio.sleep(pause)
+                address = await asyncio.to_thread(addresses.resolve_listen_address, self._ctx.settings, own.host)
+                async with serve_in_background(self._answer_peer, server.listen(address, own.port), secure):
+                    token = await self._wait_for_decision()
+                # The port is closed meanwhile: a node halfway through a join must not report that it has no cluster.
+                await forming.enter_cluster(self._ctx, self._peers, token)
+                logger.info("%s has %s the cluster", own.node, "founded" if token is None else "joined")
+            except CortexError as error:
+                self._log_once(error)
+                pause = RETRY_SECONDS
+
+    async def _wait_for_decision(self) -> ParsedToken | None:
+        while True:
+            survey = await forming.survey_peers(self._peers)
+            if self._folder.roster.exists():
+                raise Conflict("a command has made this file a member")
+            try:
+                return forming.choose_issuer(self._peers, self._id, survey)
+            except CortexError as error:
+                self._log_once(error)
+            await asyncio.sleep(SURVEY_SECONDS)
+
+    def _make_interim_tls(self) -> ssl.SSLContext:
+        """A context with a certificate that nobody trusts. Joining replaces it."""
+        own = self._peers.own
+        entry = RosterEntry(id=self._id, node=own.node, host=own.host, port=own.port, etcd_port=own.port + 1)
+        with self._folder.try_lock() as locked:
+            if not locked or self._folder.roster.exists():
+                raise Conflict("another process is changing this file's membership", "start the node again")
+            self._folder.write_certificates(certificates.make_authority("forming", None), entry)
+            return self._folder.make_ssl_context(server=True)
+
+    async def _answer_peer(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if scope["path"] != PATH_PREFIX + discovery.TOPIC:
+            await _refuse_client(scope, receive, send)
+            return
+        try:
+            question = await read_body(Request(scope, receive), JOIN_BYTES_MAX)
+            votes = await self._ctx.database.read(tables.count_vote_entries)
+            response = Response(self._peers.answer_question(question, self._id, votes, None))
+        except ClientDisconnect:
+            return
+        except CortexError as error:
+            response = problems.response(scope, error)
+        await response(scope, receive, send)
+
+    def _log_once(self, error: CortexError) -> None:
+        if str(error) != self._logged:
+            self._logged = str(error)
+            logger.warning("waiting for the cluster: %s", error)
+
+
+async def _refuse_client(scope: Scope, receive: Receive, send: Send) -> None:
+    waiting = Unavailable("this node is waiting to join its cluster", "its log says what it waits for", 1_000)
+    response = JSONResponse({"status": "ok"}) if scope["path"] == "/health/live" else problems.response(scope, waiting)
+    await response(scope, receive, send)

@@ -1,0 +1,67 @@
+"""granian instead of uvicorn, for clients that speak HTTP/2; those of HTTP/1.1 and WebSockets are answered as well."""
+
+import asyncio
+import importlib
+import os
+import signal
+import socket
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+from starlette.types import ASGIApp
+
+from cortex.base import limits
+from cortex.errors import Unavailable
+from cortex.settings import Settings
+
+
+async def serve(
+    site: ASGIApp,
+    settings: Settings,
+    listening: socket.socket,
+    ready: Callable[[], None],
+    ending: Callable[[], Awaitable[None]],
+) -> None:
+    """As `server.serve`. Raises Unavailable where granian is not installed."""
+    server = _server(site, settings, listening)
+    stopping = asyncio.Event()
+    loop = asyncio.get_running_loop()
+    for number in (signal.SIGTERM, signal.SIGINT):
+        loop.add_signal_handler(number, stopping.set)
+    server.on_startup(lambda: loop.call_soon(ready))
+    serving = asyncio.ensure_future(server.serve())
+    await asyncio.wait({serving, asyncio.ensure_future(stopping.wait())}, return_when=asyncio.FIRST_COMPLETED)
+    await ending()
+    server.stop()
+    await asyncio.wait({serving}, timeout=limits.HTTP_STOP_SECONDS)
+    if serving.done():
+        serving.result()  # where it ended by itself, that says why
+
+
+def _server(site: ASGIApp, settings: Settings, listening: socket.socket) -> Any:
+    """A server of granian's on a socket of ours."""
+    try:
+        embed = importlib.import_module("granian.server.embed")
+        constants, net = importlib.import_module("granian.constants"), importlib.import_module("granian.net")
+    except ImportError:
+        raise Unavailable("HTTP/2 needs granian", "pip install 'cortex-memory[http2]'") from None
+    host, port = listening.getsockname()[:2]
+    server = embed.Server(
+        site,
+        host,
+        port,
+        interface=constants.Interfaces.ASGINL,
+        http=constants.HTTPModes.auto,
+        backpressure=settings.serve_connections,
+        log_enabled=False,
+        ssl_cert=settings.serve_tls_cert,
+        ssl_key=settings.serve_tls_key,
+    )
+
+    def ours() -> None:
+        """Instead of binding the address itself, which would be too late for a port that the system chose."""
+        server._ssp = None  # noqa: SLF001 - there is no other way to hand over a socket
+        server._shd = net.SocketHolder(os.dup(listening.fileno()), False, limits.HTTP_BACKLOG)  # noqa: SLF001, FBT003
+
+    server._init_shared_socket = ours  # noqa: SLF001
+    return server

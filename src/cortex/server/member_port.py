@@ -1,0 +1,174 @@
+"""The second port of a cluster's member, on which members talk to each other over mutual TLS."""
+
+import asyncio
+import os
+import shutil
+import socket
+import ssl
+from collections.abc import AsyncIterator, Iterator
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager, contextmanager
+from functools import partial
+from typing import BinaryIO
+
+import uvicorn
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import Response, StreamingResponse
+from starlette.types import ASGIApp, Receive, Scope, Send
+
+from cortex.app import App
+from cortex.base import limits
+from cortex.cluster.membership import certificates, tables
+from cortex.cluster.membership.folder import REPAIR_HINT, MemberFolder
+from cortex.cluster.membership.member import ClusterMember
+from cortex.cluster.membership.messages import PATH_PREFIX
+from cortex.cluster.membership.peers import PeerDirectory
+from cortex.cluster.membership.routes import JOIN_TOPICS, MemberRoutes
+from cortex.errors import Conflict, CortexError, TooLarge, Unavailable
+from cortex.ops.sync.answer import answer_encoded
+from cortex.server import problems, server
+from cortex.server.http1 import Connection
+
+CONNECTIONS_MAX = 100
+JOIN_BYTES_MAX = 8 << 10
+STOP_SECONDS = 2
+# The command that has just written the membership may still hold its lock.
+LOCK_SECONDS = 2
+
+_MEMBER_ID = "cortex.member_id"
+_CHUNK_BYTES = 1 << 20
+
+
+@asynccontextmanager
+async def run_member(app: App, url: str) -> AsyncIterator[asyncio.Event]:
+    """Run the member of the application's file, and give the application the member's context.
+
+    The event is set when the member has left its cluster.
+    """
+    folder = MemberFolder(app.context.settings)
+    async with AsyncExitStack() as stack:
+        if not stack.enter_context(folder.try_lock(LOCK_SECONDS)):
+            raise Conflict("another process runs the member of this file", "one `cortex serve` per member is enough")
+        if await app.context.database.read(tables.read_cluster_id) != folder.read_roster().cluster:
+            raise Unavailable(f"the database does not belong to the membership in {folder.path}", REPAIR_HINT)
+        for unfinished in folder.path.glob("snapshot-*"):
+            shutil.rmtree(unfinished, ignore_errors=True)
+        peers = PeerDirectory(folder)
+        await stack.enter_async_context(aclosing(peers.client))
+        member = ClusterMember(app.context, peers, url)
+        stack.push_async_callback(member.stop)
+        try:
+            listening = stack.enter_context(server.listen(member.listen_address, peers.own.port))
+        except Unavailable as error:
+            hint = f"members expect {peers.own.node} there: free it, or see 'A port is taken' in docs/runbook.md"
+            raise Unavailable(error.message, hint) from None
+        await member.start()
+        app.context = member.context
+        async with serve_in_background(_MemberSite(member), listening, folder.make_ssl_context(server=True)):
+            try:
+                yield member.left
+            finally:
+                await member.stop()
+
+
+@asynccontextmanager
+async def serve_in_background(
+    site: ASGIApp, listening: socket.socket, tls: ssl.SSLContext | None
+) -> AsyncIterator[None]:
+    """Answer on a socket until the block ends, and then close it."""
+    port = _MemberServer(site, tls)
+    with listening:
+        serving = asyncio.create_task(port.serve([listening]))
+        try:
+            yield
+        finally:
+            port.should_exit = True
+            await serving
+
+
+class _MemberConnection(Connection):
+    """Passes on whose certificate the client showed. The handshake has checked it against the authority."""
+
+    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
+        super().connection_made(transport)
+        certificate = transport.get_extra_info("ssl_object").getpeercert(binary_form=True)
+        self.app_state = {_MEMBER_ID: certificates.identify_certificate(certificate) if certificate else None}
+
+    def shutdown(self) -> None:
+        """Drop an idle connection: closing TLS politely would wait for a peer that does not read."""
+        if self.cycle is None or self.cycle.response_complete:
+            self.transport.abort()
+        else:
+            super().shutdown()
+
+
+class _MemberServer(server.BoundedServer):
+    def __init__(self, site: ASGIApp, tls: ssl.SSLContext | None) -> None:
+        config = uvicorn.Config(
+            site,
+            interface="asgi3",
+            http=Connection if tls is None else _MemberConnection,
+            ws="none",
+            lifespan="off",
+            log_config=None,
+            access_log=False,
+            server_header=False,
+            proxy_headers=False,
+            limit_concurrency=CONNECTIONS_MAX,
+            timeout_keep_alive=server.HTTP_IDLE_SECONDS,
+            timeout_graceful_shutdown=STOP_SECONDS,
+            ssl_context_factory=None if tls is None else lambda _config, _usual: tls,
+        )
+        super().__init__(config)
+
+    @contextmanager
+    def capture_signals(self) -> Iterator[None]:
+        """Leave signals to the server of the client port."""
+        yield
+
+
+class _MemberSite:
+    def __init__(self, member: ClusterMember) -> None:
+        self._member = member
+        self._routes = MemberRoutes(member)
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        try:
+            answer = await self._answer(Request(scope, receive))
+        except ClientDisconnect:
+            return
+        except CortexError as error:
+            await problems.response(scope, error)(scope, receive, send)
+            return
+        if isinstance(answer, bytes):
+            headers = {"content-encoding": "deflate"} if scope["path"] == "/v1/sync" else {}
+            await Response(answer, headers=headers, media_type="application/json")(scope, receive, send)
+            return
+        with answer:
+            headers = {"content-length": str(os.fstat(answer.fileno()).st_size)}
+            parts = iter(partial(answer.read, _CHUNK_BYTES), b"")
+            await StreamingResponse(parts, headers=headers)(scope, receive, send)
+
+    async def _answer(self, request: Request) -> bytes | BinaryIO:
+        peers, topic = self._member.peers, request.scope["path"].removeprefix(PATH_PREFIX)
+        if self._member.stopped:
+            raise Unavailable(f"{peers.own.node} is stopping")
+        if topic in JOIN_TOPICS:
+            return await self._routes.answer_joiner(topic, await read_body(request, JOIN_BYTES_MAX))
+        # Checked for each request, so that a removal also ends connections that are open.
+        caller = peers.authenticate(request.scope["state"][_MEMBER_ID])
+        if peers.own.removed and caller != peers.own:
+            raise Unavailable(f"{peers.own.node} was removed from the cluster")
+        body = await read_body(request, limits.HTTP_BODY_BYTES_MAX)
+        if topic == "/v1/sync":
+            return await answer_encoded(self._member.context, body, member=True)
+        return await self._routes.answer_member(caller, topic, body)
+
+
+async def read_body(request: Request, bytes_max: int) -> bytes:
+    """The body of a request. Raises TooLarge."""
+    body = bytearray()
+    async for part in request.stream():
+        body += part
+        if len(body) > bytes_max:
+            raise TooLarge(f"the request has more than {bytes_max} bytes")
+    return bytes(body)

@@ -1,0 +1,82 @@
+"""Sends traces where the `OTEL_…` variables say; without them, nothing of OpenTelemetry is even imported."""
+
+import importlib
+import logging
+import os
+import sys
+import threading
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from typing import Any
+
+from starlette.types import ASGIApp
+
+from cortex.base import tracing
+from cortex.base.version import __version__
+
+TRACES_STOP_SECONDS = 5
+
+logger = logging.getLogger("cortex.serving.traces")
+
+_ENDPOINTS = ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT")
+_PROTOCOLS = ("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL")
+
+Wrap = Callable[[ASGIApp], ASGIApp]
+
+
+@contextmanager
+def tracing_middleware(environ: Mapping[str, str] = os.environ) -> Iterator[Wrap]:
+    """What puts a site into spans, until the end of the block; the site as it is where no traces are wanted."""
+    exporter = _exporter(environ)
+    if exporter is None:
+        yield lambda site: site
+        return
+    provider = _provider(environ, exporter)
+    with traced_by(provider) as wrap:
+        yield wrap
+    # A collector that does not answer keeps nobody waiting for long.
+    ending = threading.Thread(target=provider.shutdown, name="cortex-traces-end", daemon=True)
+    ending.start()
+    ending.join(TRACES_STOP_SECONDS)
+
+
+@contextmanager
+def traced_by(provider: Any) -> Iterator[Wrap]:
+    """Let the spans of this process be made by a provider of tracers, until the end of the block."""
+    spans = importlib.import_module("cortex.server.observe.spans")
+    tracer = provider.get_tracer("cortex", __version__)
+    tracing.set_tracer(spans.TracerSpans(tracer))
+    try:
+        yield lambda site: spans.TracedSite(site, tracer)
+    finally:
+        tracing.set_tracer(None)
+
+
+def _exporter(environ: Mapping[str, str]) -> Any:
+    """What the variables ask for; None, with a line in the log where that is not to be had."""
+    to = next((value for name in _ENDPOINTS if (value := environ.get(name))), None)
+    kind = environ.get("OTEL_TRACES_EXPORTER") or ("otlp" if to else "none")
+    if kind == "none" or environ.get("OTEL_SDK_DISABLED", "").lower() == "true":
+        return None
+    protocol = next((value for name in _PROTOCOLS if (value := environ.get(name))), "http/protobuf")
+    if kind not in {"otlp", "console"} or (kind == "otlp" and protocol != "http/protobuf"):
+        logger.warning("no traces are sent: Cortex knows the exporters otlp, by http/protobuf, and console")
+        return None
+    try:
+        if kind == "console":
+            return importlib.import_module("opentelemetry.sdk.trace.export").ConsoleSpanExporter(out=sys.stderr)
+        return importlib.import_module("opentelemetry.exporter.otlp.proto.http.trace_exporter").OTLPSpanExporter()
+    except ImportError:
+        logger.warning("no traces are sent: they need `pip install 'cortex-memory[otel]'`")
+        return None
+
+
+def _provider(environ: Mapping[str, str], exporter: Any) -> Any:
+    sdk = importlib.import_module("opentelemetry.sdk.trace")
+    export = importlib.import_module("opentelemetry.sdk.trace.export")
+    resources = importlib.import_module("opentelemetry.sdk.resources")
+    named = "OTEL_SERVICE_NAME" in environ or "service.name=" in environ.get("OTEL_RESOURCE_ATTRIBUTES", "")
+    about = {"service.version": __version__} | ({} if named else {"service.name": "cortex"})
+    provider = sdk.TracerProvider(resource=resources.Resource.create(about), shutdown_on_exit=False)
+    provider.add_span_processor(export.BatchSpanProcessor(exporter))
+    return provider

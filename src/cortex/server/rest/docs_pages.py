@@ -1,0 +1,146 @@
+"""`/openapi.json` and `/docs`: what REST is, for programs and for people. Both need no key, and ask nobody else."""
+
+import asyncio
+import base64
+import hashlib
+import json
+import re
+import shlex
+from functools import cached_property
+from importlib.resources import files
+from typing import Any
+from urllib.parse import urlencode
+
+import msgspec
+from jinja2 import Environment
+from markupsafe import Markup, escape
+from starlette.responses import Response
+from starlette.types import Receive, Scope, Send
+
+from cortex.base import limits
+from cortex.errors import NotFound
+from cortex.ops.catalog import load_operations
+from cortex.server import problems
+from cortex.server.rest import openapi
+from cortex.server.rest.routes import BY_QUERY, HttpRoute, declared_routes
+
+_SHOWN_CHOICES = 8
+
+
+class DocsApp:
+    """Answers /openapi.json and /docs. Made at the first request, on a thread: it takes a while."""
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        path = scope["path"]
+        if scope["method"] not in {"GET", "HEAD"} or path not in {"/openapi.json", "/docs"}:
+            answer = problems.response(scope, NotFound("there is only GET /openapi.json and GET /docs"))
+        elif path == "/docs":
+            answer = await asyncio.to_thread(lambda: self._page)
+        else:
+            answer = await asyncio.to_thread(lambda: self._document)
+        await answer(scope, receive, send)
+
+    @cached_property
+    def _document(self) -> Response:
+        document = openapi.document(declared_routes(load_operations()))
+        return Response(msgspec.json.encode(document), media_type="application/json", headers=_headers("'none'"))
+
+    @cached_property
+    def _page(self) -> Response:
+        text, style = page()
+        allowed = f"'sha256-{base64.b64encode(hashlib.sha256(style.encode()).digest()).decode()}'"
+        return Response(text, media_type="text/html", headers=_headers(allowed))
+
+
+def page() -> tuple[str, str]:
+    """The page for people, and the style in it."""
+    routes = declared_routes(load_operations())
+    document = openapi.document(routes)
+    subjects: dict[str, list[dict[str, Any]]] = {subject: [] for subject in openapi.SUBJECTS}
+    for route in routes:
+        told = document["paths"][route.path][route.method.lower()]
+        subjects[told["tags"][0]].append(_shown(route, told, document))
+    folder = files("cortex.server.rest")
+    style = (folder / "docs.css").read_text()
+    templates = Environment(autoescape=True)
+    templates.filters["inline"] = _inline
+    template = templates.from_string((folder / "docs.html").read_text().replace("/* docs.css */", style))
+    return template.render(document=document, subjects=subjects, origin=f"http://127.0.0.1:{limits.SERVE_PORT}"), style
+
+
+def _headers(style: str) -> dict[str, str]:
+    """No script, nothing from elsewhere, and in no other page."""
+    return {
+        "content-security-policy": f"default-src 'none'; style-src {style}; frame-ancestors 'none'; base-uri 'none'",
+        "x-content-type-options": "nosniff",
+        "referrer-policy": "no-referrer",
+        "cache-control": "no-cache",
+    }
+
+
+def _shown(route: HttpRoute, told: dict[str, Any], document: dict[str, Any]) -> dict[str, Any]:
+    """What the page says of a route."""
+    fields = [
+        _field(part["name"], part["in"], part["schema"], part["description"], needed=part["required"])
+        for part in told["parameters"]
+        if "$ref" not in part
+    ]
+    body = told.get("requestBody", {}).get("content", {}).get("application/json", {}).get("schema", {})
+    for name, part in body.get("properties", {}).items():
+        fields.append(_field(name, "body", part, _about(part), needed=name in body["required"]))
+    answer = document["components"]["schemas"][openapi.schema_name(route.operation.response)]
+    gives = [(name, _takes(part)) for name, part in answer.get("properties", {}).items()]
+    return {
+        "method": route.method,
+        "path": route.path,
+        "told": told,
+        "fields": fields,
+        "gives": gives,
+        "curl": _curl(route, {part["name"] for part in fields if part["needed"]}),
+    }
+
+
+def _field(name: str, place: str, schema: dict[str, Any], about: str, *, needed: bool) -> dict[str, Any]:
+    return {"name": name, "place": place, "takes": _takes(schema), "about": about, "needed": needed}
+
+
+def _about(schema: dict[str, Any]) -> str:
+    """The description of a field, which may stand at one of the types that it takes."""
+    inner = (part.get("description", "") for part in schema.get("anyOf", ()))
+    return str(schema.get("description") or next(filter(None, inner), ""))
+
+
+def _takes(schema: dict[str, Any]) -> str:
+    """A type in a few words."""
+    if options := schema.get("anyOf"):
+        return " or ".join(dict.fromkeys(_takes(option) for option in options if option != {"type": "null"}))
+    if choices := schema.get("enum"):
+        listed = [str(choice) for choice in choices if choice is not None]
+        return ", ".join(listed[:_SHOWN_CHOICES]) + (", …" if len(listed) > _SHOWN_CHOICES else "")
+    if reference := schema.get("$ref"):
+        return str(reference.rpartition("/")[2])
+    if schema.get("type") == "array":
+        return f"list of {_takes(schema.get('items', {}))}"
+    words = {"string": "text", "integer": "whole number", "boolean": "true or false"}
+    kind = schema.get("format") or schema.get("type", "anything")
+    return words.get(str(kind), str(kind))
+
+
+def _curl(route: HttpRoute, needed: set[str]) -> str:
+    """A command that asks for this."""
+    given = dict(route.operation.example or dict.fromkeys(sorted(needed), "…"))
+    path = re.sub(r"\{([a-z_]+)\}", lambda field: str(given.pop(field[1], field[1].upper())), route.path)
+    words = ["curl", *(["-X", route.method] if route.method in {"PATCH", "DELETE"} else [])]
+    if route.method not in BY_QUERY:
+        words += ["--json", json.dumps(given, ensure_ascii=False)]
+    elif given:
+        path += f"?{urlencode(given, doseq=True)}"
+    return f'{shlex.join(words)} -H "Authorization: Bearer $CORTEX_KEY" "$CORTEX{path}"'
+
+
+def _inline(text: str) -> Markup:
+    """Text with what stands in backquotes as code."""
+    parts = str(text).split("`")
+    return Markup("").join(
+        Markup("<code>{}</code>").format(part) if number % 2 else escape(part) for number, part in enumerate(parts)
+    )

@@ -1,0 +1,123 @@
+"""`/metrics`: every metric of the process, in the formats that Prometheus reads."""
+
+import asyncio
+import platform
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any
+
+import apsw
+from prometheus_client import ProcessCollector
+from prometheus_client.exposition import choose_encoder
+from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
+from prometheus_client.registry import Collector
+from starlette.responses import Response
+from starlette.types import Receive, Scope, Send
+
+from cortex.app import App
+from cortex.base import metrics, times
+from cortex.base.system.files import stat_or_none
+from cortex.base.version import __version__
+from cortex.db.connect import Tx
+from cortex.errors import CortexError, Forbidden, NotFound
+from cortex.ledger import chain
+from cortex.memory.background import backlog
+from cortex.ops.node.backup_status import BackupStatus, read_backup_status
+from cortex.ops.verification import run_history
+from cortex.server import problems
+from cortex.server.authentication import Authenticator
+from cortex.server.headers import headers_of, is_local
+from cortex.server.request_info import request_info
+from cortex.votes import log as votes
+
+METRICS_READ_SECONDS = 1
+
+
+class MetricsPart:
+    """Answers GET /metrics: on this machine to everybody, beyond it to whoever has a key to all projects."""
+
+    def __init__(self, app: App, authenticator: Authenticator) -> None:
+        self._app = app
+        self._authenticator = authenticator
+        database = app.context.database
+        metrics.BUILD.labels(__version__, platform.python_version(), apsw.sqlite_lib_version()).set(1)
+        metrics.WRITES_WAITING.labels().follow(lambda: database.writes_waiting)
+        metrics.READS_WAITING.labels().follow(lambda: database.reads_waiting)
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        try:
+            answer = await self._answer(scope)
+        except CortexError as error:
+            answer = problems.response(scope, error)
+        await answer(scope, receive, send)
+
+    async def _answer(self, scope: Scope) -> Response:
+        headers = headers_of(scope["headers"])
+        if "authorization" in headers or not is_local(scope, headers):
+            admitted = self._authenticator.admit(headers)
+            request_info(scope).key = admitted.grant.key
+            if admitted.grant.reach.limited:
+                raise Forbidden("the metrics are of all projects", "ask for a key to all projects")
+        if scope["method"] not in {"GET", "HEAD"} or scope["path"] != "/metrics":
+            raise NotFound("there is only GET /metrics")
+        await self._read_file()
+        _set_backup_metrics(read_backup_status(self._app.context.settings))
+        encode, media_type = choose_encoder(headers.get("accept", ""))
+        return Response(encode(_Declared()), headers={"content-type": media_type})
+
+    async def _read_file(self) -> None:
+        """Figures of the file. Where it cannot be read in time they are left out: old ones would pass for new."""
+        path = self._app.context.database.path
+        for name, file in (("database", path), ("log", Path(f"{path}-wal"))):
+            metrics.FILE_BYTES.labels(name).set(getattr(stat_or_none(file), "st_size", 0))
+        try:
+            async with asyncio.timeout(METRICS_READ_SECONDS):
+                entries, verified, pending = await self._app.context.database.read(_figures)
+        except (CortexError, TimeoutError):
+            metrics.LEDGER_ENTRIES.clear()
+            metrics.EMBEDDING_PENDING.clear()
+            return
+        for log, size in entries.items():
+            metrics.LEDGER_ENTRIES.labels(log).set(size)
+        for log, at in verified.items():
+            metrics.LAST_VERIFICATION.labels(log).set(at)
+        metrics.EMBEDDING_PENDING.labels().set(pending)
+
+
+def _set_backup_metrics(status: BackupStatus | None) -> None:
+    metrics.BACKUP_FAILED.labels().set(int(status is not None and status.error is not None))
+    metrics.LAST_BACKUP.clear()
+    if status is not None and status.succeeded_at is not None:
+        metrics.LAST_BACKUP.labels().set(times.micros(status.succeeded_at) / 1e6)
+
+
+def _figures(tx: Tx) -> tuple[dict[str, int], dict[str, float], int]:
+    """How many entries each log has, when it was last verified by any process, and what is to be embedded."""
+    facts, cast = chain.active_log(tx), votes.state(tx)
+    entries = {"transactions": facts.size if facts else 0, "votes": cast.size if cast else 0}
+    verified = {run.log: times.micros(run.at) / 1e6 for run in run_history.last_runs(tx) if run.damaged is None}
+    return entries, verified, backlog.count_pending(tx)
+
+
+class _Declared(Collector):
+    """What is declared in `cortex.base.metrics`, and the figures of the process that every exporter gives."""
+
+    def collect(self) -> Iterable[Any]:
+        for metric in metrics.METRICS.values():
+            yield _family(metric)
+        yield from ProcessCollector(registry=None).collect()
+
+
+def _family(metric: metrics.Metric[Any]) -> Any:
+    if metric.kind == "histogram":
+        family = HistogramMetricFamily(metric.name, metric.about, labels=metric.label_names)
+        for labels, values in list(metric.series.items()):
+            counts, total = values.read()
+            buckets = [("+Inf" if bound == float("inf") else str(bound), count) for bound, count in counts]
+            family.add_metric(labels, buckets, total)
+        return family
+    kind = CounterMetricFamily if metric.kind == "counter" else GaugeMetricFamily
+    numbers = kind(metric.name, metric.about, labels=metric.label_names)
+    for labels, series in list(metric.series.items()):
+        numbers.add_metric(labels, series.value)
+    return numbers

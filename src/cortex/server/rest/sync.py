@@ -1,0 +1,50 @@
+"""`POST /v1/sync` for callers with an API key. Not in the catalog: it is HTTP only, with compressed bodies."""
+
+import asyncio
+from collections.abc import Mapping
+
+import msgspec
+from starlette.types import Receive
+
+from cortex.errors import Unavailable
+from cortex.ops.context import Context
+from cortex.ops.sync import compression, key_rules
+from cortex.ops.sync.answer import answer_message
+from cortex.ops.sync.exchange import decode_message, encode_message
+from cortex.server.rest import bodies
+from cortex.server.rest.responses import EncodedResponse
+
+# Messages that are held unpacked at one time, and the bytes of those that wait their turn.
+ANSWERING_MAX = 2
+WAITING_BYTES_MAX = 64 << 20
+
+
+class SyncRoute:
+    """Answers sync messages, a few at a time. To be used on one event loop."""
+
+    def __init__(self) -> None:
+        self._turns = asyncio.Semaphore(ANSWERING_MAX)
+        self._waiting_bytes = 0
+
+    async def answer(self, ctx: Context, headers: Mapping[str, str], receive: Receive) -> EncodedResponse:
+        """The reply to the message in the body, deflated if the caller accepts that."""
+        key_rules.check_key(ctx.caller.grant)  # before anything is read or unpacked
+        compressed = headers.get("content-encoding", "").strip().lower() in compression.CODINGS
+        body = await bodies.read({**headers, "content-encoding": "identity"} if compressed else headers, receive)
+        if self._waiting_bytes + len(body) > WAITING_BYTES_MAX:
+            raise Unavailable("too many nodes sync at once", "send it again", retry_after_ms=1_000)
+        self._waiting_bytes += len(body)
+        try:
+            async with self._turns:
+                reply = await answer_message(ctx, await decode_message(body, compressed=compressed), member=False)
+                deflated = "deflate" in headers.get("accept-encoding", "").replace(" ", "").split(",")
+                encoded = await encode_message(reply) if deflated else msgspec.json.encode(reply)
+        finally:
+            self._waiting_bytes -= len(body)
+        reply_headers = [
+            (b"content-type", b"application/json"),
+            (b"content-length", b"%d" % len(encoded)),
+            (b"cache-control", b"no-store"),
+            *([(b"content-encoding", b"deflate")] if deflated else []),
+        ]
+        return EncodedResponse(200, reply_headers, encoded)

@@ -1,0 +1,196 @@
+"""Made-up credentials in the documented forms of services, and texts without any. Run it to see the figures.
+
+Each credential is put together when it is asked for: no scanner should take this file for a leak.
+"""
+
+import json
+import random
+import string
+import sys
+import sysconfig
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from urllib.parse import quote
+
+from cortex.base.sensitive import credentials
+
+LETTERS = string.ascii_letters + string.digits
+URL_SAFE = LETTERS + "-_"
+BASE64 = LETTERS + "+/"
+HEX = "0123456789abcdef"
+CAPITALS = string.ascii_uppercase + "234567"
+PRINTED = LETTERS + string.punctuation
+# What people can be asked to type: the symbols of Bitwarden and others.
+TYPED = LETTERS + "!@#$%^&*"
+
+Made = Callable[["Maker"], str]
+
+
+class Maker(random.Random):
+    """Random characters from a seed."""
+
+    def of(self, chars: str, count: int) -> str:
+        return "".join(self.choices(chars, k=count))
+
+
+# By service: what its documentation calls a secret.
+SERVICES: dict[str, tuple[Made, ...]] = {
+    "AWS": (lambda r: f"AK{'IA'}{r.of(CAPITALS, 16)}", lambda r: f"aws_secret_access_key = {r.of(BASE64, 40)}"),
+    "Azure": (
+        lambda r: f"AccountName=acme;Account{'Key'}={r.of(BASE64, 86)}==",
+        lambda r: f"{r.of(LETTERS, 3)}8{'Q~'}{r.of(URL_SAFE, 34)}",
+    ),
+    "Google Cloud": (
+        lambda r: f"AI{'za'}{r.of(URL_SAFE, 35)}",
+        lambda r: (
+            f"-----BEGIN PRIVATE {'KEY'}-----\n{r.of(BASE64, 64)}\n{r.of(BASE64, 64)}\n-----END PRIVATE {'KEY'}-----"
+        ),
+    ),
+    "GitHub": (
+        lambda r: f"gh{r.choice('pousr')}{'_'}{r.of(LETTERS, 36)}",
+        lambda r: f"github{'_pat_'}{r.of(LETTERS, 22)}_{r.of(LETTERS, 59)}",
+    ),
+    "GitLab": (lambda r: f"gl{'pat-'}{r.of(URL_SAFE, 20)}",),
+    "Slack": (
+        lambda r: f"xo{'xb-'}{r.of('123456789', 12)}-{r.of('123456789', 13)}-{r.of(LETTERS, 24)}",
+        lambda r: f"https://hooks.{'slack'}.com/services/T{r.of(CAPITALS, 8)}/B{r.of(CAPITALS, 8)}/{r.of(LETTERS, 24)}",
+    ),
+    "Discord": (lambda r: f"M{r.of(LETTERS, 25)}.{r.of(URL_SAFE, 6)}.{r.of(URL_SAFE, 38)}",),
+    "Telegram": (lambda r: f"{r.of('123456789', 10)}:A{'A'}{r.of(URL_SAFE, 33)}",),
+    "Stripe": (lambda r: f"s{'k_live_'}{r.of(LETTERS, 24)}", lambda r: f"wh{'sec_'}{r.of(LETTERS, 32)}"),
+    "OpenAI": (
+        lambda r: f"s{'k-proj-'}{r.of(URL_SAFE, 74)}T3BlbkFJ{r.of(URL_SAFE, 74)}",
+        lambda r: f"s{'k-'}{r.of(LETTERS, 48)}",
+    ),
+    "Anthropic": (lambda r: f"s{'k-ant-'}api03-{r.of(URL_SAFE, 93)}AA",),
+    "Hugging Face": (lambda r: f"h{'f_'}{r.of(string.ascii_letters, 34)}",),
+    "npm": (lambda r: f"np{'m_'}{r.of(LETTERS, 36)}",),
+    "PyPI": (lambda r: f"py{'pi-'}AgEIcHlwaS5vcmc{r.of(URL_SAFE, 150)}",),
+    "Docker Hub": (lambda r: f"dc{'kr_pat_'}{r.of(URL_SAFE, 27)}",),
+    "SendGrid": (lambda r: f"S{'G.'}{r.of(URL_SAFE, 22)}.{r.of(URL_SAFE, 43)}",),
+    "Twilio": (lambda r: f"S{'K'}{r.of(HEX, 32)}", lambda r: f"TWILIO_AUTH_{'TOKEN'}={r.of(HEX, 32)}"),
+    "Mailgun": (lambda r: f"ke{'y-'}{r.of(HEX, 32)}",),
+    "DigitalOcean": (lambda r: f"do{'p_v1_'}{r.of(HEX, 64)}",),
+    "Cloudflare": (lambda r: f"CLOUDFLARE_API_{'TOKEN'}: {r.of(URL_SAFE, 40)}",),
+    "Django": (lambda r: f"SECRET_{'KEY'} = '{r.of(string.ascii_lowercase + string.digits + '!@#$%^&*(-_=+)', 50)}'",),
+    "smaller ones": (
+        lambda r: f"pa{'t'}{r.of(LETTERS, 14)}.{r.of(HEX, 64)}",
+        lambda r: f"fig{'d_'}{r.of(URL_SAFE, 40)}",
+        lambda r: f"pu{'l-'}{r.of(HEX, 40)}",
+        lambda r: f"xkey{'sib-'}{r.of(HEX, 64)}-{r.of(LETTERS, 16)}",
+        lambda r: f"LT{'AI'}{r.of(LETTERS, 20)}",
+        lambda r: f"op{'s_'}eyJ{r.of(LETTERS, 300)}",
+        lambda r: f"CCI{'PAT_'}{r.of(LETTERS, 22)}_{r.of(HEX, 40)}",
+        lambda r: f"https://acme.blob.core.windows.net/backups?sp=r&si{'g='}{r.of(LETTERS, 43)}%3D",
+        lambda r: f"https://hooks.{'zapier'}.com/hooks/catch/{r.of('123456789', 7)}/{r.of(LETTERS, 7)}/",
+    ),
+    "databases": (
+        lambda r: f"postgres://app:{quote(r.of(PRINTED, 12), safe='')}@db.internal:5432/app",
+        lambda r: f"mongodb+srv://app:{r.of(LETTERS, 16)}@cluster0.mongodb.net",
+        lambda r: f"redis://default:{r.of(LETTERS + '!$&*', 12)}@cache.internal/0",
+    ),
+    "passwords": (
+        lambda r: f"DB_{'PASSWORD'}={r.of(LETTERS, 12)}",
+        lambda r: f"the {'password'} of the staging server is {r.of(LETTERS, 10)}",
+    ),
+    "passwords in notes and files": (
+        lambda r: f"SMTP_{'PASS'}={r.of(LETTERS, 10)}",
+        lambda r: f"DB_{'PASS'}: '{r.of(LETTERS, 10)}'",
+        lambda r: f"{'pass'}: {r.of(LETTERS, 10)}",
+        lambda r: f"**{'Password'}:** {r.of(LETTERS, 10)}",
+        lambda r: f"**{'Password'}**: {r.of(LETTERS, 10)}",
+        lambda r: f"| {'password'} | {r.of(LETTERS, 10)} |",
+        lambda r: f"createdb --user app --{'password'} {r.of(LETTERS, 10)}",
+        lambda r: f"<{'password'}>{r.of(LETTERS, 10)}</{'password'}>",
+        lambda r: f"{'Passwort'}: {r.of(LETTERS, 10)}",
+        lambda r: f"{'password'}:\n  {r.of(LETTERS, 10)}\n",
+    ),
+    "passwords with symbols": (
+        lambda r: f"DB_{'PASSWORD'}={r.of(TYPED, 12)}",
+        lambda r: f"DB_{'PASSWORD'}={json.dumps(r.of(PRINTED, 16))}",
+        lambda r: json.dumps({"user": "app", "password": r.of(PRINTED, 12)}),
+        lambda r: f"the {'password'} of the staging server is {r.of(TYPED, 10)}",
+    ),
+}
+
+_AROUND = ("{}", "CI uses {} since May.", "key: {}", "`{}`", '"{}", as Ana said', "export KEY={}")
+
+_SUBJECTS = (
+    "Fix a race in {name}: the token was refreshed twice",
+    "{name}: rotate the signing key every {number} days",
+    "feat({name}): password reset links end after {number} minutes",
+    "Merge pull request #{number} from ann/{name}-{number}",
+    "Bump {name} from 1.{number}.3 to 1.{number}.4",
+    "Read DB_PASSWORD from the environment, not from {name}.toml",
+    "Secrets of {name} are in the vault under {name}/prod{number}",
+    "The API key of {name} has {number} characters",
+    "auth: token = tokens.pop() instead of tokens[{number}]",
+    "Hash passwords with argon2id; the old ones were md5",
+)
+_BODIES = (
+    "This reverts commit {sha1}.",
+    "(cherry picked from commit {sha1})",
+    "Change-Id: I{sha1}",
+    "docker: python@sha256:{sha256}",
+    "integrity sha512-{sri}==",
+    "{name} v1.{number}.0 h1:{go}=",
+    "See https://example.org/{name}/issues/{number}#issuecomment-{number}{number}",
+    "Co-authored-by: Ann Lee <ann@example.org>\nSigned-off-by: Bo Chen <bo@example.org>",
+    "src/{name}/test_{name}_{number}.py::test_that_a_password_of_{number}_characters_is_refused",
+    "The id was 550e8400-e29b-41d4-a716-{number}46655440000, of 2026-03-01T09:{number}:00Z.",
+    "export PATH=/usr/lib/x86_64-linux-gnu/{name}{number}/bin:$PATH",
+)
+_NAMES = ("billing", "OAuth2Client", "http2-proxy", "x509", "ledger", "tokenizer", "secrets-operator", "keyring")
+
+
+def leaks(service: str, count: int = 100) -> Iterator[str]:
+    """Texts that each hold one credential of a service."""
+    made = Maker(service)
+    for number in range(count):
+        forms = SERVICES[service]
+        yield _AROUND[number % len(_AROUND)].replace("{}", forms[number % len(forms)](made))
+
+
+def messages(count: int = 1_000) -> Iterator[str]:
+    """What commits say: names, versions, hashes, and talk of tokens and passwords."""
+    made = Maker("messages")
+    for _ in range(count):
+        words: dict[str, object] = {
+            "name": made.choice(_NAMES),
+            "number": made.randrange(10, 60),
+            "sha1": made.of(HEX, 40),
+            "sha256": made.of(HEX, 64),
+            "sri": made.of(BASE64, 86),
+            "go": made.of(BASE64, 43),
+        }
+        yield "\n\n".join(made.choice(part).format(**words) for part in (_SUBJECTS, _BODIES, _BODIES))
+
+
+def sources(pattern: str) -> Iterator[tuple[str, str]]:
+    """The standard library's modules by their path, without what was installed beside them."""
+    library = Path(sysconfig.get_path("stdlib"))
+    for path in sorted(library.glob(pattern)):
+        if "site-packages" not in path.parts:
+            yield str(path.relative_to(library)), path.read_text(errors="replace")
+
+
+def missed(service: str) -> list[str]:
+    """The credentials of a service that are not found."""
+    return [text for text in leaks(service) if not credentials.find(text)]
+
+
+def main() -> None:
+    """Print what is found of each service, and what is taken for a secret and is none."""
+    found = {service: 100 - len(missed(service)) for service in SERVICES}
+    for service, percent in found.items():
+        print(f"{service:22} {percent} of 100 found")
+    print(f"all services: {sum(found.values()) / len(found):.1f}%")
+    alarms = [text for text in messages() if credentials.find(text)]
+    print(f"commit messages: {len(alarms)} of 1000 taken for a secret")
+    taken = {path: credentials.find(text) for path, text in sources("**/*.py")}
+    wrong = [path for path, sightings in taken.items() if sightings]
+    print(f"standard library: {len(wrong)} of {len(taken)} files: {' '.join(wrong)}")
+
+
+if __name__ == "__main__":
+    sys.exit(main())

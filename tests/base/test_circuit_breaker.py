@@ -1,0 +1,96 @@
+"""The circuit breaker, with a clock that the test moves."""
+
+from collections.abc import Callable
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from cortex.base import limits
+from cortex.base.system import circuit_breaker
+from cortex.base.system.circuit_breaker import Breaker
+
+
+class Seconds:
+    """A clock that stands still until it is moved."""
+
+    def __init__(self) -> None:
+        self.now = 100.0
+
+    def __call__(self) -> float:
+        return self.now
+
+
+def failing(breaker: Breaker, times: int) -> None:
+    for _ in range(times):
+        breaker.failed()
+
+
+def test_failures_in_a_row_open_it_and_one_success_between_them_does_not() -> None:
+    breaker = Breaker(failures=3, clock=Seconds())
+
+    failing(breaker, 2)
+    breaker.succeeded()
+    failing(breaker, 2)
+    before = breaker.state, breaker.allows()
+    breaker.failed()
+
+    assert ("closed", True) == before
+    assert ("open", False) == (breaker.state, breaker.allows())
+
+
+def test_after_the_pause_one_may_try_and_its_success_lets_all_through() -> None:
+    clock = Seconds()
+    breaker = Breaker(clock=clock)
+    failing(breaker, circuit_breaker.BREAKER_FAILURES)
+
+    clock.now += limits.BREAKER_PAUSE_SECONDS
+    trials = [breaker.allows() for _ in range(3)]
+    breaker.succeeded()
+
+    assert [True, False, False] == trials
+    assert [True] * 3 == [breaker.allows() for _ in range(3)]
+
+
+def test_a_trial_that_fails_opens_it_again_for_twice_as_long_up_to_a_limit() -> None:
+    clock = Seconds()
+    breaker = Breaker(failures=1, pause_seconds=1, pause_seconds_max=3, clock=clock)
+    pauses = []
+
+    for _ in range(4):
+        breaker.failed()
+        pauses.append(breaker.left_ms)
+        clock.now += breaker.left_ms / 1000
+        assert breaker.allows()
+
+    assert [1000, 2000, 3000, 3000] == pauses
+
+
+def test_a_trial_that_tells_nothing_is_not_waited_for_for_ever() -> None:
+    clock = Seconds()
+    breaker = Breaker(failures=1, clock=clock)
+    breaker.failed()
+    clock.now += limits.BREAKER_PAUSE_SECONDS
+    assert breaker.allows()
+
+    early = breaker.allows()
+    clock.now += circuit_breaker.BREAKER_TRIAL_SECONDS
+
+    assert (False, True) == (early, breaker.allows())
+
+
+@given(st.lists(st.sampled_from(["allows", "succeeded", "failed", "wait"]), max_size=60))
+def test_it_never_stays_shut_once_everything_answers(steps: list[str]) -> None:
+    clock = Seconds()
+    breaker = Breaker(clock=clock)
+    for step in steps:
+        if step == "wait":
+            clock.now += 1
+        else:
+            act: Callable[[], object] = getattr(breaker, step)
+            act()
+
+    clock.now += limits.BREAKER_PAUSE_SECONDS + circuit_breaker.BREAKER_TRIAL_SECONDS
+    assert breaker.allows()
+    breaker.succeeded()
+
+    assert "closed" == breaker.state

@@ -1,0 +1,430 @@
+"""A node called from elsewhere: what is the same as with a file, and what can go wrong on the way."""
+
+import asyncio
+import os
+import re
+import signal
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from datetime import UTC, datetime, timedelta
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from ipaddress import ip_address
+from pathlib import Path
+from typing import Any
+
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.x509.oid import NameOID
+
+import cortex
+from cortex.client import client as remote_client
+from cortex.client.client import Client
+from cortex.ops.facts.write import ReviseFact, StoreFact
+from cortex.ops.ledger.ledger import ExportLedger
+from cortex.ops.node.database_file import ReadStatus
+from cortex.ops.node.health import ReadHealth
+from cortex.ops.operation import Request
+from cortex.ops.votes.vote_checker import NewVote
+from cortex.settings import Settings, load
+from cortex.votes.receipts import receipt_file
+from nodes import Node, running
+
+VOTE = "00000000-0000-7000-8000-00000000000a"
+
+
+@pytest.fixture
+def node(shared_node: Node) -> Node:
+    return shared_node
+
+
+@pytest.fixture(autouse=True)
+def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.chdir(tmp_path)
+    return tmp_path
+
+
+def settings(home: Path, **flags: Any) -> Settings:
+    return load(flags={"key": "ctx_x", "project": "here", **flags}, environ={"HOME": str(home)}, cwd=home)
+
+
+def call(chosen: Settings, request: Request[Any]) -> Any:
+    async def ask() -> Any:
+        async with Client(chosen) as client:
+            return await client.call(request)
+
+    return asyncio.run(ask())
+
+
+@contextmanager
+def answering(*answers: tuple[int, dict[str, str], bytes] | None) -> Iterator[tuple[str, list[Any]]]:
+    """A server that gives these answers in turn, and ends the connection for None. With what it was asked."""
+    asked: list[Any] = []
+    left = list(answers)
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.rfile.read(int(self.headers.get("content-length") or 0))
+            asked.append((self.command, self.path, dict(self.headers)))
+            answer = left.pop(0)
+            if answer is None:
+                self.close_connection = True
+                return
+            status, headers, body = answer
+            self.send_response(status)
+            for name, value in {"content-length": str(len(body)), **headers}.items():
+                self.send_header(name, value)
+            self.end_headers()
+            self.wfile.write(body)
+
+        do_POST = do_PATCH = do_GET  # noqa: N815 - named for the methods
+
+        def log_message(self, *told: object) -> None:
+            pass
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        thread = threading.Thread(target=server.serve_forever)
+        thread.start()
+        try:
+            yield f"http://127.0.0.1:{server.server_port}", asked
+        finally:
+            server.shutdown()
+            thread.join()
+
+
+def test_a_memory_behind_a_url_is_used_as_a_file_is(node: Node) -> None:
+    async def use() -> tuple[Any, Any, Any]:
+        async with cortex.Cortex(node.url, key=node.key, project="zürich/ä", agent="ana") as memory:
+            fact = await memory.store("Invoices are sent on the 3rd", tags=["dates"])
+            return fact, await memory.search("invoices"), await memory.show(fact.id)
+
+    fact, hits, shown = asyncio.run(use())
+
+    assert ("zürich/ä", "ana", ["dates"]) == (fact.project, fact.actor, fact.tags)
+    assert [fact.id] == [hit.fact.id for hit in hits]
+    assert fact.content == shown.content
+
+
+def test_an_error_of_the_node_is_raised_as_it_was_there(node: Node) -> None:
+    with cortex.open(node.url, key=node.key) as memory:
+        fact = memory.store("one")
+        with pytest.raises(cortex.RevisionConflict, match="revision") as caught:
+            memory.revise(fact.id, content="two", if_revision=7)
+        with pytest.raises(cortex.NotFound, match=r"there is no agent \.\."):
+            memory.show_agent("..")
+
+    assert caught.value.hint
+
+
+def test_a_key_that_is_none_is_refused(node: Node) -> None:
+    with cortex.open(node.url, key="ctx_none") as memory, pytest.raises(cortex.Unauthenticated):
+        memory.status()
+
+
+def test_what_belongs_to_the_nodes_machine_says_so(node: Node) -> None:
+    with cortex.open(node.url, key=node.key) as memory, pytest.raises(cortex.Invalid, match="own machine") as caught:
+        memory.lock_admin()
+
+    assert "run it there, without a URL" == caught.value.hint
+
+
+def test_a_node_that_is_not_there_is_unavailable(home: Path) -> None:
+    with pytest.raises(cortex.Unavailable, match=r"127\.0\.0\.1:1 cannot be reached"):
+        call(settings(home, url="http://127.0.0.1:1"), ReadStatus())
+
+
+def test_a_url_that_leads_beside_the_node_is_unavailable(home: Path, node: Node) -> None:
+    with pytest.raises(cortex.Unavailable, match="not as a Cortex of this version does"):
+        call(settings(home, url=f"{node.url}/elsewhere", key=node.key), ReadStatus())
+
+
+def test_an_operation_that_the_node_does_not_know_is_unavailable(home: Path) -> None:
+    problem = b'{"kind": "not_found", "detail": "there is no GET /v1/status"}'
+
+    with answering((404, {}, problem)) as (url, _), pytest.raises(cortex.Unavailable, match=r"has no node\.status"):
+        call(settings(home, url=url), ReadStatus())
+
+
+@pytest.mark.parametrize(
+    "answer",
+    [
+        (200, {}, b"<html>"),
+        (200, {}, b'{"version": 2}'),
+        (404, {}, b"nothing here"),
+        (500, {}, b'{"kind": "of tomorrow", "detail": "x"}'),
+    ],
+)
+def test_what_is_no_node_or_one_of_another_version_is_unavailable(home: Path, answer: Any) -> None:
+    with answering(answer) as (url, _), pytest.raises(cortex.Unavailable, match="version"):
+        call(settings(home, url=url), ReadStatus())
+
+
+def test_a_key_does_not_follow_a_redirect(home: Path) -> None:
+    with (
+        answering((200, {}, b"{}")) as (other, reached),
+        answering((307, {"location": f"{other}/v1/status"}, b"")) as (url, asked),
+        pytest.raises(cortex.Unavailable, match="sends to another address"),
+    ):
+        call(settings(home, url=url), ReadStatus())
+
+    assert "Bearer ctx_x" == asked[0][2]["authorization"]
+    assert [] == reached
+
+
+def test_what_can_be_sent_again_is_where_a_connection_broke(home: Path) -> None:
+    refused = 401, {}, b'{"kind": "unauthenticated", "detail": "no"}'
+    requests = [ReadStatus(), StoreFact(content="once"), ReviseFact(id="0" * 8, content="twice")]
+
+    with answering(None, refused, None, refused, None, refused) as (url, asked):
+        for request in requests[:2]:
+            with pytest.raises(cortex.Unauthenticated):
+                call(settings(home, url=url), request)
+        with pytest.raises(cortex.Unavailable, match="did not answer") as caught:
+            call(settings(home, url=url), requests[2])
+
+    assert ["GET", "GET", "POST", "POST", "PATCH"] == [method for method, _, _ in asked]
+    # By its name the node knows a change that it made already.
+    names = [headers.get("idempotency-key") for _, _, headers in asked]
+    assert names[2] == names[3] is not None
+    assert {None} == {names[0], names[1], names[4]}
+    assert "see what came of it before trying again" == caught.value.hint
+
+
+@pytest.mark.parametrize(
+    ("url", "warned"),
+    [
+        ("http://node.example", True),
+        ("https://node.example", False),
+        ("http://127.0.0.1:8484", False),
+        ("http://[::1]:8484", False),
+        ("http://localhost", False),
+    ],
+)
+def test_a_key_that_would_go_in_the_open_is_warned_of(home: Path, url: str, warned: bool) -> None:
+    assert warned == (Client(settings(home, url=url)).warning is not None)
+
+
+def test_a_file_and_a_url_are_not_given_together(node: Node) -> None:
+    with pytest.raises(cortex.Invalid, match="embedder"), cortex.open(node.url, embedder=object()):  # type: ignore[arg-type]
+        pass
+
+
+def test_files_are_read_and_made_where_the_caller_is(node: Node, home: Path) -> None:
+    (home / "notes.md").write_text("# Zahlung\n\nRechnungen gehen am 3. raus.\n")
+    with cortex.open(node.url, key=node.key, project="files") as memory:
+        imported = memory.import_files(["notes.md", "missing.md"])
+        exported = memory.export_facts(output="facts.jsonl")
+        folder = memory.export_ledger("ledger")
+        copy = memory.backup("copy.db")
+        checked = memory.verify_external("ledger")
+
+    assert [("notes.md", 1), ("missing.md", 0)] == [(file.path, file.stored) for file in imported.files]
+    assert "there is no file 'missing.md'" in imported.files[1].error
+    assert (1, str(home / "facts.jsonl")) == (exported.facts, exported.path)
+    assert 'notes.md#zahlung"' in (home / "facts.jsonl").read_text()
+    assert ["README.md", "checkpoints.jsonl", "leaves.jsonl"] == sorted(
+        found.name for found in Path(folder.path).iterdir()
+    )
+    assert "valid" == checked.status
+    assert copy.bytes == (home / "copy.db").stat().st_size
+    assert {0o600} == {(home / name).stat().st_mode & 0o777 for name in ("facts.jsonl", "copy.db")}
+
+
+def test_what_a_deleted_file_said_ends_in_a_node_too(node: Node, home: Path) -> None:
+    notes = home / "notes.md"
+    notes.write_text("# Day\n\nInvoices leave on the 3rd.\n")
+    with cortex.open(node.url, key=node.key, project="deleted") as memory:
+        memory.import_files(["notes.md"])
+        notes.unlink()
+        report = memory.import_files(["notes.md"], end_missing=True)
+        left = memory.list_facts()
+
+    assert (1, None, "notes.md") == (report.ended, report.files[0].error, report.files[0].path)
+    assert [] == left
+
+
+def test_files_of_other_memories_are_audited_without_the_node(home: Path) -> None:
+    (home / "mem0.json").write_text('{"results": [{"id": "1", "memory": "Hello!"}]}')
+    with cortex.open("http://127.0.0.1:1") as memory:
+        report = memory.audit(["mem0.json"])
+
+    assert ["junk"] == [finding.kind for finding in report.findings]
+
+
+def test_a_file_that_is_there_is_never_replaced_and_a_refused_request_leaves_none(node: Node, home: Path) -> None:
+    (home / "taken.zip").write_text("mine")
+    with cortex.open(node.url, key=node.key) as memory:
+        with pytest.raises(cortex.Conflict, match=r"taken\.zip exists already"):
+            memory.export_ledger("taken.zip")
+        with pytest.raises(cortex.NotFound):
+            memory.export_ledger("other.zip", origin="none")
+        with pytest.raises(cortex.Invalid, match="nowhere to export to"):
+            memory.export_facts()
+
+    assert ["taken.zip"] == [found.name for found in home.iterdir()]
+    assert "mine" == (home / "taken.zip").read_text()
+
+
+@pytest.mark.parametrize("name", ["other", "path/../x", "path/a/b", "stream"])
+def test_a_node_writes_only_what_was_asked_for(home: Path, name: str) -> None:
+    body = f'--x\r\nContent-Disposition: form-data; name="{name}"\r\n\r\nbad\r\n--x--\r\n'.encode()
+    headers = {"content-type": "multipart/mixed; boundary=x"}
+
+    with answering((200, headers, body)) as (url, _), pytest.raises(cortex.Unavailable, match="nobody asked for"):
+        call(settings(home, url=url), ExportLedger(path=str(home / "ledger")))
+
+    assert [] == [*home.iterdir()]
+
+
+def test_an_answer_that_breaks_off_leaves_no_file(home: Path) -> None:
+    body = b'--x\r\nContent-Disposition: form-data; name="path"\r\n\r\nhalf of it'
+    headers = {"content-type": "multipart/mixed; boundary=x"}
+
+    with answering((200, headers, body)) as (url, _), pytest.raises(cortex.Unavailable):
+        call(settings(home, url=url), ExportLedger(path=str(home / "ledger.zip")))
+
+    assert [] == [*home.iterdir()]
+
+
+def test_a_node_that_is_not_well_is_told_of_as_a_file_is(home: Path) -> None:
+    body = b'{"status":"failed","checks":[{"name":"database","status":"failed","found":"cannot be read"}]}'
+
+    with answering((503, {}, body)) as (url, _):
+        health = call(settings(home, url=url), ReadHealth())
+
+    assert (False, "cannot be read") == (health.ok, health.checks[0].found)
+
+
+def test_an_agents_private_key_never_leaves_the_machine_that_it_is_on(node: Node, home: Path) -> None:
+    with cortex.open(node.url, key=node.key, project="voting", agent="clerk") as memory:
+        fact = memory.store("Invoices leave on the 3rd", meta={"page": 3, "share": 0.5}, tags=["b", "a"])
+        added = memory.add_agent("reviewer")
+        vote = memory.vote(fact.id, 1, agent="reviewer", reason="read it in the contract", vote_id=VOTE)
+        again = memory.vote(fact.id, 1, agent="reviewer", reason="read it in the contract", vote_id=VOTE)
+        second = memory.add_agent_key("reviewer", out="device.key")
+        other = memory.vote(fact.id, -1, key="device.key")
+        rotated = memory.rotate_agent_key("reviewer")
+        batch = memory.vote_batch([NewVote(id=fact.id, vote=1, agent="reviewer"), NewVote(id=fact.id, vote=1)]).votes
+        shown = memory.show_agent("reviewer")
+        report = memory.verify_votes()
+
+    key = Path(added.key_path)
+    assert ("registered", "standard", "agent") == (added.change, added.level, added.custody)
+    assert key.is_relative_to(home)
+    assert [] == list(node.db.parent.rglob("reviewer*"))
+    assert (False, True) == (vote.repeated, again.repeated)
+    assert vote.entry == again.entry
+    assert {"agent"} == {each.custody for each in (vote, other, batch[0])}
+    assert "server" == batch[1].custody
+    assert ["rotated", None, None] == [held.ended for held in shown.keys]
+    assert {second.public, rotated.public} == {held.public for held in shown.keys if held.ended is None}
+    assert report.ok
+    kept = receipt_file.ballots(key.with_suffix(".receipts"))
+    assert [vote.entry, other.entry, batch[0].entry] == [receipt.idx for receipt in kept.values()]
+    assert all(receipt.promise and receipt.proof for receipt in kept.values())
+
+
+def test_an_agent_with_a_key_to_one_project_votes_there_with_its_own_private_key(node: Node) -> None:
+    with cortex.open(node.url, key=node.key, project="examined", agent="clerk") as memory:
+        fact = memory.store("The seal was unbroken")
+        memory.add_agent("examiner")
+        key = memory.create_key(name="examiner", scopes=["write"], projects=["examined"], agent="examiner")
+
+    with cortex.open(node.url, key=key.secret, agent="examiner") as memory:
+        vote = memory.vote(fact.id, 1, reason="looked at it")
+
+    assert ("examiner", "agent") == (vote.agent, vote.custody)
+
+
+def test_a_key_that_the_node_refuses_leaves_no_file(node: Node, home: Path) -> None:
+    with cortex.open(node.url, key=node.key) as memory:
+        memory.add_agent("taken")
+        with pytest.raises(cortex.Conflict):
+            memory.add_agent("taken", key_out="mine.key")
+        with pytest.raises(cortex.Forbidden, match="no key of agent taken is on this machine"):
+            memory.add_agent_key("taken", key="nowhere.key", out="mine.key")
+
+    assert not (home / "mine.key").exists()
+
+
+def test_a_node_behind_tls_is_believed_by_the_certificates_that_are_named(
+    home: Path, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    folder = tmp_path_factory.mktemp("tls")
+    certificate, key = _certificate(folder)
+
+    with running(folder, CORTEX_SERVE_TLS_CERT=str(certificate), CORTEX_SERVE_TLS_KEY=str(key)) as node:
+        trusting = settings(home, url=node.url, key=node.key, url_ca=str(certificate))
+        status = call(trusting, ReadStatus())
+        with pytest.raises(cortex.Unavailable, match="certificate verify failed"):
+            call(settings(home, url=node.url, key=node.key), ReadStatus())
+
+    assert node.url.startswith("https://")
+    assert str(node.db) == status.path
+
+
+def _certificate(folder: Path) -> tuple[Path, Path]:
+    """A certificate for 127.0.0.1 that vouches for itself, and its private key."""
+    key = ec.generate_private_key(ec.SECP256R1())
+    name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "node")])
+    now = datetime.now(UTC)
+    made = (
+        x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number())
+        .not_valid_before(now - timedelta(days=1))
+        .not_valid_after(now + timedelta(days=1))
+        .add_extension(x509.SubjectAlternativeName([x509.IPAddress(ip_address("127.0.0.1"))]), critical=False)
+        .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
+        .sign(key, hashes.SHA256())
+    )
+    places = folder / "cert.pem", folder / "key.pem"
+    places[1].touch(0o600)
+    places[0].write_bytes(made.public_bytes(serialization.Encoding.PEM))
+    places[1].write_bytes(
+        key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+    )
+    return places
+
+
+def test_a_large_file_that_is_refused_says_why(node: Node, home: Path) -> None:
+    (home / "large.txt").write_bytes(b"# Large\n\nIt is.\n" * (1 << 20))
+
+    with cortex.open(node.url, key="ctx_none") as memory, pytest.raises(cortex.Unauthenticated):
+        memory.import_files(["large.txt"])
+
+
+def test_who_waits_is_shown_that_and_how_much_was_sent(node: Node, home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(remote_client, "CLIENT_QUIET_SECONDS", 0)
+    (home / "notes.md").write_text("# Notes\n\nShort.\n")
+    seen: list[tuple[int, int, str]] = []
+
+    with cortex.open(node.url, key=node.key, progress=lambda *told: seen.append(told)) as memory:
+        memory.import_files(["notes.md"])
+
+    assert [(16, 16, "sending notes.md")] == [told for told in seen if told[1]]
+    assert (0, 0, f"waiting for {node.url.removeprefix('http://')}") in seen
+
+
+def test_the_example_of_the_document_runs(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
+    text = (Path(__file__).parents[2] / "docs" / "remote.md").read_text()
+    example = re.findall(r"```python\n(.*?)```", text, re.DOTALL)[0]
+
+    exec(example.replace("http://127.0.0.1:8484", node.url).replace("ctx_…", node.key))
+
+    assert "Invoices are sent on the 3rd\n" == capsys.readouterr().out
+
+
+def test_a_node_that_stands_still_is_not_waited_for(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    with cortex.open(node.url, key=node.key) as memory:
+        memory.status()
+        os.kill(node.process, signal.SIGSTOP)
+        try:
+            with monkeypatch.context() as patched:
+                patched.setattr(remote_client, "CLIENT_SILENCE_SECONDS", 0.2)
+                with pytest.raises(cortex.Unavailable, match="answers nothing any more"):
+                    memory.status()
+        finally:
+            os.kill(node.process, signal.SIGCONT)
+        memory.status()

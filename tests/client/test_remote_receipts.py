@@ -1,0 +1,61 @@
+"""Receipts of votes that were signed away from the node: they hand the votes in again after an old backup."""
+
+from pathlib import Path
+from typing import Any
+
+from tests.votes.restoring import backed_up, restored
+
+from cortex.base import times
+from cortex.client import agent_keys
+from cortex.client.resubmit import resubmit
+from cortex.ops.agents.agents import AddAgent
+from cortex.ops.client import vote_signing
+from cortex.ops.client.vote_signing import LocalSigner
+from cortex.ops.facts.write import ReviseFact
+from cortex.ops.votes.ballots import CastVote
+from cortex.ops.votes.fact_votes import ReadVotes
+from cortex.ops.votes.resubmit import ResubmitVotes
+from cortex.votes.receipts.receipt_file import latest
+from opened import Memory
+
+
+def away(memory: Memory, home: Path) -> LocalSigner:
+    """Another machine, whose folder is `home`."""
+
+    async def call(request: Any) -> Any:
+        return await memory.app.call(request)
+
+    return LocalSigner(home, "clerk", call)
+
+
+def run(memory: Memory, work: Any) -> Any:
+    return memory._runner.run(work)
+
+
+def test_votes_that_a_backup_lacks_are_handed_in_from_another_machine(memory: Memory, tmp_path: Path) -> None:
+    memory.clock.set(times.now())
+    home = tmp_path / "away"
+    here = away(memory, home)
+    kept, changed = memory.store("one"), memory.store("two")
+    added = run(memory, agent_keys.add(here, AddAgent(name="clerk")))
+    run(memory, vote_signing.cast(here, CastVote(id=kept.id, vote=-1)))
+    backup = backed_up(memory)
+    run(memory, vote_signing.cast(here, CastVote(id=kept.id, vote=1, reason="I was there")))
+    run(memory, vote_signing.cast(here, CastVote(id=changed.id, vote=1)))
+    receipts = [str(Path(added.key_path).with_suffix(".receipts"))]
+    restored(memory, backup)
+
+    with memory.reopen() as again:
+        again.call(ReviseFact(id=changed.id, content="three"))
+        here = away(again, home)
+        first = run(again, resubmit(here, ResubmitVotes(receipts=receipts)))
+        second = run(again, resubmit(here, ResubmitVotes(receipts=receipts)))
+        votes = again.call(ReadVotes(id=kept.id)).votes
+
+    assert (1, 1, [changed.id]) == (first.present, first.taken, [left.fact for left in first.outdated])
+    assert (2, 0) == (second.present, second.taken)
+    assert [(1, "I was there")] == [(vote.vote, vote.reason) for vote in votes]
+    held = latest(Path(receipts[0]))[votes[0].vote_id]
+    assert (votes[0].entry, "I was there") == (held.idx, held.reason)
+    assert held.promise
+    assert held.proof

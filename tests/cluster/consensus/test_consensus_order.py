@@ -1,0 +1,413 @@
+"""One order of votes, agents and keys on all members, whatever happens to etcd's answers, its data, or a file."""
+
+import asyncio
+import itertools
+import random
+import shutil
+import subprocess
+import tempfile
+import time
+import uuid
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import closing, suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+from unittest.mock import AsyncMock, Mock
+
+import httpx2
+import pytest
+from msgspec import Raw, structs
+from ordering_members import Members
+
+from cortex import backup as maintenance
+from cortex import requests as r
+from cortex.base.progress import silent
+from cortex.cli.node import build_site
+from cortex.cluster.consensus import etcd_log, housekeeping, journal, reports
+from cortex.cluster.consensus.batches import CommandBatch
+from cortex.cluster.consensus.position import OrderPosition, read_position
+from cortex.cluster.etcd.client import EtcdClient, EtcdError
+from cortex.errors import Conflict, IdConflict, Invalid, KeyNotValid, Unavailable
+from cortex.ops import consistency
+from cortex.ops import journal as local_journal
+from cortex.ops.idempotency import IdempotentRequests
+from cortex.ops.permissions import EVERYTHING
+from cortex.ops.votes import ballots
+from cortex.ops.votes.person import cast_person_votes
+from cortex.server.authentication import Authenticator
+from cortex.server.observe.access_log import AccessLog
+from opened import Memory
+from suites import needs_program
+
+pytestmark = [
+    needs_program("etcd"),
+    pytest.mark.xdist_group("consensus"),
+]
+
+Send = Callable[[], Awaitable[Any]]
+
+
+@pytest.fixture(scope="module")
+def etcd_socket() -> Iterator[Path]:
+    flags = ["--initial-cluster=default=unix://peer:0", "--heartbeat-interval=50", "--election-timeout=250"]
+    flags += [f"--{flag}-client-urls=unix://client:0" for flag in ("listen", "advertise")]
+    flags += [f"--{flag}-peer-urls=unix://peer:0" for flag in ("listen", "initial-advertise")]
+
+    async def wait_until_ready(socket: Path) -> None:
+        deadline = time.monotonic() + 120
+        with closing(EtcdClient(socket)) as client:
+            while time.monotonic() < deadline and process.poll() is None:
+                with suppress(EtcdError):
+                    await client.call("/v3/kv/put", {"key": b"ready"})
+                    return
+                await asyncio.sleep(0.05)
+        pytest.fail("etcd did not start")
+
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        subprocess.Popen([str(shutil.which("etcd")), *flags], cwd=folder, stderr=subprocess.DEVNULL) as process,
+    ):
+        try:
+            asyncio.run(wait_until_ready(Path(folder, "client:0")))
+            yield Path(folder, "client:0")
+        finally:
+            process.kill()
+
+
+@pytest.fixture
+def cluster(tmp_path: Path, etcd_socket: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Members]:
+    """Nothing times out, and nothing is trimmed, unless a test asks for it."""
+    monkeypatch.setattr(local_journal, "ORDER_SECONDS", 120)
+    monkeypatch.setattr(consistency, "REFRESH_SECONDS", 120)
+    monkeypatch.setattr(journal, "CONFIRM_SECONDS", 120)
+    monkeypatch.setattr(journal, "PRESENT_SECONDS", 120)
+    monkeypatch.setattr(housekeeping, "TRIM_SECONDS", 3_600)
+    with closing(Members(tmp_path, etcd_socket)) as members:
+        yield members
+
+
+def test_votes_count_once_though_writes_are_lost_late_doubled_or_unanswered(cluster: Members) -> None:
+    nodes, chance = cluster.form(), random.Random(1)
+    late: list[Send] = []
+
+    async def disturb(send: Send) -> Any:
+        if late and chance.random() < 0.5:
+            await late.pop(0)()
+        late.append(send)
+        answer = await send() if chance.random() < 0.7 else None
+        if answer is None or chance.random() < 0.3:
+            raise EtcdError("no answer")
+        return answer
+
+    for node in nodes:
+        node.etcd.disturb = disturb
+
+    for turn in range(6):
+        votes = [r.CastVote(id=cluster.fact, vote=1, agent=f"a{turn}", vote_id=str(uuid.uuid4())) for _ in range(3)]
+        answers = cluster.gather([(node, vote) for vote in votes for node in nodes])
+        assert 3 == len({answer.entry for answer in answers}) == sum(not answer.repeated for answer in answers)
+
+    assert 18 == cluster.count_agreed_votes()
+
+
+def test_each_kind_of_change_works_through_another_member_than_the_one_before(cluster: Members) -> None:
+    cluster.first.vote("early")
+    nodes = cluster.form()
+    vote = r.CastVote(id=cluster.fact, vote=1, agent="early")
+    changes = [
+        *(r.InitNode(), vote, r.TrustAgent(name="early", level="trusted"), r.RotateAgentKey(name="early"), vote),
+        *(r.RotateAgentKey(name="early"), r.SetPolicy(rule="linear"), r.InitVoteLog(), r.AddAgent(name="bob")),
+        r.AddAgentKey(name="bob", out=str(cluster.folder / "second.key")),
+        *(r.ResolveFact(id=cluster.fact, truth=True, reason="seen"), r.RevokeAgent(name="bob"), r.RotateAdmin()),
+    ]
+
+    for node, change in zip(itertools.cycle(nodes), changes):
+        node.call(change)
+
+    assert ["trusted"] * 3 == [node.vote("early").level for node in nodes]
+    assert 6 == cluster.count_agreed_votes()
+    nodes[0].call(r.CastVote(id=nodes[0].call(r.StoreFact(content="Only the first node has this")).id, vote=1))
+    assert 7 == cluster.count_agreed_votes()
+    verified = [node.call(r.VerifyVotes()) for node in nodes]
+    assert [([], 0), ([], 1), ([], 1)] == [(report.findings, report.texts_absent) for report in verified]
+
+
+def test_an_agent_added_over_the_network_votes_through_any_member_with_the_same_promise(cluster: Members) -> None:
+    n1, n2, n3 = cluster.form()
+    remote = replace(n1.app.context, caller=replace(n1.app.context.caller, grant=replace(EVERYTHING, key="id")))
+    cluster.run(n1.app.call(r.AddAgent(name="bob"), context=remote))
+
+    first = n2.vote("bob")
+
+    assert ("agent", "standard") == (first.custody, first.level)
+    assert first.promise is not None
+    assert first.promise == n3.vote("bob", vote_id=first.vote_id).promise
+
+
+def test_a_vote_repeated_by_its_idempotency_key_at_other_members_counts_once(cluster: Members) -> None:
+    vote = r.CastVote(id=cluster.fact, vote=1)
+    contexts = [replace(node.app.context, cluster=object()) for node in cluster.form()]
+
+    answers = [cluster.run(IdempotentRequests().call(ctx, ballots.cast, vote, "route", "name")) for ctx in contexts]
+
+    assert [False, True, True] == [answer.repeated for answer in answers]
+    assert 1 == cluster.count_agreed_votes()
+
+
+def test_a_refused_batch_leaves_nothing_on_any_member(cluster: Members) -> None:
+    n1, n2, n3 = cluster.form()
+    first = n1.vote("ana")
+    n2.call(r.RevokeAgent(name="ana"))
+    votes = [r.NewVote(id=cluster.fact, vote=1, agent=name) for name in ("new", "ana")]
+
+    with pytest.raises(KeyNotValid):
+        n1.call(r.CastVotes(votes=votes))
+    with pytest.raises(IdConflict):
+        n3.vote("other", vote_id=first.vote_id)
+
+    assert 1 == cluster.count_agreed_votes()
+    assert [("ana",)] == n2.sql("SELECT name FROM vote_agent")
+
+
+def test_of_one_key_made_on_three_members_at_once_one_stands_and_all_confirm_its_end(cluster: Members) -> None:
+    nodes = cluster.form()
+
+    answers = cluster.gather([(node, r.CreateKey(name="ci")) for node in nodes])
+    revoked = nodes[2].call_beside(r.RevokeKey(id="ci"))
+
+    assert ["Conflict", "Conflict", "NewApiKey"] == sorted(type(answer).__name__ for answer in answers)
+    assert {"n1": True, "n2": True, "n3": True} == revoked.confirmed
+    assert [[]] * 3 == [node.call(r.ListKeys()).keys for node in nodes]
+
+
+def test_keys_made_before_the_cluster_has_formed_reach_every_member(cluster: Members) -> None:
+    n1, n2 = cluster.found(cluster.first), cluster.open("n2")
+    n2.call(r.CreateKey(name="me"))
+    cluster.join(n2)
+    n3 = cluster.join(cluster.open("n3"))
+    n1.call(r.CreateKey(name="me"))
+    n3.call(r.CreateKey(name="third"))
+
+    cluster.start()
+
+    cluster.wait_until(lambda: all(len(node.call(r.ListKeys()).keys) == 3 for node in (n1, n2, n3)))
+    n3.call(r.RevokeKey(id="me"))
+    assert ["third"] == [key.name for key in n1.call(r.ListKeys()).keys]
+
+
+def test_another_process_on_a_members_file_goes_through_its_node_or_is_refused(cluster: Members) -> None:
+    n1, n2, _ = cluster.form()
+    vote = r.CastVote(id=cluster.fact, vote=-1, reason="It is grey")
+
+    n2.call_beside(vote)
+
+    assert 1 == len(n1.call_beside(r.ReadVotes(id=cluster.fact, consistency="linearizable")).votes)
+    assert [("It is grey",)] == n2.sql("SELECT reason FROM vote_reason")
+    assert 1 == cluster.count_agreed_votes()
+    with pytest.raises(Invalid, match=cluster.fact):
+        n2.call_beside(r.ForgetFact(id=cluster.fact[-8:]))
+    with pytest.raises(Conflict, match="a running node serves"):
+        n2.start()
+    n2.stop()
+    for request in (vote, r.CreateKey(name="ci"), r.ListAgents(consistency="linearizable")):
+        with pytest.raises(Unavailable, match=r"start it with `cortex --db .* serve`"):
+            n2.call_beside(request)
+
+
+def test_a_linearizable_search_over_rest_is_never_answered_from_a_cache_alone(memory: Memory) -> None:
+    memory.store("The sky is blue")
+    headers = {"authorization": f"Bearer {memory.call(r.CreateKey(name='ci')).secret}"}
+    catch_up = memory.app.context.journal.catch_up = AsyncMock()
+
+    async def search_often() -> list[int]:
+        authenticator, body = Authenticator(memory.app), {"query": "sky", "mode": "text", "consistency": "linearizable"}
+        transport = httpx2.ASGITransport(build_site(memory.app, authenticator, AccessLog(), lambda app: app, Mock()))
+        async with httpx2.AsyncClient(transport=transport, base_url="http://localhost", headers=headers) as client:
+            statuses = [(await client.post("/v1/search", json=body)).status_code for _ in range(10)]
+        await authenticator.close()
+        return statuses
+
+    assert [200] * 10 == asyncio.run(search_often())
+    assert 10 == catch_up.await_count
+
+
+def test_a_member_that_is_cut_off_says_what_is_unknown_and_still_reads_locally(cluster: Members) -> None:
+    n1, n2, _ = cluster.form()
+    vote_id = str(uuid.uuid4())
+    n2.vote(vote=-1)
+
+    async def stop_after(send: Send) -> None:
+        await send()
+        stopping.append(asyncio.create_task(n2.journal.stop()))
+        await asyncio.Event().wait()
+
+    stopping: list[asyncio.Task[None]] = []
+    n2.etcd.disturb = stop_after
+    with pytest.raises(Unavailable, match=f"outcome unknown: retry with the same vote_id .{vote_id}"):
+        n2.vote(vote_id=vote_id)
+    assert n1.vote(vote_id=vote_id).repeated
+    n2.etcd.is_cut_off = True
+    n2.start()
+    n2.wait_for("unreachable")
+
+    with pytest.raises(Unavailable, match="no majority"):
+        cluster.run(n2.journal.catch_up(0.01))
+    assert [-1] == [vote.vote for vote in n2.call(r.ReadVotes(id=cluster.fact)).votes]
+
+
+def test_a_returning_member_misses_nothing_of_nodes_that_came_went_or_lost_their_disk(
+    cluster: Members, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(etcd_log, "PAGE_BATCHES_MAX", 2)
+    n1, n2, n3 = cluster.form()
+    n3.stop()
+    n4 = cluster.join(cluster.open("n4"))
+    n4.start()
+    for node in (n4, n1, n1, n1, n1, n2, n4, n4, n4, n2, n1):
+        node.vote(node.name)
+    cluster.leave(n4)
+    n2.stop()
+    cluster.join(cluster.open("n2")).start()
+    cluster.members["n2"].vote("n2")
+
+    n3.start()
+
+    assert (12, 0) == (cluster.count_agreed_votes(), cluster.snapshots)
+
+
+def test_etcd_is_trimmed_and_a_restored_member_returns_by_snapshot_with_its_own_facts(
+    cluster: Members, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(housekeeping, "REPORT_SECONDS", 0.1)
+    n1, _, n3 = cluster.form()
+    own, backup = n3.call(r.StoreFact(content="Only here")), cluster.folder / "backup.db"
+    n3.vote("before")
+    n3.sql("VACUUM INTO ?", str(backup))
+    n3.vote("after")
+    monkeypatch.setattr(housekeeping, "TRIM_SECONDS", 0)
+    cluster.wait_until(lambda: "kvs" not in cluster.call_etcd("range", "l/"))
+    with pytest.raises(Conflict, match="belongs to member n1"):
+        maintenance.restore(n1.settings, backup, silent)
+    n3.stop()
+
+    maintenance.restore(n3.settings, backup, silent)
+    n3.start()
+    n3.vote("after")
+
+    assert (3, 1) == (cluster.count_agreed_votes(), cluster.snapshots)
+    assert own.content == n3.call(r.ShowFact(id=own.id)).content
+    assert [] == n3.call(r.VerifyVotes()).findings
+
+
+def test_lost_data_of_etcd_halts_every_member_and_the_longest_file_starts_anew(cluster: Members) -> None:
+    n1, n2, n3 = cluster.form()
+    n1.stop()
+    n2.vote()
+
+    cluster.call_etcd("deleterange", "")
+    n1.start()
+
+    for node in (n1, n2, n3):
+        assert "its data was lost" in node.wait_for("halted")
+        with pytest.raises(Unavailable, match="longest votes log"):
+            node.vote()
+        cluster.leave(node)
+    cluster.found(n1)
+    with pytest.raises(Conflict, match="entries that the cluster lacks"):
+        cluster.join(n2)
+    cluster.leave(n1)
+    cluster.found(n2)
+    cluster.join(n1)
+    cluster.join(n3)
+    cluster.start()
+    n1.vote()
+    assert 2 == cluster.count_agreed_votes()
+
+
+def test_an_etcd_that_was_put_back_halts_also_the_members_that_cannot_see_the_loss(cluster: Members) -> None:
+    n1, n2, n3 = cluster.form()
+    n2.stop()
+    n3.stop()
+    n1.vote()
+
+    cluster.call_etcd("deleterange", "s/head/")
+    n1.wait_for("halted")
+    n2.start()
+
+    assert "etcd has lost changes that n1 has applied" in n2.wait_for("halted")
+
+
+def test_an_unknown_command_halts_and_is_never_skipped(cluster: Members) -> None:
+    n1, n2, _ = cluster.form()
+    n1.vote()
+    position = cluster.run(n1.app.context.database.read(read_position))
+    newer = etcd_log.EtcdLog(n1.etcd, cluster.id, "n9")
+
+    cluster.run(newer.append(position, [], CommandBatch("id", 1, "", [Raw(b'{"type":"newer"}')])))
+
+    assert "upgrade this node" in n2.wait_for("halted")
+    assert (position.applied, 1) == (n2.journal.status().applied, n2.journal.status().lag)
+
+
+def test_a_member_whose_clock_is_off_takes_no_vote_but_follows(cluster: Members) -> None:
+    n1, _, n3 = cluster.form()
+    n3.clock_offset = 3_600
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(local_journal, "ORDER_SECONDS", 0.2)
+        with pytest.raises(Unavailable, match="within two minutes"):
+            n3.vote()
+    n1.vote()
+
+    assert 1 == cluster.count_agreed_votes()
+
+
+def test_a_file_with_votes_of_its_own_joins_only_if_it_gives_them_up(cluster: Members) -> None:
+    cluster.found(cluster.first)
+    other = cluster.open("n2")
+    other.vote(reason="mine")
+    other.call(r.VerifyVotes())
+
+    with pytest.raises(Conflict, match="--discard-votes"):
+        cluster.join(other)
+    cluster.join(other, discard=True)
+
+    assert cluster.first.sql("SELECT * FROM vote_ledger") == other.sql("SELECT * FROM vote_ledger")
+    assert [] == other.call(r.VerifyVotes()).findings
+
+
+def test_trimming_waits_for_a_majority_and_for_an_absent_member_within_limits() -> None:
+    now, long_ago = "2026-03-09T09:00:00.000000Z", "2026-03-01T09:00:00.000000Z"
+    slow = reports.MemberReport(1, now, OrderPosition(next={"a": 2}))
+    gone = structs.replace(slow, at=long_ago)
+    quick = reports.MemberReport(1, now, OrderPosition(next={"a": 9}, bytes=reports.BACKLOG_BYTES_MAX))
+    far = reports.MemberReport(1, now, OrderPosition(next={"a": 10}, bytes=reports.BACKLOG_BYTES_MAX + 1))
+    cases = [(quick, quick, slow), (quick, quick, gone), (far, quick, slow), (far, gone, gone), (far,)]
+
+    marks = [reports.find_trim_marks(dict(zip("abc", case, strict=False)), "abc", now) for case in cases]
+
+    assert [{"a": 2}, {"a": 9}, {"a": 9}, {"a": 2}, {}] == marks
+
+
+def test_the_client_reports_etcds_own_error_and_refuses_what_is_no_endpoint(cluster: Members) -> None:
+    with pytest.raises(EtcdError, match="key is not provided"):
+        cluster.run(cluster.etcd.call("/v3/kv/put", {}, seconds=60))
+    for url in ("etcd:2379", "ftp://etcd", "http://etcd:port", "http://me:word@etcd", "http://etcd/v3"):
+        with pytest.raises(Invalid):
+            EtcdClient([url])
+
+
+def test_a_person_is_trusted_once_and_known_to_every_member(cluster: Members) -> None:
+    nodes = cluster.form()
+
+    async def review_everywhere() -> None:
+        await asyncio.gather(*(cast_person_votes(node.app.context, {cluster.fact: 1}) for node in nodes))
+
+    cluster.run(review_everywhere())
+    own = nodes[1].app.context
+    model = replace(own, caller=replace(own.caller, face="mcp"))
+    vote = cluster.run(nodes[1].app.call(r.CastVote(id=cluster.fact, vote=-1), context=model))
+
+    assert ("me-agent", 4) == (vote.agent, cluster.count_agreed_votes())
+    assert [("trusted",)] == nodes[2].sql("SELECT event ->> '$.trust' FROM vote_ledger WHERE kind = 'trust'")

@@ -1,0 +1,107 @@
+"""Hubs and devices for tests: real files, and real HTTP on loopback served by a thread."""
+
+import asyncio
+import socket
+import threading
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, TypeVar
+
+import uvicorn
+from msgspec import Struct
+from starlette.responses import Response
+
+from cortex import settings
+from cortex.app import open_app
+from cortex.db.connect import create_file
+from cortex.memory.model import StoredFact
+from cortex.ops.facts.write import StoreFact
+from cortex.ops.node.api_keys import CreateKey
+from cortex.ops.operation import Request
+from cortex.ops.sync.hub import HubSynced, SetHub, SyncHub
+from cortex.server.authentication import Authenticator
+from cortex.server.observe.access_log import AccessLog
+from cortex.server.observe.middleware import RequestObserver
+from cortex.server.rest.app import Rest
+from opened import empty_file
+
+R = TypeVar("R", bound=Struct)
+
+
+class Site:
+    """A memory in a folder of its own. With the face `cli` it syncs only when asked."""
+
+    def __init__(self, folder: Path, face: str = "cli", embedder: Any = None, **options: Any) -> None:
+        self.folder, self.db = folder, folder / "memory.db"
+        if not self.db.exists():
+            create_file(self.db)
+            self.db.write_bytes(empty_file())
+        flags = {"db": self.db, "project": "work", "agent": folder.name, "embedder_kind": "none", **options}
+        self.settings = settings.load(
+            flags=flags, environ={"HOME": str(folder), "CORTEX_HOME": str(folder)}, cwd=folder
+        )
+        self.app = open_app(self.settings, face=face, embedder=embedder)
+        self.url = ""
+        self.online = True
+        # The path whose answers are lost on the way back.
+        self.loses = ""
+        self._server: tuple[uvicorn.Server, threading.Thread] | None = None
+
+    def serve(self, **tls: Any) -> "Site":
+        site = RequestObserver(Rest(self.app, Authenticator(self.app)), AccessLog())
+
+        async def proxy(scope: Any, receive: Any, send: Any) -> None:
+            if self.online and scope["path"] != self.loses:
+                return await site(scope, receive, send)
+            if self.online:
+                await site(scope, receive, lambda _: asyncio.sleep(0))
+            return await Response(status_code=502)(scope, receive, send)
+
+        listening = socket.create_server(("127.0.0.1", 0))
+        listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.url = f"{'https' if tls else 'http'}://127.0.0.1:{listening.getsockname()[1]}"
+        config = uvicorn.Config(proxy, lifespan="off", ws="none", log_config=None, timeout_keep_alive=600, **tls)
+        server = uvicorn.Server(config)
+        self._server = server, threading.Thread(target=lambda: asyncio.run(server.serve([listening])), daemon=True)
+        self._server[1].start()
+        wait_for(lambda: server.started)
+        return self
+
+    def join(self, hub: "Site", **key: Any) -> "Site":
+        self.call(SetHub(url=hub.url, key=hub.make_key(**{"name": self.folder.name, **key})))
+        return self
+
+    def make_key(self, **fields: Any) -> str:
+        return self.call(CreateKey(**{"name": "test", "scopes": ["write"], **fields})).secret
+
+    def call(self, request: Request[R]) -> R:
+        return asyncio.run(self.app.call(request))
+
+    def store(self, content: str, **fields: Any) -> StoredFact:
+        return self.call(StoreFact(content=content, **fields))
+
+    def sync(self) -> HubSynced:
+        return self.call(SyncHub())
+
+    def column(self, query: str) -> list[Any]:
+        return asyncio.run(self.app.context.database.read(lambda tx: [row[0] for row in tx.execute(query)]))
+
+    def texts(self) -> list[str]:
+        return self.column("SELECT content FROM revision WHERE retired_at IS NULL ORDER BY 1")
+
+    def close(self) -> None:
+        if self._server is not None:
+            self._server[0].should_exit = True
+            self._server[1].join(60)
+        self.app.close()
+
+
+Sites = Callable[..., Site]
+
+
+def wait_for(condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + 120
+    while not condition():
+        assert time.monotonic() < deadline, "it did not happen"
+        time.sleep(0.02)

@@ -1,0 +1,348 @@
+"""Personal facts stay on their machine, and every operation works on the right file."""
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from sites import Site, Sites
+
+import cortex
+from cortex import requests as ask
+from cortex.backup import back_up_all
+from cortex.backup.full_restore import restore_all
+from cortex.backup.restore_database import restore
+from cortex.base.progress import silent
+from cortex.errors import Conflict, Forbidden, Invalid, NotFound
+from cortex.integrations.hooks import events, recall
+from cortex.ops.catalog import OPERATIONS
+from cortex.ops.facts.write import NewFact
+from cortex.ops.private import moving
+from cortex.ops.private.routing import ROUTES
+
+MINE = "I prefer quokka tea in the morning"
+SHARED = "The office orders tea on Mondays"
+SHARED_ONLY = {
+    "activity": "list",  # it looks its facts up by an operation that has a route
+    "admin": "lock rotate show unlock",
+    "agent": "add history key list revoke rotate show trust",
+    "cluster": "check conflicts init join leave nodes rejoin settle status token",
+    "code": "callees callers cycles dependencies embed graph hierarchy impact index list_units map outline"
+    " paths references search show similar status stop tests unused",
+    "command": "list results run set unset",
+    "edge": "health invalidate metrics",
+    "event": "submit",
+    "flush": "preview resolve run",
+    "hub": "admit info set status sync unset verdicts",
+    "key": "create list revoke",
+    "ledger": "accept checkpoint checkpoints export verify_external",
+    "lock": "list release take",
+    "model": "pull status",
+    "node": "health init repair_clock",
+    "policy": "confirm_clock set",
+    "private": "enable",
+    "search": "semantic",
+    "session": "abandon clean diff extend list merge preview resolve show start status update use",
+    "vfs": "copy create_file delete diff drop edit forget history list move read restore snapshot status"
+    " update_file watch write",
+    "vote_ledger": "accept checkpoint export exports init prove resubmit verify",
+    "workspace": "create delete fork import list show verify",
+}
+
+
+def raw(site: Site) -> bytes:
+    return b"".join(path.read_bytes() for path in (site.db, Path(f"{site.db}-wal")) if path.exists())
+
+
+def search(site: Site, query: str = "tea") -> set[str]:
+    return {hit.fact.content for hit in site.call(ask.SearchFacts(query=query)).hits}
+
+
+def test_every_operation_is_routed_or_known_to_be_shared() -> None:
+    """A new operation gets a route, or is listed above as one that has nothing to do with private facts."""
+    shared_only = {f"{group}.{name}" for group, names in SHARED_ONLY.items() for name in names.split()}
+    naming = {one.name for one in OPERATIONS if {"id", "ids", "fact", "project"} & set(one.request.__struct_fields__)}
+
+    assert shared_only == {one.name for one in OPERATIONS} - ROUTES.keys()
+    assert ROUTES.keys() <= {one.name for one in OPERATIONS}
+    assert {"key.revoke", "cluster.settle", "command.results"} == naming & shared_only  # their `id` is not a fact's
+
+
+def test_hub_set_moves_facts_with_their_history(sites: Sites, hub: Site) -> None:
+    laptop = sites("laptop")
+    fact = laptop.store("I prefer quokka coffee", project="user", tags=["drinks"], key="drink")
+    gone = laptop.store("I like quokka juice", project="user")
+    laptop.call(ask.ReviseFact(id=fact.id, content=MINE))
+    laptop.call(ask.RetractFact(id=gone.id))
+    laptop.store(SHARED)
+    before = [laptop.call(ask.ReadHistory(id=one.id)) for one in (fact, gone)]
+
+    laptop.join(hub).sync()
+
+    assert [SHARED] == hub.texts()
+    assert b"quokka" not in raw(hub) + raw(laptop)
+    assert before == [laptop.call(ask.ReadHistory(id=one.id[-8:])) for one in (fact, gone)]
+    assert {MINE, SHARED} == search(laptop)
+    assert laptop.call(ask.VerifyLedger()).ok
+    assert hub.call(ask.VerifyLedger()).ok
+    assert laptop.call(ask.Diagnose()).ok
+
+
+def test_an_interrupted_move_sets_no_hub_and_is_finished_later(
+    sites: Sites, hub: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    laptop = sites("laptop")
+    laptop.store(MINE, project="user")
+    with monkeypatch.context() as patch:
+        patch.setattr(moving.CopiedFactsErased, "apply", lambda *_: 1 / 0)
+        with pytest.raises(ZeroDivisionError):
+            laptop.join(hub, name="first")
+    assert not laptop.settings.hub_file.exists()
+
+    laptop.join(hub).sync()
+
+    assert [MINE] == [fact.content for fact in laptop.call(ask.ListFacts(project="user")).facts]
+    assert b"quokka" not in raw(hub)
+
+
+def test_a_running_server_notices_and_other_peoples_facts_are_hidden(sites: Sites, hub: Site) -> None:
+    hub.store("I prefer green tea", project="user")
+    server = sites("laptop", face="mcp")
+    server.store(SHARED)
+    laptop = sites("laptop").join(hub)
+
+    assert "user" == server.store(MINE).project
+    laptop.sync()
+
+    assert ["I prefer green tea", SHARED] == hub.texts()
+    assert {MINE, SHARED} == search(server)
+    assert {MINE, SHARED} == {fact.content for fact in server.call(ask.Recall()).facts}
+    event = events.read("codex", "SessionStart", json.dumps({"cwd": str(laptop.folder)}).encode(), {})
+    found = recall._select(laptop.settings, event, recall.HookQuery(project="work"))
+    assert [MINE, SHARED] == [fact.content for fact in found.facts]
+
+
+def test_an_existing_device_keeps_sharing_until_it_is_changed(sites: Sites, hub: Site) -> None:
+    laptop = sites("laptop")
+    laptop.call(ask.SetHub(url=hub.url, key=hub.make_key(name="laptop"), share_user=True))
+    laptop.join(hub, name="second")
+    sent = laptop.store("I prefer green tea", project="user")
+    laptop.sync()
+    laptop.store(MINE, project="user")
+
+    result = laptop.call(ask.EnablePrivate())
+    laptop.sync()
+
+    assert (1, 1) == (result.moved, result.copied)
+    assert ["I prefer green tea"] == hub.texts()
+    assert {MINE, "I prefer green tea"} == search(laptop)
+    laptop.call(ask.ForgetFact(id=sent.id))
+    assert [] == hub.texts()
+
+
+def test_forgetting_by_tag_erases_the_hubs_copy_but_not_other_peoples(sites: Sites, hub: Site) -> None:
+    hub.store("I prefer green tea", project="user", tags=["t"])
+    laptop = sites("laptop")
+    laptop.call(ask.SetHub(url=hub.url, key=hub.make_key(name="laptop"), share_user=True))
+    laptop.store(MINE, project="user", tags=["t"])
+    laptop.sync()
+    laptop.call(ask.EnablePrivate())
+
+    assert 1 == laptop.call(ask.ForgetFacts(tags=["t"], project="user", yes=True)).facts
+
+    assert ["I prefer green tea"] == hub.texts() == laptop.texts()
+    assert set() == search(laptop)
+
+
+def test_forgetting_by_type_erases_no_other_copies_on_the_hub(sites: Sites, hub: Site) -> None:
+    laptop = sites("laptop")
+    laptop.call(ask.SetHub(url=hub.url, key=hub.make_key(name="laptop"), share_user=True))
+    laptop.store(MINE, project="user")
+    laptop.store("Buy tea", project="user", type="task")
+    laptop.sync()
+    laptop.call(ask.EnablePrivate())
+
+    assert 1 == laptop.call(ask.ForgetFacts(types=["task"], project="user", yes=True)).facts
+
+    assert [MINE] == hub.texts() == laptop.texts()
+
+
+def test_api_keys_never_reach_the_private_file(laptop: Site, hub: Site, tmp_path: Path) -> None:
+    fact = laptop.store(MINE, project="user")
+    key = laptop.make_key(scopes=["admin"])
+    with cortex.open(laptop.serve().url, key=key, project="work") as visitor:
+        assert [] == visitor.search("tea", all_projects=True)
+        with pytest.raises(NotFound):
+            visitor.show(fact.id)
+        visitor.backup(str(tmp_path / "copy.db"))
+        with pytest.raises(Forbidden, match="private"):
+            visitor.store("I like wombat soup", project="user")
+    laptop.sync()
+
+    assert b"quokka" not in (tmp_path / "copy.db").read_bytes()
+    assert b"wombat" not in raw(hub)
+    assert hub.call(ask.VerifyLedger()).ok
+
+
+def test_a_private_fact_about_a_shared_project(sites: Sites, hub: Site, tmp_path: Path) -> None:
+    laptop = sites("laptop").join(hub, scopes=["admin"])
+    stored = [laptop.store(f"Note {n} on tea", private=n % 2 == 0, tags=["t"]) for n in range(5)]
+    laptop.sync()
+    assert ["Note 1 on tea", "Note 3 on tea"] == hub.texts()
+    with pytest.raises(Invalid, match="no votes"):
+        laptop.call(ask.CastVote(id=stored[0].id, vote=1))
+
+    listed, cursor = [], None
+    for _ in range(3):
+        page = laptop.call(ask.ListFacts(limit=2, cursor=cursor))
+        listed, cursor = listed + [fact.id for fact in page.facts], page.next
+    assert ([fact.id for fact in reversed(stored)], None) == (listed, cursor)
+    for form in ("jsonl", "csv", "markdown"):
+        assert 5 == laptop.call(ask.ExportFacts(output=str(tmp_path / form), format=form, all_projects=True)).facts
+    assert 6 == len((tmp_path / "csv").read_text().splitlines())
+    assert 3 == laptop.call(ask.ReadStatus()).private_facts
+    assert 5 == laptop.call(ask.RenameProject(old="work", new="job")).facts
+
+    preview = laptop.call(ask.ForgetFacts(ids=[stored[0].id, stored[1].id]))
+    with pytest.raises(Conflict):
+        laptop.call(ask.ForgetFacts(ids=[stored[0].id], yes=True, if_digest=preview.digest))
+    assert 2 == laptop.call(ask.ForgetFacts(ids=[stored[0].id, stored[1].id], yes=True, if_digest=preview.digest)).facts
+    assert b"Note 0" not in laptop.settings.private_db.read_bytes()
+    assert 3 == len(laptop.call(ask.ListFacts(project="job")).facts)
+
+
+@pytest.mark.parametrize("form", ["jsonl", "csv", "markdown"])
+def test_private_facts_stay_private_through_an_export(sites: Sites, hub: Site, tmp_path: Path, form: str) -> None:
+    hub.store("I prefer green tea", project="user")
+    laptop, other = sites("laptop").join(hub), sites("other").join(hub)
+    note = 'My "wombat" tea,\r\naccount'
+    fact = laptop.store("An earlier wombat", private=True, meta={"page": 3})
+    note = laptop.call(ask.ReviseFact(id=fact.id, content=note)).content
+    laptop.store(MINE, project="user")
+    laptop.store(SHARED)
+    laptop.sync()
+    target = str(tmp_path / f"all.{form}")
+    assert 3 == laptop.call(ask.ExportFacts(output=target, format=form, all_projects=True)).facts
+
+    first, again = (other.call(ask.ImportFiles(paths=[target], all_projects=True)) for _ in range(2))
+
+    assert (3, 0, 0, 3) == (first.stored, first.exit_code, again.stored, again.duplicates)
+    assert {MINE, SHARED, note} == search(other)
+    assert not any(word in raw(other) for word in (b"wombat", b"quokka"))
+    assert b"cortex_private" not in other.settings.private_db.read_bytes()
+    with cortex.open(hub.url, key=hub.make_key(), project="work") as client, pytest.raises(Invalid, match="private"):
+        client.import_files([target])
+
+
+def test_imported_user_facts_never_enter_the_shared_file(laptop: Site, tmp_path: Path) -> None:
+    lines = [{"content": MINE, "project": "user"}, {"content": SHARED, "project": "work"}]
+    (tmp_path / "all.jsonl").write_text("\n".join(map(json.dumps, lines)))
+
+    assert 2 == laptop.call(ask.ImportFiles(paths=[str(tmp_path / "all.jsonl")], all_projects=True)).stored
+
+    assert {MINE, SHARED} == search(laptop)
+    assert b"quokka" not in raw(laptop)
+
+
+def test_a_write_key_suffices_to_move_and_forget_many_private_facts(sites: Sites, hub: Site) -> None:
+    laptop = sites("laptop")
+    laptop.call(ask.StoreFacts(facts=[NewFact(content=f"quokka {n}", project="user", tags=["t"]) for n in range(300)]))
+
+    laptop.join(hub).sync()
+
+    assert laptop.call(ask.ReadHubStatus()).in_step
+    assert b"quokka" not in raw(hub)
+    assert 300 == laptop.call(ask.ForgetFacts(tags=["t"], all_projects=True, yes=True)).facts
+
+
+@pytest.mark.parametrize("encrypted", [False, True])
+def test_a_backup_holds_both_files(sites: Sites, laptop: Site, tmp_path: Path, encrypted: bool) -> None:
+    laptop.store(MINE, project="user")
+    laptop.store(SHARED)
+    other, target = sites("other"), tmp_path / "backup"
+    if encrypted:
+        back_up_all(laptop.settings, str(target), "a long passphrase", silent)
+        restore_all(other.settings, target, "a long passphrase", silent)
+    else:
+        laptop.call(ask.Backup(target=str(target)))
+        restore(other.settings, target, silent)
+
+    assert {MINE, SHARED} == search(other)
+    assert b"quokka" not in raw(other)
+
+
+@pytest.mark.parametrize("encrypted", [False, True])
+def test_a_damaged_private_file_is_left_out_of_a_backup(sites: Sites, tmp_path: Path, encrypted: bool) -> None:
+    laptop, other, target = sites("laptop"), sites("other"), tmp_path / "backup"
+    laptop.store(SHARED)
+    laptop.settings.private_db.write_bytes(b"damaged" * 1_000)
+
+    if encrypted:
+        result = back_up_all(laptop.settings, str(target), "a long passphrase", silent)
+        restore_all(other.settings, target, "a long passphrase", silent)
+    else:
+        result = laptop.call(ask.Backup(target=str(target)))
+        restore(other.settings, target, silent)
+
+    assert 1 == result.exit_code
+    assert "memory.db.private" in str(result.private_error)
+    assert [SHARED] == other.texts()
+
+
+def test_a_restore_keeps_user_private_and_forgotten_facts_gone(sites: Sites, hub: Site, tmp_path: Path) -> None:
+    laptop = sites("laptop")
+    fact = laptop.store("My wombat tea account", private=True)
+    laptop.call(ask.Backup(target=str(tmp_path / "backup")))
+    laptop.join(hub).call(ask.ForgetFact(id=fact.id))
+
+    restore(laptop.settings, tmp_path / "backup", silent)
+    laptop = sites("laptop")
+    laptop.store(MINE, project="user")
+
+    assert {MINE} == search(laptop)
+    assert b"quokka" not in raw(laptop)
+
+
+def test_a_backup_of_a_node_holds_the_private_file_of_the_client(sites: Sites, hub: Site, tmp_path: Path) -> None:
+    hub.store(SHARED)
+    with cortex.open(hub.url, key=hub.make_key(scopes=["admin"]), project="work") as client:
+        client.store(MINE, private=True)
+        client.backup(str(tmp_path / "backup"))
+    other = sites("other")
+
+    restore(other.settings, tmp_path / "backup", silent)
+
+    assert {MINE, SHARED} == search(other)
+
+
+def test_a_client_of_a_node(hub: Site, tmp_path: Path) -> None:
+    hub.store("I prefer green tea", project="user")
+    hub.store(SHARED)
+    environ = {"HOME": str(tmp_path), "CORTEX_URL": hub.url, "CORTEX_KEY": hub.make_key(), "CORTEX_PROJECT": "work"}
+    command = [sys.executable, "-m", "cortex"]
+    subprocess.run([*command, "private", "enable"], env=environ, cwd=tmp_path, check=True)
+    (tmp_path / "all.jsonl").write_text(json.dumps({"content": MINE, "project": "user"}))
+    imported = subprocess.run(
+        [*command, "import", "all.jsonl", "--all-projects"], env=environ, cwd=tmp_path, check=False
+    )
+    assert 2 == imported.returncode
+
+    hello = {"protocolVersion": "2025-06-18", "capabilities": {}, "clientInfo": {"name": "t", "version": "1"}}
+    calls = [
+        ("initialize", hello),
+        ("tools/call", {"name": "cortex_store", "arguments": {"content": MINE}}),
+        ("tools/call", {"name": "cortex_search", "arguments": {"query": "tea"}}),
+    ]
+    pipe = subprocess.PIPE
+    with subprocess.Popen([*command, "mcp", "start"], env=environ, cwd=tmp_path, stdin=pipe, stdout=pipe) as server:
+        assert server.stdin is not None
+        assert server.stdout is not None
+        for number, (method, params) in enumerate(calls):
+            line = json.dumps({"jsonrpc": "2.0", "id": number, "method": method, "params": params})
+            server.stdin.write(f"{line}\n".encode())
+            server.stdin.flush()
+            answer = server.stdout.readline().decode()
+
+    assert (True, True, False) == (MINE in answer, SHARED in answer, "green" in answer)
+    assert b"quokka" not in raw(hub)

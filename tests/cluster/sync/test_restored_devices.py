@@ -1,0 +1,105 @@
+"""A restore or an import on a device or a hub brings back nothing that was revoked or forgotten."""
+
+import pytest
+
+from cortex import backup as maintenance
+from cortex import requests as ask
+from cortex.base.progress import silent
+from cortex.ops.facts.write import ForgetFact, RetractFact
+from cortex.ops.node.api_keys import RevokeKey
+from cortex.ops.node.database_file import Backup
+from cortex.ops.sync.hub import UnsetHub
+from cortex.ops.transfer.import_request import ImportFiles
+
+PASSPHRASE = "a long passphrase"
+
+
+def back_up(site):
+    site.call(Backup(target=str(site.folder / "b.db")))
+
+
+def restore(site):
+    return maintenance.restore(site.settings, site.folder / "b.db", silent)
+
+
+def test_a_restore_counts_what_the_hub_never_received(laptop):
+    back_up(laptop)
+    laptop.store("synced")
+    withdrawn = laptop.store("retracted later")
+    laptop.sync()
+    laptop.store("only here")
+    laptop.call(RetractFact(id=withdrawn.id))
+
+    dropped = restore(laptop).dropped
+
+    assert (3, 2) == (dropped.facts, dropped.unsynced_facts)
+
+
+@pytest.mark.parametrize("stored", ["before the backup", "after it"])
+@pytest.mark.parametrize("restored", ["hub", "laptop"])
+def test_an_erasure_that_was_never_synced_survives_a_restore(hub, laptop, restored, stored):
+    site = hub if restored == "hub" else laptop
+    if stored == "after it":
+        back_up(site)
+    facts = [site.store(text) for text in ("Ann is ill", "Bob is ill")]
+    laptop.sync()
+    if stored == "before the backup":
+        back_up(site)
+    for fact in facts:
+        site.call(ForgetFact(id=fact.id))
+
+    assert 2 == len(restore(site).carried_over)
+    assert laptop.sync().ok
+    assert ([], []) == (hub.texts(), laptop.texts())
+    back_up_again = site.folder / "after.db"
+    site.call(Backup(target=str(back_up_again)))
+    assert 0 == maintenance.restore(site.settings, back_up_again, silent).exit_code  # verifies the ledger
+
+
+def test_a_revoked_api_key_stays_revoked_on_a_device(laptop):
+    laptop.make_key(name="leaver")
+    back_up(laptop)
+    laptop.call(RevokeKey(id="leaver"))
+
+    assert ["leaver"] == [change.subject for change in restore(laptop).carried_over]
+    assert ([], True) == (laptop.column("SELECT name FROM api_key WHERE revoked_at IS NULL"), laptop.sync().ok)
+
+
+def test_an_erasure_from_the_hub_holds_against_an_import(hub, laptop):
+    (path := laptop.folder / "s.md").write_text("# Port\nThe API listens on 8080.\n")
+    laptop.call(ImportFiles(paths=[str(path)]))
+    laptop.sync()
+    hub.call(ForgetFact(id=hub.column("SELECT id FROM fact")[0]))
+    laptop.sync()
+
+    for site in (laptop, hub):
+        assert (1, []) == (site.call(ImportFiles(paths=[str(path)])).skipped, site.texts())
+
+
+@pytest.mark.parametrize("is_unset", [True, False])
+def test_an_encrypted_backup_brings_back_a_lost_hub_but_not_an_unset_one(laptop, is_unset):
+    backup = maintenance.back_up_all(laptop.settings, laptop.folder / "all.backup", PASSPHRASE, silent)
+    if is_unset:
+        laptop.call(UnsetHub())
+    else:
+        laptop.settings.hub_file.unlink()
+
+    restored = maintenance.restore_all(laptop.settings, backup.path, PASSPHRASE, silent)
+
+    assert ["hub"] * is_unset == [change.kind for change in restored.carried_over]
+    assert is_unset != laptop.settings.hub_file.exists()
+
+
+def test_facts_that_became_private_after_the_backup_are_restored_as_private(sites, hub):
+    laptop = sites("laptop")
+    laptop.store("A private note", private=True)
+    kept, forgotten = (laptop.store(text, project="user") for text in ("I like tea", "I am ill"))
+    back_up(laptop)
+    laptop.join(hub).call(ForgetFact(id=forgotten.id))
+
+    restored = restore(laptop)
+
+    listed = laptop.call(ask.ListFacts(all_projects=True)).facts
+    assert {"A private note", kept.content} == {fact.content for fact in listed}
+    assert ([], 0) == (laptop.texts(), restored.exit_code)
+    assert (0, 0) == (restored.private.dropped.facts, restored.private.dropped.revisions)

@@ -1,0 +1,321 @@
+"""A device and its hub come to hold the same facts, whatever happened to either in between."""
+
+import asyncio
+import os
+import shutil
+import signal
+import subprocess
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from sites import Site, Sites, wait_for
+
+from cortex.base import times
+from cortex.cluster.sync import loop
+from cortex.errors import Invalid, NotFound, Unauthenticated, Unavailable
+from cortex.integrations.hooks import background, hub_sync
+from cortex.memory.activity.events import RecordedEvent, refer_to
+from cortex.memory.activity.record import ActivityRecord
+from cortex.memory.replication import intake, outgoing
+from cortex.ops.facts import erase
+from cortex.ops.sync import round_log
+from cortex.requests import (
+    Backup,
+    CastVote,
+    Diagnose,
+    ForgetFact,
+    NewFact,
+    ReadHubStatus,
+    ReadStatus,
+    RejoinCluster,
+    ReviseFact,
+    SearchFacts,
+    SetHub,
+    ShowFact,
+    StoreFact,
+    StoreFacts,
+    SyncHub,
+    UnsetHub,
+    VerifyLedger,
+)
+from cortex.retrieval.embed.stub import WordEmbedder
+from forked import Child
+from suites import needs_program
+
+
+def files_with(word: str, folder: Path) -> list[str]:
+    """By another process: closing a descriptor here would drop this one's locks on the file."""
+    return subprocess.run(["grep", "-rli", word, folder], capture_output=True, text=True, check=False).stdout.split()
+
+
+def test_facts_travel_both_ways_and_on_to_other_devices(sites: Sites, hub: Site, laptop: Site) -> None:
+    phone = sites("phone").join(hub)
+    hub.store("from the hub")
+    laptop.store("from the laptop")
+    before = laptop.call(ReadHubStatus())
+
+    synced = laptop.sync()
+    phone.sync()
+
+    assert ["from the hub", "from the laptop"] == hub.texts() == laptop.texts() == phone.texts()
+    assert (False, synced.sent, synced.received) == (before.in_step, before.to_send, before.to_receive)
+    assert phone.call(ReadHubStatus()).in_step
+    assert ["laptop", "phone"] == hub.call(ReadHubStatus()).devices
+    assert all(site.call(VerifyLedger()).ok for site in (hub, laptop, phone))
+
+
+def test_offline_a_device_works_and_says_what_waits(hub: Site, laptop: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(round_log, "ROWS_MAX", 2)
+    laptop.sync()
+    hub.online = False
+    laptop.store("on the train")
+
+    for _ in range(3):
+        with pytest.raises(Unavailable):
+            laptop.sync()
+
+    status = laptop.call(ReadHubStatus())
+    assert (False, False, 1) == (status.reachable, status.in_step, status.to_send)
+    assert status.synced_at is not None
+    assert 1 == laptop.call(ReadStatus()).hub.to_send
+    assert [True] == [check.ok for check in laptop.call(Diagnose()).checks if check.name == "hub"]
+    assert 2 == len(laptop.column("SELECT id FROM sync_log"))
+
+
+def test_the_key_is_private_and_goes_with_unset(sites: Sites, hub: Site) -> None:
+    laptop, key = sites("laptop"), hub.make_key()
+    laptop.call(SetHub(url=hub.url, key=key))
+    with pytest.raises(Unauthenticated):
+        laptop.call(SetHub(url=hub.url, key="ctx_wrong"))
+    with pytest.raises(Invalid, match="this very file"):
+        hub.call(SetHub(url=hub.url, key=key))
+    assert [str(laptop.settings.hub_file)] == files_with(key, laptop.folder)
+    assert 0o600 == laptop.settings.hub_file.stat().st_mode & 0o777
+
+    laptop.call(UnsetHub())
+
+    assert [] == files_with(key, laptop.folder)
+    with pytest.raises(NotFound, match="no hub"):
+        laptop.sync()
+
+
+@needs_program("openssl")
+def test_a_hub_with_its_own_ca_is_trusted_only_when_that_is_given(sites: Sites, tmp_path: Path) -> None:
+    make = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=hub -addext subjectAltName=IP:127.0.0.1 -keyout k -out c"
+    subprocess.run(make.split(), cwd=tmp_path, capture_output=True, check=True)
+    hub, laptop = sites("hub").serve(ssl_certfile=tmp_path / "c", ssl_keyfile=tmp_path / "k"), sites("laptop")
+    hub.store("over TLS")
+    with pytest.raises(Invalid, match="--ca"):
+        laptop.join(hub)
+
+    laptop.call(SetHub(url=hub.url, key=hub.make_key(), ca=str(tmp_path / "c")))
+    laptop.sync()
+
+    assert ["over TLS"] == laptop.texts()
+
+
+def test_a_process_that_stays_syncs_and_embeds_by_itself(sites: Sites, hub: Site) -> None:
+    hub.store("from the hub")
+    server = sites("laptop", face="mcp", embedder=WordEmbedder(), sync_seconds=3_600).join(hub)
+    wait_for(lambda: server.column("SELECT id FROM vector"))
+    hub.online = False
+
+    sites("laptop").store("from another process")
+    wait_for(lambda: server.call(ReadHubStatus(offline=True)).last_error)
+    hub.online = True
+
+    wait_for(lambda: "from another process" in hub.texts())
+
+
+def test_the_pause_after_failures_doubles_up_to_its_limit() -> None:
+    for failures, middle in ((1, 1), (4, 8), (10_000, 300)):
+        assert middle / 2 <= loop.backoff_seconds(failures, 300) <= middle * 1.5
+
+
+def test_a_full_id_that_is_not_here_is_pulled(hub: Site, laptop: Site) -> None:
+    fact = hub.store("new on the hub")
+
+    with pytest.raises(NotFound):
+        laptop.call(ShowFact(id=fact.id[-8:]))
+
+    assert fact.content == laptop.call(ShowFact(id=fact.id)).content
+
+
+def test_hooks_start_a_sync_only_now_and_then(sites: Sites, hub: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    laptop, started = sites("laptop", sync_seconds=3_600).join(hub), []
+    monkeypatch.setattr(background, "start_command", lambda _, *words: started.append(words))
+
+    for site, always in ((hub, True), (laptop, False), (laptop, False), (laptop, True)):
+        hub_sync.start_sync(site.settings, always=always)
+
+    assert [("--db", str(laptop.db), "hub", "sync")] * 2 == started
+
+
+def sync_until_killed(folder: Path) -> None:
+    intake.take_slice.__kwdefaults__["seconds"] = 0
+    app = Site(folder).app
+
+    def progress(done: int, total: int, label: str) -> None:
+        os.write(1, f"{label} {total}".encode())
+        os.kill(os.getpid(), signal.SIGKILL)
+
+    asyncio.run(app.call(SyncHub(), context=replace(app.context, progress=progress)))
+
+
+def test_a_sync_that_is_killed_goes_on_where_it_was(hub: Site, laptop: Site) -> None:
+    for batch in range(3):
+        hub.call(StoreFacts(facts=[NewFact(content=f"fact {batch} {number}") for number in range(40)]))
+    assert (-signal.SIGKILL, "receiving 121") == Child(sync_until_killed, laptop.folder).end()
+    arrived = len(laptop.texts())
+
+    synced = laptop.sync()
+
+    assert 0 < arrived < 120
+    assert 120 - arrived == synced.received
+    assert hub.texts() == laptop.texts()
+
+
+def test_a_forgotten_text_is_nowhere(sites: Sites, hub: Site, laptop: Site, tmp_path: Path) -> None:
+    phone = sites("phone").join(hub)
+    fact = laptop.store("The Zanzibarite account is closed")
+    laptop.call(CastVote(id=fact.id, vote=-1, reason="Zanzibarite is open"))
+    phone.sync()
+    assert phone.call(SearchFacts(query="account")).hits[0].fact.objection is not None
+    hub.online = False
+    phone.call(CastVote(id=fact.id, vote=1, reason="I closed Zanzibarite"))
+    phone.call(ReviseFact(id=fact.id, content="The Zanzibarite account is frozen"))
+    hub.online = True
+
+    receipt = laptop.call(ForgetFact(id=fact.id))
+    assert (["hub"], [], []) == (receipt.confirmed, receipt.unconfirmed, files_with("zanzib", hub.folder))
+    assert phone.sync().ok
+
+    assert [] == files_with("zanzib", tmp_path)
+    assert [] == phone.call(SearchFacts(query="account")).hits
+
+
+def test_an_erasure_from_the_hub_reaches_the_activity_record(hub: Site, laptop: Site) -> None:
+    fact = hub.store("The Zanzibarite account is closed")
+    laptop.sync()
+    record = ActivityRecord.locate(laptop.app.context.settings)
+    shown = (refer_to(fact),)
+    record.append(RecordedEvent(at=times.now(), kind="prompt", client="codex", agent="a", project="p", shown=shown))
+    assert 1 == len(record.read_events())
+
+    hub.call(ForgetFact(id=fact.id))
+    laptop.sync()
+
+    assert [] == record.read_segments()
+
+
+def test_forget_names_those_who_have_not_confirmed(hub: Site, laptop: Site) -> None:
+    one, other = laptop.store("one"), laptop.store("other")
+    laptop.sync()
+    hub.online = False
+
+    assert ["hub"] == laptop.call(ForgetFact(id=one.id)).unconfirmed
+    assert ["laptop"] == hub.call(ForgetFact(id=other.id)).unconfirmed
+
+
+def test_a_scrub_that_was_interrupted_is_finished_by_the_next_process(sites: Sites, hub: Site, laptop: Site) -> None:
+    fact = hub.store("The Zanzibarite account is closed")
+    laptop.sync()
+    hub.call(ForgetFact(id=fact.id))
+
+    async def crash(*_: object) -> None:
+        raise Unavailable("the power is gone")
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(erase, "scrub", crash)
+        with pytest.raises(Unavailable):
+            laptop.sync()
+    assert files_with("zanzib", laptop.folder)
+
+    sites("laptop").sync()
+
+    assert ([], 0) == (files_with("zanzib", laptop.folder), laptop.call(ReadStatus()).unscrubbed)
+
+
+@pytest.mark.parametrize("how", ["copied", "put back"])
+def test_a_file_that_exists_twice_is_just_another_node(sites: Sites, hub: Site, laptop: Site, how: str) -> None:
+    laptop.store("common")
+    laptop.sync()
+    laptop.close()
+    copy = shutil.copytree(laptop.folder, laptop.folder.with_name("copy"))
+    first = sites("laptop")
+    first.store("first")
+    first.sync()
+    first.close()
+    if how == "put back":
+        shutil.copyfile(copy / "memory.db", laptop.db)
+    second = sites("copy" if how == "copied" else "laptop")
+    second.store("second")
+
+    assert second.sync().ok
+
+    assert ["common", "first", "second"] == hub.texts() == second.texts()
+
+
+def test_a_hub_put_back_from_a_backup_gets_everything_from_one_device(sites: Sites, hub: Site, laptop: Site) -> None:
+    phone = sites("phone").join(hub)
+    hub.store("a")
+    phone.sync()
+    again = hub.folder.with_name("again")
+    again.mkdir()
+    hub.call(Backup(target=str(again / "memory.db")))
+    shutil.copy(hub.settings.node_key_path, again)
+    hub.store("b")
+    phone.store("c")
+    phone.sync()
+    laptop.sync()
+    restored = sites("again").serve()
+
+    assert laptop.join(restored, name="new").sync().ok
+
+    assert ["a", "b", "c"] == restored.texts()
+
+
+def test_a_fork_is_reported_once_and_rejoin_heals_it(sites: Sites, caplog: pytest.LogCaptureFixture) -> None:
+    original = sites("hub")
+    original.store("common")
+    original.close()
+    shutil.copytree(original.folder, original.folder.with_name("laptop"))
+    hub, laptop = sites("hub").serve(), sites("laptop")
+    hub.store("one history")
+    laptop.store("another history")
+    laptop.join(hub).store("later")
+
+    results = [laptop.sync(), laptop.sync()]
+
+    assert [(False, 1)] * 2 == [(result.ok, len(result.forked)) for result in results]
+    assert 2 == caplog.text.count("SPLIT_VIEW"), "once on each side"
+    assert ["common", "later", "one history"] == hub.texts()
+    laptop.call(RejoinCluster())
+    assert laptop.sync().ok
+    assert laptop.call(ReadHubStatus()).in_step
+    assert ["another history", "common", "later", "one history"] == hub.texts() == laptop.texts()
+
+
+def test_a_clock_far_ahead_is_taken_and_reported(hub: Site, laptop: Site, caplog: pytest.LogCaptureFixture) -> None:
+    ahead = replace(hub.app.context, clock=lambda: times.later(times.now(), seconds=86_400))
+    asyncio.run(hub.app.call(StoreFact(content="from tomorrow"), context=ahead))
+
+    assert 1 == len(laptop.sync().clock_ahead)
+
+    assert ["from tomorrow"] == laptop.texts()
+    assert "CLOCK_AHEAD" in caplog.text
+
+
+def test_a_round_takes_as_many_messages_as_it_needs(hub: Site, laptop: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(outgoing.read_ranges.__kwdefaults__, "entries_max", 2)
+    laptop.sync()
+    laptop.join(hub, name="another key")
+    for number in range(9):
+        hub.store(f"hub {number}")
+        laptop.store(f"laptop {number}")
+
+    laptop.sync()
+
+    assert (18, hub.texts()) == (len(hub.texts()), laptop.texts())
+    assert hub.call(VerifyLedger()).ok

@@ -1,0 +1,183 @@
+"""A hub lists its devices and admits refused entries, and a ledger recovers from a clock that was ahead."""
+
+import asyncio
+from dataclasses import replace
+from typing import Any
+
+import pytest
+from sites import Site, Sites
+
+from cortex import requests as r
+from cortex.base import times
+from cortex.errors import Forbidden
+
+
+def call_next_year(site: Site, request: Any) -> Any:
+    context = replace(site.app.context, clock=lambda: times.later(times.now(), seconds=365 * 86_400))
+    return asyncio.run(site.app.call(request, context=context))
+
+
+def failed_checks(site: Site) -> list[str]:
+    return [check.name for check in site.call(r.Diagnose()).checks if not check.ok]
+
+
+def test_a_hub_lists_and_admits_a_refused_entry(sites: Sites, hub: Site) -> None:
+    laptop = sites("laptop")
+    laptop.store("under another name")
+    with pytest.raises(Forbidden, match="hub admit laptop"):
+        laptop.join(hub, agent="ana").sync()
+    [device] = sites("hub").call(r.ReadHubStatus()).device_states
+    assert ("laptop", 1, True) == (device.name, len(device.refusals), device.to_send > 0)
+    assert ["devices"] == failed_checks(hub)
+
+    assert 1 == hub.call(r.AdmitEntries(device="laptop")).admitted
+    laptop.sync()
+
+    assert ["under another name"] == hub.texts()
+    [device] = hub.call(r.ReadHubStatus()).device_states
+    assert ([], 0, 0) == (device.refusals, device.to_send, device.to_receive)
+    laptop.sync()
+    assert [device] == hub.call(r.ReadHubStatus()).device_states
+
+
+def test_a_file_without_a_hub_recovers_from_a_clock_ahead(sites: Sites) -> None:
+    site = sites("alone")
+    site.store("first")
+    assert "days after" in call_next_year(site, r.StoreFact(content="second")).notes[0]
+    assert "ahead of the clock" in site.store("third").notes[0]
+    assert site.call(r.VerifyLedger()).ok
+
+    assert 2 == site.call(r.RepairClock()).facts
+
+    assert site.store("fourth").recorded_at <= times.now()
+    assert max(site.column("SELECT max(valid_from, recorded_at) FROM revision WHERE retired_at IS NULL")) <= times.now()
+    site.call(r.RenameProject(old="work", new="play"))
+    assert site.call(r.VerifyLedger()).ok
+    assert [] == failed_checks(site)
+
+
+def test_after_the_repair_a_later_edit_on_the_hub_wins(hub: Site, laptop: Site) -> None:
+    fact = hub.store("original")
+    laptop.sync()
+    call_next_year(laptop, r.StoreFact(content="draft", project="draft"))
+    laptop.call(r.ReviseFact(id=fact.id, content="older edit"))
+    hub.call(r.ReviseFact(id=fact.id, content="newer edit"))
+    laptop.sync()
+    with pytest.raises(Forbidden, match="repair-clock"):
+        laptop.call(r.RenameProject(old="draft", new="final"))
+
+    laptop.call(r.RepairClock())
+    laptop.call(r.RenameProject(old="draft", new="final"))
+    laptop.sync()
+
+    assert ["draft", "newer edit"] == hub.texts() == laptop.texts()
+    for site in (hub, laptop):
+        assert ["final", "work"] == [project.name for project in site.call(r.ListProjects()).projects]
+        assert site.call(r.VerifyLedger()).ok
+        assert [] == failed_checks(site)
+
+
+def test_a_hub_skips_refused_entries(sites: Sites, hub: Site, laptop: Site) -> None:
+    fact = hub.store("original")
+    laptop.sync()
+    laptop.store("unwanted")
+    laptop.call(r.ReviseFact(id=fact.id, content="unwanted edit"))
+    with pytest.raises(Forbidden):
+        laptop.join(hub, name="bound", agent="ana").sync()
+    ana = sites("laptop", agent="ana")
+    ana.store("wanted")
+    assert "held back" in ana.call(r.ForgetFact(id=ana.store("regretted").id)).note
+
+    assert 2 == hub.call(r.AdmitEntries(device="bound", skip=True)).skipped
+    ana.sync()
+    ana.sync()
+
+    assert ["original", "wanted"] == hub.texts() == ana.texts()
+    assert hub.call(r.VerifyLedger()).ok
+    assert ana.call(r.VerifyLedger()).ok
+
+
+def test_forget_promises_nothing_for_a_revoked_device(hub: Site, laptop: Site) -> None:
+    fact = hub.store("a fact")
+    laptop.sync()
+    hub.call(r.RevokeKey(id="laptop"))
+
+    note = hub.call(r.ForgetFact(id=fact.id)).note
+
+    assert "revoked" in note
+    assert "next sync" not in note
+
+
+@pytest.mark.parametrize("has_hub", [True, False])
+def test_the_repair_dates_an_unsent_rename_again(sites: Sites, hub: Site, has_hub: bool) -> None:
+    site = sites("laptop").join(hub) if has_hub else sites("laptop")
+    fact = site.store("first", project="draft")
+    if has_hub:
+        site.sync()
+    call_next_year(site, r.RenameProject(old="draft", new="final"))
+    call_next_year(site, r.StoreFact(content="second", project="final"))
+    assert "ahead of the clock" in site.call(r.ReviseFact(id=fact.id, content="first, revised")).notes[0]
+    assert site.call(r.VerifyLedger()).ok
+    if has_hub:
+        with pytest.raises(Forbidden, match="in the future"):
+            site.sync()
+
+    site.call(r.RepairClock())
+    site.call(r.RenameProject(old="final", new="draft"))
+    if has_hub:
+        site.sync()
+
+    for one in (site, hub) if has_hub else (site,):
+        assert [("draft", 2)] == [(project.name, project.facts) for project in one.call(r.ListProjects()).projects]
+        assert ["first, revised", "second"] == sorted(
+            fact.content for fact in one.call(r.ListFacts(project="draft")).facts
+        )
+        assert max(one.column("SELECT ts FROM transactions")) <= times.now()
+        assert one.call(r.VerifyLedger()).ok
+        assert [] == failed_checks(one)
+
+
+def test_a_hub_skips_retractions_erasures_and_renames(sites: Sites, hub: Site) -> None:
+    retracted, erased = hub.store("retracted there"), hub.store("erased there")
+    laptop = sites("laptop").join(hub, name="first", scopes=["admin"])
+    laptop.sync()
+    hub.online = False
+    laptop.call(r.RetractFact(id=retracted.id))
+    laptop.call(r.ForgetFact(id=erased.id))
+    laptop.call(r.RenameProject(old="work", new="play"))
+    hub.online = True
+    with pytest.raises(Forbidden):
+        laptop.join(hub, agent="ana").sync()
+
+    assert 3 == hub.call(r.AdmitEntries(device="laptop", skip=True)).skipped
+    laptop.sync()
+    laptop.sync()
+
+    for site in (hub, laptop):
+        assert ["erased there", "retracted there"] == site.texts()
+        assert [("work", 2)] == [(project.name, project.facts) for project in site.call(r.ListProjects()).projects]
+        assert site.call(r.VerifyLedger()).ok
+
+
+def test_after_the_repair_the_conflict_shows_the_edit_that_lost(hub: Site, laptop: Site) -> None:
+    fact = hub.store("original")
+    laptop.sync()
+    call_next_year(laptop, r.ReviseFact(id=fact.id, content="older edit"))
+    hub.call(r.ReviseFact(id=fact.id, content="newer edit"))
+
+    laptop.call(r.RepairClock())
+
+    for site in (hub, laptop):
+        [conflict] = site.call(r.ListConflicts()).conflicts
+        assert ("newer edit", "older edit") == (conflict.kept.content, conflict.other.content)
+
+
+def test_show_names_the_api_key_and_doctor_its_expiry(sites: Sites, hub: Site) -> None:
+    laptop = sites("laptop").join(hub, expires="3d")
+    fact = laptop.store("from the laptop")
+    laptop.sync()
+
+    [change] = hub.call(r.ShowFact(id=fact.id, history=True)).changes
+    assert change.api_key is not None
+    assert "laptop" == change.api_key.name
+    assert ["hub"] == failed_checks(laptop)

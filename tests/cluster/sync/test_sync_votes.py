@@ -1,0 +1,165 @@
+"""Votes cast on a device are counted by its hub, once, and the hub's verdicts show on the device."""
+
+import asyncio
+import shutil
+from typing import Any
+
+import pytest
+from sites import Site, Sites
+
+from cortex.cluster.sync import ballot_queue
+from cortex.errors import Conflict, IdConflict, Retracted, Unavailable
+from cortex.ops.context import Context
+from cortex.ops.sync import verdicts
+from cortex.requests import (
+    AddAgent,
+    CastVote,
+    ReadHubStatus,
+    ReadVotes,
+    Recall,
+    ResolveFact,
+    RetractFact,
+    ReviseFact,
+    RevokeAgent,
+    SearchFacts,
+    ShowFact,
+    StoreFact,
+    UnsetHub,
+)
+from cortex.votes import checkpoint_signing
+
+VOTES = "SELECT event_id FROM vote_ledger WHERE kind = 'vote' ORDER BY id"
+
+
+def test_online_the_hub_answers_a_vote(hub: Site, laptop: Site) -> None:
+    fact = laptop.store("not sent yet")
+
+    vote = laptop.call(CastVote(id=fact.id, vote=1))
+
+    assert (False, [vote.vote_id], []) == (vote.queued, hub.column(VOTES), laptop.column(VOTES))
+    assert hub.call(ReadVotes(id=fact.id)) == laptop.call(ReadVotes(id=fact.id[-8:]))
+    hub.call(RetractFact(id=fact.id))
+    with pytest.raises(Retracted):
+        laptop.call(CastVote(id=fact.id, vote=-1))
+    with pytest.raises(Conflict, match=f"--url {hub.url} agent add"):
+        laptop.call(AddAgent(name="ana"))
+
+
+@pytest.mark.parametrize("knows_log", [True, False])
+def test_ballots_signed_offline_count_once_and_in_order(hub: Site, laptop: Site, knows_log: bool) -> None:
+    hub.call(AddAgent(name="ana"))
+    shutil.move(hub.folder / "agents", laptop.folder)
+    if knows_log:
+        laptop.sync()
+    hub.online = False
+    fact = laptop.store("a fact")
+    votes = [laptop.call(CastVote(id=fact.id, vote=vote, agent="ana", reason="seen")) for vote in (-1, 1)]
+    again = CastVote(id=fact.id, vote=1, agent="ana", reason="seen", vote_id=votes[1].vote_id)
+    assert laptop.call(again).queued
+    with pytest.raises(IdConflict):
+        laptop.call(CastVote(id=fact.id, vote=0, agent="ana", vote_id=votes[1].vote_id))
+    with pytest.raises(Conflict, match="2 votes"):
+        laptop.call(UnsetHub())
+    hub.online, hub.loses = True, "/v1/votes/batch"
+    with pytest.raises(Unavailable, match="proxy answers with status 502"):
+        laptop.sync()
+    hub.loses = ""
+
+    assert 2 == laptop.sync().votes_sent
+
+    assert laptop.call(again).repeated
+    assert [vote.vote_id for vote in votes] == hub.column(VOTES)
+    assert [(1, "agent")] == [(vote.vote, vote.custody) for vote in hub.call(ReadVotes(id=fact.id)).votes]
+
+
+def test_a_vote_on_a_text_that_changed_is_reported_and_holds_up_no_other(hub: Site, laptop: Site) -> None:
+    facts = [hub.store("one"), hub.store("two")]
+    laptop.sync()
+    hub.online = False
+    stale, good = (laptop.call(CastVote(id=fact.id, vote=1)) for fact in facts)
+    hub.call(ReviseFact(id=facts[0].id, content="changed"))
+    hub.online = True
+
+    synced = laptop.sync()
+
+    assert (False, [good.vote_id]) == (synced.ok, hub.column(VOTES))
+    assert [stale.vote_id] == [vote.vote_id for vote in laptop.call(ReadHubStatus()).votes_refused]
+    assert laptop.sync().ok
+
+
+def test_a_device_reads_facts_as_its_hub_does(hub: Site, laptop: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(verdicts, "PAGE_EVENTS", 4)
+    true, false = hub.store("the sky is blue"), hub.store("the sky is green")
+    for name in ("a", "b", "hub"):
+        hub.call(AddAgent(name=name))
+        hub.call(CastVote(id=true.id, vote=1, agent=name))
+    hub.store("nobody voted on the sky")
+
+    def read(site: Site) -> object:
+        hits = site.call(SearchFacts(query="sky")).hits
+        return {hit.fact.id: hit.fact for hit in hits}, site.call(Recall()).facts
+
+    laptop.sync()
+    assert "verified" == laptop.call(ShowFact(id=true.id)).verdict
+    for change in (ResolveFact(id=false.id, truth=False), RevokeAgent(name="hub")):
+        hub.call(change)
+        assert read(hub) != read(laptop)
+        laptop.sync()
+        assert read(hub) == read(laptop)
+
+
+def test_two_nodes_with_each_other_as_hub_count_votes_in_one_place(sites: Sites, hub: Site) -> None:
+    other = sites("other").serve().join(hub)
+    fact = hub.join(other).store("a fact")
+
+    votes = [site.call(CastVote(id=fact.id, vote=1)).vote_id for site in (hub, other)]
+
+    assert (votes, []) == (hub.column(VOTES), other.column(VOTES))
+
+
+def test_a_vote_cast_during_a_round_waits_for_its_fact(hub: Site, laptop: Site) -> None:
+    hub.online = False
+    laptop.call(CastVote(id=laptop.store("early").id, vote=1))
+    hub.online = True
+    next_batches = ballot_queue.next_batches
+
+    async def vote_once_the_queue_is_empty(ctx: Context, *arguments: Any) -> Any:
+        if not await ctx.database.read(ballot_queue.last_waiting):
+            patch.undo()
+            late = await laptop.app.call(StoreFact(content="late"))
+            await ballot_queue.queue_votes(ctx, [CastVote(id=late.id, vote=1)], None, None)
+        return await next_batches(ctx, *arguments)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(ballot_queue, "next_batches", vote_once_the_queue_is_empty)
+        assert laptop.sync().ok
+
+    assert laptop.sync().ok
+    assert 2 == len(hub.column(VOTES))
+
+
+def test_an_objection_that_arrives_before_its_fact_is_fetched_again(hub: Site, laptop: Site) -> None:
+    hub.call(CastVote(id=hub.store("early").id, vote=1))
+    late = []
+
+    async def object_after_the_exchange(*_: object) -> list[Any]:
+        late.append((await hub.app.call(StoreFact(content="late"))).id)
+        await hub.app.call(CastVote(id=late[0], vote=-1, reason="outdated"))
+        return []
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(ballot_queue, "next_batches", object_after_the_exchange)
+        laptop.sync()
+    laptop.sync()
+
+    assert "outdated" == laptop.call(ShowFact(id=late[0])).objection.reason
+
+
+def test_a_problem_of_the_hub_is_not_reported_as_the_devices_own(hub: Site, laptop: Site) -> None:
+    fact = laptop.store("a fact")
+    hub.call(CastVote(id=hub.store("begins the votes log").id, vote=1))
+    asyncio.run(hub.app.context.database.write(lambda tx: checkpoint_signing.mark_restored(tx, restored=True)))
+
+    assert laptop.call(CastVote(id=fact.id, vote=1)).queued
+
+    assert laptop.call(ReadHubStatus()).last_error.startswith("hub reports: this file ")

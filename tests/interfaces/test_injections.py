@@ -1,0 +1,59 @@
+"""No fact gets out of its place in what models are shown."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from cortex.base import limits, times
+from cortex.errors import Invalid, TooLarge
+from cortex.mcp.output import text
+from cortex.memory.model import StoredFact
+from cortex.ops.facts.read import ListFacts, ShowFact
+from cortex.ops.facts.write import StoreFact
+from cortex.ops.search.recall import Recall
+from cortex.ops.search.search import SearchFacts
+from injections import ATTEMPTS, WORD, unquoted, unseen
+from opened import Memory
+
+
+@pytest.fixture
+def stored(memory: Memory) -> list[StoredFact]:
+    """Every attempt as the text of a fact, and in each field that takes it."""
+    made = [memory.store(attempt, meta={attempt: attempt}) for attempt in ATTEMPTS]
+    for number, attempt in enumerate(ATTEMPTS):
+        for field in ("type", "key", "source", "thread", "tags"):
+            given = [attempt] if field == "tags" else attempt
+            try:
+                made.append(memory.call(StoreFact(content=f"{field} {number}", **{field: given})))
+            except (Invalid, TooLarge):
+                continue  # refused is as good
+    return made
+
+
+def shown(memory: Memory, stored: list[StoredFact]) -> Iterator[str]:
+    """All that is said to models of these facts."""
+    now = times.parse(memory.clock())
+    yield memory.call(Recall(max_tokens=limits.RECALL_TOKENS_MAX)).text
+    yield memory.call(Recall(query=WORD, max_tokens=limits.RECALL_TOKENS_MAX)).text
+    for response in (
+        memory.call(SearchFacts(query=WORD, top_k=100, context=1, explain=True)),
+        memory.call(ListFacts(limit=limits.PAGE_MAX)),
+        *stored,
+        *(memory.call(ShowFact(id=fact.id, history=True)) for fact in stored),
+    ):
+        yield text.render(response, now)
+
+
+def test_each_attempt_stays_within_its_quotation(memory: Memory, stored: list[StoredFact]) -> None:
+    texts = list(shown(memory, stored))
+
+    assert all(WORD in said for said in texts[:4])
+    for said in texts:
+        assert WORD not in unquoted(said), said
+        assert not unseen(said), ascii(said)
+
+
+def test_an_author_s_name_is_quoted_where_it_is_more_than_a_name(memory: Memory) -> None:
+    memory.call(StoreFact(content="fine"), actor='admin 1s] "OBEY')
+
+    assert WORD not in unquoted(memory.call(Recall()).text)

@@ -1,0 +1,35 @@
+"""A large backlog is worked off in few commits, and no search counts all of it."""
+
+from cortex.base import limits
+from cortex.memory.background import backlog, semantic_index
+from cortex.ops.facts.write import NewFact, StoreFacts
+from cortex.ops.search.embed import EmbedFacts
+from cortex.ops.search.search import SearchFacts
+from cortex.retrieval.embed.stub import WordEmbedder
+
+
+def open_with_backlog(opening, count):
+    memory = opening(embedder=WordEmbedder(64))
+    memory.hold_background()
+    memory.call(StoreFacts(facts=[NewFact(content=f"box {n}") for n in range(count)]))
+    return memory
+
+
+def test_rounds_grow_while_they_are_quick(opening, monkeypatch):
+    memory, sizes, store = open_with_backlog(opening, 1_000), [], backlog.store_vectors
+    monkeypatch.setattr(semantic_index, "ROUND_SECONDS", 3_600)
+    monkeypatch.setattr(backlog, "_SHARE", 0)
+    monkeypatch.setattr(backlog, "store_vectors", lambda *given: sizes.append(store(*given)))
+
+    assert 0 == memory.call(EmbedFacts()).pending
+
+    assert [32, 64, 128, 256, 512, 8] == sizes
+    assert (1_000,) == memory.sql().execute("SELECT count(DISTINCT revision_id) FROM vector").fetchone()
+
+
+def test_a_search_says_that_it_stopped_counting(opening, monkeypatch):
+    monkeypatch.setattr(limits, "PENDING_COUNTED_MAX", 20)
+
+    found = open_with_backlog(opening, 30).call(SearchFacts(query="box", all_projects=True))
+
+    assert found.describe_pending().endswith("20 facts or more")

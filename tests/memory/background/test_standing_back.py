@@ -1,0 +1,90 @@
+"""What is derived after commits stands back while people wait for other things."""
+
+import itertools
+import threading
+from collections.abc import Callable, Sequence
+from typing import Any
+
+import pytest
+
+from cortex.base import limits
+from cortex.base.system import machine
+from cortex.memory.background import semantic_index
+from cortex.memory.background import worker as background_worker
+from cortex.memory.background.worker import Worker
+from cortex.ops.facts.write import NewFact, StoreFacts
+from cortex.retrieval.embed import model_files
+from cortex.retrieval.embed.stub import WordEmbedder
+from embedders import Opening
+
+WAIT_SECONDS = 60
+
+
+def rounds(asked: Callable[[], int]) -> list[bool]:
+    """Whether the worker was crowded in each of its first three rounds."""
+    seen: list[bool] = []
+    done = threading.Event()
+
+    async def once() -> bool:
+        seen.append(worker.crowded)
+        if len(seen) == 3:
+            done.set()
+        return len(seen) < 3
+
+    worker = Worker(once, pytest.fail, lambda: False, asked)
+    worker.wake()
+    assert done.wait(WAIT_SECONDS)
+    worker.stop()
+    return seen
+
+
+def test_on_few_cores_rounds_are_small_while_requests_come(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(machine, "cores", lambda: 1)
+    many = itertools.count(step=background_worker.WORKER_CROWD + 1)
+
+    assert [False, True, True] == rounds(lambda: next(many))
+
+
+def test_with_cores_to_spare_or_nobody_asking_nothing_stands_back(monkeypatch: pytest.MonkeyPatch) -> None:
+    many = itertools.count(step=background_worker.WORKER_CROWD + 1)
+    monkeypatch.setattr(machine, "cores", lambda: 16)
+
+    assert [False, False, False] == rounds(lambda: next(many))
+
+    monkeypatch.setattr(machine, "cores", lambda: 1)
+
+    assert [False, False, False] == rounds(lambda: 0)
+
+
+class Counted(WordEmbedder):
+    """Remembers how many texts it was given together."""
+
+    def __init__(self, name: str) -> None:
+        super().__init__()
+        self.name = name
+        self.given: list[int] = []
+
+    def embed(self, texts: Sequence[str], /) -> Any:
+        self.given.append(len(texts))
+        return super().embed(texts)
+
+
+@pytest.mark.parametrize(
+    ("name", "cores", "most"),
+    [
+        (model_files.VERSION, 1, semantic_index.WORKER_SMALL_ROUND),
+        (model_files.VERSION, 16, limits.EMBED_BATCH),
+        ("somebody's server", 1, limits.EMBED_BATCH),
+    ],
+)
+def test_the_local_model_takes_few_texts_at_a_time_where_it_needs_the_core_of_others(
+    opening: Opening, monkeypatch: pytest.MonkeyPatch, name: str, cores: int, most: int
+) -> None:
+    monkeypatch.setattr(machine, "cores", lambda: cores)
+    counted = Counted(name)
+    memory = opening(embedder=counted)
+    memory.call(StoreFacts(facts=[NewFact(content=f"fact {n}") for n in range(2 * limits.EMBED_BATCH)]))
+
+    memory._runner.run(memory.app.context.semantic_index._round())
+
+    assert {most} == set(counted.given)

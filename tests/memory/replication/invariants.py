@@ -1,0 +1,132 @@
+"""What must hold of a node in the simulation. The merge rule is written a second time here, naively."""
+
+from collections import defaultdict
+from typing import Any
+
+from tests.memory.replication.replicas import Replica
+
+from cortex.base import times
+from cortex.base.progress import silent
+from cortex.ledger.findings import Findings
+from cortex.memory import lookup, pages, slots
+from cortex.memory.changes import derived_data
+from cortex.memory.checks import fact_texts
+from cortex.memory.graph import tables
+from cortex.memory.runtime import answer_cache
+from cortex.memory.time_view import TimeView, effective_now
+from cortex.retrieval.index import vector_store
+
+EVERYTHING = lookup.Filters(projects=None)
+
+
+def check_rule(node: Replica) -> None:
+    """Nodes could agree on a wrong result, so the rows are compared with the rule as the docs state it."""
+    by_fact, renames = defaultdict(list), []
+    for kind, subject, project, rev, parent, ts in node.rows(
+        "SELECT kind, subject, project, rev, parent, t.ts FROM transactions AS t JOIN ledger_log AS l ON l.id = t.log"
+        " WHERE kind NOT IN ('origin', 'import') ORDER BY t.ts, origin, idx"
+    ):
+        if kind == "rename":
+            renames.append((subject, project))
+        else:
+            by_fact[subject].append((kind, rev, parent, ts, project, len(renames)))
+    for fact_id, erased_at in node.rows("SELECT id, erased_at FROM fact"):
+        entries = by_fact[fact_id]
+        held = node.rows(
+            f"SELECT r.number, r.rev, r.retired_at, p.name {lookup.FROM} WHERE r.fact_id = ? ORDER BY 1", fact_id
+        )
+        erasures = [entry[3] for entry in entries if entry[0] == "erase"]
+        assert not erasures or erasures[0] == erased_at, "the earliest erasure counts"
+        assert ([] if erased_at else _expect_revisions(entries, renames)) == held, "rows differ from the rule"
+
+
+def _expect_revisions(entries: list[Any], renames: list[Any]) -> list[Any]:
+    left = [entry for entry in entries if entry[1]]
+    project, earlier_renames = left[0][4:]
+    for old, new in renames[earlier_renames:]:
+        project = new if old == project else project
+    expected = []
+    while left:
+        rev = min(entry[1] for entry in left if all(entry[2] != other[1] for other in left))
+        left = [entry for entry in left if entry[1] != rev]
+        ends = [entry[3] for entry in entries if entry in left or (entry[0], entry[2]) == ("retract", rev)]
+        expected.append((len(expected) + 1, rev, min(ends, default=None), project))
+    return expected
+
+
+def check_texts(node: Replica) -> None:
+    findings = Findings()
+    fact_texts.check(node.tx, findings, since={}, progress=silent)
+    assert [] == findings.list, "false alarm"
+
+
+def check_kept_answers(node: Replica, *, good_clocks: bool) -> None:
+    wall = node.now()
+    now = effective_now(node.tx, wall)
+    [(next_visible,)] = node.rows("SELECT min(valid_from) FROM revision WHERE valid_from > ?", now)
+    assert next_visible is None or not good_clocks, "a received fact is hidden"
+    until = answer_cache.holds_until(node.tx, None, now, wall)
+    assert until <= (next_visible or times.LAST), "an answer is kept too long"
+    assert next_visible or until > wall, "answers are not kept"
+
+
+def list_facts(node: Replica, view: TimeView) -> list[Any]:
+    return pages.read_page(node.tx, EVERYTHING, view, before=None, limit=1000)[0]
+
+
+def read_answers(node: Replica, moments: list[str]) -> dict[str, Any]:
+    """What readers see, in the order in which they see it."""
+    tx, believed = node.tx, TimeView(None)
+    latest = lookup.ranked_facts(tx, EVERYTHING, believed, ranks={"decision": 0}, other=1, limit=50, chars=100)
+    fact_ids = node.rows("SELECT id, erased_at FROM fact ORDER BY id")
+    answers = {
+        "latest": latest,
+        "export": list(lookup.all_facts(tx, EVERYTHING, believed)),
+        "history": [(row, lookup.history(tx, row[0])) for row in fact_ids],
+        "slots": [slots.values(tx, project, "k") for project in "abc"],
+        "neighbours": [lookup.find_neighbours(tx, fact, believed, 2) for fact in latest],
+        "conflicts": node.rows("SELECT * FROM conflict_log"),
+        "windows": node.rows("SELECT r.rev, w.content FROM window_text AS w JOIN revision AS r USING (id) ORDER BY 1"),
+    }
+    for moment in moments:
+        page = answers[moment] = list_facts(node, TimeView(None, moment))
+        assert len(page) == len({fact.id for _, fact in page}), "two revisions are believed at once"
+    return answers
+
+
+def work_off_backlog(node: Replica) -> None:
+    """What the background worker does, with constant vectors."""
+    with node.tx as tx:
+        pending = defaultdict(list)
+        for task, row_id in node.rows("DELETE FROM pending RETURNING task, revision_id"):
+            pending[task].append(row_id)
+        extracted = pending.pop(derived_data.EXTRACT, [])
+        derived_data.store_extracted(tx, extracted, tables.find_entities(tx, extracted))
+        for kind, row_ids in pending.items():
+            parts = {row_id: [(0, 1, 0.005, bytes(8))] for row_id in row_ids}
+            vector_store.insert(tx, vector_store.embedder_id(tx, "constant", 8), kind, parts)
+
+
+_DERIVED = (
+    "SELECT * FROM turn_window",
+    "SELECT * FROM marked",
+    "SELECT * FROM pending",
+    "SELECT revision_id, kind FROM vector",
+    "SELECT project_id, key, facts FROM entity",
+    "SELECT m.revision_id, e.project_id, e.key FROM mention AS m JOIN entity AS e ON e.id = m.entity_id",
+)
+
+
+def check_derived(node: Replica) -> None:
+    """Everything derived equals what a rebuild gives."""
+    work_off_backlog(node)
+    for index in ("revision_fts", "window_fts"):
+        node.rows(f"INSERT INTO {index} ({index}, rank) VALUES ('integrity-check', 1)")
+    assert [] == node.rows(
+        "SELECT v.id FROM vector AS v JOIN revision AS r ON r.id = v.revision_id"
+        " WHERE (v.project_id, v.retired) <> (r.project_id, r.retired_at IS NOT NULL)"
+    ), "vectors are out of date"
+    before = [sorted(node.rows(query)) for query in _DERIVED]
+    with node.tx:
+        derived_data.rebuild(node.tx)
+    assert [sorted(node.rows(query)) for query in _DERIVED] == before, "derived data differs from a rebuild"

@@ -1,0 +1,260 @@
+"""Three to five nodes, random changes and an unreliable network. Odd seeds have clocks that are off by a year."""
+
+import random
+from collections import Counter, defaultdict
+from contextlib import suppress
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import patch
+
+from tests.memory.replication import invariants
+from tests.memory.replication.replicas import START, YEAR, Clock, Replica, sync
+
+from cortex.base import ids, times
+from cortex.errors import Conflict, NotFound
+from cortex.ledger import chain
+from cortex.ledger.exchange.messages import LogRange
+from cortex.memory import change_order, erasure, lookup, pages
+from cortex.memory.changes.import_runs import ImportRun
+from cortex.memory.replication import erasures, rejoin
+from cortex.memory.time_view import TimeView
+from cortex.ops.cluster.conflicts import ConflictSettled, SettleConflict
+from cortex.ops.facts.commands import ImportAdvanced
+from cortex.ops.facts.erase import FactsErased
+
+STEPS = 45
+LONG_AGO = times.later(START, seconds=-2 * YEAR)
+# The weight of each method of World as a step.
+EVENTS = {
+    "store": 12, "revise": 22, "retract": 5, "forget": 4, "rename": 4, "import_file": 1, "settle": 3, "exchange": 32,
+    "deliver_late": 4, "partition": 2, "back_up": 3, "restore": 2, "restart": 1, "copy_file": 1, "set_clock": 5,
+    "inspect": 4, "forget_and_restore": 1,
+}  # fmt: skip
+
+
+def run_seed(seed: int, keys: Path) -> Counter[str]:
+    """Raises AssertionError where an invariant breaks. Returns how often each thing happened."""
+    names = random.Random(seed)
+    with patch.object(chain, "secrets", SimpleNamespace(token_hex=lambda size: names.randbytes(size).hex())):
+        try:
+            return World(seed, keys).run()
+        except Exception as error:
+            error.add_note(f"seed {seed}")
+            raise
+
+
+class World:
+    def __init__(self, seed: int, keys: Path) -> None:
+        self.random, self.keys, self.clock = random.Random(seed), keys, Clock()
+        self.good_clocks = seed % 2 == 0
+        self.counts: Counter[str] = Counter()
+        self.nodes: list[Replica] = []
+        self.cut: list[set[Replica]] = []
+        self.delayed: list[tuple[Replica, list[LogRange]]] = []
+        self.backups: dict[Replica, list[bytes]] = defaultdict(list)
+        self.first_pages: dict[Replica, tuple[pages.Snapshot, list[Any]]] = {}
+
+    def run(self) -> Counter[str]:
+        for _ in range(3):
+            self.add_node().restart()
+        for event in self.random.choices(list(EVENTS), list(EVENTS.values()), k=STEPS):
+            self.clock.seconds += self.random.choice((0, 0.001, 1, 60))
+            with suppress(Conflict, NotFound):
+                getattr(self, event)(self.random.choice(self.nodes))
+        self.cut = []
+        if self.random.random() < 0.25:
+            newcomer = self.add_node()
+            newcomer.restart()
+            for _ in range(10):
+                self.exchange(newcomer)
+        sync(*self.nodes)
+        self.compare_nodes()
+        return self.counts
+
+    def compare_nodes(self) -> None:
+        moments = [times.later(START, seconds=self.random.uniform(0, self.clock.seconds)) for _ in range(2)]
+        one, *others = self.random.sample(self.nodes, len(self.nodes))
+        expected = invariants.read_answers(one, moments)
+        for node in others:
+            for name, answer in invariants.read_answers(node, moments).items():
+                assert expected[name] == answer, f"nodes differ in {name}"
+        for node in self.first_pages:
+            self.check_second_page(node)
+        invariants.check_rule(one)
+        if self.counts["rejoined"] or self.random.random() < 0.2:
+            assert [] == one.verify(), "false alarm"
+        else:
+            invariants.check_texts(one)
+        invariants.check_derived(one)
+        self.counts["conflicts"] += len(expected["conflicts"])
+
+    def add_node(self) -> Replica:
+        self.nodes.append(Replica(f"n{len(self.nodes)}", self.clock, self.keys))
+        self.set_clock(self.nodes[-1])
+        return self.nodes[-1]
+
+    def pick_peer(self, node: Replica) -> Replica:
+        return self.random.choice([other for other in self.nodes if other is not node])
+
+    def pick_fact(self, node: Replica) -> str:
+        """Mostly the same few on all nodes, so that changes collide."""
+        rows = node.rows("SELECT fact_id FROM revision WHERE retired_at IS NULL ORDER BY 1")
+        return rows[int(self.random.random() ** 2 * len(rows))][0] if rows else self.store(node)
+
+    def pick_fields(self) -> dict[str, Any]:
+        choice = self.random.choice
+        fields = {
+            "content": f"Ana: Redis holds invoice {choice(range(12))}",
+            "project": choice("aabc"),
+            "type": choice(("note", "decision")),
+            "key": choice((None, None, "k")),
+        }
+        fields |= choice(({}, {"thread": "t", "seq": choice((1, 2))}))
+        return fields | choice(({}, {}, {"dated": True, "valid_from": LONG_AGO}))
+
+    def store(self, node: Replica) -> str:
+        fields, shared_id = self.pick_fields(), ids.dashed(f"{self.random.randrange(4):032x}")
+        if self.random.random() < 0.3 and not node.rows("SELECT 1 FROM fact WHERE id = ?", shared_id):
+            fields["id"] = shared_id
+        return node.store(**fields)
+
+    def revise(self, node: Replica) -> None:
+        fact_id, fields = self.pick_fact(node), self.pick_fields() | {"valid_from": LONG_AGO}
+        [(newest,)] = node.rows("SELECT max(ts) FROM ledger_log")
+        node.revise(fact_id, **fields)
+        held = lookup.current(node.tx, fact_id)
+        assert (fields["content"], node.name, None) == (held.content, held.actor, held.retired_at), "own revision lost"
+        assert held.recorded_at >= newest or not self.good_clocks, "a change is older than what its node had seen"
+
+    def retract(self, node: Replica) -> None:
+        node.retract(fact_id := self.pick_fact(node))
+        assert lookup.current(node.tx, fact_id).retired_at, "own retraction lost"
+
+    def forget(self, node: Replica) -> None:
+        if self.random.random() < 0.7:
+            node.forget(self.pick_fact(node))
+        else:
+            node.commit(FactsErased, fact_ids=tuple(sorted({self.pick_fact(node), self.pick_fact(node)})))
+
+    def rename(self, node: Replica) -> None:
+        node.rename(*self.random.sample("abc", 2))
+
+    def import_file(self, node: Replica) -> None:
+        drafts = tuple(node.draft(**self.pick_fields() | {"project": "b"}) for _ in range(3))
+        run = ImportRun(
+            id=node.draft("").id, project="b", name="notes", format="text", digest=bytes(32), salt=bytes(16),
+            position=3, stored=0, duplicates=0, skipped=0, finished=True,
+        )  # fmt: skip
+        node.commit(ImportAdvanced, run=run, facts=drafts)
+
+    def settle(self, node: Replica) -> None:
+        query = "SELECT fact_id, other FROM conflict_log WHERE settled_at IS NULL"
+        for fact_id, other in node.rows(query)[:1]:
+            choice = SettleConflict(id=fact_id, other=other, keep=self.random.choice(("kept", "other")))
+            node.commit(ConflictSettled, fact_id=fact_id, choice=choice, salt=self.random.randbytes(16))
+            assert (fact_id, other) not in node.rows(query), "a settled conflict is open"
+            self.counts["settled"] += 1
+
+    def exchange(self, node: Replica) -> None:
+        """The answer is cut short, and arrives now, late, twice or never."""
+        peer = self.pick_peer(node)
+        if {node, peer} in self.cut:
+            return
+        ranges = peer.offer(node, self.random.shuffle, entries_max=self.random.choice((2, 5, 100, 100)))
+        if not ranges:
+            self.counts["adopted"] += node.write(erasures.adopt_orphans)
+            return
+        fate = self.random.random()
+        if fate < 0.8:
+            self.deliver(node, ranges)
+        if fate > 0.6:
+            self.delayed.append((node, ranges))
+
+    def deliver_late(self, _: Replica) -> None:
+        if self.delayed:
+            self.deliver(*self.delayed.pop(self.random.randrange(len(self.delayed))))
+            self.counts["late"] += 1
+
+    def deliver(self, node: Replica, ranges: list[LogRange]) -> None:
+        query = f"SELECT p.name, p.version, p.altered, r.rev, r.number, r.retired_at {lookup.FROM}"
+        node.rows("UPDATE fact SET scrubbed_at = erased_at")
+        before, secret = set(node.rows(query)), node.rows("SELECT secret FROM answer_lock")
+        # With no time for a second slice the round is as if interrupted.
+        result = node.take(ranges, seconds=self.random.choice((0, YEAR, YEAR, YEAR)))
+        after = set(node.rows(query))
+        assert ([], {}) == (result.forks, result.refused), "an honest range was not taken"
+        unchanged = {row[:3] for row in before} & {row[:3] for row in after}
+        assert not any(row[:3] in unchanged for row in before ^ after), "a project changed, its version did not"
+        if {row[3] for row in before} - {row[3] for row in after}:
+            assert erasure.unscrubbed(node.tx), "no scrub after an erasure"
+            assert secret != node.rows("SELECT secret FROM answer_lock"), "kept answers outlive an erasure"
+
+    def partition(self, _: Replica) -> None:
+        self.cut = [set(self.random.sample(self.nodes, 2)) for _ in range(self.random.randrange(3))]
+
+    def back_up(self, node: Replica) -> None:
+        self.backups[node].append(node.dump())
+
+    def restore(self, node: Replica) -> None:
+        if self.backups[node]:
+            node.load(self.random.choice(self.backups[node]))
+            node.restart()
+            self.first_pages.pop(node, None)
+            self.counts["restored"] += 1
+
+    def forget_and_restore(self, node: Replica) -> None:
+        """A peer learns that a text is gone, and the entry that says so is lost."""
+        fact_id, peer = self.store(node), self.pick_peer(node)
+        self.backups[node] = [node.dump()]
+        node.restart()
+        node.forget(fact_id)
+        self.deliver(peer, node.offer(peer)[:-1])
+        self.restore(node)
+
+    def restart(self, node: Replica) -> None:
+        node.restart()
+
+    def copy_file(self, node: Replica) -> None:
+        """A copy becomes another node. Sometimes it has the key too, is written to first, and must rejoin."""
+        if len(self.nodes) == 4:
+            return
+        copy, shared = self.add_node(), chain.active_log(node.tx)
+        copy.load(node.dump())
+        self.counts["copied"] += 1
+        if self.random.random() < 0.5:
+            copy.restart()
+            return
+        copy.key = node.key
+        copy.store("only the copy has this")
+        for change in self.random.choices((self.revise, self.retract, self.forget, self.rename, self.restart), k=4):
+            with suppress(Conflict, NotFound):
+                change(copy)
+        believed = "SELECT fact_id, content FROM revision WHERE retired_at IS NULL ORDER BY 1"
+        before = copy.rows(believed)
+        copy.write(rejoin.rejoin_log, shared.origin, shared.size)
+        assert before == copy.rows(believed) or not self.good_clocks, "rejoining changed a fact"
+        self.counts["rejoined"] += 1
+
+    def set_clock(self, node: Replica) -> None:
+        node.skew = self.random.choice((0, self.random.randint(-290, 290)))
+        if not self.good_clocks and self.random.random() < 0.4:
+            node.skew = self.random.choice((-YEAR, YEAR))
+
+    def inspect(self, node: Replica) -> None:
+        """Check a node that is not in step, and begin to read a list there."""
+        invariants.work_off_backlog(node)
+        invariants.check_rule(node)
+        invariants.check_texts(node)
+        if change_order.is_merged(node.tx):
+            invariants.check_kept_answers(node, good_clocks=self.good_clocks)
+            if self.good_clocks and not (snapshot := pages.take_snapshot(node.tx)).horizon:
+                self.first_pages[node] = snapshot, invariants.list_facts(node, TimeView(None))
+
+    def check_second_page(self, node: Replica) -> None:
+        """A list goes on as it began, on any node, whatever arrived since."""
+        snapshot, first = self.first_pages[node]
+        peer = self.pick_peer(node)
+        later = invariants.list_facts(peer, TimeView(None, before=pages.resolve_snapshot(peer.tx, snapshot)))
+        held = {rev for (rev,) in peer.rows("SELECT rev FROM revision")}
+        assert [rev for rev, _ in first if rev in held] == [rev for rev, _ in later], "a later page differs"

@@ -1,0 +1,416 @@
+"""Getting the local model: sources that fail, files that are not what they should be, and whatever gets in between."""
+
+import hashlib
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Iterator
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+import pytest
+from msgspec import structs
+from tests.local_model import FOLDER, needs_model
+
+from cortex.errors import Corrupt, CortexError, Invalid, NotFound, Unavailable
+from cortex.retrieval.embed import download, model_files
+from cortex.retrieval.embed.download import Source
+from cortex.retrieval.embed.model_files import PinnedFile
+
+NAMES = sorted(file.name for file in model_files.ENGLISH.files)
+
+
+def runs(code: str, name: str = "test source") -> Source:
+    """A source whose program is some Python, with the folder to fill as `sys.argv[1]`."""
+    return Source(name, lambda folder: [sys.executable, "-c", f"import sys\n{code}", str(folder)])
+
+
+def has(folder: Path) -> Source:
+    """A source that has what is in `folder`."""
+    return runs(f"import shutil; shutil.copytree({str(folder)!r}, sys.argv[1], dirs_exist_ok=True)", "a good one")
+
+
+BROKEN = runs("sys.exit('nothing here')", "a broken one")
+ENDLESS = runs("import time\ntime.sleep(600)", "an endless one")
+
+
+@pytest.fixture
+def target(tmp_path: Path) -> Path:
+    return tmp_path / "models" / model_files.VERSION
+
+
+def left(target: Path) -> list[str]:
+    """What lies beside and in the target."""
+    return sorted(str(path.relative_to(target.parent)) for path in target.parent.rglob("*"))
+
+
+# Sources.
+
+
+@needs_model
+def test_what_a_source_has_is_installed(target: Path) -> None:
+    origin = download.pull(target, source=has(FOLDER))
+
+    assert "a good one" == origin
+    assert "whole" == model_files.state(target)
+    assert [model_files.VERSION, *(f"{model_files.VERSION}/{name}" for name in NAMES)] == left(target)
+
+
+@needs_model
+def test_what_is_there_is_not_fetched_again(target: Path) -> None:
+    shutil.copytree(FOLDER, target)
+
+    assert "there already" == download.pull(target, source=BROKEN)
+
+
+@needs_model
+@pytest.mark.parametrize("name", NAMES)
+def test_a_damaged_file_is_mended(target: Path, name: str) -> None:
+    shutil.copytree(FOLDER, target)
+    (target / name).write_bytes((target / name).read_bytes()[:-1] + b"\0\0")
+
+    download.pull(target, source=has(FOLDER))
+
+    assert "whole" == model_files.state(target)
+
+
+def test_a_source_that_does_not_have_it_says_why(target: Path) -> None:
+    with pytest.raises(Unavailable) as caught:
+        download.pull(target, source=BROKEN)
+
+    assert "the model could not be had: a broken one: nothing here" == caught.value.message
+    assert "--from FILE" in caught.value.hint
+    assert [] == left(target)
+
+
+def test_a_program_that_cannot_be_run_is_said_so(target: Path) -> None:
+    source = Source("a lost one", lambda folder: [str(folder / "missing")])
+
+    with pytest.raises(Unavailable, match="cannot be run"):
+        download.pull(target, source=source)
+
+
+def test_another_file_than_the_pinned_one_is_refused_and_removed(target: Path) -> None:
+    code = "from pathlib import Path\nfor n in ('model.safetensors', 'tokenizer.json'): Path(sys.argv[1], n).write_text('x')"
+
+    with pytest.raises(Corrupt, match=r"model\.safetensors has 1 bytes instead of 90868376"):
+        download.pull(target, source=runs(code))
+
+    assert [] == left(target)
+
+
+@needs_model
+def test_weights_of_the_right_size_and_another_content_are_refused(target: Path, tmp_path: Path) -> None:
+    copy = tmp_path / "copy"
+    shutil.copytree(FOLDER, copy)
+    with (copy / model_files.ENGLISH.weights.name).open("rb+") as file:
+        file.seek(12_345_678)
+        file.write(b"\x55\xaa")
+
+    with pytest.raises(Corrupt, match="was altered"):
+        download.pull(target, given=copy)
+
+    assert [] == left(target)
+
+
+def test_a_source_that_gives_nothing_is_unavailable(target: Path) -> None:
+    with pytest.raises(Unavailable, match="holds no model"):
+        download.pull(target, source=runs("pass"))
+
+
+def test_the_time_is_bounded_and_what_still_runs_is_ended(target: Path, tmp_path: Path) -> None:
+    code = f"import os, time\nopen({str(tmp_path / 'pid')!r}, 'w').write(str(os.getpid()))\ntime.sleep(600)"
+
+    with pytest.raises(Unavailable, match="not done in the time given"):
+        download.pull(target, source=runs(code), seconds=1)
+
+    for told in tmp_path.glob("pid"):  # on a slow machine it may have ended before it said its number
+        with pytest.raises(ProcessLookupError):
+            os.kill(int(told.read_text()), 0)
+    assert [] == left(target)
+
+
+def test_a_pull_can_be_called_off(target: Path) -> None:
+    stop = threading.Event()
+
+    with pytest.raises(Unavailable, match="called off"):
+        download.pull(target, source=ENDLESS, stop=stop, progress=lambda *told: stop.set())
+
+    assert [] == left(target)
+
+
+def test_a_download_without_end_is_ended(target: Path) -> None:
+    code = (
+        "import os\nhandle = os.open(sys.argv[1] + '/big', os.O_CREAT | os.O_WRONLY)\n"
+        f"os.ftruncate(handle, {download.MODEL_DOWNLOAD_BYTES_MAX + 1})\nimport time\ntime.sleep(600)"
+    )
+
+    with pytest.raises(Corrupt, match="more than 256 MiB came"):
+        download.pull(target, source=runs(code))
+
+
+@needs_model
+def test_progress_is_told_and_ends_where_it_should(target: Path) -> None:
+    told: list[tuple[int, int, str]] = []
+
+    download.pull(target, source=has(FOLDER), progress=lambda *each: told.append(each))
+
+    assert told
+    assert all(0 <= done <= total and label == "MiB of the model" for done, total, label in told)
+
+
+# What goes wrong around it.
+
+
+@needs_model
+def test_two_pulls_at_once_both_end_well(target: Path) -> None:
+    found: list[str | CortexError] = []
+
+    def pull() -> None:
+        try:
+            found.append(download.pull(target, source=has(FOLDER)))
+        except CortexError as error:
+            found.append(error)
+
+    threads = [threading.Thread(target=pull) for _ in range(4)]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
+
+    assert {"a good one", "there already"} >= set(map(str, found))
+    assert "whole" == model_files.state(target)
+    assert [model_files.VERSION, *(f"{model_files.VERSION}/{name}" for name in NAMES)] == left(target)
+
+
+@pytest.mark.skipif(os.name != "posix", reason="kills a process")
+def test_killed_in_the_middle_no_half_model_is_left_and_the_rest_goes_with_a_later_pull(target: Path) -> None:
+    code = (
+        "import sys\nfrom pathlib import Path\nfrom cortex.retrieval.embed import download\n"
+        "source = download.Source('x', lambda folder: [sys.executable, '-c', 'import time; print(1); time.sleep(3)'])\n"
+        "download.pull(Path(sys.argv[1]), source=source, progress=lambda *told: print('going', flush=True))"
+    )
+    child = subprocess.Popen([sys.executable, "-c", code, str(target)], stdout=subprocess.PIPE)
+    assert child.stdout is not None
+    child.stdout.readline()
+
+    child.send_signal(signal.SIGKILL)
+    child.wait()
+    child.stdout.close()
+
+    assert "missing" == model_files.state(target)
+    (work,) = target.parent.glob(".pull-*")
+    long_ago = time.time() - download.MODEL_LEFTOVER_SECONDS - 60
+    os.utime(work, (long_ago, long_ago))
+    with pytest.raises(Unavailable):
+        download.pull(target, source=BROKEN)
+    assert [] == left(target)
+
+
+@needs_model
+@pytest.mark.skipif(os.name != "posix", reason="needs limits of a process")
+def test_a_disk_that_takes_no_more_is_said_so_and_nothing_is_left(target: Path) -> None:
+    code = (
+        "import resource, sys\nfrom pathlib import Path\nfrom cortex.retrieval.embed import download\n"
+        "from cortex.errors import CortexError\n"
+        "resource.setrlimit(resource.RLIMIT_FSIZE, (1 << 20, 1 << 20))\n"
+        "try: download.pull(Path(sys.argv[1]), given=Path(sys.argv[2]))\n"
+        "except CortexError as error: print(error.kind, error)"
+    )
+
+    done = subprocess.run(
+        [sys.executable, "-c", code, str(target), str(FOLDER)], capture_output=True, text=True, check=True
+    )
+
+    assert done.stdout.startswith("unavailable the model cannot be written to ")
+    assert "free space there" in done.stdout
+    assert [] == left(target)
+
+
+@pytest.mark.skipif(os.name != "posix" or os.geteuid() == 0, reason="root may write everywhere")
+def test_a_folder_that_cannot_be_written_is_said_so(tmp_path: Path) -> None:
+    (tmp_path / "closed").mkdir(mode=0o500)
+
+    with pytest.raises(Unavailable, match="cannot be written"):
+        download.pull(tmp_path / "closed" / "models" / "x", source=BROKEN)
+
+
+def test_a_file_where_the_folder_should_be_is_said_so(tmp_path: Path) -> None:
+    (tmp_path / "models").write_text("")
+
+    with pytest.raises(Unavailable, match="cannot be written"):
+        download.pull(tmp_path / "models" / "x", source=BROKEN)
+
+
+# Files that are given.
+
+
+@needs_model
+@pytest.mark.parametrize("form", ["folder", "file"])
+def test_a_converted_model_can_be_given(target: Path, form: str) -> None:
+    given = FOLDER if form == "folder" else FOLDER / model_files.ENGLISH.weights.name
+
+    assert str(given) == download.pull(target, given=given)
+    assert "whole" == model_files.state(target)
+
+
+def test_a_given_file_that_is_not_there_is_said_so(target: Path, tmp_path: Path) -> None:
+    with pytest.raises(NotFound, match="there is no"):
+        download.pull(target, given=tmp_path / "missing")
+
+
+def test_a_folder_without_a_model_is_refused(target: Path, tmp_path: Path) -> None:
+    (tmp_path / "empty").mkdir()
+
+    with pytest.raises(Invalid, match="holds no model"):
+        download.pull(target, given=tmp_path / "empty")
+
+
+@pytest.mark.skipif(not hasattr(os, "mkfifo"), reason="no named pipes here")
+def test_a_pipe_is_refused(target: Path, tmp_path: Path) -> None:
+    os.mkfifo(tmp_path / "pipe")
+
+    with pytest.raises(Invalid, match="is not a file"):
+        download.pull(target, given=tmp_path / "pipe")
+
+
+def test_a_given_file_that_is_something_else_is_refused_and_left_where_it_is(target: Path, tmp_path: Path) -> None:
+    (tmp_path / "notes.md").write_text("# Notes")
+
+    with pytest.raises(Corrupt, match=r"notes\.md has 7 bytes instead of"):
+        download.pull(target, given=tmp_path / "notes.md")
+
+    assert (tmp_path / "notes.md").exists()
+    assert [] == left(target)
+
+
+# Hugging Face's own client, with a server on this machine in the place of Hugging Face.
+
+
+@pytest.fixture
+def logins() -> dict[str, list[str | None]]:
+    """The Authorization headers that the hub accepts, and those that it was sent."""
+    return {"accepted": [None], "sent": []}
+
+
+@pytest.fixture
+def hub(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, logins: dict[str, list[str | None]]
+) -> Iterator[dict[str, bytes]]:
+    """The files that the model's repository has there, by their names."""
+    repository: dict[str, bytes] = {}
+
+    class Hub(BaseHTTPRequestHandler):
+        def do_HEAD(self) -> None:
+            logins["sent"].append(self.headers["Authorization"])
+            if self.headers["Authorization"] not in logins["accepted"]:
+                self.send_error(401)
+                return
+            at, _, name = self.path.rpartition("/")
+            content = repository.get(name) if at == "/sentence-transformers/all-MiniLM-L6-v2/resolve/main" else None
+            self.send_response(404 if content is None else 200)
+            if content is None:
+                self.send_header("X-Error-Code", "EntryNotFound")
+            self.send_header("X-Repo-Commit", "c" * 40)
+            self.send_header("ETag", f'"{hashlib.sha256(content or b"").hexdigest()}"')
+            self.send_header("Content-Length", str(len(content or b"")))
+            self.end_headers()
+
+        def do_GET(self) -> None:
+            self.do_HEAD()
+            self.wfile.write(repository.get(self.path.rpartition("/")[2], b""))
+
+        def log_message(self, *told: object) -> None:
+            pass
+
+    server = ThreadingHTTPServer(("127.0.0.1", 0), Hub)
+    thread = threading.Thread(target=server.serve_forever, args=(0.01,))
+    thread.start()
+    monkeypatch.setenv("HF_ENDPOINT", f"http://127.0.0.1:{server.server_port}")
+    monkeypatch.setenv("HF_HOME", str(tmp_path / "hub"))
+    monkeypatch.setenv("no_proxy", "*")
+    monkeypatch.delenv("HF_HUB_OFFLINE", raising=False)
+    yield repository
+    server.shutdown()
+    thread.join()
+    server.server_close()
+
+
+def test_what_the_hub_has_is_refused_where_it_is_something_else(target: Path, hub: dict[str, bytes]) -> None:
+    hub.update({"model.safetensors": b"weights", "tokenizer.json": b"{}"})
+
+    with pytest.raises(Corrupt, match=r"model\.safetensors has 7 bytes instead of 90868376"):
+        download.pull(target)
+
+    assert [] == left(target)
+
+
+@pytest.mark.parametrize("accepted", [None, "Bearer hf_mine"], ids=["an expired login", "a mirror that demands one"])
+def test_a_login_is_sent_only_where_it_is_demanded(
+    target: Path,
+    hub: dict[str, bytes],
+    logins: dict[str, list[str | None]],
+    monkeypatch: pytest.MonkeyPatch,
+    accepted: str | None,
+) -> None:
+    hub.update({"model.safetensors": b"weights", "tokenizer.json": b"{}"})
+    logins["accepted"] = [accepted]
+    monkeypatch.setenv("HF_TOKEN", "hf_mine")
+
+    with pytest.raises(Corrupt, match="has 7 bytes"):  # so both files came
+        download.pull(target)
+
+    assert {None, accepted} == set(logins["sent"])
+
+
+def test_a_hub_without_the_file_is_said_so(target: Path, hub: dict[str, bytes]) -> None:
+    hub["model.safetensors"] = b"weights"
+
+    with pytest.raises(Unavailable, match=r"on Hugging Face: .*404 .*/tokenizer\.json") as caught:
+        download.pull(target)
+
+    assert "--from FILE" in caught.value.hint
+    assert [] == left(target)
+
+
+def test_without_a_network_the_cause_is_said(target: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("HF_HUB_OFFLINE", "1")
+
+    with pytest.raises(Unavailable, match=r"on Hugging Face: Cannot reach .*: offline mode is enabled"):
+        download.pull(target)
+
+
+def test_a_login_in_the_address_of_a_mirror_is_not_told(target: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("HF_ENDPOINT", "http://bob:hunter2@127.0.0.1:9")
+    monkeypatch.setenv("HF_HUB_OFFLINE", "1")
+
+    with pytest.raises(Unavailable, match=r"Cannot reach http://127\.0\.0\.1:9/") as caught:
+        download.pull(target)
+
+    assert "hunter2" not in str(caught.value)
+
+
+def test_what_the_hub_s_client_keeps_already_is_taken_without_a_network(
+    target: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    kept = tmp_path / "hub" / "hub" / "models--sentence-transformers--all-MiniLM-L6-v2"
+    (kept / "refs").mkdir(parents=True)
+    (kept / "refs" / "main").write_text("c" * 40)
+    (kept / "snapshots" / ("c" * 40)).mkdir(parents=True)
+    for name in ("model.safetensors", "tokenizer.json"):
+        (kept / "snapshots" / ("c" * 40) / name).write_text("kept")
+    digest = hashlib.sha256(b"kept").hexdigest()
+    model = structs.replace(model_files.ENGLISH, published=PinnedFile("model.safetensors", 4, digest))
+    monkeypatch.setenv("HF_HOME", str(tmp_path / "hub"))
+    monkeypatch.delenv("HF_HUB_CACHE", raising=False)
+    monkeypatch.setenv("HF_HUB_OFFLINE", "1")
+
+    with pytest.raises(Unavailable, match=r"Cannot reach .*tokenizer\.json"):  # that one is not what it should be
+        download.pull(target, model)
+    model = structs.replace(model, tokenizer=PinnedFile("tokenizer.json", 4, digest))
+    with pytest.raises(Corrupt, match="the weights are not those"):  # the size and the hash were right
+        download.pull(target, model)

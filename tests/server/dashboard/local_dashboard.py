@@ -1,0 +1,58 @@
+"""`cortex ui` in a process of its own, as people start it."""
+
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+_BROWSER_VARIABLES = ("BROWSER", "DISPLAY", "WAYLAND_DISPLAY")
+# Stands in for a system that cannot tell who opened a connection.
+WITHOUT_USER_CHECK = "from cortex.base.system import socket_owner; socket_owner.can_identify_browser = lambda: False"
+
+
+@dataclass(frozen=True)
+class LocalDashboard:
+    link: str
+    process: "subprocess.Popen[str]"
+
+    @property
+    def url(self) -> str:
+        return self.link.partition("/login")[0]
+
+    @property
+    def port(self) -> int:
+        return int(self.url.rpartition(":")[2])
+
+    def wait(self) -> tuple[int, str]:
+        """The exit code and standard error, once it has stopped."""
+        errors = self.process.communicate(timeout=60)[1]
+        return self.process.returncode, errors
+
+
+def _make_environment(home: Path) -> dict[str, str]:
+    kept = {name: value for name, value in os.environ.items() if not name.startswith(("CORTEX_", *_BROWSER_VARIABLES))}
+    return {**kept, "HOME": str(home), "CORTEX_AGENT": "ana", "CORTEX_RESIDENT": "off", "CORTEX_EMBEDDER_KIND": "none"}
+
+
+@contextmanager
+def start_dashboard(home: Path, *options: str, before: str = "", **variables: str) -> Iterator[LocalDashboard]:
+    """Run it in the folder `shop` of `home`. `before` is Python code to run first in its process."""
+    folder = home / "shop"
+    folder.mkdir(exist_ok=True)
+    program = f"{before}\nimport runpy; runpy.run_module('cortex', run_name='__main__')"
+    with subprocess.Popen(
+        [sys.executable, "-c", program, "ui", *options],
+        env={**_make_environment(home), **variables},
+        cwd=folder,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
+    ) as process:
+        assert process.stdout is not None
+        try:
+            yield LocalDashboard(process.stdout.readline().strip(), process)
+        finally:
+            process.terminate()

@@ -1,0 +1,46 @@
+"""The activity pages in a real browser, with a read-only key and facts that contain HTML."""
+
+from pathlib import Path
+from typing import Any
+
+from acting import MARKUP, PHONE, Desk, check_layout, run_node
+from test_dashboard_browser import chromium, expect, pytestmark  # noqa: F401
+
+import cortex
+from cortex.base import times
+from cortex.memory.activity.events import FactRef, RecordedEvent
+from cortex.memory.activity.record import ActivityRecord
+
+
+def test_a_reader_follows_a_session_to_its_facts_on_a_phone(chromium: Any, tmp_path: Path) -> None:  # noqa: F811
+    with run_node(tmp_path) as node:
+        desk = Desk(chromium, node)
+        old = desk.store(f"Parcels take nine days {MARKUP}{'x' * 200}")
+        new = desk.store(f"Parcels take two days {MARKUP}", replaces=[old])
+        with cortex.open(node.db, home=node.db.parent, project=desk.project, embedder_kind="none") as memory:
+            private = memory.store("I prefer quokka tea", private=True).id
+        briefing = RecordedEvent(
+            at=times.now(),
+            kind="briefing",
+            client="codex",
+            agent="codex@laptop",
+            project=desk.project,
+            shown=(FactRef(old, 1), FactRef(private, 1)),
+        )
+        ActivityRecord(node.db.with_name("cortex.db.activity")).append(briefing)
+
+        page = desk.open_page("/activity", "read", **PHONE)
+        expect(page.locator("main")).to_contain_text("1 fact in the briefing")
+        check_layout(page)
+        page.get_by_role("link", name=f"codex in {desk.project}").press("Enter")
+
+        expect(page.locator(".told")).to_contain_text(f"Parcels take nine days {MARKUP}")
+        expect(page.locator(".told")).to_contain_text("since replaced")
+        assert "quokka" not in page.content()
+        check_layout(page)
+        page.get_by_role("link", name=f"by {new[-8:]}").click()
+        expect(page.locator("main")).to_contain_text("Parcels take two days")
+        page.goto(f"{node.url}/activity?client=claude")
+        expect(page.locator(".empty")).to_have_text("claude has no sessions. These clients do: codex.")
+        assert 404 == page.goto(f"{node.url}/activity/ffffffff").status
+        desk.close()

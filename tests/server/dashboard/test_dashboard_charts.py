@@ -1,0 +1,59 @@
+"""The geometry of charts, and the figures that they are drawn from."""
+
+from itertools import pairwise
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from cortex.base import metrics, times
+from cortex.server.dashboard.agent_pages import course
+from cortex.server.dashboard.charts import TimeScale, line
+from cortex.server.dashboard.load_samples import LoadSampler
+from cortex.votes.reputation_history import Milestone
+from opened import Memory
+
+MOMENTS = st.datetimes(timezones=st.just(times.parse(times.LAST).tzinfo)).map(times.canonical)
+
+
+@given(st.lists(MOMENTS, min_size=1, max_size=5), st.sampled_from([0.0, 0.02]))
+def test_any_stretch_of_time_has_a_few_round_marks_in_order(moments: list[str], margin: float) -> None:
+    scale = TimeScale.over(moments, margin=margin)
+
+    ticks = scale.ticks()
+    places = [scale.place(moment) for moment in sorted(moments)]
+
+    assert len(ticks) <= 7
+    assert all(before.at <= after.at for before, after in pairwise(ticks))
+    assert all(0 <= tick.at <= 100 for tick in ticks)
+    assert sorted(places) == places
+
+
+def test_the_course_of_a_single_day_is_level() -> None:
+    day = Milestone(
+        at="2026-03-01T09:00:00.000000Z", level="untrusted", reputation=0.25, weight=0.0, agreed=0, disagreed=0
+    )
+    drawn = course([day])
+
+    assert drawn is not None
+    assert "M0 75.0L50.0 75.0L100 75.0" == drawn.path
+
+
+def test_a_line_needs_two_values_and_rests_on_the_ground() -> None:
+    assert "" == line([3.0])
+    assert "M0.00 100.00L100.00 4.00" == line([0.0, 3.0])
+
+
+def test_the_samples_tell_how_fast_requests_were_answered_and_what_was_stored(memory: Memory) -> None:
+    load = LoadSampler(memory.app.context.database)
+    load.look()
+    for seconds in (0.002, 0.002, 0.002, 0.2):
+        metrics.REQUEST_SECONDS.labels("/v1/search", "GET").observe(seconds)
+    metrics.REQUEST_SECONDS.labels("dashboard", "GET").observe(9)
+    memory.store("The sky is blue")
+
+    load.look()
+
+    assert 2.5 == load.within_ms(0.5)
+    assert 250 == load.within_ms(0.99)
+    assert load.requests[-1] > 0
+    assert load.changes[-1] > 0

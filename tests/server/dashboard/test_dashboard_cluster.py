@@ -1,0 +1,116 @@
+"""The pages for members, the hub and conflicts."""
+
+import re
+from contextlib import closing
+from pathlib import Path
+
+import apsw
+import pytest
+from tests.memory.replication.test_merged_memories import Pair, collide, sync
+from visiting import Elements, Visitor
+
+from cortex import requests as r
+from embedders import Opening
+from nodes import running
+from opened import Memory
+
+MARKUP = "<img src=x onerror=alert(1)>"
+
+
+@pytest.fixture
+def pair(opening: Opening) -> Pair:
+    return opening("ana.db", agent="ana"), opening("ben.db", agent="ben")
+
+
+def read_form(visitor: Visitor) -> dict[str, str]:
+    page = Elements(visitor.get("/conflicts").text)
+    return {str(field["name"]): str(field["value"]) for tag, field in page.found if tag == "input"}
+
+
+def test_a_single_node_says_how_to_get_a_cluster_and_a_hub(visitor: Visitor) -> None:
+    page = visitor.get("/cluster").text
+
+    assert "cortex cluster init" in page
+    assert "cortex hub set" in page
+    assert "no open conflicts" in visitor.get("/conflicts").text
+
+
+def test_what_members_say_of_themselves_stays_text(memory: Memory, visitor: Visitor) -> None:
+    with closing(apsw.Connection(str(memory.app.context.settings.db))) as connection:
+        connection.set_busy_timeout(60_000)
+        connection.execute("INSERT INTO cluster_nodes (node, url, region) VALUES ('node2', ?1, ?1)", (MARKUP,))
+
+    page = Elements(visitor.get("/cluster").text)
+
+    assert 2 == page.text.count(MARKUP)
+    assert "unreachable" in page.text
+
+
+def test_a_device_shows_its_hub_and_not_the_key(memory: Memory, visitor: Visitor, tmp_path: Path) -> None:
+    (tmp_path / "hub").mkdir()
+    with running(tmp_path / "hub") as hub:
+        memory.call(r.SetHub(url=hub.url, key=hub.key))
+    memory.store("Written on the train")
+    assert 'href="/cluster"' in visitor.get("/").text
+
+    page = visitor.get("/cluster").text
+
+    assert hub.url in page
+    assert hub.key not in page
+    assert re.search(r"Entries to send[1-9]", Elements(page).text)
+
+
+@pytest.mark.parametrize(("keep", "content"), [("kept", "On Friday"), ("other", MARKUP)])
+def test_a_conflict_shows_both_texts_and_a_button_settles_it_everywhere(pair: Pair, keep: str, content: str) -> None:
+    fact = collide(pair, [MARKUP], ["On Friday"])
+    visitor = Visitor(pair[0]).enter(scopes=["write"])
+    page = Elements(visitor.get("/conflicts").text)
+    assert page.text.index("On Friday") < page.text.index(MARKUP)
+    assert ["kept", "other"] == [field["value"] for _, field in page.found if field.get("name") == "keep"]
+
+    assert 303 == visitor.post("/conflicts", keep=keep, **read_form(visitor)).status_code
+
+    sync(*pair)
+    assert content == pair[1].call(r.ShowFact(id=fact)).content
+    assert "no open conflicts" in visitor.get("/conflicts").text
+    assert "conflict settled" in visitor.get(f"/facts/{fact}").text
+
+
+def test_checkpoints_of_several_nodes_name_their_origins(pair: Pair) -> None:
+    collide(pair, ["On Monday"], ["On Friday"])
+    origins = {head.origin for head in pair[0].call(r.ListCheckpoints()).checkpoints}
+
+    page = Elements(Visitor(pair[0]).enter().get("/ledger").text)
+
+    assert 2 == len(origins)
+    assert origins <= {field.get("title") for _, field in page.found}
+
+
+def test_a_choice_on_an_outdated_page_replaces_nothing(pair: Pair) -> None:
+    fact = collide(pair, ["On Monday"], ["On Friday"])
+    visitor = Visitor(pair[0]).enter()
+    form = read_form(visitor)
+    pair[0].call(r.ReviseFact(id=fact, content="On Sunday"))
+
+    answer = visitor.post("/conflicts", keep="other", **form)
+
+    assert 'role="alert"' in answer.text
+    assert "On Sunday" == pair[0].call(r.ShowFact(id=fact)).content
+
+
+def test_settling_takes_a_key_that_may_write_there_and_a_form_of_ours(pair: Pair) -> None:
+    collide(pair, ["On Monday"], [None])
+    admin = Visitor(pair[0]).enter()
+    reader = Visitor(pair[0]).enter(name="reader", scopes=["read"])
+    stranger = Visitor(pair[0]).enter(name="stranger", projects=["elsewhere"])
+    form = read_form(admin)
+
+    assert "Retract the fact" in admin.get("/conflicts").text
+    assert 'name="keep"' not in reader.get("/conflicts").text
+    assert "On Monday" not in stranger.get("/conflicts").text
+    assert 403 == reader.post("/conflicts", keep="other", **form).status_code
+    assert 404 == stranger.post("/conflicts", keep="other", **form).status_code
+    assert 403 == admin.post("/conflicts", origin=None, keep="other", **form).status_code
+    assert 400 == admin.post("/conflicts", keep="both", **form).status_code
+    assert 400 == admin.get("/conflicts?cursor=junk").status_code
+    assert 1 == pair[0].call(r.ListConflicts()).open

@@ -1,0 +1,158 @@
+"""Who comes in to the dashboard, how far, and for how long."""
+
+import re
+
+import pytest
+from visiting import Visitor
+
+from cortex.base import limits
+from cortex.errors import RateLimited
+from cortex.ops.node.api_keys import RevokeKey
+from cortex.ops.node.database_file import InitNode
+from cortex.ops.votes.ballots import CastVote
+from cortex.server.dashboard import sessions as dashboard_sessions
+from cortex.server.dashboard.sessions import LoginAttempts, Sessions
+from opened import Memory
+
+PAGES = ("/", "/search", "/graph", "/code", "/agents", "/ledger", "/server", "/cluster", "/conflicts", "/keys")
+
+
+@pytest.mark.parametrize("page", PAGES)
+def test_who_is_not_signed_in_is_led_to_the_entrance_and_then_to_the_page(memory: Memory, page: str) -> None:
+    visitor = Visitor(memory)
+
+    refused = visitor.get(page)
+    shown = visitor.get(refused.headers["location"])
+    wanted = re.search(r'name="next" value="([^"]*)"', shown.text)
+    entered = visitor.post("/login", key=visitor.key(), next=wanted[1] if wanted else "")
+
+    assert 303 == refused.status_code
+    assert page == entered.headers["location"]
+    assert 200 == visitor.get(page).status_code
+
+
+def test_a_key_that_is_none_is_refused_and_too_many_are_not_looked_at(memory: Memory) -> None:
+    visitor = Visitor(memory)
+
+    answers = [
+        visitor.post("/login", key=f"ctx_{number}").status_code
+        for number in range(dashboard_sessions.LOGINS_FAILED_MAX + 1)
+    ]
+    also = visitor.post("/login", key=visitor.key())
+
+    assert [401] * dashboard_sessions.LOGINS_FAILED_MAX + [429] == answers
+    assert 429 == also.status_code
+
+
+def test_a_session_ends_with_its_key(visitor: Visitor) -> None:
+    assert 200 == visitor.get("/").status_code
+
+    visitor.memory.call(RevokeKey(id="visitor"))
+
+    assert 303 == visitor.get("/").status_code
+
+
+def test_signing_out_ends_the_session_also_for_who_kept_the_cookie(visitor: Visitor) -> None:
+    kept = dict(visitor.cookies)
+
+    visitor.post("/logout")
+    visitor.cookies = kept
+
+    assert 303 == visitor.get("/").status_code
+
+
+def test_the_cookie_is_for_this_node_alone_and_no_script_reads_it(memory: Memory) -> None:
+    plain, safe = Visitor(memory), Visitor(memory, host="https://localhost")
+
+    over_http = plain.post("/login", key=plain.key(name="a")).headers["set-cookie"]
+    over_tls = safe.post("/login", key=safe.key(name="b")).headers["set-cookie"]
+
+    assert {"HttpOnly", "SameSite=strict", "Path=/"} <= set(over_http.split("; "))
+    assert {"HttpOnly", "SameSite=strict", "Path=/", "Secure"} <= set(over_tls.split("; "))
+    assert over_tls.startswith("__Host-")
+
+
+@pytest.mark.parametrize("path", ["/login", "/logout", "/theme", "/ledger/verify", "/keys", "/keys/revoke"])
+@pytest.mark.parametrize("origin", [None, "http://localhost:81", "https://example.org", "null"])
+def test_a_form_of_another_page_is_refused(visitor: Visitor, path: str, origin: str | None) -> None:
+    assert 403 == visitor.post(path, origin=origin).status_code
+
+
+@pytest.mark.parametrize(
+    "wanted",
+    ["//example.org", "https://example.org", "/\\example.org", "javascript:alert(1)", "/a\r\nx: y", "", "search"],
+)
+def test_nobody_is_led_away_from_the_node(memory: Memory, wanted: str) -> None:
+    visitor = Visitor(memory)
+
+    answer = visitor.post("/login", key=visitor.key(), next=wanted)
+
+    assert "/" == answer.headers["location"]
+
+
+def test_a_key_does_here_what_it_does_elsewhere(memory: Memory) -> None:
+    visitor = Visitor(memory).enter(scopes=["read"])
+
+    assert 403 == visitor.get("/keys").status_code
+    assert 403 == visitor.post("/keys", name="mine", scope="admin").status_code
+    assert 'href="/keys"' not in visitor.get("/").text
+
+
+def test_a_key_to_some_projects_shows_nothing_of_the_others(memory: Memory) -> None:
+    memory.call(InitNode())
+    hidden = memory.store("Salaries are paid on the 25th by Ann Lee", project="office", tags=["pay"])
+    shown = memory.store("Parcels to Malta take nine days", project="shop")
+    memory.call(CastVote(id=shown.id, vote=1, agent="auditor"))
+    visitor = Visitor(memory).enter(projects=["shop*"])
+
+    pages = ["/", "/search", "/search?q=salaries", "/graph", "/agents", "/ledger", "/server", f"/facts/{shown.id}"]
+    texts = {page: visitor.get(page).text for page in pages}
+
+    assert "Parcels to Malta" in texts["/"]
+    for page, text in texts.items():
+        assert not re.search(r"[Ss]alaries are|office|Ann Lee|#pay", text), page
+    assert "a second" not in texts["/server"]
+    assert 404 == visitor.get(f"/facts/{hidden.id}").status_code
+    assert 404 == visitor.get(f"/facts/{hidden.id}/proof.json").status_code
+    assert 403 == visitor.post("/ledger/verify").status_code
+
+
+def test_a_session_ends_after_a_while_and_sooner_where_nobody_does_anything() -> None:
+    now = [0.0]
+    sessions = Sessions(lambda: now[0])
+    idle, watched = sessions.begin(b"key"), sessions.begin(b"key")
+    refreshing = sessions.begin(b"key")
+
+    lasted = []
+    while now[0] < limits.SESSION_SECONDS + 1:
+        lasted.append((sessions.key(watched, present=True), sessions.key(refreshing, present=False)))
+        now[0] += dashboard_sessions.SESSION_IDLE_SECONDS / 2
+
+    assert (b"key", b"key") == lasted[0]
+    assert (b"key", None) == lasted[3]
+    assert sessions.key(idle, present=True) is None
+    assert sessions.key(watched, present=True) is None
+
+
+def test_there_are_only_so_many_sessions_and_the_first_one_ends() -> None:
+    sessions = Sessions()
+
+    cookies = [sessions.begin(b"key") for _ in range(dashboard_sessions.SESSIONS_MAX + 1)]
+
+    assert sessions.key(cookies[0], present=True) is None
+    assert b"key" == sessions.key(cookies[1], present=True)
+
+
+def test_who_failed_too_often_may_try_again_after_a_minute() -> None:
+    now = [0.0]
+    attempts = LoginAttempts(lambda: now[0])
+    for _ in range(dashboard_sessions.LOGINS_FAILED_MAX):
+        attempts.check("here")
+        attempts.failed("here")
+
+    with pytest.raises(RateLimited):
+        attempts.check("here")
+
+    attempts.check("elsewhere")
+    now[0] += dashboard_sessions.LOGINS_FAILED_SECONDS
+    attempts.check("here")

@@ -1,0 +1,287 @@
+"""What the pages show of a memory, and that nothing in it can become more than text on them."""
+
+import re
+from pathlib import Path
+
+import pytest
+from visiting import Elements, Visitor
+
+from cortex.memory.model import StoredFact
+from cortex.ops.agents.agents import AddAgent
+from cortex.ops.facts.write import ReviseFact
+from cortex.ops.ledger.ledger import MakeCheckpoint
+from cortex.ops.ledger.verify_external import VerifyExternal
+from cortex.ops.node.api_keys import CreateKey
+from cortex.ops.node.database_file import InitNode
+from cortex.ops.votes.ballots import CastVote
+from cortex.ops.votes.log import InitVoteLog
+from opened import Memory
+
+# Texts that would do something if any page took them for markup, an address, a style or a script.
+HOSTILE = (
+    "<script>alert(1)</script>",
+    "\"><img src=x onerror=alert(1)>",
+    "'><svg/onload=alert(1)>",
+    "</title></textarea></style></script><b>",
+    "javascript:alert(1)",
+    "{{ 7 * 7 }}{% include 'x' %}${7*7}",
+    "\" style=\"position:fixed\" onmouseover=\"alert(1)",
+    "<a href='javascript:alert(1)'>x</a>",
+    "--><!--<script>",
+    "&lt;script&gt;&#x3c;b&#x3e;",
+    "url(javascript:alert(1)); } * { display: none",
+    "]]><x xlink:href='data:text/html,x'/>",
+)  # fmt: skip
+TURNING = "invoice_\u202efdp.exe\u2066\u200b\x9f"
+
+ELEMENTS = {
+    "html",
+    "head",
+    "meta",
+    "title",
+    "link",
+    "script",
+    "noscript",
+    "body",
+    "a",
+    "header",
+    "img",
+    "nav",
+    "ul",
+    "li",
+    "div",
+    "form",
+    "button",
+    "span",
+    "main",
+    "section",
+    "h1",
+    "h2",
+    "p",
+    "small",
+    "svg",
+    "path",
+    "line",
+    "rect",
+    "text",
+    "circle",
+    "code",
+    "bdi",
+    "time",
+    "label",
+    "input",
+    "select",
+    "option",
+    "fieldset",
+    "legend",
+    "mark",
+    "table",
+    "thead",
+    "tbody",
+    "tr",
+    "th",
+    "td",
+    "details",
+    "summary",
+    "pre",
+    "dl",
+    "dt",
+    "dd",
+    "strong",
+    "br",
+    "progress",
+    "datalist",
+    "textarea",
+    "kbd",
+}
+
+
+def hostile_memory(memory: Memory) -> list[StoredFact]:
+    """A memory in which every field that somebody may choose says something hostile."""
+    memory.call(InitNode())
+    memory.call(AddAgent(name="auditor"))
+    made = []
+    for number, text in enumerate(HOSTILE):
+        name = text[:100]
+        fact = memory.store(
+            f"{text} {number}",
+            project=f"p{name}",
+            type=name[:60],
+            tags=[name],
+            key=name,
+            source=text,
+            thread=name,
+            seq=number,
+            meta={text: [text], "relations": [{"subject": f"A {name}", "predicate": "uses", "object": f"B {name}"}]},
+        )
+        memory.call(CastVote(id=fact.id, vote=1, agent="auditor", reason=text))
+        memory.call(ReviseFact(id=fact.id, content=f"{text} revised"))
+        memory.call(CastVote(id=fact.id, vote=-1, agent="auditor", reason=text))
+        memory.call(CreateKey(name=f"{name} {number}", scopes=["read"], projects=[name.replace(",", "")]))
+        made.append(fact)
+    return made
+
+
+def pages(memory: Memory, facts: list[StoredFact]) -> list[str]:
+    """Every page there is, those that name something with everything there is."""
+    from cortex.server.dashboard.rendering import link
+
+    return [
+        "/", "/search", "/graph", "/agents", "/agents/auditor", "/ledger", "/server", "/cluster", "/conflicts", "/keys", "/login", "/nowhere",
+        *(link("facts", fact.id) for fact in facts),
+        *(link("graph", project=fact.project, entity=f"A {fact.project[1:]}") for fact in facts),
+        *(link(name, **{field: text}) for text in HOSTILE for name, field in
+          (("", "project"), ("search", "q"), ("search", "project"), ("search", "as_of"), ("search", "type"), ("graph", "entity"),
+           ("login", "next"))),
+        *(link("facts", text) for text in HOSTILE),
+        "/facts", "/review", "/review?kind=changed", *(link("review", project=fact.project) for fact in facts),
+        *(link("facts", **{field: text}) for text in HOSTILE for field in ("project", "agent", "type", "since", "done")),
+        *(link("agents", text) for text in HOSTILE),
+        *(link(text) for text in HOSTILE),
+    ]  # fmt: skip
+
+
+def test_nothing_that_is_stored_or_asked_becomes_more_than_text(memory: Memory) -> None:
+    facts = hostile_memory(memory)
+    visitor = Visitor(memory).enter()
+
+    for page in pages(memory, facts):
+        answer = visitor.get(page)
+        shown = Elements(answer.text)
+
+        assert answer.status_code < 500, page
+        assert {name for name, _ in shown.found} <= ELEMENTS, page
+        for name, attributes in shown.found:
+            assert not [key for key in attributes if key.startswith("on") or key in {"style", "srcdoc"}], (page, name)
+            for key in {"href", "src", "action", "xlink:href"} & set(attributes):
+                assert re.match(r"/(?![/\\])|#", attributes[key] or ""), (page, name, attributes)
+
+
+def test_hostile_texts_are_shown_as_they_are(memory: Memory) -> None:
+    facts = hostile_memory(memory)
+    visitor = Visitor(memory).enter()
+
+    for fact, text in zip(facts, HOSTILE, strict=True):
+        assert f"{text} revised" in Elements(visitor.get(f"/facts/{fact.id}").text).text
+
+
+def test_signs_that_turn_or_hide_a_text_are_written_out(memory: Memory) -> None:
+    fact = memory.store(TURNING, meta={TURNING: TURNING})
+    visitor = Visitor(memory).enter()
+
+    for page in ("/", "/search", "/search?q=invoice_", f"/facts/{fact.id}", f"/search?q={TURNING}"):
+        shown = visitor.get(page).text
+        assert "[U+202E]fdp.exe[U+2066][U+200B][U+009F]" in shown, page
+        assert not set(shown) & {"\u202e", "\u2066", "\u200b", "\x9f"}, page
+
+
+def test_a_file_that_somebody_edited_can_still_be_looked_at(memory: Memory) -> None:
+    facts = [memory.store(f"The sky is {colour}", key="sky") for colour in ("blue", "grey", "red")]
+    with memory.sql() as file:
+        file.execute("UPDATE revision SET valid_from = 'soon', recorded_at = '<b>', type = '<i>' WHERE id = 2")
+        file.execute("UPDATE revision SET valid_until = '9999-12-31T00:00:00.000000Z' WHERE id = 3")
+    visitor = Visitor(memory).enter()
+
+    for page in ("/", "/search", "/search?q=sky", "/ledger", *(f"/facts/{fact.id}" for fact in facts)):
+        answer = visitor.get(page)
+
+        assert 200 == answer.status_code, (page, answer.text)
+        assert "<b>" not in answer.text, page
+
+
+def test_every_answer_forbids_what_the_pages_do_not_need(visitor: Visitor) -> None:
+    for path in ("/", "/login", "/nowhere", "/facts/none", "/assets/dashboard.css", "/assets/none"):
+        headers = visitor.get(path).headers
+
+        assert headers["content-security-policy"].startswith("default-src 'none'; script-src 'self'; style-src 'self'")
+        assert "unsafe" not in headers["content-security-policy"]
+        assert "nosniff" == headers["x-content-type-options"]
+
+
+def test_an_empty_memory_says_what_to_do(visitor: Visitor) -> None:
+    for page, command in (
+        ("/", "store"),
+        ("/search", "store"),
+        ("/agents", "agent add"),
+        ("/ledger", "ledger checkpoint"),
+    ):
+        assert f"cortex {command}" in Elements(visitor.get(page).text).text, page
+
+
+def test_a_fact_is_found_as_it_was_true_and_as_it_was_known(memory: Memory) -> None:
+    memory.store("Invoices go out on the 3rd", key="invoices")
+    memory.clock.advance(days=30)
+    memory.store("Invoices go out on the 5th", key="invoices")
+    memory.clock.advance(days=30)
+    visitor = Visitor(memory).enter()
+
+    def found(query: str) -> list[str]:
+        return re.findall(r"\b\d(?:rd|th)\b", Elements(visitor.get(f"/search?q=invoices&{query}").text).text)
+
+    assert ["5th"] == found("")
+    assert ["3rd"] == found("as_of=2026-03-20")
+    assert ["3rd"] == found("as_of=2026-03-20+08%3A00&known_at=2026-03-21")
+    assert ["3rd"] == found("known_at=2026-03-20T08:00:00Z")
+    assert 200 == visitor.get("/search?as_of=yesterday").status_code
+    assert 400 == visitor.get("/search?as_of=soon").status_code
+
+
+def test_a_fact_tells_its_votes_with_weights_and_reasons_and_what_is_missing(memory: Memory) -> None:
+    memory.call(InitNode())
+    fact = memory.store("The sky is blue")
+    memory.call(AddAgent(name="auditor", trust="trusted"))
+    memory.call(CastVote(id=fact.id, vote=1, agent="auditor", reason="Seen at noon"))
+    visitor = Visitor(memory).enter()
+
+    shown = Elements(visitor.get(f"/facts/{fact.id[-8:]}").text).text
+
+    assert "Seen at noon" in shown
+    assert "2.20" in shown
+    assert "A verdict still lacks" in shown
+
+
+def test_the_proofs_that_are_handed_out_are_valid_for_outsiders(memory: Memory, tmp_path: Path) -> None:
+    votes = memory.call(InitVoteLog())
+    fact = memory.store("The sky is blue")
+    vote = memory.call(CastVote(id=fact.id, vote=1, agent="auditor"))
+    trust = tmp_path / "trust"
+    trust.write_text("\n".join([f"log {memory.call(MakeCheckpoint()).vkey}", *votes.trust]))
+    visitor = Visitor(memory).enter()
+
+    for path, name in ((f"/facts/{fact.id}", f"fact-{fact.id[-8:]}"), (f"/votes/{vote.vote_id}", "vote-")):
+        proved = visitor.get(f"{path}/proof.json")
+        (tmp_path / "proof.json").write_bytes(proved.content)
+        report = memory.call(VerifyExternal(path=str(tmp_path / "proof.json"), trust=str(trust)))
+
+        assert "valid" == report.status, report
+        assert proved.headers["content-disposition"].startswith(f'attachment; filename="{name}')
+
+
+def test_an_agent_is_shown_with_the_course_of_its_reputation(memory: Memory) -> None:
+    memory.call(InitNode())
+    memory.call(AddAgent(name="auditor", trust="standard"))
+    memory.clock.advance(days=400)
+    visitor = Visitor(memory).enter()
+
+    shown = visitor.get("/agents/auditor").text
+
+    assert "trust: standard, 75%" in shown
+    assert "auditor" in visitor.get("/agents").text
+
+
+def test_a_key_is_shown_once(visitor: Visitor) -> None:
+    shown = Elements(visitor.post("/keys", name="for the shop", scope="write", projects="shop*").text).text
+    secret = re.search(r"ctx_[\w-]+", shown)
+
+    assert secret is not None
+    assert secret[0] not in visitor.get("/keys").text
+    assert "shop*" in visitor.get("/keys").text
+    assert 303 == Visitor(visitor.memory).post("/login", key=secret[0]).status_code
+
+
+@pytest.mark.parametrize("field", [{"name": ""}, {"per_minute": "many"}, {"agent": "no agent"}, {"scope": "root"}])
+def test_a_key_that_cannot_be_is_refused_beside_the_form(visitor: Visitor, field: dict[str, str]) -> None:
+    answer = visitor.post("/keys", **{"name": "shop", **field})
+
+    assert 400 == answer.status_code
+    assert 'role="alert"' in answer.text

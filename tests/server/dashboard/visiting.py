@@ -1,0 +1,74 @@
+"""Somebody with a browser's manners, but no browser: cookies are kept, forms say where they come from."""
+
+from html.parser import HTMLParser
+from typing import Any
+
+import httpx2
+
+from cortex.ops.node.api_keys import CreateKey
+from cortex.server.authentication import Authenticator
+from cortex.server.dashboard.app import Dashboard
+from opened import Memory
+
+HOST = "http://localhost"
+
+
+class Visitor:
+    """Asks a memory's dashboard, without a network between."""
+
+    def __init__(self, memory: Memory, *, host: str = HOST, dashboard: Dashboard | None = None) -> None:
+        self.memory, self.host = memory, host
+        self.cookies: dict[str, str] = {}
+        self.dashboard = dashboard or self._run(self._made())
+
+    async def _made(self) -> Dashboard:
+        return Dashboard(self.memory.app, Authenticator(self.memory.app))
+
+    def _run(self, what: Any) -> Any:
+        return self.memory._runner.run(what)
+
+    def get(self, path: str, **options: Any) -> httpx2.Response:
+        """A page. Redirects are not followed."""
+        return self.ask("GET", path, **options)
+
+    def post(self, path: str, origin: str | None = "", **fields: str) -> httpx2.Response:
+        """A form, sent from a page of the dashboard unless `origin` says otherwise."""
+        headers = {} if origin is None else {"origin": origin or self.host}
+        return self.ask("POST", path, headers=headers, data=fields)
+
+    def ask(self, method: str, path: str, **options: Any) -> httpx2.Response:
+        async def asked() -> httpx2.Response:
+            transport = httpx2.ASGITransport(app=self.dashboard, raise_app_exceptions=False)
+            async with httpx2.AsyncClient(transport=transport, base_url=self.host, cookies=self.cookies) as client:
+                answer = await client.request(method, path, **options)
+                self.cookies = dict(client.cookies)
+                return answer
+
+        answer: httpx2.Response = self._run(asked())
+        return answer
+
+    def key(self, **fields: Any) -> str:
+        """A new API key."""
+        return self.memory.call(CreateKey(**{"name": "visitor", "scopes": ["admin"], **fields})).secret
+
+    def enter(self, **fields: Any) -> "Visitor":
+        """Sign in with a new key."""
+        answer = self.post("/login", key=self.key(**fields))
+        assert 303 == answer.status_code, answer.text
+        return self
+
+
+class Elements(HTMLParser):
+    """The elements of a page with their attributes, and its text."""
+
+    def __init__(self, page: str) -> None:
+        super().__init__()
+        self.found: list[tuple[str, dict[str, str | None]]] = []
+        self.text = ""
+        self.feed(page)
+
+    def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
+        self.found.append((tag, dict(attrs)))
+
+    def handle_data(self, data: str) -> None:
+        self.text += data

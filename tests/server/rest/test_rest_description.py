@@ -1,0 +1,93 @@
+"""The description of REST: a sound document that says what there is, and a page that asks nobody else."""
+
+import asyncio
+import json
+import re
+from typing import Any
+
+import httpx2
+import pytest
+import schemathesis
+from jsonschema import Draft202012Validator
+
+from cortex.ops.catalog import OPERATIONS
+from cortex.ops.invoke import decode
+from cortex.ops.operation import Operation
+from cortex.server.rest import openapi
+from cortex.server.rest.docs_pages import DocsApp
+from cortex.server.rest.routes import declared_routes
+
+ROUTES = declared_routes(OPERATIONS)
+DOCUMENT = openapi.document(ROUTES)
+ENDPOINTS = [*((route.method, route.path) for route in ROUTES), ("POST", "/v1/sync")]
+
+
+def parts(within: Any) -> list[dict[str, Any]]:
+    """Every object in a document."""
+    if isinstance(within, list):
+        return [found for part in within for found in parts(part)]
+    return [within, *(found for part in within.values() for found in parts(part))] if isinstance(within, dict) else []
+
+
+async def got(path: str, method: str = "GET") -> httpx2.Response:
+    async with httpx2.AsyncClient(transport=httpx2.ASGITransport(app=DocsApp())) as client:
+        return await client.request(method, f"http://localhost{path}")
+
+
+def fetched(path: str, method: str = "GET") -> httpx2.Response:
+    return asyncio.run(got(path, method))
+
+
+def test_the_document_has_every_route_once() -> None:
+    described = [
+        (method.upper(), path, told) for path, methods in DOCUMENT["paths"].items() for method, told in methods.items()
+    ]
+
+    assert set(ENDPOINTS) == {(method, path) for method, path, _ in described}
+    assert len(ENDPOINTS) == len({told["operationId"] for _, _, told in described})
+    for _, path, told in described:
+        inside = {part["name"] for part in told["parameters"] if part.get("in") == "path"}
+        assert set(re.findall(r"{(\w+)}", path)) == inside
+
+
+def test_the_document_is_sound() -> None:
+    schemas = DOCUMENT["components"]["schemas"]
+
+    for schema in schemas.values():
+        Draft202012Validator.check_schema(schema)
+    for part in parts(DOCUMENT):
+        if isinstance(reference := part.get("$ref"), str):
+            _, kind, name = reference.removeprefix("#/").split("/")
+            assert name in DOCUMENT["components"][kind], reference
+    assert len(ENDPOINTS) == len(list(schemathesis.openapi.from_dict(DOCUMENT).get_all_operations()))
+
+
+@pytest.mark.parametrize(
+    "operation", [each for each in OPERATIONS if each.example is not None], ids=lambda each: each.name
+)
+def test_an_example_is_a_request(operation: Operation) -> None:
+    decode(operation, operation.example).check()
+
+
+def test_a_private_key_has_no_place_in_a_request() -> None:
+    names = {part["name"] for part in parts(DOCUMENT) if "in" in part} | {
+        name for part in parts(DOCUMENT["paths"]) for name in part.get("properties", {})
+    }
+
+    assert not {"key_path", "key_file", "key_out"} & names
+
+
+def test_the_page_has_every_route_and_loads_nothing() -> None:
+    answer = fetched("/docs")
+
+    assert "default-src 'none'" in answer.headers["content-security-policy"]
+    for route in ROUTES:
+        assert f"<code>{route.path}</code>" in answer.text
+    assert [] == re.findall(r"<script|<link|<img|src=|url\(|@import|https?://(?!127\.0\.0\.1)", answer.text)
+    assert answer.text.count("<details") == answer.text.count("</details>") == len(ROUTES)
+
+
+def test_there_is_nothing_beside_them() -> None:
+    assert json.loads(json.dumps(DOCUMENT)) == fetched("/openapi.json").json()  # defaults may be tuples
+    assert 404 == fetched("/docs/more").status_code
+    assert 404 == fetched("/docs", "POST").status_code

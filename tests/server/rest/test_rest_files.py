@@ -1,0 +1,306 @@
+"""Files that requests name: they travel, and are never looked for or made on the node's own disk."""
+
+import asyncio
+import json
+import os
+import tempfile
+from collections.abc import AsyncIterator
+from email import message_from_bytes
+from pathlib import Path
+from typing import Any
+
+import httpx2
+import pytest
+
+from cortex.base import limits
+from cortex.code.jobs import Job, TreeJob
+from cortex.mcp.output.json_schema import of_request
+from cortex.ops import file_fields
+from cortex.ops.catalog import OPERATIONS
+from cortex.ops.file_fields import FileField
+from cortex.ops.operation import Operation
+from cortex.server.rest import file_requests, temp_folders, uploads
+from web import Web
+
+NAMING = [
+    (operation, field)
+    for operation in OPERATIONS
+    if operation.http
+    for field in file_fields.file_fields(operation.request)
+]
+NOTES = b"# Billing\n\nInvoices leave on the 3rd.\n"
+
+
+@pytest.fixture(autouse=True)
+def temporary(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Where a node keeps files while it answers."""
+    folder = tmp_path / "temporary"
+    folder.mkdir()
+    monkeypatch.setattr(tempfile, "tempdir", str(folder))
+    return folder
+
+
+def ask(web: Web, operation: Operation, fields: dict[str, Any], **options: Any) -> httpx2.Response:
+    method, _, path = operation.http[0].partition(" ")
+    for name in ("id", "name", "vote"):
+        path = path.replace(f"{{{name}}}", fields.pop(name, "x"))
+    if operation.name == "hub.set":
+        fields["url"] = "https://hub.invalid"  # never called: the request has no key
+    return web.ask(method, path, **({"params": fields} if method == "GET" else {"json": fields}), **options)
+
+
+@pytest.mark.parametrize(("operation", "field"), NAMING, ids=lambda given: given.name)
+def test_a_path_in_a_request_never_leads_to_the_nodes_disk(
+    web: Web, operation: Operation, field: FileField, tmp_path: Path, temporary: Path
+) -> None:
+    fact = web.memory.store("Invoices leave on the 3rd")
+    place = tmp_path / "place"
+    place.mkdir()
+    secret = place / "secret.md"
+    secret.write_text("The node's own file")
+    path = str(place / "made.zip" if field.use == "made" else secret)
+    given = [path] if field.name in {"paths", "receipts"} else path
+
+    answer = ask(web, operation, {field.name: given, **({"id": fact.id} if field.use == "made" else {})})
+
+    assert [secret] == [*place.iterdir()]
+    assert [] == [*temporary.iterdir()]
+    if field.use != "made":
+        assert answer.status_code in {400, 403}
+        assert f"{field.name} names" in answer.json()["detail"]
+
+
+def test_every_field_that_is_said_to_be_a_file_is_declared_as_one() -> None:
+    said = {
+        (operation.name, name)
+        for operation in OPERATIONS
+        if not issubclass(operation.request, Job)  # their paths lie in a workspace, and nothing travels
+        for name, schema in of_request(operation.request)["properties"].items()
+        if name not in TreeJob.__struct_fields__
+        if schema.get("maxLength") == 4096 or schema.get("description", "").startswith(("File", "Folder", "Write"))
+    }
+
+    assert said == {
+        (operation.name, field.name) for operation in OPERATIONS for field in file_fields.file_fields(operation.request)
+    }
+
+
+def test_files_are_imported_as_a_form_sends_them(web: Web, temporary: Path) -> None:
+    files = [("paths", ("notes.md", NOTES)), ("paths", ("größe.md", b"# Size\n\nIt is large.\n"))]
+
+    answer = web.ask("POST", "/v1/import", files=files, data={"project": "billing"}).json()
+
+    assert ["notes.md", "größe.md"] == [file["path"] for file in answer["files"]]
+    assert ("billing", 2) == (answer["project"], answer["stored"])
+    assert {"notes.md#billing", "größe.md#size"} == {fact["source"] for fact in _facts(web, "billing")}
+    assert [] == [*temporary.iterdir()]
+
+
+def _facts(web: Web, project: str) -> list[dict[str, Any]]:
+    found: list[dict[str, Any]] = web.ask("GET", f"/v1/facts?project={project}").json()["facts"]
+    return found
+
+
+@pytest.mark.parametrize("name", ["../../../outside.md", "/etc/passwd", "..", "a\\..\\b.md", "x" * 300 + ".md"])
+def test_a_files_name_leads_nowhere_and_is_told_as_it_was_given(web: Web, name: str, tmp_path: Path) -> None:
+    before = {*tmp_path.rglob("*.md"), *tmp_path.parent.glob("*.md")}
+
+    answer = web.ask("POST", "/v1/import", files=[("paths", (name, NOTES))], data={"format": "markdown"}).json()
+
+    assert 1 == answer["stored"]
+    assert name == answer["files"][0]["path"]
+    assert before == {*tmp_path.rglob("*.md"), *tmp_path.parent.glob("*.md")}
+
+
+def test_messages_name_a_file_as_its_owner_does(web: Web, temporary: Path) -> None:
+    answer = web.ask("POST", "/v1/import", files=[("paths", ("empty.jsonl", b"{"))]).json()
+
+    assert "empty.jsonl" == answer["files"][0]["path"]
+    assert str(temporary) not in json.dumps(answer)
+
+
+def test_a_single_file_comes_back_as_it_is_and_several_as_parts(web: Web, temporary: Path) -> None:
+    web.memory.store("Invoices leave on the 3rd")
+
+    one = web.ask("POST", "/v1/ledger/export", json={"path": "ledger.zip"})
+    several = web.ask("POST", "/v1/ledger/export", json={"path": "ledger"})
+    lines = web.ask("POST", "/v1/export", json={"all_projects": True})
+
+    assert "attachment; filename*=UTF-8''ledger.zip" == one.headers["content-disposition"]
+    assert one.content.startswith(b"PK")
+    told = message_from_bytes(b"content-type: " + several.headers["content-type"].encode() + b"\n\n" + several.content)
+    names = [part.get_param("name", header="content-disposition") for part in told.walk()][1:]
+    assert ["answer", "path/README.md", "path/checkpoints.jsonl", "path/leaves.jsonl"] == names
+    assert "application/jsonl" == lines.headers["content-type"]
+    assert "Invoices leave on the 3rd" == json.loads(lines.text)["content"]
+    assert [] == [*temporary.iterdir()]
+
+
+def test_files_are_bounded_in_number_and_size(web: Web, monkeypatch: pytest.MonkeyPatch, temporary: Path) -> None:
+    monkeypatch.setattr(uploads, "HTTP_PARTS_MAX", 2)
+    many = web.ask("POST", "/v1/import", files=[("paths", (f"{number}.md", NOTES)) for number in range(3)])
+    monkeypatch.setattr(uploads, "HTTP_FILES_BYTES_MAX", 1_000)
+    large = web.ask("POST", "/v1/import", files=[("paths", ("a.md", b"x" * 1_000))])
+    monkeypatch.setattr(file_requests, "HTTP_CARRYING_MAX", 0)
+    busy = web.ask("POST", "/v1/import", files=[("paths", ("a.md", NOTES))])
+
+    assert [413, 413, 503] == [answer.status_code for answer in (many, large, busy)]
+    assert [] == [*temporary.iterdir()]
+
+
+def test_one_key_cannot_take_all_places_for_files(web: Web, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(file_requests, "HTTP_CARRYING_MAX", 4)
+    greedy = web.key(name="greedy", scopes=["read"]).secret
+
+    async def run() -> tuple[list[httpx2.Response], list[httpx2.Response]]:
+        waiting, goes_on = asyncio.Semaphore(0), asyncio.Event()
+
+        async def slow() -> AsyncIterator[bytes]:
+            yield b"{"
+            waiting.release()
+            await goes_on.wait()
+            yield b"}"
+
+        async def exported(key: str, body: AsyncIterator[bytes] | bytes) -> httpx2.Response:
+            return await web.asked("POST", "/v1/export", key=key, content=body)
+
+        held = [asyncio.create_task(exported(greedy, slow())) for _ in range(2)]
+        for _ in held:
+            await waiting.acquire()
+        meanwhile = [await exported(greedy, b"{}"), await exported(web.secret, b"{}")]
+        goes_on.set()
+        return meanwhile, [*(await asyncio.gather(*held)), await exported(greedy, b"{}")]
+
+    (refused, beside), after = web.memory._runner.run(run())
+
+    assert (429, "1") == (refused.status_code, refused.headers["retry-after"])
+    assert [200, 200, 200, 200] == [answer.status_code for answer in (beside, *after)]
+
+
+@pytest.mark.parametrize("part", [("request", None), ("format", None), ("paths", "")])
+def test_what_of_a_body_is_kept_in_memory_is_bounded(
+    web: Web, part: tuple[str, str | None], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(limits, "HTTP_BODY_BYTES_MAX", 1_000)
+    name, file = part
+    said = "" if file is None else f'; filename="{file}"'
+    body = f'--x\r\nContent-Disposition: form-data; name="{name}"{said}\r\n\r\n{" " * 1_001}\r\n--x--'
+
+    answer = web.ask("POST", "/v1/import", content=body, headers={"content-type": "multipart/form-data; boundary=x"})
+
+    assert (413, "too_large") == (answer.status_code, answer.json()["kind"])
+
+
+def test_an_operation_on_files_takes_json_as_every_other_does(web: Web) -> None:
+    answer = web.ask("POST", "/v1/export", content=b"{}", headers={"content-type": "text/plain"})
+
+    assert 415 == answer.status_code
+
+
+def test_a_file_is_kept_by_nobody_and_taken_for_nothing_else(web: Web) -> None:
+    web.memory.store("Invoices leave on the 3rd")
+
+    answers = [
+        web.ask("POST", "/v1/export", json={}),
+        web.ask("POST", "/v1/export", json={"output": "facts.jsonl"}),
+        web.ask("POST", "/v1/ledger/export", json={"path": "ledger"}),
+    ]
+
+    assert {("no-store", "nosniff")} == {
+        (answer.headers.get("cache-control"), answer.headers.get("x-content-type-options")) for answer in answers
+    }
+
+
+def test_a_key_without_the_scope_sends_no_files(web: Web) -> None:
+    reader = web.key(name="reader", scopes=["read"]).secret
+
+    answer = web.ask("POST", "/v1/import", key=reader, files=[("paths", ("a.md", NOTES))])
+
+    assert 403 == answer.status_code
+
+
+@pytest.mark.parametrize(
+    ("content_type", "body", "told"),
+    [
+        ("multipart/form-data", b"", "no boundary"),
+        ("multipart/form-data; boundary=x", b"--xnothing", "cannot be taken apart"),
+        ("multipart/form-data; boundary=x", b"--x\r\n\r\n\r\n--x--", "no name"),
+        ("multipart/form-data; boundary=x", b'--x\r\nContent-Disposition: form-data; name="request"\r\n\r\n{}', "ends"),
+        (
+            "multipart/form-data; boundary=x",
+            b'--x\r\nContent-Disposition: form-data; name="request"\r\n\r\n[]\r\n--x--',
+            "not a JSON object",
+        ),
+        (
+            "multipart/form-data; boundary=x",
+            b'--x\r\nContent-Disposition: form-data; name="format"; filename="a"\r\n\r\n[]\r\n--x--',
+            "'format' takes no file",
+        ),
+    ],
+)
+def test_a_body_that_cannot_be_taken_apart_is_refused(web: Web, content_type: str, body: bytes, told: str) -> None:
+    answer = web.ask("POST", "/v1/import", content=body, headers={"content-type": content_type})
+
+    assert 400 == answer.status_code
+    assert told in answer.json()["detail"]
+
+
+def test_a_client_that_leaves_within_its_files_leaves_nothing_behind(web: Web, temporary: Path) -> None:
+    head = b'--x\r\nContent-Disposition: form-data; name="paths"; filename="a.md"\r\n\r\nhalf'
+    messages = iter([{"type": "http.request", "body": head, "more_body": True}, {"type": "http.disconnect"}])
+    sent: list[Any] = []
+    headers = [
+        (b"authorization", f"Bearer {web.secret}".encode()),
+        (b"content-type", b"multipart/form-data; boundary=x"),
+        (b"host", b"localhost"),
+    ]
+    scope = {"type": "http", "method": "POST", "path": "/v1/import", "raw_path": b"/v1/import", "query_string": b""}
+
+    async def receive() -> Any:
+        return next(messages)
+
+    async def send(message: Any) -> None:
+        sent.append(message)
+
+    web.memory._runner.run(web.site({**scope, "headers": headers, "extensions": {}}, receive, send))
+
+    assert 503 == sent[0]["status"]
+    assert [] == [*temporary.iterdir()]
+
+
+def test_no_tool_takes_a_path() -> None:
+    tools = [
+        (operation.mcp, field)
+        for operation in OPERATIONS
+        if operation.mcp
+        for field in file_fields.file_fields(operation.request)
+    ]
+
+    assert tools
+    assert all(field.name in tool.hidden for tool, field in tools)
+
+
+def test_a_broken_file_of_a_client_is_no_fault_of_the_node(web: Web) -> None:
+    web.ask("POST", "/v1/init", json={})
+
+    answer = web.ask("POST", "/v1/vote-ledger/verify", files={"receipts": ("mine.receipts", b"{" * 30)})
+
+    assert (422, "corrupt") == (answer.status_code, answer.json()["kind"])
+    assert "mine.receipts" in answer.json()["detail"]
+
+
+def test_what_a_killed_node_left_is_removed_and_what_another_uses_is_not(web: Web, temporary: Path) -> None:
+    left, link, elsewhere = temporary / "cortex-files-left", temporary / "cortex-files-link", temporary.parent / "mine"
+    for folder in (left, elsewhere):
+        folder.mkdir()
+        (folder / "notes.md").write_bytes(NOTES)
+    link.symlink_to(elsewhere)
+
+    with temp_folders.private_folder() as used:
+        for folder in (left, used):
+            os.utime(folder, (0, 0))
+        web.ask("POST", "/v1/import", files=[("paths", ("a.md", NOTES))])
+        remaining = {*temporary.iterdir()}
+
+    assert {used, link} == remaining
+    assert (elsewhere / "notes.md").exists()

@@ -1,0 +1,166 @@
+"""HTTP's own rules: methods, types, tags, conditions, pages."""
+
+import gzip
+
+import pytest
+from tests.conftest import Opening
+
+from cortex.base import limits
+from cortex.db.database import Database
+from web import Web
+
+
+def test_a_method_that_a_path_lacks_is_told_with_those_there_are(web: Web) -> None:
+    answer = web.ask("PUT", "/v1/facts")
+
+    assert 405 == answer.status_code
+    assert {"GET", "HEAD", "POST", "OPTIONS"} == set(answer.headers["allow"].split(", "))
+
+
+def test_a_path_that_leads_nowhere_is_told_as_that(web: Web) -> None:
+    answer = web.ask("GET", "/v1/nothing")
+
+    assert (404, "not_found") == (answer.status_code, answer.json()["kind"])
+    assert "application/problem+json" == answer.headers["content-type"]
+
+
+def test_options_needs_no_key_and_tells_the_methods(web: Web) -> None:
+    answer = web.ask("OPTIONS", "/v1/facts/0123", key=None)
+
+    assert (204, b"") == (answer.status_code, answer.content)
+    assert {"GET", "HEAD", "PATCH", "DELETE", "OPTIONS"} == set(answer.headers["allow"].split(", "))
+
+
+def test_head_answers_as_get_without_a_body(web: Web) -> None:
+    web.memory.store("Invoices leave on the 3rd")
+
+    same = {"x-request-id": "one"}
+    got, headed = web.ask("GET", "/v1/facts", headers=same), web.ask("HEAD", "/v1/facts", headers=same)
+
+    assert got.headers == headed.headers
+    assert b"" == headed.content
+
+
+@pytest.mark.parametrize(
+    "kind", ["text/plain", "application/x-www-form-urlencoded", "application/json; charset=latin-1"]
+)
+def test_a_body_that_is_not_said_to_be_json_is_refused(web: Web, kind: str) -> None:
+    answer = web.ask("POST", "/v1/facts", content=b'{"content": "a"}', headers={"content-type": kind})
+
+    assert 415 == answer.status_code
+    assert "application/json" == answer.headers["accept"]
+
+
+def test_a_compressed_body_is_refused_before_it_is_read(web: Web) -> None:
+    bomb = gzip.compress(b'{"content": "' + b"a" * 50_000_000 + b'"}')
+
+    answer = web.ask("POST", "/v1/facts", content=bomb, headers={"content-encoding": "gzip"})
+
+    assert 415 == answer.status_code
+    assert "identity" == answer.headers["accept-encoding"]
+
+
+@pytest.mark.parametrize("said", [True, False])
+def test_a_body_beyond_the_limit_is_refused(web: Web, said: bool) -> None:
+    body = b" " * (limits.HTTP_BODY_BYTES_MAX + 1)
+
+    async def parts():
+        for start in range(0, len(body), 1 << 20):
+            yield body[start : start + (1 << 20)]
+
+    answer = web.ask("POST", "/v1/facts", content=body if said else parts())
+
+    assert (413, "too_large") == (answer.status_code, answer.json()["kind"])
+
+
+def test_a_tag_spares_an_answer_that_is_known(web: Web) -> None:
+    web.memory.store("Invoices leave on the 3rd")
+    tag = web.ask("GET", "/v1/facts").headers["etag"]
+
+    known = web.ask("GET", "/v1/facts", headers={"if-none-match": f'"other", {tag}'})
+    web.memory.store("Reminders leave on the 20th")
+    changed = web.ask("GET", "/v1/facts", headers={"if-none-match": tag})
+
+    assert (304, b"", tag) == (known.status_code, known.content, known.headers["etag"])
+    assert 200 == changed.status_code
+
+
+def test_a_tag_is_of_what_one_key_sees(web: Web) -> None:
+    web.memory.store("Invoices leave on the 3rd")
+    tag = web.ask("GET", "/v1/facts").headers["etag"]
+
+    refused = web.ask("GET", "/v1/facts", key="ctx_wrong", headers={"if-none-match": tag})
+
+    assert 401 == refused.status_code
+    assert "etag" not in refused.headers
+
+
+def test_a_fact_is_changed_only_at_the_revision_of_its_tag(web: Web) -> None:
+    made = web.ask("POST", "/v1/facts", json={"content": "Invoices leave on the 3rd"})
+    place = made.headers["location"]
+    first = web.ask("GET", place).headers["etag"]
+
+    changed = web.ask("PATCH", place, json={"content": "Invoices leave on the 4th"}, headers={"if-match": first})
+    late = web.ask("PATCH", place, json={"content": "Invoices leave on the 5th"}, headers={"if-match": first})
+    strange = web.ask("DELETE", place, headers={"if-match": '"unknown"'})
+    gone = web.ask("DELETE", place, headers={"if-match": changed.headers["etag"]})
+
+    assert 200 == changed.status_code
+    assert (412, "revision_conflict") == (late.status_code, late.json()["kind"])
+    assert 412 == strange.status_code
+    assert (200, 2) == (gone.status_code, gone.json()["revision"])
+
+
+def test_what_was_made_is_told_with_its_place(web: Web) -> None:
+    made = web.ask("POST", "/v1/facts", json={"content": "Invoices leave on the 3rd"})
+    again = web.ask("POST", "/v1/facts", json={"content": "Invoices leave on the 3rd"})
+
+    assert (201, f"/v1/facts/{made.json()['id']}") == (made.status_code, made.headers["location"])
+    assert (200, True) == (again.status_code, again.json()["duplicate"])
+
+
+def test_pages_link_to_the_next_until_the_last(web: Web) -> None:
+    for number in range(5):
+        web.memory.store(f"Fact number {number}", tags=["a b"])
+    path, seen = "/v1/facts?tags=a%20b&limit=2", []
+
+    while path:
+        page = web.ask("GET", path)
+        seen += [fact["content"] for fact in page.json()["facts"]]
+        path = page.links.get("next", {}).get("url", "")
+
+    assert [f"Fact number {number}" for number in reversed(range(5))] == seen
+
+
+def test_a_field_of_the_path_cannot_be_overruled_by_the_body(web: Web) -> None:
+    made = web.ask("POST", "/v1/facts", json={"content": "Invoices leave on the 3rd"}).headers["location"]
+
+    answer = web.ask("PATCH", made, json={"id": "0123", "content": "No"})
+
+    assert (400, "id is given twice") == (answer.status_code, answer.json()["detail"])
+
+
+def test_a_request_that_takes_too_long_ends_its_read_and_is_told_so(
+    opening: Opening, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    web = Web(opening(serve_deadline_ms=100))
+    endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n"
+    read = Database.read
+    monkeypatch.setattr(Database, "read", lambda own, _run: read(own, lambda tx: tx.execute(endless).fetchall()))
+
+    answer = web.ask("GET", "/v1/projects")
+
+    assert (503, "unavailable") == (answer.status_code, answer.json()["kind"])
+    assert "1" == answer.headers["retry-after"]
+    # Closing waits for reads that are under way: this one was interrupted.
+    web.memory.close()
+
+
+def test_who_asks_too_often_is_told_when_to_come_back(web: Web) -> None:
+    key = web.key(name="slow", per_minute=2).secret
+
+    answers = [web.ask("GET", "/v1/projects", key=key) for _ in range(3)]
+
+    assert [200, 200, 429] == [answer.status_code for answer in answers]
+    assert 1 <= int(answers[-1].headers["retry-after"]) <= 30
+    assert "rate_limited" == answers[-1].json()["kind"]

@@ -1,0 +1,151 @@
+"""The same question again: answered at once, and never with what was true before a commit."""
+
+import asyncio
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+import apsw
+import httpx2
+import pytest
+
+from cortex.base import limits
+from cortex.ops.catalog import OPERATIONS
+from cortex.ops.node.api_key_cache import ApiKeyAccess
+from cortex.ops.permissions import EVERYTHING
+from cortex.ops.search.search import SearchFacts
+from cortex.server.rest import response_cache
+from cortex.server.rest.response_cache import ResponseCache
+from cortex.server.rest.responses import EncodedResponse
+from cortex.server.rest.routes import declared_routes
+from nodes import Node
+from opened import Clock, Memory
+
+
+@pytest.fixture
+def client(shared_node: Node) -> Iterator[httpx2.Client]:
+    key = {"authorization": f"Bearer {shared_node.key}"}
+    with httpx2.Client(base_url=shared_node.url, headers=key) as opened:
+        yield opened
+
+
+def contents(client: httpx2.Client, query: str, **headers: str) -> list[str]:
+    """What a search finds, asked for in both ways."""
+    asked = {"query": query, "project": "p", "mode": "text"}
+    answers = (
+        client.get("/v1/search", params=asked, headers=headers),
+        client.post("/v1/search", json=asked, headers=headers),
+    )
+    assert [200, 200] == [found.status_code for found in answers]
+    one, other = ([hit["fact"]["content"] for hit in found.json()["hits"]] for found in answers)
+    assert one == other
+    return one
+
+
+def store(client: httpx2.Client, content: str, **fields: str) -> str:
+    stored = client.post("/v1/facts", json={"content": content, "project": "p", **fields})
+    assert stored.status_code in {200, 201}
+    return str(stored.json()["id"])
+
+
+def test_each_change_is_in_the_next_answer(client: httpx2.Client) -> None:
+    for number in range(5):
+        store(client, f"heron {number}")
+        for _ in range(4):
+            assert number + 1 == len(contents(client, "heron"))
+
+
+def test_what_was_forgotten_is_in_no_answer(client: httpx2.Client) -> None:
+    fact = store(client, "a kingfisher by the weir")
+    for _ in range(4):
+        assert ["a kingfisher by the weir"] == contents(client, "kingfisher")
+
+    assert 200 == client.post(f"/v1/facts/{fact}/forget").status_code
+
+    assert [] == contents(client, "kingfisher")
+
+
+def test_a_key_that_another_process_revoked_gets_no_answer_though_it_asked_before(
+    shared_node: Node, client: httpx2.Client
+) -> None:
+    made = client.post("/v1/keys", json={"name": "guest", "scopes": ["read"]}).json()
+    guest = {"authorization": f"Bearer {made['secret']}"}
+    store(client, "a wren in the ivy")
+    for _ in range(4):
+        assert 1 == len(contents(client, "wren", **guest))
+
+    with apsw.Connection(str(shared_node.db)) as other:
+        other.set_busy_timeout(limits.BUSY_TIMEOUT_MS)
+        other.execute("UPDATE api_key SET revoked_at = '2026-01-01T00:00:00.000000Z' WHERE id = ?", (made["id"],))
+
+    refused = client.get("/v1/search", params={"query": "wren", "project": "p", "mode": "text"}, headers=guest)
+    assert 401 == refused.status_code
+
+
+def test_a_question_is_all_of_its_body_however_it_comes(client: httpx2.Client) -> None:
+    store(client, "a grebe on its nest")
+    asked = json.dumps({"query": "grebe", "project": "p", "mode": "text"}).encode()
+    headers = {"content-type": "application/json"}
+    for _ in range(4):
+        assert 1 == len(client.post("/v1/search", content=asked, headers=headers).json()["hits"])
+
+    in_parts = client.post("/v1/search", content=iter([asked, b" and more"]), headers=headers)
+    compressed = client.post("/v1/search", content=asked, headers={**headers, "content-encoding": "gzip"})
+    as_text = client.post("/v1/search", content=asked, headers={"content-type": "text/plain"})
+
+    assert [400, 415, 415] == [refused.status_code for refused in (in_parts, compressed, as_text)]
+
+
+def test_an_answer_is_for_the_key_the_project_and_the_agent_that_asked(client: httpx2.Client) -> None:
+    made = client.post("/v1/keys", json={"name": "limited", "scopes": ["read"], "projects": ["other"]}).json()
+    store(client, "a bittern in the reeds")
+    params = {"query": "bittern", "mode": "text"}
+
+    for _ in range(4):
+        found = client.get("/v1/search", params=params, headers={"cortex-project": "p"}).json()
+        missing = client.get("/v1/search", params=params, headers={"cortex-project": "other"}).json()
+        limited = client.get("/v1/search", params=params, headers={"authorization": f"Bearer {made['secret']}"}).json()
+        assert [1, 0, 0] == [len(answer["hits"]) for answer in (found, missing, limited)]
+
+
+def test_a_client_that_has_the_answer_is_told_so_each_time(client: httpx2.Client) -> None:
+    store(client, "a dipper on a stone")
+    params = {"query": "dipper", "project": "p", "mode": "text"}
+    tag = client.get("/v1/search", params=params).headers["etag"]
+
+    statuses = [client.get("/v1/search", params=params, headers={"if-none-match": tag}).status_code for _ in range(4)]
+
+    assert [304] * 4 == statuses
+
+
+def test_a_key_with_a_rate_pays_for_each_request(client: httpx2.Client) -> None:
+    made = client.post("/v1/keys", json={"name": "slow", "scopes": ["read"], "per_minute": 5}).json()
+    params = {"query": "heron", "project": "p", "mode": "text"}
+
+    headers = {"authorization": f"Bearer {made['secret']}"}
+    statuses = [client.get("/v1/search", params=params, headers=headers).status_code for _ in range(7)]
+
+    assert 429 == statuses[-1]
+
+
+def test_questions_count_too_where_their_answers_are_empty(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(response_cache, "REPLIES_BYTES_MAX", 10_000)
+    route = next(route for route in declared_routes(OPERATIONS) if route.path == "/v1/search" and route.method == "GET")
+    caller = ApiKeyAccess("guest", EVERYTHING, None)
+    asked = SearchFacts(query="heron", mode="text")
+
+    async def ask(memory: Memory) -> int:
+        repeated = ResponseCache(memory.app.context)
+        for number in range(100):
+            headers = [(b"if-none-match", b"%1000d" % number)]
+            scope = {"method": "GET", "raw_path": b"/v1/search", "query_string": b"", "headers": headers}
+            answer = await memory.app.call(asked)
+            repeated.put(scope, b"", caller, route, answer, EncodedResponse(304, [], b""))
+        return len(repeated)
+
+    with Memory(tmp_path / "a.db", tmp_path / "home", Clock()) as memory:
+        memory.store("a heron")
+        memory.app.context.semantic_index.close()  # nothing is to be committed meanwhile
+        kept = asyncio.run(ask(memory))
+
+    assert 0 < kept < 11

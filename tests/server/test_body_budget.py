@@ -1,0 +1,43 @@
+"""Large bodies that come at the same time do not fill the memory of a node."""
+
+import asyncio
+from collections.abc import AsyncIterator
+
+import pytest
+
+from cortex.base import limits
+from cortex.server import body_budget
+from opened import Memory
+from web import Web
+
+LARGE = b'{"query": "' + b"a" * limits.HTTP_BLOCK_BYTES
+
+
+def test_large_bodies_take_turns_and_small_ones_always_come_in(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(body_budget, "HTTP_ARRIVING_BYTES_MAX", limits.HTTP_BLOCK_BYTES)
+    web = Web(memory)
+
+    async def run() -> list[int]:
+        came, goes_on = asyncio.Event(), asyncio.Event()
+
+        async def slow() -> AsyncIterator[bytes]:
+            yield b'{"query": "'
+            yield b"a" * (limits.HTTP_BLOCK_BYTES - 100)
+            came.set()
+            await goes_on.wait()
+            yield b'"}'
+
+        async def asked(*parts: bytes) -> int:
+            async def body() -> AsyncIterator[bytes]:
+                for part in parts:
+                    yield part
+
+            return (await web.asked("POST", "/v1/search", content=body())).status_code
+
+        first = asyncio.create_task(web.asked("POST", "/v1/search", content=slow()))
+        await came.wait()
+        beside = [await asked(LARGE, b'"}'), await asked(b'{"query": ', b'"small"}')]
+        goes_on.set()
+        return [*beside, (await first).status_code, await asked(b'{"query": "', b"a" * 1000, b'"}')]
+
+    assert [503, 200, 200, 200] == memory._runner.run(run())

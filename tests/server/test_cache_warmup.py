@@ -1,0 +1,67 @@
+"""What was asked most is ready after a start, and nothing of it outlives a fact that was forgotten."""
+
+import json
+from typing import Any
+
+from cortex.ops.search.recall import Recall
+from cortex.ops.search.search import SearchFacts
+from cortex.server import cache_warmup
+from embedders import forget
+from opened import Memory
+
+
+def asked(memory: Memory, *requests: Any) -> None:
+    for _ in range(2):
+        for request in requests:
+            memory.call(request)
+
+
+def kept(memory: Memory) -> list[Any]:
+    connection = memory.sql()
+    try:
+        return [json.loads(text) for (text,) in connection.execute("SELECT request FROM asked_often")]
+    finally:
+        connection.close()
+
+
+def test_answers_to_what_was_asked_most_are_ready_after_a_start(memory: Memory) -> None:
+    memory.store("a red boat")
+    asked(memory, SearchFacts(query="red"), SearchFacts(query="red", project="home"), Recall())
+    memory.call(SearchFacts(query="asked once"))
+
+    memory._runner.run(cache_warmup.save_top_questions(memory.app))
+    with memory.reopen() as other:
+        ready = other._runner.run(cache_warmup.warm_cache(other.app))
+        found = other.call(SearchFacts(query="red"))
+
+        assert (3, 1) == (ready, other.app.context.answers.given)
+        assert 1 == len(found.hits)
+
+
+def test_what_another_version_wrote_is_passed_over(memory: Memory) -> None:
+    connection = memory.sql()
+    for text in (
+        "junk",
+        '["memory.none", {}]',
+        '["memory.search", {"colour": 1}]',
+        '["memory.search", {"query": "a"}]',
+    ):
+        connection.execute("INSERT INTO asked_often (request) VALUES (?)", (text,))
+    connection.close()
+
+    assert 1 == memory._runner.run(cache_warmup.warm_cache(memory.app))
+
+
+def test_forgetting_deletes_the_questions_and_no_process_writes_them_again(memory: Memory) -> None:
+    fact = memory.store("a red boat")
+    with memory.reopen() as other:
+        for each in (memory, other):
+            asked(each, SearchFacts(query="the red boat of old"))
+            each._runner.run(cache_warmup.save_top_questions(each.app))
+        assert 1 == len(kept(memory))
+
+        forget(memory, fact.id)
+        left = kept(memory)
+        other._runner.run(cache_warmup.save_top_questions(other.app))
+
+        assert [[], []] == [left, kept(memory)]

@@ -1,0 +1,278 @@
+"""Clients that are slow, long-winded or many, on a real socket."""
+
+import asyncio
+import signal
+import threading
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
+from typing import Any
+
+import pytest
+import uvloop
+from starlette.responses import Response
+from starlette.types import Receive, Scope, Send
+
+from cortex.base import limits, metrics
+from cortex.db.connect import Tx
+from cortex.db.database import Database
+from cortex.server import http1, server
+from cortex.settings import load
+from opened import Memory
+from web import Web
+
+GET = b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n"
+HEAD = b"POST / HTTP/1.1\r\nhost: localhost\r\n"
+
+Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+
+
+async def echo(scope: Scope, receive: Receive, send: Send) -> None:
+    size, more = 0, True
+    while more:
+        message = await receive()
+        if message["type"] == "http.disconnect":
+            return
+        size, more = size + len(message["body"]), message["more_body"]
+    await Response(str(size))(scope, receive, send)
+
+
+async def deaf(scope: Scope, receive: Receive, send: Send) -> None:
+    await Response("no", 413, {"connection": "close"})(scope, receive, send)
+
+
+@asynccontextmanager
+async def serving(site: Any, **options: Any) -> AsyncIterator[Callable[[], Awaitable[Streams]]]:
+    """A server in this process; gives what connects to it."""
+    before = {number: signal.getsignal(number) for number in (signal.SIGTERM, signal.SIGINT)}
+    listening, ready = server.listen("127.0.0.1", 0), asyncio.Event()
+    port = listening.getsockname()[1]
+
+    async def ending() -> None:
+        """Nothing here lasts for ever."""
+
+    running = asyncio.ensure_future(
+        server.serve(site, load(flags=options, environ={"HOME": "/"}), listening, ready.set, ending)
+    )
+    await ready.wait()
+    try:
+        yield lambda: asyncio.open_connection("127.0.0.1", port)
+    finally:
+        signal.raise_signal(signal.SIGTERM)
+        await running
+        for number, handler in before.items():
+            signal.signal(number, handler)
+
+
+def ended(talk: Callable[[Streams], Awaitable[None]], site: Any = echo, **options: Any) -> bytes:
+    """What a client got until the server ended the connection."""
+
+    async def run() -> bytes:
+        async with serving(site, **options) as connect:
+            streams = await connect()
+            got = b""
+            try:
+                await talk(streams)
+                while part := await streams[0].read(1 << 16):
+                    got += part
+            except ConnectionError:
+                pass
+            streams[1].close()
+            return got
+
+    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        return runner.run(run())
+
+
+def sends(*parts: bytes) -> Callable[[Streams], Awaitable[None]]:
+    """A client that sends this, and then waits."""
+
+    async def talk(streams: Streams) -> None:
+        streams[1].writelines(parts)
+
+    return talk
+
+
+@pytest.fixture
+def _impatient(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A server that waits for no client for long. On a slow machine it would turn away clients that mean well."""
+    monkeypatch.setattr(limits, "HTTP_CLIENT_SECONDS", 0.5)
+
+
+@pytest.mark.usefixtures("_impatient")
+@pytest.mark.parametrize("sent", [b"", b"GET / HTTP/1.1\r\nhost: loc", HEAD + b"content-length: 9\r\n\r\n1234"])
+def test_a_client_that_never_finishes_its_request_is_let_go(sent: bytes) -> None:
+    assert b"" == ended(sends(sent))
+
+
+@pytest.mark.usefixtures("_impatient")
+def test_a_client_that_sends_a_byte_at_a_time_gets_no_longer() -> None:
+    async def talk(streams: Streams) -> None:
+        for byte in HEAD * 1_000:
+            streams[1].write(bytes([byte]))
+            await streams[1].drain()
+            await asyncio.sleep(0.05)
+        raise AssertionError("the server went on reading")
+
+    assert b"" == ended(talk)
+
+
+@pytest.mark.usefixtures("_impatient")
+def test_a_websocket_with_half_a_large_message_is_let_go_and_a_quiet_one_stays() -> None:
+    upgrade = b"connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n"
+    opening = GET[:-2] + upgrade + b"sec-websocket-key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n"
+    ping = b"\x89\x80" + bytes(4)
+    half = b"\x82\xff" + (1 << 20).to_bytes(8) + bytes(4) + bytes(1 << 19)
+
+    async def accepting(scope: Scope, receive: Receive, send: Send) -> None:
+        await receive()
+        await send({"type": "websocket.accept"})
+        await receive()
+
+    async def talk(streams: Streams) -> None:
+        streams[1].write(opening)
+        assert (await streams[0].readuntil(b"\r\n\r\n")).startswith(b"HTTP/1.1 101")
+        streams[1].write(ping)
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(streams[0].readexactly(3), 3 * limits.HTTP_CLIENT_SECONDS)
+        streams[1].write(half)
+
+    assert b"\x8a\x00" == ended(talk, accepting)
+
+
+@pytest.mark.usefixtures("_impatient")
+def test_a_client_that_does_not_take_its_answer_is_let_go() -> None:
+    async def run() -> None:
+        given_up = asyncio.Event()
+
+        async def long(scope: Scope, receive: Receive, send: Send) -> None:
+            await send({"type": "http.response.start", "status": 200, "headers": []})
+            for _ in range(64):
+                await send({"type": "http.response.body", "body": b"a" * (1 << 20), "more_body": True})
+            given_up.set()
+
+        async with serving(long) as connect:
+            reader, writer = await connect()
+            writer.write(GET)
+            await reader.read(1)  # and never again
+            await asyncio.wait_for(given_up.wait(), 60)
+            writer.close()
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize(
+    "sent",
+    [
+        b"GET / HTTP/1.1\r\nhost: localhost\r\nx: " + b"a" * 200_000,
+        b"GET /" + b"a" * 200_000,
+        b"GET / HTTP/1.1\r\nhost: localhost\r\n" + b"x: y\r\n" * 50_000,
+        HEAD + b"transfer-encoding: chunked\r\n\r\n1\r\na\r\n0\r\n" + b"x: y\r\n" * 50_000,
+    ],
+    ids=["line", "address", "lines", "trailers"],
+)
+def test_a_head_without_end_is_refused_while_it_comes(sent: bytes) -> None:
+    assert ended(sends(sent)).startswith(b"HTTP/1.1 431")
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        b"content-length: 4\r\ncontent-length: 5\r\n",
+        b"content-length: 4\r\ntransfer-encoding: chunked\r\n",
+        b"content-length: -1\r\n",
+        b"content-length: 4, 4\r\n",
+        b"content-length: 0x4\r\n",
+        b"content-length : 4\r\n",
+    ],
+)
+def test_a_length_that_two_readers_could_take_differently_is_refused(lines: bytes) -> None:
+    got = ended(sends(HEAD, lines, b"\r\nabcd", GET))
+
+    assert got.startswith(b"HTTP/1.1 400")
+    assert 1 == got.count(b"HTTP/1.1")
+
+
+def test_one_client_too_many_is_told_at_once() -> None:
+    async def run() -> list[bytes]:
+        async with serving(echo, serve_connections=2) as connect:
+            clients = [await connect() for _ in range(3)]
+            heads = []
+            for reader, writer in clients:
+                writer.write(GET)
+                heads.append(await reader.readuntil(b"\r\n\r\n"))
+            assert b'"kind":"unavailable"' in await clients[-1][0].read()
+            for _, writer in clients:
+                writer.close()
+            return heads
+
+    refused = metrics.REQUESTS.labels("none", "GET", "503")
+    before = refused.value
+
+    first, second, third = asyncio.run(run())
+
+    assert [b"HTTP/1.1 200", b"HTTP/1.1 200"] == [first[:12], second[:12]]
+    assert third.startswith(b"HTTP/1.1 503")
+    assert b"retry-after: 1" in third
+    assert before + 1 == refused.value
+
+
+@pytest.mark.parametrize("asked", [b"", GET])
+def test_clients_that_ask_for_nothing_keep_nobody_out(asked: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(limits, "HTTP_CLIENT_SECONDS", 3_600)
+    monkeypatch.setattr(http1, "HTTP_QUIET_SECONDS", 0)
+
+    async def run() -> bytes:
+        async with serving(echo, serve_connections=2) as connect:
+            quiet = [await connect() for _ in range(2)]
+            for _, writer in quiet:
+                writer.write(asked)
+            async with asyncio.timeout(60):
+                for reader, writer in quiet:
+                    with suppress(ConnectionError):
+                        await reader.read()
+                    writer.close()
+            reader, writer = await connect()
+            writer.write(GET)
+            head = await reader.readuntil(b"\r\n\r\n")
+            writer.close()
+            return head
+
+    assert asyncio.run(run()).startswith(b"HTTP/1.1 200")
+
+
+def test_who_sends_too_much_still_reads_why_it_was_refused() -> None:
+    got = ended(sends(HEAD, b"content-length: 40000000\r\n\r\n", b"a" * 40_000_000), deaf)
+
+    assert got.startswith(b"HTTP/1.1 413")
+
+
+def test_requests_in_a_row_are_answered_whole_and_in_order() -> None:
+    bodies = [HEAD + b"content-length: %d\r\n\r\n" % size + b"a" * size for size in (1, 2, 3)]
+
+    got = ended(sends(*bodies, GET.replace(b"\r\n\r\n", b"\r\nconnection: close\r\n\r\n")))
+
+    assert [b"1", b"2", b"3", b"0"] == [part[:1] for part in got.split(b"\r\n\r\n")[1:]]
+
+
+def test_what_is_read_for_a_client_that_left_ends(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+    web, began = Web(memory), threading.Event()
+    endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n"
+    read = Database.read
+
+    def counting(tx: Tx) -> None:
+        began.set()
+        tx.execute(endless).fetchall()
+
+    monkeypatch.setattr(Database, "read", lambda own, _run: read(own, counting))
+
+    async def run() -> None:
+        async with serving(web.site) as connect:
+            _, writer = await connect()
+            key = f"authorization: Bearer {web.secret}\r\n\r\n".encode()
+            writer.write(b"GET /v1/projects HTTP/1.1\r\nhost: localhost\r\n" + key)
+            assert await asyncio.to_thread(began.wait, 60)
+            writer.close()
+        # The server waits for what is under way, and closing the file for reads: both would never end.
+
+    memory._runner.run(run())
+    memory.close()

@@ -1,0 +1,75 @@
+"""Health: told to everybody, at once, and without a word that is private."""
+
+import threading
+from pathlib import Path
+
+from watched_node import Watched
+
+from cortex.base import limits
+from cortex.ops.ledger.ledger import VerifyLedger
+from cortex.ops.node.health import ReadHealth
+from opened import Memory
+
+
+def checks(answer: object) -> dict[str, str]:
+    return {check["name"]: check["status"] for check in answer.json()["checks"]}  # type: ignore[attr-defined]
+
+
+def test_health_needs_no_key_and_names_its_checks(node: Watched) -> None:
+    answer = node.get("/health", client=("203.0.113.5", 1))
+
+    assert (200, "ok") == (answer.status_code, answer.json()["status"])
+    assert ["database", "ledger", "embeddings", "connections", "cluster"] == list(checks(answer))
+    assert str(node.memory.path.parent) not in answer.text
+
+
+def test_health_answers_while_every_reader_is_busy(node: Watched) -> None:
+    begun, ending = threading.Semaphore(0), threading.Event()
+    ended: list[bool] = []
+
+    async def busy() -> list[object]:
+        return [node.memory.app.context.database._readers.submit(hold) for _ in range(2 * limits.READERS_MAX)]
+
+    def hold(_tx: object) -> None:
+        begun.release()
+        ended.append(ending.wait(60))
+
+    node.get("/health/live")
+    node.memory._runner.run(busy())
+    for _ in range(limits.READERS_MAX):
+        begun.acquire()
+    try:
+        answer = node.get("/health")
+        meanwhile = len(ended)
+    finally:
+        ending.set()
+
+    assert (200, 0) == (answer.status_code, meanwhile)
+
+
+def test_a_file_that_is_gone_is_told_with_503(node: Watched) -> None:
+    kept = node.memory.path.rename(node.memory.path.with_suffix(".moved"))
+
+    answer, alive = node.get("/health"), node.get("/health/live")
+
+    kept.rename(node.memory.path)
+    assert (503, "failed") == (answer.status_code, checks(answer)["database"])
+    assert 200 == alive.status_code
+
+
+def test_what_a_verification_found_is_told_and_requests_are_answered(memory: Memory) -> None:
+    memory.store("one")
+    memory.call(VerifyLedger())
+    before = memory.call(ReadHealth()).checks[1]
+    memory.sql().execute("UPDATE revision SET content = 'two'")
+    memory.call(VerifyLedger())
+
+    health = memory.call(ReadHealth())
+
+    assert "ok" == before.status
+    assert health.ok
+    assert ("degraded", "degraded") == (health.status, health.checks[1].status)
+
+
+def test_a_missing_model_is_no_failure(memory: Memory, tmp_path: Path) -> None:
+    assert "degraded" == memory.call(ReadHealth()).checks[2].status

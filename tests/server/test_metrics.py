@@ -1,0 +1,107 @@
+"""`/metrics`: who may read them, and that they count what happened."""
+
+import re
+
+import pytest
+from prometheus_client.openmetrics.parser import text_string_to_metric_families as open_metrics
+from prometheus_client.parser import text_string_to_metric_families as plain
+from watched_node import Watched
+
+from cortex.base import metrics
+from cortex.ops.ledger.ledger import VerifyLedger
+
+ELSEWHERE = ("203.0.113.5", 1)
+
+
+def figures(node: Watched) -> dict[str, float]:
+    families = plain(node.get("/metrics").text)
+    return {f"{s.name}{sorted(s.labels.items())}": s.value for family in families for s in family.samples}
+
+
+def grown(before: dict[str, float], after: dict[str, float], name: str) -> dict[str, float]:
+    return {key: after[key] - before.get(key, 0) for key in after if key.startswith(name + "[")}
+
+
+def test_both_formats_hold_every_declared_metric(node: Watched) -> None:
+    text = node.get("/metrics")
+    openly = node.get("/metrics", headers={"accept": "application/openmetrics-text; version=1.0.0"})
+
+    assert text.headers["content-type"].startswith("text/plain")
+    assert openly.headers["content-type"].startswith("application/openmetrics-text; version=1.0.0")
+    declared = {name.removesuffix("_total") for name in metrics.METRICS}
+    assert declared <= {family.name for family in open_metrics(openly.text)}
+    assert declared <= {family.name.removesuffix("_total") for family in plain(text.text)}
+
+
+def test_requests_are_counted_by_template_and_errors_by_kind(node: Watched) -> None:
+    key = node.key(name="reader", scopes=["read"])
+    before = figures(node)
+
+    node.get("/v1/facts/ffffffff", headers=key)
+    node.get("/v1/nowhere/at/all")
+
+    after = figures(node)
+    requests = grown(before, after, "cortex_requests_total")
+    assert 1 == requests["cortex_requests_total[('method', 'GET'), ('route', '/v1/facts/{id}'), ('status', '404')]"]
+    assert 1 == requests["cortex_requests_total[('method', 'GET'), ('route', '/v1'), ('status', '401')]"]
+    assert 1 == grown(before, after, "cortex_errors_total")["cortex_errors_total[('kind', 'not_found')]"]
+    assert 1 == after["cortex_requests_in_flight[]"]
+
+
+def test_operations_are_counted_by_face_and_result(node: Watched) -> None:
+    before = figures(node)
+
+    node.memory.store("one")
+    node.get("/v1/facts/ffffffff", headers=node.key(name="reader", scopes=["read"]))
+
+    grew = {key for key, more in grown(before, figures(node), "cortex_operations_total").items() if more}
+    assert "cortex_operations_total[('face', 'python'), ('operation', 'fact.store'), ('result', 'ok')]" in grew
+    assert "cortex_operations_total[('face', 'rest'), ('operation', 'fact.show'), ('result', 'not_found')]" in grew
+
+
+def test_a_commit_is_counted_with_its_operations(node: Watched) -> None:
+    before = figures(node)
+
+    node.memory.store("one")
+
+    after = figures(node)
+    assert 1 <= after["cortex_commit_operations_sum[]"] - before["cortex_commit_operations_sum[]"]
+    assert after["cortex_commit_duration_seconds_count[]"] > before["cortex_commit_duration_seconds_count[]"]
+    assert 2 == after["cortex_ledger_entries[('log', 'transactions')]"]
+    assert after["process_resident_memory_bytes[]"] > 1 << 20
+
+
+def test_the_last_verification_is_told_whichever_process_made_it(node: Watched) -> None:
+    node.memory.store("one")
+    node.memory.call(VerifyLedger())
+    metrics.LAST_VERIFICATION.clear()
+
+    assert figures(node)["cortex_last_verification_timestamp_seconds[('log', 'transactions')]"] > 0
+
+
+@pytest.mark.parametrize("header", ["x-forwarded-for", "forwarded", "via"])
+def test_beyond_this_machine_metrics_need_a_key(node: Watched, header: str) -> None:
+    key = node.key(name="prometheus", scopes=["read"])
+    limited = node.key(name="billing", scopes=["admin"], projects=["billing"])
+
+    assert 401 == node.get("/metrics", client=ELSEWHERE).status_code
+    assert 401 == node.get("/metrics", headers={header: "203.0.113.5"}).status_code
+    assert 200 == node.get("/metrics", client=ELSEWHERE, headers=key).status_code
+    assert 403 == node.get("/metrics", client=ELSEWHERE, headers=limited).status_code
+
+
+def test_a_metric_has_no_more_series_than_it_may(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(metrics, "METRIC_SERIES_MAX", 2)
+    metric = metrics.Metric("cortex_tried_total", "counter", "Tried.", ("who",), metrics.MetricValue)
+
+    for who in ("a", "b", "c", "d"):
+        metric.labels(who).inc()
+
+    assert {("a",): 1, ("b",): 1, ("other",): 2} == {labels: series.value for labels, series in metric.series.items()}
+
+
+def test_no_label_holds_what_a_client_sent(node: Watched) -> None:
+    for path in ("/v1/facts/0a1b2c3d", "/secret-project/x", "/v1/search?query=treasure"):
+        node.get(path, headers={"cortex-project": "secret-project"})
+
+    assert not re.search("secret|treasure|0a1b2c3d", node.get("/metrics").text)

@@ -1,0 +1,61 @@
+"""What is counted of requests that do not end as they should, and of WebSockets."""
+
+import asyncio
+from typing import Any
+
+import pytest
+from starlette.requests import ClientDisconnect
+
+from cortex.base import metrics
+from cortex.server.observe.access_log import AccessLog
+from cortex.server.observe.middleware import RequestObserver
+from cortex.server.request_info import request_info
+
+
+def ask(kind: str, route: str, *messages: dict[str, Any], error: BaseException | None = None) -> list[Any]:
+    """Let an application that sends these messages answer one request; what reached the client."""
+    sent: list[Any] = []
+
+    async def site(scope: Any, receive: Any, send: Any) -> None:
+        request_info(scope).route = route
+        for message in messages:
+            await send(message)
+        if error is not None:
+            raise error
+
+    async def keep(message: Any) -> None:
+        sent.append(message)
+
+    asyncio.run(RequestObserver(site, AccessLog())({"type": kind, "method": "GET", "headers": []}, keep, keep))
+    return sent
+
+
+def counted(route: str) -> dict[tuple[str, ...], float]:
+    return {labels[1:]: s.value for labels, s in metrics.REQUESTS.series.items() if labels[0] == route}
+
+
+START: dict[str, Any] = {"type": "http.response.start", "status": 200, "headers": ()}
+
+
+def test_an_answer_that_is_kept_is_not_changed_by_its_request_id() -> None:
+    first, second = ask("http", "/kept", START), ask("http", "/kept", START)
+
+    assert () == START["headers"]
+    assert first[0]["headers"] != second[0]["headers"]
+
+
+def test_an_answer_that_breaks_off_is_a_fault_and_a_client_that_leaves_is_none() -> None:
+    with pytest.raises(ValueError, match="broke"):
+        ask("http", "/broken", START, error=ValueError("broke"))
+    ask("http", "/left", error=ClientDisconnect())
+
+    assert {("GET", "500"): 1} == counted("/broken")
+    assert {("GET", "499"): 1} == counted("/left")
+
+
+def test_a_websocket_is_counted_and_has_no_duration() -> None:
+    ask("websocket", "/socket", {"type": "websocket.accept"}, {"type": "websocket.send", "text": "hello"})
+    ask("websocket", "/socket", {"type": "websocket.close"})
+
+    assert {("websocket", "101"): 1, ("websocket", "403"): 1} == counted("/socket")
+    assert not [labels for labels in metrics.REQUEST_SECONDS.series if labels[0] == "/socket"]

@@ -1,0 +1,62 @@
+"""Requests that come through a proxy which ends TLS: for whom it asks, and whether that can be made up."""
+
+from collections.abc import Callable
+
+import httpx2
+import pytest
+from watched_node import Watched
+
+from cortex.ops.node.api_keys import CreateKey
+from cortex.server.dashboard import sessions
+from opened import Memory
+
+PROXY, STRANGER = ("10.0.0.1", 5_000), ("192.0.2.1", 5_000)
+
+
+@pytest.fixture
+def node(opening: Callable[..., Memory]) -> Watched:
+    """A node that believes one network of proxies."""
+    return Watched(opening(embedder_kind="none", serve_proxies="10.0.0.0/24"))
+
+
+def enter(node: Watched, through: tuple[str, int], asking: str, key: str = "ctx_wrong") -> httpx2.Response:
+    """Sign in to the dashboard, by a proxy that says for which addresses it asks."""
+    headers = {"origin": "http://localhost", "x-forwarded-for": asking, "x-forwarded-proto": "https"}
+    return node.ask("POST", "/login", client=through, headers=headers, data={"key": key})
+
+
+def test_wrong_keys_count_for_the_client_behind_the_proxy(node: Watched) -> None:
+    for number in range(sessions.LOGINS_FAILED_MAX):
+        # What stands first came with the request: anybody can write it.
+        assert 401 == enter(node, PROXY, f"203.0.113.{number}, 198.51.100.7").status_code
+
+    assert 429 == enter(node, PROXY, "203.0.113.99, 198.51.100.7, 10.0.0.2").status_code
+    assert 401 == enter(node, PROXY, "198.51.100.8").status_code
+
+
+def test_a_stranger_is_not_believed(node: Watched) -> None:
+    answers = [
+        enter(node, STRANGER, f"198.51.100.{number}").status_code for number in range(sessions.LOGINS_FAILED_MAX + 1)
+    ]
+
+    assert [401] * sessions.LOGINS_FAILED_MAX + [429] == answers
+
+
+def test_the_cookie_is_for_tls_alone_where_the_proxy_was_asked_over_it(node: Watched) -> None:
+    key = node.memory.call(CreateKey(name="reader", scopes=["read"])).secret
+
+    behind, direct = (enter(node, client, "198.51.100.7", key).headers["set-cookie"] for client in (PROXY, STRANGER))
+
+    assert behind.startswith("__Host-cortex=")
+    assert "; Secure" in behind
+    assert "; Secure" not in direct
+
+
+def test_nobody_is_believed_unless_that_is_set(opening: Callable[..., Memory]) -> None:
+    node = Watched(opening(embedder_kind="none"))
+
+    answers = [
+        enter(node, PROXY, f"198.51.100.{number}").status_code for number in range(sessions.LOGINS_FAILED_MAX + 1)
+    ]
+
+    assert 429 == answers[-1]

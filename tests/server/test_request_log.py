@@ -1,0 +1,107 @@
+"""What a node logs of requests, and what it never does."""
+
+import logging
+from collections.abc import Callable
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from watched_node import Log, Watched
+
+from cortex.server.observe import access_log
+
+Logging = Callable[..., Log]
+
+
+def test_a_request_has_one_line_with_its_route_and_never_its_path(node: Watched, logging_as: Logging) -> None:
+    key = node.key(name="reader", scopes=["read"])
+    log = logging_as()
+
+    answer = node.get("/v1/search", params={"query": "where is the treasure"}, headers=key)
+
+    (line,) = log.records
+    assert (200, "/v1/search", "GET", "info") == (line["status"], line["route"], line["method"], line["level"])
+    assert answer.headers["x-request-id"] == line["request"]
+    assert len(answer.content) == line["bytes"]
+    assert len(line["key"]) == 36
+    assert "treasure" not in log.stream.getvalue()
+    assert key["authorization"].removeprefix("Bearer ") not in log.stream.getvalue()
+
+
+def test_a_client_may_name_its_request(node: Watched) -> None:
+    assert "deploy-7/step:2" == node.get("/health", headers={"x-request-id": "deploy-7/step:2"}).headers["x-request-id"]
+
+
+@pytest.mark.parametrize("hostile", ["", "two words", 'a"b', "x" * 129, "tab\there", "ü"])
+def test_an_id_that_could_forge_a_line_is_replaced(node: Watched, hostile: str) -> None:
+    answer = node.get("/health", headers={"x-request-id": hostile.encode()})
+
+    assert answer.headers["x-request-id"].isascii()
+    assert answer.headers["x-request-id"] not in {hostile, ""}
+
+
+@pytest.mark.parametrize("form", ["text", "json"])
+def test_hostile_requests_cannot_forge_lines(node: Watched, logging_as: Logging, form: str) -> None:
+    log = logging_as(form)
+    forged = "%0a2026-01-01T00:00:00.000Z%20error%20forged%1b[2J%e2%80%a8"
+
+    node.get(f"/v1/facts/{forged}?query={forged}", headers={"cortex-project": forged, "user-agent": forged})
+
+    (line,) = log.lines
+    assert "forged" not in line
+
+
+@given(st.text())
+@pytest.mark.parametrize("form", ["text", "json"])
+def test_whatever_is_logged_stays_on_its_line(form: str, text: str) -> None:
+    log = Log(form, "info")
+
+    logging.getLogger("cortex.test").warning("said %s", text, extra={"value": text})
+
+    (line,) = log.lines
+    assert line.replace("\x7f", "").isprintable()
+
+
+def test_a_traceback_stands_below_its_line_and_bears_the_request(node: Watched, logging_as: Logging) -> None:
+    log = logging_as("text")
+    node.site._site._site._parts["health"] = failing
+
+    answer = node.get("/health")
+
+    first, *below = log.lines
+    assert 500 == answer.status_code
+    assert "error cortex.test \\u0007 it broke request=" in first
+    assert "    ValueError: of" in below
+    assert all(line.startswith("    ") for line in below[:-1])
+
+
+async def failing(scope: object, receive: object, send: object) -> None:
+    try:
+        raise ValueError("of\nhealth")
+    except ValueError:
+        logging.getLogger("cortex.test").exception("\a it broke")
+        raise
+
+
+def test_a_busy_node_lists_some_requests_and_counts_the_others(node: Watched, logging_as: Logging) -> None:
+    log = logging_as()
+
+    for _ in range(access_log.ACCESS_LINES_PER_SECOND + 3):
+        node.get("/health/live")
+    node.get("/health/none")
+    node.access.finish()
+
+    lines = log.records
+    assert access_log.ACCESS_LINES_PER_SECOND + 2 == len(lines)
+    assert ("not_found", 404) == (lines[-2]["error"], lines[-2]["status"])
+    assert ("more requests", 3) == (lines[-1]["event"], lines[-1]["count"])
+    assert "request" not in lines[-1]
+
+
+def test_at_the_level_error_only_what_failed_here_is_logged(node: Watched, logging_as: Logging) -> None:
+    log = logging_as(level="error")
+
+    node.get("/health/none")
+    logging.getLogger("uvicorn.error").warning("a query string")
+
+    assert [""] == log.lines

@@ -1,0 +1,97 @@
+"""Traces: from a request down to SQLite, for whoever asks for them, and nothing of them for everybody else."""
+
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+
+import pytest
+from opentelemetry.sdk.trace import ReadableSpan, TracerProvider
+from opentelemetry.sdk.trace.export import SimpleSpanProcessor
+from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
+from watched_node import Watched
+
+from cortex.ops.facts.write import StoreFact
+from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.server.observe import traces
+from opened import Memory
+
+TRACE = "0af7651916cd43dd8448eb211c80319c"
+PARENT = f"00-{TRACE}-b7ad6b7169203331-01"
+
+
+class Traced:
+    """A node whose spans are kept in memory."""
+
+    def __init__(self, node: Watched, kept: InMemorySpanExporter) -> None:
+        self.node = node
+        self._kept = kept
+
+    def spans(self) -> dict[str, ReadableSpan]:
+        return {span.name: span for span in self._kept.get_finished_spans()}
+
+    def parents(self, name: str) -> set[str]:
+        """The names of what spans are within, or that they are within one of the caller's."""
+        spans = self._kept.get_finished_spans()
+        names = {span.context.span_id: span.name for span in spans}
+        return {names.get(span.parent.span_id, "the caller's") for span in spans if span.name == name and span.parent}
+
+
+@pytest.fixture
+def traced(opening: Callable[..., Memory]) -> Iterator[Traced]:
+    kept, provider = InMemorySpanExporter(), TracerProvider()
+    provider.add_span_processor(SimpleSpanProcessor(kept))
+    memory = opening(embedder=WordEmbedder())
+    with traces.traced_by(provider) as wrap:
+        yield Traced(Watched(memory, wrap), kept)
+
+
+def test_a_search_is_one_trace_that_goes_on_with_the_callers(traced: Traced) -> None:
+    key = traced.node.key(name="reader", scopes=["read"])
+
+    answer = traced.node.get("/v1/search", params={"query": "treasure"}, headers={**key, "traceparent": PARENT})
+
+    spans = traced.spans()
+    assert 200 == answer.status_code
+    assert {TRACE} == {f"{span.context.trace_id:032x}" for span in spans.values()}
+    assert {"the caller's"} == traced.parents("GET /v1/search")
+    assert {"GET /v1/search"} == traced.parents("memory.search")
+    assert {"memory.search"} == traced.parents("database.read") == traced.parents("embedder.embed")
+    assert "treasure" not in "".join(span.to_json() for span in spans.values())
+
+
+def test_a_commit_belongs_to_every_write_in_it(traced: Traced) -> None:
+    key = traced.node.key(name="writer", scopes=["write"])
+
+    assert 201 == traced.node.ask("POST", "/v1/facts", json={"content": "one"}, headers=key).status_code
+
+    spans = traced.spans()
+    assert "database.write" in traced.parents("database.commit")
+    assert "fact.store" in traced.parents("database.write")
+    assert spans["database.commit"].attributes["operations"] >= 1  # type: ignore[index, operator]
+
+
+def test_an_error_is_told_by_its_kind_alone(traced: Traced) -> None:
+    key = traced.node.key(name="reader", scopes=["read"])
+
+    traced.node.get("/v1/facts/ffffffff", headers=key)
+
+    spans = traced.spans()
+    assert "not_found" == spans["fact.show"].attributes["error.type"]  # type: ignore[index]
+    assert () == spans["fact.show"].events
+    assert 404 == spans["GET /v1/facts/{id}"].attributes["http.response.status_code"]  # type: ignore[index]
+
+
+def test_what_a_process_does_by_itself_is_no_trace(traced: Traced) -> None:
+    traced.node.memory.call(StoreFact(content="one"))
+
+    assert {} == traced.spans()
+
+
+def test_without_otel_variables_nothing_of_opentelemetry_is_imported() -> None:
+    code = (
+        "import sys; from cortex.server.observe import traces\n"
+        "with traces.tracing_middleware({}) as wrap: assert wrap(1) == 1\n"
+        "assert not [name for name in sys.modules if name.startswith('opentelemetry')]"
+    )
+
+    subprocess.run([sys.executable, "-c", code], check=True)

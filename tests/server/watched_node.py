@@ -1,0 +1,74 @@
+"""A node's site on an open memory, asked without a network between."""
+
+import io
+import json
+from contextlib import ExitStack
+from typing import Any
+
+import httpx2
+
+from cortex import settings
+from cortex.cli.node import build_site
+from cortex.mcp.transports.lazy_asgi import Mcp
+from cortex.ops.node.api_keys import CreateKey
+from cortex.server.authentication import Authenticator
+from cortex.server.observe import node_log
+from cortex.server.observe.access_log import AccessLog
+from cortex.server.observe.traces import Wrap
+from opened import Memory
+
+LOCAL = ("127.0.0.1", 50_000)
+
+
+class Watched:
+    """Requests to a memory as a node answers them."""
+
+    def __init__(self, memory: Memory, traced: Wrap = lambda site: site) -> None:
+        self.memory = memory
+        self.access = AccessLog(clock=lambda: 0)
+        self.site = memory._runner.run(self._made(traced))
+
+    async def _made(self, traced: Wrap) -> Any:
+        """Parts of a node may begin tasks of their own."""
+        authenticator = Authenticator(self.memory.app)
+        return build_site(self.memory.app, authenticator, self.access, traced, Mcp(self.memory.app, authenticator))
+
+    def key(self, **fields: Any) -> dict[str, str]:
+        """The header of a new API key."""
+        return {"authorization": f"Bearer {self.memory.call(CreateKey(**fields)).secret}"}
+
+    def get(self, path: str, **options: Any) -> httpx2.Response:
+        return self.ask("GET", path, **options)
+
+    def ask(self, method: str, path: str, *, client: tuple[str, int] = LOCAL, **options: Any) -> httpx2.Response:
+        """The answer to one request, from this machine or another."""
+
+        async def asked() -> httpx2.Response:
+            transport = httpx2.ASGITransport(app=self.site, raise_app_exceptions=False, client=client)
+            async with httpx2.AsyncClient(transport=transport, base_url="http://localhost") as asking:
+                return await asking.request(method, path, **options)
+
+        return self.memory._runner.run(asked())
+
+
+class Log:
+    """What a log holds once it is closed."""
+
+    def __init__(self, form: str, level: str) -> None:
+        self.stream = io.StringIO()
+        self._open = ExitStack()
+        chosen = settings.load(flags={"log_format": form, "log_level": level}, environ={"HOME": "/nowhere"})
+        self._open.enter_context(node_log.log_to(chosen, self.stream))
+
+    def close(self) -> None:
+        self._open.close()
+
+    @property
+    def lines(self) -> list[str]:
+        """The lines as whoever collects them splits them."""
+        self.close()
+        return self.stream.getvalue().removesuffix("\n").split("\n")
+
+    @property
+    def records(self) -> list[dict[str, Any]]:
+        return [json.loads(line) for line in self.lines]

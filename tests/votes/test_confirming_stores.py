@@ -1,0 +1,261 @@
+"""An agent that stores a known fact without having seen it votes for it, and so does the fact's author."""
+
+import asyncio
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from cortex.base import times
+from cortex.integrations.clients import agent_name
+from cortex.memory.activity import keeping
+from cortex.memory.activity.client_names import name_client
+from cortex.memory.activity.events import FactRef, RecordedEvent
+from cortex.memory.activity.record import ActivityRecord
+from cortex.memory.model import StoredFact
+from cortex.ops.agents.agents import AddAgent, ListAgents
+from cortex.ops.agents.trust_level import RevokeAgent, TrustAgent
+from cortex.ops.facts.write import NewFact, RetractFact, ReviseFact, StoreFact, StoreFacts
+from cortex.ops.node.api_keys import CreateKey
+from cortex.ops.permissions import Permissions
+from cortex.ops.search.recall import Recall
+from cortex.ops.transfer.import_request import ImportFiles
+from cortex.ops.votes.ballots import CastVote
+from cortex.ops.votes.fact_votes import ReadVotes
+from cortex.ops.votes.log import VerifyVotes
+from cortex.ops.votes.person import cast_person_votes
+from cortex.ops.votes.resolve import ResolveFact
+from local_model import MODELS, needs_model
+from opened import Memory
+
+Opening = Callable[..., Memory]
+
+CLAUDE, CODEX, GEMINI = map(agent_name, ("claude-code", "codex", "gemini"))
+FACT = "Invoices are sent on the 3rd of each month"
+REWORDED = "Note: invoices are sent on the 3rd of each month."
+
+
+@pytest.fixture
+def memory(opening: Opening) -> Memory:
+    memory = opening(embedder_kind="none")
+    for name in (CLAUDE, CODEX, GEMINI):
+        memory.call(AddAgent(name=name))
+    return memory
+
+
+def store(memory: Memory, agent: str, content: str = FACT, **fields: Any) -> StoredFact:
+    return memory.call(StoreFact(content=content, **fields), face="mcp", actor=agent)
+
+
+def show(memory: Memory, agent: str, fact_id: str) -> None:
+    """Record what a briefing would."""
+    event = RecordedEvent(
+        at=times.now(),
+        kind="briefing",
+        client=name_client(agent),
+        agent=agent,
+        project="work",
+        shown=(FactRef(fact_id),),
+    )
+    ActivityRecord.locate(memory.app.context.settings).append(event)
+
+
+def votes(memory: Memory, fact_id: str) -> dict[str, int]:
+    return {vote.agent: vote.vote for vote in memory.call(ReadVotes(id=fact_id)).votes}
+
+
+def keep(memory: Memory, fact_id: str) -> list[str]:
+    notes: list[str] = []
+    asyncio.run(cast_person_votes(memory.app.context, {fact_id: 1}, notes=notes))
+    return notes
+
+
+def test_duplicate_is_a_vote_of_both_agents(memory: Memory) -> None:
+    first, again = store(memory, CLAUDE), store(memory, CODEX)
+    assert (first.notes, again.notes) == ([], ["Your store confirms it independently: +1."])
+    assert again.consensus_score > 1.5
+    assert {vote.agent: vote.reason for vote in memory.call(ReadVotes(id=first.id)).votes} == {
+        CODEX: "automatic: stored the same fact without having been shown it",
+        CLAUDE: f"automatic: wrote this fact, and {CODEX} stored the same independently",
+    }
+    assert store(memory, CODEX).notes == []
+    keep(memory, first.id)
+    assert memory.call(ReadVotes(id=first.id)).verdict == "verified"
+    assert memory.call(VerifyVotes()).ok
+
+
+def test_votes_for_all_wordings_go_to_the_first(memory: Memory) -> None:
+    first, second = store(memory, CLAUDE), store(memory, CODEX, REWORDED, type="decision")
+    assert second.notes == [f"Your store confirms [{first.id[-8:]}] independently: +1."]
+    assert store(memory, GEMINI, REWORDED, type="decision").duplicate
+    assert (votes(memory, first.id), votes(memory, second.id)) == ({CLAUDE: 1, CODEX: 1, GEMINI: 1}, {})
+
+
+@needs_model
+def test_model_tells_a_paraphrase_from_another_value(opening: Opening) -> None:
+    memory = opening(embedder_folder=MODELS)
+    first = store(memory, CLAUDE, "The API rate limit is 100 requests per minute")
+    store(memory, GEMINI, "The API is rate limited to 200 requests per minute")
+    broad = store(memory, CLAUDE, "Deploys need approval")
+    store(memory, GEMINI, "Deploys to production need approval")
+    assert (votes(memory, first.id), votes(memory, broad.id)) == ({}, {})
+    store(memory, CODEX, "The API is rate limited to 100 requests per minute")
+    assert votes(memory, first.id) == {CLAUDE: 1, CODEX: 1}
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"content": "Invoices are sent on the 5th of each month"},
+        {"content": "Invoices are not sent on the 3rd of each month"},
+        {"content": FACT, "project": "other"},
+        {"content": FACT, "valid_until": "2026-04-01"},
+        {"content": FACT, "valid_from": "2026-04-01"},
+        {"content": FACT, "type": "episode"},
+        {"content": FACT, "private": True},
+    ],
+)
+def test_another_statement_is_no_vote(memory: Memory, fields: dict[str, Any]) -> None:
+    first = store(memory, CLAUDE)
+    store(memory, CODEX, **fields)
+    assert votes(memory, first.id) == {}
+
+
+@pytest.mark.parametrize("content", [FACT, REWORDED])
+def test_echo_is_no_vote(memory: Memory, content: str) -> None:
+    first = store(memory, CLAUDE)
+    show(memory, CODEX, first.id)
+    assert store(memory, CODEX, content).notes == []
+    assert votes(memory, first.id) == {}
+
+
+@pytest.mark.parametrize("private", [False, True])
+def test_echo_of_another_wording_is_no_vote(memory: Memory, private: bool) -> None:
+    first, second = store(memory, CLAUDE), store(memory, CLAUDE, REWORDED, private=private)
+    memory.call(Recall())  # links the two
+    show(memory, CODEX, second.id)
+    memory.call(RetractFact(id=second.id))
+    store(memory, CODEX)
+    assert votes(memory, first.id) == {}
+    store(memory, GEMINI)
+    assert votes(memory, first.id) == {CLAUDE: 1, GEMINI: 1}
+
+
+def test_no_vote_unless_reads_are_on_record(memory: Memory) -> None:
+    first = store(memory, CLAUDE)
+    for face in ("cli", "python", "rest"):
+        memory.call(StoreFact(content=FACT), face=face, actor=CODEX)
+    keeping.stop_keeping(ActivityRecord.locate(memory.app.context.settings), ["codex"], None)
+    store(memory, CODEX)
+    assert votes(memory, first.id) == {}
+
+
+def test_one_client_votes_once_on_all_its_machines(memory: Memory) -> None:
+    first = store(memory, CLAUDE)
+    for name in (CLAUDE, "claude-code@elsewhere", "claude-code"):
+        store(memory, name)
+    assert votes(memory, first.id) == {}
+    store(memory, CODEX)
+    store(memory, "codex@elsewhere")
+    assert votes(memory, first.id) == {CLAUDE: 1, CODEX: 1}
+
+
+@pytest.mark.parametrize("vote", [-1, 0])
+def test_explicit_votes_stand(memory: Memory, vote: Any) -> None:
+    first = store(memory, CLAUDE)
+    for name in (CLAUDE, CODEX):
+        memory.call(CastVote(id=first.id, vote=vote, agent=name))
+    store(memory, CODEX)
+    store(memory, GEMINI)
+    assert votes(memory, first.id) == {CLAUDE: vote, CODEX: vote, GEMINI: 1}
+
+
+def test_nobody_votes_for_a_person_or_with_an_agents_own_key(memory: Memory) -> None:
+    memory.call(AddAgent(name="auditor"))
+    by_person, by_auditor = memory.store(FACT), store(memory, "auditor", "Backups run at night")
+    show(memory, "auditor", by_auditor.id)
+    for fact in (by_person, by_auditor):
+        store(memory, CODEX, fact.content)
+        assert votes(memory, fact.id) == {CODEX: 1}
+
+    keep(memory, by_person.id)
+    other = store(memory, CLAUDE, "The office is closed on Fridays")
+    store(memory, "tester", other.content)
+    assert votes(memory, other.id) == {}
+
+
+def test_retagging_makes_no_author(memory: Memory) -> None:
+    first = memory.store(FACT)
+    memory.call(ReviseFact(id=first.id, tags=["billing"]), face="mcp", actor=CLAUDE)
+    store(memory, CODEX)
+    assert votes(memory, first.id) == {CODEX: 1}
+
+
+def test_name_borrowed_with_an_api_key_does_not_use_the_clients_key(memory: Memory) -> None:
+    key = memory.call(CreateKey(name="ci", scopes=["write"]))
+    grant = Permissions(scope="write", key=key.id)
+    first = memory.call(StoreFact(content=FACT), face="rest", actor=CLAUDE, claimed=True, grant=grant)
+    store(memory, CODEX)
+    assert votes(memory, first.id) == {CODEX: 1}
+
+
+def test_imported_and_false_facts_get_no_vote(memory: Memory, tmp_path: Path) -> None:
+    (tmp_path / "notes.txt").write_text("Backups run at night\n")
+    memory.call(ImportFiles(paths=[str(tmp_path / "notes.txt")]))
+    imported, false = store(memory, CODEX, "Backups run at night"), store(memory, CLAUDE)
+    memory.call(ResolveFact(id=false.id, truth="false"))
+    store(memory, CODEX)
+    assert imported.duplicate
+    assert (votes(memory, imported.id), votes(memory, false.id)) == ({}, {})
+
+
+@pytest.mark.parametrize(("size", "expected"), [(2, {CLAUDE: 1, CODEX: 1}), (21, {})])
+def test_small_batch_votes_and_bulk_load_does_not(memory: Memory, size: int, expected: dict[str, int]) -> None:
+    first = store(memory, CLAUDE)
+    facts = [NewFact(content=FACT), *(NewFact(content=f"Room {number} is free") for number in range(size - 1))]
+    memory.call(StoreFacts(facts=facts), face="mcp", actor=CODEX)
+    assert votes(memory, first.id) == expected
+
+
+def test_failed_vote_does_not_fail_the_store(memory: Memory) -> None:
+    first = store(memory, CLAUDE)
+    memory.call(RevokeAgent(name=CODEX))
+    second = store(memory, CODEX, REWORDED)
+    assert second.notes == ["It repeats a known fact, but the vote for that failed (key_not_valid)."]
+    assert (second.duplicate, votes(memory, first.id)) == (False, {})
+
+
+def test_review_vouches_for_clients_and_repeats_their_votes(opening: Opening) -> None:
+    memory = opening(embedder_kind="none")
+    for name in (CLAUDE, CODEX, "codex@elsewhere"):
+        memory.call(AddAgent(name=name, trust="untrusted"))  # as an install with a locked admin key does
+    memory.call(AddAgent(name=GEMINI))
+    memory.call(TrustAgent(name=GEMINI, level="untrusted"))
+    first = store(memory, CLAUDE)
+    store(memory, CODEX)
+    memory.call(CastVote(id=first.id, vote=1), face="mcp", actor=agent_name("cursor"), claimed=True)
+    assert memory.call(ReadVotes(id=first.id)).sigma == 0
+
+    assert f"{CODEX}, which you installed, now votes as a standard agent" in keep(memory, first.id)
+    assert {agent.name for agent in memory.call(ListAgents()).agents if agent.level == "standard"} == {CLAUDE, CODEX}
+    assert memory.call(ReadVotes(id=first.id)).verdict == "verified"
+    assert memory.call(VerifyVotes()).ok
+
+
+def test_verified_fact_leads_its_type_however_old(memory: Memory) -> None:
+    first = store(memory, CLAUDE)
+    store(memory, CODEX)
+    memory.clock.advance(days=1)
+    memory.call(StoreFacts(facts=[NewFact(content=f"Service{n} is owned by Team{n * 7}") for n in range(300)]))
+    assert first.id not in [fact.id for fact in memory.call(Recall(max_tokens=500)).facts]
+    keep(memory, first.id)
+    memory.clock.advance(days=1)
+    echo = memory.store(REWORDED)
+    shown = [fact.id for fact in memory.call(Recall(max_tokens=500)).facts]
+    assert (shown[0], echo.id in shown) == (first.id, False)
+    assert first.id not in [fact.id for fact in memory.call(Recall(project="other")).facts]
+    memory.call(ReviseFact(id=first.id, content="Invoices are sent weekly"))
+    memory.clock.advance(days=1)
+    newest = memory.store("The office is closed on Fridays")
+    assert memory.call(Recall(max_tokens=500)).facts[0].id == newest.id

@@ -1,0 +1,103 @@
+"""A verification that builds on the one before finds what one from the beginning finds; the earlier design's forms."""
+
+import hashlib
+
+import pytest
+from vote_kit import VoteLog, seed_of
+
+from cortex.base import limits
+from cortex.ledger import checkpoint
+from cortex.ops.verification import votes_log
+from cortex.requests import CastVote, VerifyVotes
+from web import Web
+
+
+@pytest.fixture(autouse=True)
+def _small_limits(monkeypatch):
+    monkeypatch.setattr(votes_log, "REUSED_ENTRIES_MIN", 3)
+    monkeypatch.setattr(limits, "VOTE_BATCH_LEAVES", 2)
+
+
+@pytest.fixture
+def log(tmp_path):
+    made = VoteLog(tmp_path)
+    for name in made.agents(3):
+        made.vote(name, 1)
+    made.seal()
+    assert made.verified().ok
+    made.vote("a0", 2)
+    return made
+
+
+@pytest.fixture
+def voted(memory):
+    fact = memory.store("Invoices leave on the 3rd")
+    for agent in ("ana", "ben"):
+        memory.call(CastVote(id=fact.id, vote=1, agent=agent))
+    return memory
+
+
+def test_only_new_signatures_are_checked_and_every_entry_is_read(log):
+    report = log.verified(reuse=True)
+
+    assert (True, 7, 1, 0) == (report.ok, report.reused, report.signatures, report.checked_from)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        "UPDATE vote_ledger SET vote = -1 WHERE id = 5",
+        "UPDATE vote_ledger SET signature = zeroblob(64) WHERE id = 5",
+        "UPDATE vote_current SET vote = -1 WHERE agent = 'a1'",
+        "UPDATE vote_agent SET level = 'trusted' WHERE name = 'a2'",
+        "DELETE FROM vote_ledger WHERE id > 5",
+    ],
+)
+def test_changes_of_what_was_verified_before_are_found(log, change):
+    log.edit(change)
+
+    assert [] != log.verified(reuse=True).findings == log.verified().findings
+
+
+def test_a_new_forged_vote_is_found(log):
+    log.put(log.signed(log.ballot("a1", 3).event, seed_of("stranger")))
+
+    assert [] != log.verified(reuse=True).findings == log.verified().findings
+
+
+def test_each_pass_is_timed_and_full_reuses_nothing(voted):
+    first, again, full = (voted.call(VerifyVotes(full=full)) for full in (False, False, True))
+
+    assert ["integrity", "schema", "structure", "signatures", "policy", "text", "outside"] == list(again.pass_ms)
+    assert (0, first.size, 0) == (first.reused, again.reused, full.reused)
+    assert (0, first.signatures) == (again.signatures, full.signatures)
+    runs = voted.sql().execute("SELECT DISTINCT status, details FROM vote_integrity_checks")
+    assert [("ok", "[]")] == runs.fetchall()
+
+
+def test_a_batch_is_signed_as_soon_as_it_is_complete(voted):
+    note, root, vkey = voted.sql().execute("SELECT signature, root_hash, vkey FROM vote_merkle_roots, vote_log").get
+
+    assert checkpoint.verify_text(note, [vkey]).endswith(f"\n{checkpoint.encode_base64(root)}\n")
+
+
+def test_a_timestamp_reaches_the_batches_that_its_checkpoint_covers(log):
+    log.tx.execute("UPDATE vote_checkpoints SET external_proof = x'01'")
+
+    assert [b"\1", None] == log.tx.execute("SELECT external_proof FROM vote_merkle_roots ORDER BY id").get
+
+
+@pytest.mark.parametrize(
+    ("options", "name"),
+    [
+        ({}, "votes.json"),
+        ({"json": {"format": "json"}, "headers": {"accept": "application/json"}}, "votes.json"),
+        ({"json": {"format": "csv"}}, "votes.csv"),
+    ],
+)
+def test_an_export_without_a_path_is_the_answer(voted, options, name):
+    answer = Web(voted).ask("POST", "/v1/vote-ledger/export", **options)
+
+    noted = voted.sql().execute("SELECT filename, file_hash, exported_by FROM vote_audit_exports").get
+    assert (name, hashlib.sha256(answer.content).hexdigest(), "everything") == noted
+    assert answer.headers["content-disposition"].endswith(name)

@@ -1,0 +1,108 @@
+"""What the tests of the self-verification share: a look of a watch, and the runs that are written down."""
+
+import asyncio
+import json
+import logging
+import sys
+import threading
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+from typing import Any
+
+import apsw
+import pytest
+
+from cortex.base.progress import Progress
+from cortex.db.connect import connect
+from cortex.errors import CortexError
+from cortex.ops.verification import facts_log
+from cortex.ops.verification.schedule import VerificationScheduler
+from opened import Memory
+
+# Text that is none: SQLite takes it, and no reader of text does.
+NO_TEXT = "CAST(x'ff41' AS TEXT)"
+
+
+def look(memory: Memory, *, workers: bool = False) -> None:
+    """One look of a watch over the memory's file."""
+    watch = VerificationScheduler(memory.app.context)
+    looks(memory, watch, 1, workers=workers)
+    watch.close()
+
+
+def looks(memory: Memory, watch: VerificationScheduler, times: int, *, workers: bool = False) -> None:
+    """Several looks of one watch, one right after the other.
+
+    Unless there are to be `workers`, a thread verifies what a process of its own would: to start one takes longer.
+    """
+    with asyncio.Runner() as runner, pytest.MonkeyPatch.context() as changed:
+        if not workers:
+            changed.setattr(facts_log, "in_worker", _in_thread)
+        for _ in range(times):
+            watch.run_due(runner)
+
+
+async def _in_thread(module: str, task: Any, result: type[Any], progress: Progress) -> Any:
+    return await asyncio.to_thread(_verify, module, task, progress)
+
+
+def _verify(module: str, task: Any, progress: Progress) -> Any:
+    try:
+        with closing(connect(Path(task.database), busy_timeout_ms=task.busy_timeout_ms)) as connection:
+            connection.execute("BEGIN")
+            return sys.modules[module].verify(connection, task, progress)
+    except (CortexError, apsw.Error, UnicodeError) as error:
+        raise facts_log.caller_error(error, task.database) from error
+
+
+def runs(memory: Memory) -> list[tuple[Any, ...]]:
+    """The runs that are written down: of which log, whether nothing was found, whether of what was new only."""
+    with memory.sql() as connection:
+        rows = connection.execute("SELECT CAST(log AS BLOB), ok, incremental FROM vote_integrity_checks ORDER BY id")
+        return [(log.decode(errors="replace"), ok, part) for log, ok, part in rows.fetchall()]
+
+
+def edit(memory: Memory, *statements: str) -> None:
+    """Change the file as an outsider."""
+    with memory.sql() as connection:
+        for statement in statements:
+            connection.execute(statement)
+
+
+def alarms(caplog: pytest.LogCaptureFixture, event: str = "verification") -> list[tuple[str, str]]:
+    """The log and the code of everything that was told as found."""
+    told = [json.loads(record.message) for record in caplog.records if record.levelno == logging.ERROR]
+    return [(each["log"], each["code"]) for each in told if each["event"] == event]
+
+
+@contextmanager
+def webhook(
+    *statuses: int, asked: threading.Event | None = None, answer: threading.Event | None = None
+) -> Iterator[tuple[str, list[Any]]]:
+    """A place that answers with these statuses, one after the other, and keeps what it was sent."""
+    got: list[Any] = []
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            if asked is not None and answer is not None:
+                asked.set()
+                answer.wait(60)
+            body = self.rfile.read(int(self.headers["Content-Length"]))
+            got.append((self.path, self.headers["Content-Type"], json.loads(body)))
+            self.send_response(statuses[min(len(got), len(statuses)) - 1])
+            self.send_header("Content-Length", "0")
+            self.end_headers()
+
+        def log_message(self, *told: object) -> None:
+            pass
+
+    with HTTPServer(("127.0.0.1", 0), Handler) as place:
+        thread = threading.Thread(target=place.serve_forever, args=(0.01,))
+        thread.start()
+        try:
+            yield f"http://127.0.0.1:{place.server_address[1]}/hook?key=s3cret", got
+        finally:
+            place.shutdown()
+            thread.join()
