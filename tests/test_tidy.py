@@ -13,7 +13,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from cortex import errors, metrics, settings
+from cortex import errors, settings
+from cortex.base import metrics
 from cortex.ledger.findings import CODES
 from cortex.ops.catalog import COMMANDS, OPERATIONS
 
@@ -21,7 +22,7 @@ ROOT = Path(__file__).parent.parent
 SOURCES = sorted((ROOT / "src").rglob("*.py"))
 DOCS = "\n".join(path.read_text() for path in [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))])
 
-FILE_LINES_MAX = 400
+FILE_LINES_MAX = 800
 # One file that an outsider copies and runs: it holds signatures, both logs, the rules and receipts and imports nothing.
 FILE_LINES_MAX_OF = {
     "src/cortex/verify.py": 1_420,

@@ -8,12 +8,14 @@
 the package costs nothing.
 """
 
+from cortex.base import aliases
+
 TYPE_CHECKING = False  # importing `typing` for it would take half as long as starting Python
 if TYPE_CHECKING:
     from typing import Any
 
-    from cortex._version import __version__
-    from cortex.api import Cortex, open  # noqa: A004 - `cortex.open` reads as it should
+    from cortex.base.version import __version__
+    from cortex.client.api import Cortex, open  # noqa: A004 - `cortex.open` reads as it should
     from cortex.errors import (
         Conflict,
         Corrupt,
@@ -47,13 +49,15 @@ __all__ = [
     "open",
 ]
 
+aliases.install_finder()
+
 
 def __getattr__(name: str) -> "Any":
     if name not in __all__ and name != "errors":
         raise AttributeError(f"module 'cortex' has no attribute {name!r}")
     from importlib import import_module
 
-    modules = {"Cortex": "cortex.api", "open": "cortex.api", "__version__": "cortex._version"}
+    modules = {"Cortex": "cortex.client.api", "open": "cortex.client.api", "__version__": "cortex.base.version"}
     module = import_module(modules.get(name, "cortex.errors"))
     return module if name == "errors" else getattr(module, name)
 

@@ -1,0 +1,168 @@
+"""Old import paths, which keep working after a module or a class has moved.
+
+Every process imports this module, so it imports nothing until an old path is used.
+"""
+
+import sys
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from importlib.machinery import ModuleSpec
+    from types import ModuleType
+
+# Old module -> the modules that hold its contents now, separated by spaces. All names are below `cortex`.
+# A row for a package covers its submodules. If the old module still exists, it regains the classes that left it.
+ALIASES = {
+    "_version": "base.version",
+    "activity": "memory.activity",
+    "anchors": "base.anchors",
+    "api": "client.api",
+    "background": "memory.background",
+    "channel": "base.channel",
+    "code.merging": "code.merge.worktree",
+    "dashboard": "server.dashboard",
+    "embed": "retrieval.embed",
+    "ids": "base.ids",
+    "index": "retrieval.index",
+    "limits": "base.limits",
+    "maintenance": "backup",
+    "memory.recall": "memory.recall.briefings",
+    "merge": "code.merge",
+    "metrics": "base.metrics",
+    "mirror": "backup.mirror",
+    "node": "cli.node",
+    "ops.admin": "ops.agents.admin_key",
+    "ops.agent_changes": "ops.agents.trust_level",
+    "ops.agent_keys": "ops.agents.keys",
+    "ops.agents": "ops.agents.agents",
+    "ops.audit": "ops.facts.audit",
+    "ops.balloting": "ops.votes.vote_checker",
+    "ops.careers": "ops.agents.history",
+    "ops.checking": "ops.verification.run",
+    "ops.checkpoints": "ops.ledger.checkpoints",
+    "ops.days": "ops.facts.day_counts",
+    "ops.doctor": "ops.node.doctor",
+    "ops.documents": "ops.transfer.documents",
+    "ops.earlier_votes": "ops.transfer.import_cortex4_votes",
+    "ops.edge": "ops.node.edge",
+    "ops.embed": "ops.search.embed",
+    "ops.exporting": "ops.transfer.export",
+    "ops.external": "ops.ledger.verify_external",
+    "ops.fact_votes": "ops.votes.fact_votes",
+    "ops.facts": "ops.facts.write",
+    "ops.graph": "ops.facts.graph",
+    "ops.health": "ops.node.health",
+    "ops.keys": "ops.node.api_keys",
+    "ops.ledger": "ops.ledger.ledger",
+    "ops.model": "ops.search.model",
+    "ops.node": "ops.node.database_file",
+    "ops.policies": "ops.votes.policies",
+    "ops.projects": "ops.facts.projects",
+    "ops.registry": "ops.operation",
+    "ops.resolving": "ops.votes.resolve",
+    "ops.resubmitting": "ops.votes.resubmit",
+    "ops.runs": "ops.verification.run_history",
+    "ops.search": "ops.search.recall ops.search.search",
+    "ops.settled": "ops.votes.last_resolution",
+    "ops.submitting": "ops.votes.submit_event",
+    "ops.transfer": "ops.transfer.import_files",
+    "ops.vote_ledger": "ops.votes.log",
+    "ops.vote_records": "ops.votes.exports ops.votes.history_and_proofs",
+    "ops.votes": "ops.votes.ballots",
+    "ops.witnessing": "ops.verification.witnesses",
+    "plurals": "base.plurals",
+    "progress": "base.progress",
+    "quoting": "base.quoting",
+    "remote": "client",
+    "request_base": "base.request_base",
+    "resident": "base.resident",
+    "rest": "server.rest",
+    "runtime": "memory.runtime",
+    "sensitive": "base.sensitive",
+    "serving": "server",
+    "syntax": "code.syntax",
+    "system": "base.system",
+    "times": "base.times",
+    "token_count": "base.token_count",
+    "tracing": "base.tracing",
+    "transcripts": "importers.transcripts",
+    "trust": "votes",
+    "witness_server": "ledger.witness_server",
+}
+# Old module -> the classes that had another name there.
+RENAMED_CLASSES = {
+    "ops.audit": {"ToSettle": "AuditSuggestion"},
+    "ops.settled": {"PersonsWord": "AdminResolution"},
+    "ops.witnessing": {"Vouched": "WitnessResult"},
+}
+_PREFIX = "cortex."
+
+
+class AliasFinder:
+    """The `sys.meta_path` finder for the paths in `ALIASES`."""
+
+    @staticmethod
+    def find_spec(name: str, path: "Sequence[str] | None", _target: object = None) -> "ModuleSpec | None":
+        """Return the spec for an old path, or None to leave the import to the usual finders."""
+        if not name.startswith(_PREFIX):
+            return None
+        targets = [_PREFIX + target for target in ALIASES.get(name.removeprefix(_PREFIX), "").split()]
+        parent, _, child = name.rpartition(".")
+        current_parent = getattr(sys.modules.get(parent), "__name__", parent)
+        if not targets and current_parent == parent:
+            return None
+
+        from importlib.machinery import ModuleSpec, PathFinder
+        from importlib.util import find_spec
+
+        if current_parent != parent and not targets:
+            targets = [f"{current_parent}.{child}"]
+            if find_spec(targets[0]) is None:
+                return None
+        existing = PathFinder.find_spec(name, path) if current_parent == parent else None
+        # A folder without `__init__.py` has no origin: it is the bytecode that an old checkout left behind.
+        spec = existing if existing and existing.origin else ModuleSpec(name, None)
+        spec.loader = _AliasLoader(spec, targets)  # type: ignore[assignment]
+        return spec
+
+
+class _AliasLoader:
+    def __init__(self, spec: "ModuleSpec", targets: list[str]) -> None:
+        self._spec, self._file_loader, self._targets = spec, spec.loader, targets
+        self._renamed = RENAMED_CLASSES.get(spec.name.removeprefix(_PREFIX), {})
+
+    def create_module(self, _spec: "ModuleSpec") -> None:
+        """Use the default module type."""
+
+    def exec_module(self, module: "ModuleType") -> None:
+        """Load the module, or put the module that replaced it in its place."""
+        if self._file_loader:
+            module.__loader__ = self._spec.loader = self._file_loader
+            self._file_loader.exec_module(module)
+        elif len(self._targets) == 1 and not self._renamed:
+            sys.modules[module.__name__] = _import_module(self._targets[0])
+            return
+        vars(module)["__getattr__"] = self._find_class
+
+    def _find_class(self, name: str) -> object:
+        # Python also asks a package for its submodules before it loads them. Their names are lowercase.
+        if name[:1].isupper():
+            name = self._renamed.get(name, name)
+            for module in map(_import_module, self._targets):
+                if name in vars(module):
+                    return vars(module)[name]
+        raise AttributeError(f"module {self._spec.name!r} has no attribute {name!r}")
+
+
+def _import_module(name: str) -> "ModuleType":
+    __import__(name)
+    return sys.modules[name]
+
+
+def install_finder() -> None:
+    """Make the old paths importable.
+
+    The finder comes first, since the usual one would load a moved package's files again under their old names.
+    """
+    sys.meta_path.insert(0, AliasFinder)
