@@ -55,6 +55,7 @@ ALIASES = {
     "ops.health": "ops.node.health",
     "ops.keys": "ops.node.api_keys",
     "ops.ledger": "ops.ledger.ledger",
+    "ops.ledger.offline_verifier": "ops.verification.offline_verifier",
     "ops.model": "ops.search.model",
     "ops.node": "ops.node.database_file",
     "ops.policies": "ops.votes.policies",

@@ -15,6 +15,7 @@ from cortex.ops.search import operations as search
 from cortex.ops.sync import hub
 from cortex.ops.transfer import operations as transfer
 from cortex.ops.votes import operations as votes
+from cortex.ops.votes import submit_event
 
 OPERATIONS: tuple[Operation, ...] = (
     *node.SETUP,
@@ -25,7 +26,9 @@ OPERATIONS: tuple[Operation, ...] = (
     *review.OPERATIONS,
     *activity.OPERATIONS,
     *votes.VOTING,
-    *agents.OPERATIONS,
+    *agents.AGENTS,
+    submit_event.submit,
+    *agents.ADMIN_KEY,
     *votes.VOTES_LOG,
     *ledger.OPERATIONS,
     *node.UPKEEP,

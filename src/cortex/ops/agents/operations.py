@@ -2,9 +2,8 @@
 
 from cortex.ops.agents import admin_key, agents, history, keys, trust_level
 from cortex.ops.operation import Operation
-from cortex.ops.votes import submit_event
 
-OPERATIONS: tuple[Operation, ...] = (
+AGENTS: tuple[Operation, ...] = (
     agents.add,
     agents.list_agents,
     agents.show,
@@ -13,7 +12,9 @@ OPERATIONS: tuple[Operation, ...] = (
     trust_level.revoke,
     keys.add_key,
     keys.rotate,
-    submit_event.submit,
+)
+
+ADMIN_KEY: tuple[Operation, ...] = (
     admin_key.show,
     admin_key.lock,
     admin_key.unlock,

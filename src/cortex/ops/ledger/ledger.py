@@ -17,9 +17,8 @@ from cortex.memory import lookup
 from cortex.ops import fields, write_json
 from cortex.ops.context import Context
 from cortex.ops.facts.authors import AuthorKey, find_author_key
-from cortex.ops.ledger import offline_verifier
 from cortex.ops.operation import Cli, Request, Tool, operation
-from cortex.ops.verification import run, witnesses
+from cortex.ops.verification import offline_verifier, run, witnesses
 from cortex.ops.verification.witnesses import StampedNote, StoredCheckpoint, WitnessResult
 
 _GROUP = "Trust"

@@ -10,8 +10,8 @@ from msgspec import Meta, Struct, structs
 from cortex.errors import Invalid
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.ledger import offline_verifier
 from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.verification import offline_verifier
 
 VERIFY_JOBS_MAX = 4
 EARLIER_FINDINGS_MAX = 100

@@ -15,8 +15,8 @@ from cortex.ledger import export as bundles
 from cortex.ledger.checkpoint import Checkpoint
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.ledger import offline_verifier
 from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.verification import offline_verifier
 from cortex.votes import checkpoint_signing, export
 from cortex.votes import log as logs
 
