@@ -19,6 +19,7 @@ from websockets.sync.client import connect
 from websockets.uri import parse_uri
 
 from cortex.backup.mirror.protocol import bind_value, read_results
+from cortex.base.system.circuit_breaker import compute_backoff
 from cortex.errors import CortexError, Invalid, Unauthenticated, Unavailable
 from cortex.settings import Settings
 
@@ -130,7 +131,7 @@ class SurrealPool:
         # Every endpoint gets its chance before the retries begin to count.
         for retry in range(-len(self._endpoints), self._settings.surreal_retries):
             if retry >= 0:
-                time.sleep(min(RETRY_SECONDS * 2**retry, RETRY_SECONDS_MAX))
+                time.sleep(compute_backoff(RETRY_SECONDS, retry, RETRY_SECONDS_MAX))
             endpoint = self._choose_endpoint()
             is_reused = endpoint.session is not None
             try:

@@ -1,5 +1,6 @@
-"""A circuit breaker: what failed several times is left alone for a while, then one tries before all go there again."""
+"""When to retry something that failed: exponential backoff and a circuit breaker."""
 
+import math
 import threading
 import time
 from collections.abc import Callable
@@ -10,8 +11,15 @@ from cortex.base import limits
 # What fails so often in a row is left alone for a while; then one tries, and is waited for so long.
 BREAKER_FAILURES = 5
 BREAKER_TRIAL_SECONDS = 30.0
+# Prevents an overflow after very many failures.
+_DOUBLINGS_MAX = 30
 
 State: TypeAlias = Literal["closed", "open", "half-open"]
+
+
+def compute_backoff(first_seconds: float, doublings: int, seconds_max: float = math.inf) -> float:
+    """Return the pause before a retry: `first_seconds`, doubled `doublings` times, but at most `seconds_max`."""
+    return min(first_seconds * 2.0 ** min(doublings, _DOUBLINGS_MAX), seconds_max)
 
 
 class Breaker:
@@ -74,6 +82,4 @@ class Breaker:
             self._failures += 1
             self._trial_until = None
             if self._failures >= self._most:
-                # Bounded, since two to the power of very many failures is no number of seconds.
-                doublings = min(self._failures - self._most, 30)
-                self._until = self._clock() + min(self._pause_max, self._pause * 2.0**doublings)
+                self._until = self._clock() + compute_backoff(self._pause, self._failures - self._most, self._pause_max)

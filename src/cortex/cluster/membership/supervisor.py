@@ -6,6 +6,7 @@ import time
 
 from cortex.base import metrics
 from cortex.base.system import private_files
+from cortex.base.system.circuit_breaker import compute_backoff
 from cortex.cluster.etcd.members import EtcdStatus
 from cortex.cluster.etcd.process import EtcdProcess
 from cortex.cluster.membership.messages import decode_message
@@ -32,7 +33,7 @@ class EtcdSupervisor:
 
     async def run(self) -> None:
         """Supervise until cancelled."""
-        pause = RETRY_SECONDS
+        early_exits = 0
         while True:
             began = time.monotonic()
             try:
@@ -43,8 +44,8 @@ class EtcdSupervisor:
                 metrics.ETCD_RESTARTS.labels().inc()
                 self._report(f"etcd exited with code {code} and is started again; see {self._process.log}")
                 ran_well = time.monotonic() - began > RESTART_SECONDS_MAX
-                pause = RETRY_SECONDS if ran_well else min(2 * pause, RESTART_SECONDS_MAX)
-            await asyncio.sleep(pause)
+                early_exits = 0 if ran_well else early_exits + 1
+            await asyncio.sleep(compute_backoff(RETRY_SECONDS, early_exits, RESTART_SECONDS_MAX))
 
     async def follow_status(self, status: EtcdStatus) -> None:
         """Note that etcd answers, and ask for its promotion while it is a learner."""

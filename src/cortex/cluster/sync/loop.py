@@ -14,6 +14,7 @@ from msgspec import Struct, structs
 
 from cortex.base import metrics
 from cortex.base.progress import Progress, silent
+from cortex.base.system.circuit_breaker import compute_backoff
 from cortex.cluster.sync import missing_facts
 from cortex.cluster.sync.loop_thread import LoopThread
 from cortex.cluster.sync.peer import Peer, PeerConnection
@@ -276,7 +277,7 @@ class SyncLoop:
 
 def backoff_seconds(failures: int, most: float) -> float:
     """The pause after so many failures in a row: it doubles up to `most`, and varies by half either way."""
-    return min(BACKOFF_SECONDS_MIN * 2.0 ** min(failures - 1, 30), most) * random.uniform(0.5, 1.5)  # noqa: S311
+    return compute_backoff(BACKOFF_SECONDS_MIN, failures - 1, most) * random.uniform(0.5, 1.5)  # noqa: S311
 
 
 async def _close_link(link: _Link) -> None:

@@ -1,16 +1,14 @@
 """The main program of a parser process. It ends when its parent closes the pipe, or when a file exceeds a limit."""
 
 import gc
-import os
 import sys
 
 import msgspec
 
 from cortex.base.system import process_memory
+from cortex.base.system.child_main import READY, limit_memory, limit_time, open_response_pipe, read_frame, write_frame
 from cortex.code.index.blob_data import DerivedBlob, skip_blob
 from cortex.code.index.derive import derive_blob
-from cortex.code.index.frames import READY, read_frame, write_frame
-from cortex.code.index.process_limits import limit_memory, limit_time
 from cortex.errors import ParseError
 
 _TRIM_AFTER_BYTES = 48 << 10
@@ -18,8 +16,7 @@ _TRIM_AFTER_BYTES = 48 << 10
 
 def serve(seconds_max: float, bytes_max: int) -> None:
     """Answer requests on standard input until it is closed."""
-    answers = os.fdopen(os.dup(1), "wb")
-    os.dup2(2, 1)  # a grammar's scanner may print
+    answers = open_response_pipe()
     limit_memory(bytes_max)
     gc.freeze()
     gc.disable()

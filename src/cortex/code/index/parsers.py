@@ -5,15 +5,15 @@ import signal
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, nullcontext, suppress
+from contextlib import ExitStack, contextmanager, nullcontext
 
 import msgspec
 
+from cortex.base.system.child_main import READY
+from cortex.base.system.child_process import ChildProcess
 from cortex.base.system.machine import cores
 from cortex.base.system.process_memory import resident_mb
 from cortex.code.index.blob_data import DerivedBlob, skip_blob
-from cortex.code.index.child_process import ask_child, start_child
-from cortex.code.index.frames import READY, read_frame
 from cortex.errors import Unavailable
 
 PARSERS_MAX = min(2, cores())
@@ -30,27 +30,18 @@ _IDLE_PARSER_MB_MAX = 34
 _MAIN_MODULE = "cortex.code.index.parser_process"
 
 
-class _Parser:
+class _Parser(ChildProcess):
     """One parser process."""
 
-    def __init__(self, seconds_max: float, bytes_max: int) -> None:
-        self.process = start_child(_MAIN_MODULE, str(seconds_max), str(bytes_max))
-        self._is_ready = False
+    _is_ready = False
 
-    def exchange(self, request: bytes) -> bytes:
-        """The answer to a request; empty if the process ended over it."""
-        assert self.process.stdout is not None
-        if not self._is_ready and read_frame(self.process.stdout) != READY:
+    def ask(self, request: bytes) -> bytes:
+        """Wait until the process has started, so that a failed start is not blamed on the file."""
+        if not self._is_ready and self.receive() != READY:
             self.close()
             raise Unavailable("a parser process ended at its start", f"`python -m {_MAIN_MODULE}` shows why")
         self._is_ready = True
-        return ask_child(self.process, request)
-
-    def close(self) -> int:
-        """End the process and return its exit status."""
-        with suppress(OSError), self.process:
-            self.process.kill()
-        return self.process.wait()
+        return super().ask(request)
 
 
 class ParserPool:
@@ -74,7 +65,7 @@ class ParserPool:
         with self._medium_slot if len(content) > MEDIUM_FILE_BYTES else nullcontext(), self._reserve(alone=is_large):
             for get_parser in (self._take, self._start):
                 parser = get_parser()
-                if answer := parser.exchange(request):
+                if answer := parser.ask(request):
                     size_mb = resident_mb(parser.process.pid)
                     self._release(parser, reuse=size_mb <= _BUSY_PARSER_MB_MAX if size_mb else not is_large)
                     return msgspec.msgpack.decode(answer, type=DerivedBlob)
@@ -125,7 +116,7 @@ class ParserPool:
             yield
 
     def _start(self) -> _Parser:
-        return _Parser(self._seconds_max, self._bytes_max)
+        return _Parser(_MAIN_MODULE, str(self._seconds_max), str(self._bytes_max))
 
     def _take(self) -> _Parser:
         with self._lock:

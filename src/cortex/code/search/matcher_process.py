@@ -1,6 +1,5 @@
 """The process that matches one pattern or query against files. It can be killed: both may take exponential time."""
 
-import os
 import re
 import sys
 from collections.abc import Callable
@@ -10,8 +9,7 @@ import msgspec
 from msgspec import Struct
 from tree_sitter import Node, Query, QueryCursor, QueryError
 
-from cortex.code.index.frames import read_frame, write_frame
-from cortex.code.index.process_limits import limit_memory, limit_time
+from cortex.base.system.child_main import limit_memory, limit_time, open_response_pipe, read_frame, write_frame
 from cortex.code.search.pattern import Captures, CodePattern, SyntaxMatch
 from cortex.code.syntax.parsing import load_grammar, parse_source
 
@@ -37,8 +35,7 @@ class FileMatches(Struct, frozen=True):
 
 def serve() -> None:
     """Answer orders on standard input until it is closed."""
-    answers = os.fdopen(os.dup(1), "wb")
-    os.dup2(2, 1)  # a grammar's scanner may print
+    answers = open_response_pipe()
     limit_memory(MEMORY_BYTES_MAX)
     while request := read_frame(sys.stdin.buffer):
         limit_time(FILE_SECONDS_MAX)

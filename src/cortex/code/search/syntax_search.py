@@ -1,18 +1,17 @@
 """Search by syntax pattern or tree-sitter query: the index picks the files, and a child process matches them."""
 
 import re
-import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import closing, suppress
+from contextlib import closing
 from itertools import islice
 
 import msgspec
 from msgspec.structs import replace
 
 from cortex.base.quoting import abridge
+from cortex.base.system.child_process import ChildProcess
 from cortex.code.answers.inquiry import Inquiry
-from cortex.code.index.child_process import ask_child, start_child
 from cortex.code.languages.registry import WITH_EDGES
 from cortex.code.search import rows
 from cortex.code.search.documents import is_searchable
@@ -38,14 +37,14 @@ class _Matcher:
 
     def __init__(self, inquiry: Inquiry, search: SearchCode) -> None:
         self._inquiry, self._search = inquiry, search
-        self._process: subprocess.Popen[bytes] | None = None
+        self._process: ChildProcess | None = None
         self._thread = ThreadPoolExecutor(1, "cortex-match")
 
     def match(self, language: str, source: bytes) -> FileMatches | None:
         """None if the deadline passed or the process ended over this file."""
-        self._process = self._process or start_child("cortex.code.search.matcher_process")
+        self._process = self._process or ChildProcess("cortex.code.search.matcher_process")
         order = MatchOrder(self._search.mode, self._search.query, language, source)
-        answer = self._thread.submit(ask_child, self._process, msgspec.msgpack.encode(order))
+        answer = self._thread.submit(self._process.ask, msgspec.msgpack.encode(order))
         while not wait([answer], _POLL_SECONDS).done:
             if self._inquiry.is_overdue():
                 break
@@ -60,8 +59,7 @@ class _Matcher:
 
     def _end_process(self) -> None:
         if self._process is not None:
-            with suppress(OSError), self._process:  # closing the pipe fails if a file was not sent in full
-                self._process.kill()
+            self._process.close()
             self._process = None
 
 

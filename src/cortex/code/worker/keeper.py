@@ -4,6 +4,7 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
+from cortex.base.system.circuit_breaker import compute_backoff
 from cortex.code.worker.files import WorkerFiles
 from cortex.code.worker.launch import WorkerLauncher
 from cortex.errors import CortexError
@@ -33,11 +34,12 @@ def was_killed(files: WorkerFiles) -> bool:
 
 
 def _restart_killed(files: WorkerFiles, closing: threading.Event) -> None:
-    pause = CHECK_SECONDS
-    while not closing.wait(pause):
+    doublings = 0
+    while not closing.wait(pause := compute_backoff(CHECK_SECONDS, doublings, _PAUSE_SECONDS_MAX)):
         with suppress(OSError, CortexError):  # the worker's log says why it does not start
             if was_killed(files):
-                pause = min(pause * 2, _PAUSE_SECONDS_MAX)
+                if pause < _PAUSE_SECONDS_MAX:
+                    doublings += 1
                 WorkerLauncher(files).connect(lambda: None).close()
             else:
-                pause = max(pause / 2, CHECK_SECONDS)
+                doublings = max(doublings - 1, 0)

@@ -1,8 +1,6 @@
 """Processes that go on when the hook and its host have ended."""
 
 import os
-import subprocess
-import sys
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -30,17 +28,7 @@ def start_command(folder: Path, *arguments: str, output: Path | None = None) -> 
 
 def launch_command(folder: str, arguments: tuple[str, ...], environ: Mapping[str, str], output: str) -> None:
     """Start the process of `start_command` as a child of this one."""
-    words, nowhere, flags = build_python_command("-m", "cortex", *arguments), subprocess.DEVNULL, 0
-    if sys.platform == "win32":  # it has no sessions
-        flags = subprocess.DETACHED_PROCESS | subprocess.CREATE_NEW_PROCESS_GROUP
+    from cortex.base.system.child_process import start_process  # most hooks start no process
+
     with Path(output).open("wb") as file:
-        subprocess.Popen(  # noqa: S603 - our own words
-            words,
-            cwd=folder,
-            env=environ,
-            stdin=nowhere,
-            stdout=file,
-            stderr=nowhere,
-            start_new_session=True,
-            creationflags=flags,
-        )
+        start_process(build_python_command("-m", "cortex", *arguments), cwd=folder, env=environ, stdout=file)

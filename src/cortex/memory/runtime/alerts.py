@@ -12,6 +12,7 @@ from collections import Counter
 from collections.abc import Iterable
 
 from cortex.base import metrics, times
+from cortex.base.system.circuit_breaker import compute_backoff
 from cortex.settings.value_types import Secret
 
 ALERT_ATTEMPTS_MAX = 3
@@ -92,7 +93,7 @@ class Alerts:
         """A few attempts, each later than the one before; that none was good is told in the program's log alone."""
         said = ""
         for attempt in range(ALERT_ATTEMPTS_MAX):
-            if attempt and self._ending.wait(ALERT_PAUSE_SECONDS * 2 ** (attempt - 1)):
+            if attempt and self._ending.wait(compute_backoff(ALERT_PAUSE_SECONDS, attempt - 1)):
                 break
             said, again = self._posted(body)
             if not again:

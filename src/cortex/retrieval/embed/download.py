@@ -22,6 +22,7 @@ from msgspec import Struct
 from cortex.base import limits
 from cortex.base.progress import Progress, silent
 from cortex.base.system import files
+from cortex.base.system.child_process import start_process
 from cortex.base.system.python_command import build_python_command
 from cortex.errors import Corrupt, CortexError, Unavailable
 from cortex.retrieval.embed import model_files, model_install
@@ -142,15 +143,7 @@ def _run(source: Source, model: LocalModel, folder: Path, limit: PullDeadline, p
     environment = {**os.environ, **_HUB_VARIABLES, **dict.fromkeys(("TMPDIR", "TEMP", "TMP"), str(folder))}
     try:
         with said.open("wb") as output:
-            process = subprocess.Popen(  # noqa: S603 - our own words and paths, no shell
-                command,
-                cwd=folder,
-                env=environment,
-                stdin=subprocess.DEVNULL,
-                stdout=output,
-                stderr=output,
-                start_new_session=True,
-            )
+            process = start_process(command, cwd=folder, env=environment, stdout=output, stderr=output)
     except OSError as error:
         raise Unavailable(f"{source.name}: {command[0]} cannot be run ({error.strerror})") from None
     try:

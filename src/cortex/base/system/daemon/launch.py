@@ -93,22 +93,14 @@ def spawn_detached(files: DaemonFiles, command: Sequence[str], *, piped: bool = 
 
     Its standard input is a pipe if `piped`, and otherwise empty.
     """
-    import subprocess  # most clients find the process running
+    # Imported here, because most clients find the process running.
+    from subprocess import DEVNULL, PIPE
 
-    flags = 0
-    if sys.platform == "win32":  # a hidden console, which git inherits: without any, each git would open a window
-        flags = subprocess.CREATE_NO_WINDOW | subprocess.CREATE_NEW_PROCESS_GROUP
+    from cortex.base.system.child_process import start_process
+
+    stdin, environ = PIPE if piped else DEVNULL, _make_environment()
     with files.open_file(files.log) as log:
-        process = subprocess.Popen(  # noqa: S603 - our own words
-            command,
-            cwd=files.folder.anchor,
-            env=_make_environment(),
-            stdin=subprocess.PIPE if piped else subprocess.DEVNULL,
-            stdout=log,
-            stderr=log,
-            start_new_session=True,
-            creationflags=flags,
-        )
+        process = start_process(command, cwd=files.folder.anchor, env=environ, stdin=stdin, stdout=log, stderr=log)
     threading.Thread(target=process.wait, name="cortex-reaper", daemon=True).start()
     return process
 

@@ -1,14 +1,12 @@
 """Merging single files in a child process, with a memory of recent results."""
 
 import hashlib
-import subprocess
 from collections.abc import Callable
-from contextlib import suppress
 from weakref import WeakKeyDictionary
 
 import msgspec
 
-from cortex.code.index.child_process import ask_child, start_child
+from cortex.base.system.child_process import ChildProcess
 from cortex.code.merge.results import FileMerge
 from cortex.code.merge.worktree.merge_orders import MERGER_MODULE, MergeOrder, UseCheckOrder
 from cortex.code.workspaces.workspace import Workspace
@@ -25,7 +23,7 @@ class FileMerger:
     def __init__(self, workspace: Workspace, check_cancelled: Callable[[], None]) -> None:
         self._answers = _answers.setdefault(workspace, {})
         self._check_cancelled = check_cancelled
-        self._process: subprocess.Popen[bytes] | None = None
+        self._process: ChildProcess | None = None
 
     def merge(self, order: MergeOrder) -> FileMerge | None:
         """None if the process ran out of time or memory over this file."""
@@ -43,8 +41,8 @@ class FileMerger:
         key = hashlib.blake2b(request).digest()
         answer = self._answers.get(key)
         if answer is None:
-            self._process = self._process or start_child(MERGER_MODULE)
-            answer = ask_child(self._process, request)
+            self._process = self._process or ChildProcess(MERGER_MODULE)
+            answer = self._process.ask(request)
             if not answer:
                 self.close()
                 return None
@@ -56,6 +54,5 @@ class FileMerger:
     def close(self) -> None:
         """End the process."""
         if self._process is not None:
-            with suppress(OSError), self._process:  # closing the pipe fails if a file was not sent in full
-                self._process.kill()
+            self._process.close()
             self._process = None

@@ -1,12 +1,10 @@
 """The process that merges single files. It ends itself if a grammar's scanner hangs, which no deadline can stop."""
 
-import os
 import sys
 
 import msgspec
 
-from cortex.code.index.frames import read_frame, write_frame
-from cortex.code.index.process_limits import limit_memory, limit_time
+from cortex.base.system.child_main import limit_memory, limit_time, open_response_pipe, read_frame, write_frame
 from cortex.code.merge.file import merge_file
 from cortex.code.merge.gates.contracts import find_broken_uses
 from cortex.code.merge.gates.outline import Outline
@@ -19,8 +17,7 @@ MEMORY_BYTES_MAX = 1 << 30
 
 def serve() -> None:
     """Answer orders on standard input until it is closed."""
-    answers = os.fdopen(os.dup(1), "wb")
-    os.dup2(2, 1)  # a grammar's scanner may print
+    answers = open_response_pipe()
     limit_own_memory()
     while request := read_frame(sys.stdin.buffer):
         write_frame(answers, answer_order(msgspec.msgpack.decode(request, type=MergeOrder | UseCheckOrder)))

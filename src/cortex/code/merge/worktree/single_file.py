@@ -11,8 +11,8 @@ from typing import NoReturn
 
 import msgspec
 
-from cortex.code.index.child_process import ask_child, start_child
-from cortex.code.index.frames import read_frame, write_frame
+from cortex.base.system.child_main import read_frame, write_frame
+from cortex.base.system.child_process import ChildProcess
 from cortex.code.merge.results import FileMerge
 from cortex.code.merge.worktree.merge_orders import MERGER_MODULE, MergeOrder
 from cortex.errors import Unavailable
@@ -40,10 +40,13 @@ def _can_fork() -> bool:
 
 
 def _ask_new_process(order: MergeOrder) -> tuple[bytes, int]:
-    process, answer = start_child(MERGER_MODULE), b""
-    with suppress(OSError), process:  # closing the pipe fails if the file was not sent in full
-        answer = ask_child(process, msgspec.msgpack.encode(order))
-    return answer, process.returncode
+    child = ChildProcess(MERGER_MODULE)
+    try:
+        answer = child.ask(msgspec.msgpack.encode(order))
+    except BaseException:  # also Ctrl-C: the child must not outlive the command
+        child.close()
+        raise
+    return answer, child.close(kill=False)
 
 
 def _ask_fork(order: MergeOrder) -> tuple[bytes, int]:

@@ -1,15 +1,44 @@
-"""The limits that a child process puts on itself before it parses."""
+"""The child's side of a `ChildProcess`: its messages and its resource limits.
+
+This is a separate module so that children do not import `subprocess`.
+"""
 
 import faulthandler
+import os
 import signal
 import sys
 from contextlib import suppress
+from typing import IO
 
 if sys.platform != "win32":
     import resource
 
+READY = b"ready"
+
+_LENGTH_BYTES = 4
 # The limit on processor time decides. The one on the clock is for Windows, which has no such timer.
 _CLOCK_SECONDS_FACTOR = 6
+
+
+def write_frame(pipe: IO[bytes], message: bytes) -> None:
+    """Send one message: its length, then its bytes."""
+    pipe.write(len(message).to_bytes(_LENGTH_BYTES))
+    pipe.write(message)
+    pipe.flush()
+
+
+def read_frame(pipe: IO[bytes]) -> bytes:
+    """Return the next message, or an empty one if the other process has ended."""
+    length = int.from_bytes(pipe.read(_LENGTH_BYTES))
+    message = pipe.read(length)
+    return message if len(message) == length else b""
+
+
+def open_response_pipe() -> IO[bytes]:
+    """Reserve standard output for messages. Other output, such as that of a grammar's scanner, goes to stderr."""
+    pipe = os.fdopen(os.dup(1), "wb")
+    os.dup2(2, 1)
+    return pipe
 
 
 def limit_memory(bytes_max: int) -> None:

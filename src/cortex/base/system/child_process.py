@@ -1,0 +1,53 @@
+"""Start child processes, and exchange messages with those that serve requests (see `child_main`)."""
+
+import subprocess
+import sys
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from cortex.base.system.child_main import read_frame, write_frame
+from cortex.base.system.python_command import build_python_command
+from cortex.errors import Unavailable
+
+
+def start_process(command: Sequence[str], **options: Any) -> subprocess.Popen[bytes]:
+    """Start a process that Ctrl-C and a closed terminal do not reach. Raises OSError.
+
+    `options` are those of `Popen`. The standard streams default to the null device.
+    """
+    options = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.DEVNULL) | options
+    if sys.platform == "win32":  # a hidden console, which git inherits: without one, each git would open a window
+        options["creationflags"] = subprocess.CREATE_NO_WINDOW | subprocess.CREATE_NEW_PROCESS_GROUP
+    return subprocess.Popen(command, start_new_session=True, **options)  # noqa: S603 - no shell is involved
+
+
+class ChildProcess:
+    """A module of Cortex that runs in its own process and answers one request at a time."""
+
+    def __init__(self, module: str, *arguments: str) -> None:
+        command, folder = build_python_command("-m", module, *arguments), Path(__file__).parents[3]
+        try:
+            self.process = start_process(command, cwd=folder, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        except OSError as error:
+            raise Unavailable(f"cannot start the process {module} ({error.strerror})", "try again") from None
+
+    def receive(self) -> bytes:
+        """Return the next message, or an empty one if the process has ended."""
+        assert self.process.stdout is not None
+        return read_frame(self.process.stdout)
+
+    def ask(self, request: bytes) -> bytes:
+        """Return the response to a request, or an empty one if the process has ended."""
+        assert self.process.stdin is not None
+        with suppress(OSError):  # the empty response reports that it has ended
+            write_frame(self.process.stdin, request)
+        return self.receive()
+
+    def close(self, *, kill: bool = True) -> int:
+        """End the process and return its exit code. Without `kill`, close its pipes and wait until it exits."""
+        with suppress(OSError), self.process:  # closing the pipe fails if a request was not sent in full
+            if kill:
+                self.process.kill()
+        return self.process.wait()
