@@ -15,7 +15,7 @@ from cortex import settings
 from cortex.app import App, without_file
 from cortex.code.worker.launch import stop_workers
 from cortex.ops.catalog import BY_REQUEST
-from cortex.ops.code.declare import run_job
+from cortex.ops.code_jobs import run_job
 from cortex.ops.operation import Request
 
 R = TypeVar("R", bound=Struct)

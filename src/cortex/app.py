@@ -27,7 +27,7 @@ from cortex.ops.invoke import invoke
 from cortex.ops.journal import ClusterOrder, LocalJournal
 from cortex.ops.operation import Request
 from cortex.ops.private.handle import PrivateHandle
-from cortex.ops.sync.handle import Syncing
+from cortex.ops.sync_handle import Syncing
 from cortex.settings import Settings, default_project
 from cortex.votes.keys.keyring import Keyring
 

@@ -21,7 +21,6 @@ from cortex.ops.catalog import BY_NAME
 from cortex.ops.cluster.check import CheckCluster, ClusterCheck
 from cortex.ops.cluster.conflicts import ConflictList, ListConflicts, SettleConflict, SettledConflict
 from cortex.ops.cluster.membership import CreateJoinToken, InitCluster, JoinCluster, LeaveCluster
-from cortex.ops.cluster.model import ClusterNodes, ClusterStatus, JoinToken, MembershipChange
 from cortex.ops.cluster.rejoin import RejoinCluster, Rejoined
 from cortex.ops.cluster.status import ListClusterNodes, ReadClusterStatus
 from cortex.ops.facts.audit import AuditFacts, AuditReport
@@ -61,6 +60,8 @@ from cortex.ops.node.database_file import (
 from cortex.ops.node.doctor import Diagnose, Diagnosis
 from cortex.ops.node.edge import EdgeHealth, EdgeMetrics, InvalidateCache, Invalidated, ReadEdgeHealth, ReadEdgeMetrics
 from cortex.ops.node.health import Health, ReadHealth
+from cortex.ops.node_state.cluster import ClusterNodes, ClusterStatus, JoinToken, MembershipChange
+from cortex.ops.node_state.hub_state import HubInfo
 from cortex.ops.operation import Request
 from cortex.ops.private.enable import EnablePrivate, PrivateFile
 from cortex.ops.private.sharing import SharedFacts, SharePrivate
@@ -72,7 +73,6 @@ from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
 from cortex.ops.sync.admit import AdmitEntries, AdmittedEntries
 from cortex.ops.sync.hub import HubSynced, ReadHubInfo, ReadHubStatus, SetHub, SyncHub, UnsetHub
-from cortex.ops.sync.hub_state import HubInfo
 from cortex.ops.sync.hub_status import HubStatus
 from cortex.ops.sync.repair_clock import RepairClock, RepairedClock
 from cortex.ops.sync.verdicts import HubVerdicts, ListHubVerdicts
@@ -136,7 +136,7 @@ if TYPE_CHECKING:  # code memory is imported when one of its methods is called
         WorkspaceVerification,
     )
     from cortex.memory.episodes.model import Episode, WorkPattern
-    from cortex.ops.anchors.with_code import AnchoredFacts
+    from cortex.ops.code.anchored_facts import AnchoredFacts
     from cortex.ops.code.stop import StoppedWorkers
     from cortex.ops.episodes.messages import EpisodeList, PatternList, RecordedEpisode
 

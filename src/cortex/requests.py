@@ -138,10 +138,10 @@ if TYPE_CHECKING:
         ShowWorkspace,
         VerifyWorkspace,
     )
-    from cortex.ops.anchors.with_code import ListAnchoredFacts
+    from cortex.ops.code.anchored_facts import ListAnchoredFacts
+    from cortex.ops.code.session_tool import UseSession
     from cortex.ops.code.stop import StopCodeWorker
     from cortex.ops.episodes.messages import DrawPatterns, ListEpisodes, ListPatterns, RecordEpisode
-    from cortex.ops.session.tool import UseSession
 else:
 
     def __getattr__(name: str) -> type:
@@ -158,10 +158,10 @@ else:
                 "cortex.code.sessions.jobs",
                 "cortex.code.vfs.jobs",
                 "cortex.code.workspaces.jobs",
-                "cortex.ops.anchors.with_code",
+                "cortex.ops.code.anchored_facts",
+                "cortex.ops.code.session_tool",
                 "cortex.ops.code.stop",
                 "cortex.ops.episodes.messages",
-                "cortex.ops.session.tool",
             ],
         )
         return next(getattr(module, name) for module in modules if hasattr(module, name))

@@ -14,7 +14,7 @@ from cortex.base.request_base import Deadline, Instant, LastInstant, decode_cust
 from cortex.code.versions.moments import parse_moment
 from cortex.errors import Invalid
 from cortex.ops.catalog import OPERATIONS
-from cortex.ops.node.api_key_expiry import parse_expiry
+from cortex.ops.node_state.api_key_expiry import parse_expiry
 from cortex.requests import EnablePrivate, ListFacts, SearchFacts
 from embedders import contents
 from web import Web

@@ -26,8 +26,9 @@ from cortex.memory.model import Fact, RevisionContent
 from cortex.ops import fields, journal
 from cortex.ops.agents import signing
 from cortex.ops.node import restore_diff
+from cortex.ops.node_state import hub_state
 from cortex.ops.private import moving
-from cortex.ops.sync import hub, hub_state
+from cortex.ops.sync import hub
 from cortex.retrieval.index import full_text
 from cortex.settings import Settings
 from cortex.votes import checkpoint_signing as votes_signing

@@ -17,8 +17,8 @@ from cortex.db import backup, migrate
 from cortex.db.connect import Tx, connect
 from cortex.db.sqlite_errors import translate
 from cortex.errors import Unavailable
-from cortex.ops.node.code_files import add_work_files
-from cortex.ops.private.backups import pack_private_file
+from cortex.ops.node.private_backups import pack_private_file
+from cortex.ops.node_state.code_files import add_work_files
 from cortex.settings import CONFIG_FILE, SETTINGS, Settings, value_types
 
 DATABASE = "database"

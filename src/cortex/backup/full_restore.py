@@ -21,7 +21,7 @@ from cortex.base.system import files, private_files
 from cortex.db import migrate
 from cortex.db.connect import connect
 from cortex.errors import Corrupt, CortexError, Invalid, Unavailable
-from cortex.ops.sync import hub_state
+from cortex.ops.node_state import hub_state
 from cortex.settings import CONFIG_FILE, SETTINGS, Settings, toml_file
 from cortex.settings.settings import SETTINGS_FILE_BYTES_MAX
 

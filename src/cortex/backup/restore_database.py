@@ -29,8 +29,8 @@ from cortex.ledger.node_key import NodeKey
 from cortex.memory import counts
 from cortex.ops import journal
 from cortex.ops.node import restore_diff
+from cortex.ops.node.private_backups import unpack_private_file
 from cortex.ops.node.restore_diff import RestoreDiff, RevertedChange
-from cortex.ops.private.backups import unpack_private_file
 from cortex.ops.verification import facts_log, votes_log
 from cortex.ops.votes import log
 from cortex.retrieval.index import hnsw

@@ -19,7 +19,7 @@ from cortex.db.backup import read_memory_id
 from cortex.errors import CortexError, Unavailable
 from cortex.ledger.node_key import NodeKey
 from cortex.ops.node import backup_status
-from cortex.ops.node.code_files import has_only_code
+from cortex.ops.node_state.code_files import has_only_code
 from cortex.settings import Settings
 
 

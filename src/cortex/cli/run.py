@@ -25,7 +25,7 @@ from cortex.memory.project_location import ProjectLocation, locate_project
 from cortex.ops.catalog import BY_REQUEST, find_output
 from cortex.ops.context import Context
 from cortex.ops.invoke import decode, invoke
-from cortex.ops.node.code_files import has_only_code
+from cortex.ops.node_state.code_files import has_only_code
 from cortex.ops.operation import FileUse, Operation, Request
 from cortex.settings import Settings, known_folders
 from cortex.settings.value_types import Secret

@@ -40,8 +40,8 @@ from cortex.ops.invoke import invoke, validate
 from cortex.ops.node.health import health
 from cortex.ops.operation import Operation, Request
 from cortex.ops.private.enable import EnablePrivate, enable_for_client
-from cortex.ops.private.routing import route_request
 from cortex.ops.private.sharing import SharePrivate, refuse_unknown
+from cortex.ops.routing import route_request
 from cortex.ops.transfer.import_request import ImportFiles
 from cortex.ops.verification import offline_verifier
 from cortex.ops.votes.ballots import CastVote, CastVotes

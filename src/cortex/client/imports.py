@@ -13,7 +13,7 @@ from cortex.base.system.invocation import current_folder
 from cortex.errors import Invalid
 from cortex.importers import document_names
 from cortex.importers.sources.collect import SourceFile
-from cortex.ops.private import marks
+from cortex.ops.transfer import private_marks
 from cortex.ops.transfer.documents import EndDocuments, list_all_names
 from cortex.ops.transfer.import_request import FileImported, ImportFiles, ImportReport
 from cortex.ops.transfer.import_sources import import_sources
@@ -43,7 +43,7 @@ class _NodeTarget:
 
     async def import_files(self, sources: Sequence[SourceFile]) -> list[FileImported]:
         for source in sources:
-            if await asyncio.to_thread(marks.has_mark, Path(source.path)):
+            if await asyncio.to_thread(private_marks.has_mark, Path(source.path)):
                 raise Invalid(
                     f"cannot import into a node: {source.shown} holds private facts",
                     "export and import one shared project at a time",

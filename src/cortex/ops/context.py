@@ -20,7 +20,7 @@ from cortex.memory.runtime.resource_guard import ResourceGuard
 from cortex.memory.runtime.store_pace import StorePace
 from cortex.ops.permissions import EVERYTHING, Permissions
 from cortex.ops.private.handle import PrivateHandle
-from cortex.ops.sync.handle import SyncHandle
+from cortex.ops.sync_handle import SyncHandle
 from cortex.settings import Settings
 from cortex.votes.keys.keyring import Keyring
 

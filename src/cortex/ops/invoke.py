@@ -43,7 +43,7 @@ async def _route(ctx: Context, operation: Operation, request: Request[Any]) -> S
     """Run on the shared file, and for its owner also on the private file if there is one."""
     if ctx.caller.grant.key is not None or not (ctx.private.exists() or getattr(request, "private", False)):
         return await _run_shared(ctx, operation, request)
-    from cortex.ops.private import routing  # a memory without a private file never imports it
+    from cortex.ops import routing  # a memory without a private file never imports it
 
     answer: Struct = await routing.route_locally(ctx, operation, request, _run_shared)
     return answer

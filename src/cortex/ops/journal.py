@@ -14,11 +14,11 @@ from cortex.ledger import attribution, chain, checkpoint_signing
 from cortex.ledger.node_key import NodeKey
 from cortex.memory import change_versions
 from cortex.ops import clock_check
-from cortex.ops.node.api_key_records import KeysChanged
-from cortex.ops.node.removed_member import MemberRemoved, is_removed
+from cortex.ops.facts import write_guard
+from cortex.ops.node_state.api_key_records import KeysChanged
+from cortex.ops.node_state.removed_member import MemberRemoved, is_removed
 from cortex.ops.operation import Order
 from cortex.ops.permissions import ACTING_KEY
-from cortex.ops.sync import write_guard
 from cortex.settings import Settings
 from cortex.votes import apply
 from cortex.votes import checkpoint_signing as votes_signing

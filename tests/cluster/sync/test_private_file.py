@@ -19,7 +19,7 @@ from cortex.integrations.hooks import events, recall
 from cortex.ops.catalog import OPERATIONS
 from cortex.ops.facts.write import NewFact
 from cortex.ops.private import moving
-from cortex.ops.private.routing import ROUTES
+from cortex.ops.routing import ROUTES
 
 MINE = "I prefer quokka tea in the morning"
 SHARED = "The office orders tea on Mondays"

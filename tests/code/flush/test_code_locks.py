@@ -15,7 +15,7 @@ from cortex.code.jobs import JobCaller
 from cortex.code.locks import clock
 from cortex.code.worker.client import CodeClient
 from cortex.errors import Forbidden, Invalid, LockConflict, NotFound, TimedOut
-from cortex.ops.code.declare import describe_caller, open_client
+from cortex.ops.code_jobs import describe_caller, open_client
 from cortex.requests import DropTree, ListLocks, MoveFiles, PreviewFlush, ReleaseLock, RunFlush, TakeLock
 
 SetClock = Callable[[str, float, float], None]

@@ -7,7 +7,7 @@ from cortex.base.ids import short
 from cortex.base.plurals import counted
 from cortex.cli.output import plain
 from cortex.cli.terminal import Screen, one_line
-from cortex.ops.sync.devices import describe_device
+from cortex.ops.node_state.devices import describe_device
 from cortex.ops.sync.hub_status import HubStatus, describe_lag
 
 if TYPE_CHECKING:  # `status` should not import the operations on hubs

@@ -32,7 +32,6 @@ from cortex.ops.agents.agents import AgentList, AgentView
 from cortex.ops.agents.trust_level import AgentChange
 from cortex.ops.cluster.check import ClusterCheck
 from cortex.ops.cluster.conflicts import ConflictList, SettledConflict
-from cortex.ops.cluster.model import ClusterNodes, ClusterStatus, JoinToken, MembershipChange
 from cortex.ops.cluster.rejoin import Rejoined
 from cortex.ops.facts.audit import AuditReport
 from cortex.ops.facts.forget_many import ForgottenFacts
@@ -44,6 +43,7 @@ from cortex.ops.node.api_keys import ApiKey, ApiKeys, NewApiKey
 from cortex.ops.node.database_file import Initialized
 from cortex.ops.node.doctor import Diagnosis
 from cortex.ops.node.health import Health
+from cortex.ops.node_state.cluster import ClusterNodes, ClusterStatus, JoinToken, MembershipChange
 from cortex.ops.private.sharing import SharedFacts
 from cortex.ops.review.model import ReviewOutcome, ReviewQueue
 from cortex.ops.sync.hub import HubSynced

@@ -9,7 +9,7 @@ from cortex.db.connect import Tx, integer
 from cortex.errors import Conflict, Invalid, TooLarge, Unavailable
 from cortex.ops import clock_check
 from cortex.ops.journal import EventsOrdered
-from cortex.ops.node.api_key_records import ApiKeyRecord, KeysChanged
+from cortex.ops.node_state.api_key_records import ApiKeyRecord, KeysChanged
 from cortex.votes import events
 from cortex.votes.events import AgentRegistered, Ballot, LogRestored, Signed
 

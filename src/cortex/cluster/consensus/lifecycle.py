@@ -10,8 +10,8 @@ from cortex.ops import journal
 from cortex.ops.agents import registration_notes
 from cortex.ops.context import Context
 from cortex.ops.journal import ClusterOrder, Proposal
-from cortex.ops.node import api_key_records
-from cortex.ops.node.api_key_records import ApiKeyRecord, KeysChanged
+from cortex.ops.node_state import api_key_records
+from cortex.ops.node_state.api_key_records import ApiKeyRecord, KeysChanged
 from cortex.votes import checkpoint_signing
 from cortex.votes import log as logs
 

@@ -13,7 +13,7 @@ from cortex.db.connect import Tx, create_file, integer, value
 from cortex.errors import Conflict, Corrupt, Unavailable
 from cortex.ledger import verified_state
 from cortex.ops.context import Context
-from cortex.ops.node import api_key_records
+from cortex.ops.node_state import api_key_records
 from cortex.votes import checkpoint_signing
 from cortex.votes import log as logs
 

@@ -11,8 +11,8 @@ from cortex.cluster.membership.joining import create_token, init_cluster, join_c
 from cortex.cluster.membership.leaving import leave_cluster
 from cortex.cluster.membership.messages import decode_message
 from cortex.errors import CortexError
-from cortex.ops.cluster.model import ClusterStatus
 from cortex.ops.context import Context
+from cortex.ops.node_state.cluster import ClusterStatus
 
 __all__ = ["create_token", "fetch_status", "init_cluster", "join_cluster", "leave_cluster"]
 

@@ -21,9 +21,9 @@ from cortex.cluster.membership.messages import JoinAnswer, JoinRequest, decode_m
 from cortex.cluster.membership.roster import Roster, RosterEntry, format_address
 from cortex.errors import Conflict, Invalid, Unavailable
 from cortex.ops.cluster.membership import CreateJoinToken, InitCluster, JoinCluster
-from cortex.ops.cluster.model import JoinToken, MembershipChange
 from cortex.ops.context import Context
 from cortex.ops.fields import path_of
+from cortex.ops.node_state.cluster import JoinToken, MembershipChange
 from cortex.settings import Settings
 
 # How long `join` waits for a member that is just starting.

@@ -14,9 +14,9 @@ from cortex.cluster.membership.roster import Roster, RosterEntry
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Forbidden, NotFound, Unavailable
 from cortex.ops.cluster.membership import LeaveCluster
-from cortex.ops.cluster.model import MembershipChange
 from cortex.ops.cluster.status import read_stored_status
 from cortex.ops.context import Context
+from cortex.ops.node_state.cluster import MembershipChange
 from cortex.votes import checkpoint_signing
 
 # etcd changes its members only after they have been connected for five seconds.

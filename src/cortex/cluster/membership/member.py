@@ -26,9 +26,9 @@ from cortex.cluster.sync.loop import SyncLoop
 from cortex.cluster.sync.peer import Peer
 from cortex.errors import CortexError, Unavailable
 from cortex.ledger import chain, checkpoint_signing
-from cortex.ops.cluster.model import ClusterStatus, MemberRole
 from cortex.ops.cluster.status import read_stored_status
 from cortex.ops.context import Context
+from cortex.ops.node_state.cluster import ClusterStatus, MemberRole
 
 HEARTBEAT_SECONDS = 1
 # How often `cluster_nodes` is written while only its counts and times change.

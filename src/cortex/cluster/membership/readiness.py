@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from cortex.cluster.consensus.journal import ClusterJournal
 from cortex.errors import Unavailable
-from cortex.ops.cluster.model import ClusterStatus
+from cortex.ops.node_state.cluster import ClusterStatus
 
 POLL_SECONDS = 0.2
 # Under constant writes, or with a forked ledger, the lag of facts never reaches zero.

@@ -6,7 +6,7 @@ from cortex.base import metrics
 from cortex.cluster.membership.messages import Heartbeat
 from cortex.cluster.membership.peers import PeerContact
 from cortex.cluster.membership.roster import Roster, RosterEntry
-from cortex.ops.cluster.model import ClusterNode, ClusterState, ClusterStatus
+from cortex.ops.node_state.cluster import ClusterNode, ClusterState, ClusterStatus
 
 
 def build_status(roster: Roster, own: RosterEntry, contacts: Mapping[str, PeerContact]) -> ClusterStatus:

@@ -6,7 +6,7 @@ from cortex.base.version import __version__
 from cortex.cluster.membership.messages import Heartbeat
 from cortex.cluster.membership.roster import Roster, RosterEntry
 from cortex.db.connect import Tx, integer
-from cortex.ops.cluster.model import ClusterNode
+from cortex.ops.node_state.cluster import ClusterNode
 from cortex.votes import log as votes_log
 
 # The random end of an origin is enough to tell it from the others.

@@ -16,8 +16,8 @@ from cortex.memory.vote_target import VoteTarget
 from cortex.ops import refuse_secrets
 from cortex.ops.client import vote_signing
 from cortex.ops.context import Context
-from cortex.ops.sync import hub_state
-from cortex.ops.sync.hub_state import HubInfo
+from cortex.ops.node_state import hub_state
+from cortex.ops.node_state.hub_state import HubInfo
 from cortex.ops.sync.hub_status import REFUSED_VOTES_MAX
 from cortex.ops.votes import ballots, vote_checker
 from cortex.ops.votes.ballots import CountedVote

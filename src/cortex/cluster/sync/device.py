@@ -35,14 +35,16 @@ from cortex.memory import lookup
 from cortex.ops.client import vote_signing
 from cortex.ops.consistency import is_linearizable
 from cortex.ops.context import Context
+from cortex.ops.facts import write_guard
 from cortex.ops.facts.projects import RenameProject
+from cortex.ops.node_state import hub_state
+from cortex.ops.node_state.hub_state import HubInfo
 from cortex.ops.operation import Operation, Request
 from cortex.ops.private.moving import withhold_user_facts
-from cortex.ops.sync import hub_file, hub_state, verdicts, write_guard
-from cortex.ops.sync.handle import RoundResult
+from cortex.ops.sync import hub_file, verdicts
 from cortex.ops.sync.hub import ReadHubInfo
-from cortex.ops.sync.hub_state import HubInfo
 from cortex.ops.sync.hub_status import HUB
+from cortex.ops.sync_handle import RoundResult
 from cortex.ops.verification.schedule import claim
 from cortex.ops.votes.ballots import CastVote, CastVotes, CountedVote, CountedVotes
 from cortex.ops.votes.fact_votes import ReadVotes

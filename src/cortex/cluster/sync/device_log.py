@@ -10,7 +10,8 @@ from cortex.errors import CortexError
 from cortex.ledger import chain, checkpoint, checkpoint_signing, merkle
 from cortex.ledger.exchange.messages import SyncMessage
 from cortex.ops.context import Context
-from cortex.ops.sync import hub_file, hub_state
+from cortex.ops.node_state import hub_state
+from cortex.ops.sync import hub_file
 
 # Beside the database, so that putting an older database back does not take it along.
 _POSITION_FILE = "position.json"

@@ -26,7 +26,7 @@ from cortex.ledger.exchange.messages import SyncMessage
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation, Request
 from cortex.ops.sync import round_log
-from cortex.ops.sync.handle import Confirmations, PeerState, RoundResult
+from cortex.ops.sync_handle import Confirmations, PeerState, RoundResult
 
 POLL_SECONDS = 0.05
 PEER_LIST_SECONDS = 1

@@ -35,9 +35,9 @@ from cortex.ops.episodes.messages import DrawPatterns
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ReviseFact, StoreFact
+from cortex.ops.node_state import hub_state
 from cortex.ops.operation import Instant
 from cortex.ops.search.catch_up import catch_up
-from cortex.ops.sync import hub_state
 from cortex.settings import Settings
 
 CATCH_UP_MS = 3_000

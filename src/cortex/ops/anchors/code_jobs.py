@@ -14,7 +14,7 @@ from cortex.code.trees.git_layout import real_path
 from cortex.code.workspaces import registry
 from cortex.code.workspaces.locating import locate_folder
 from cortex.errors import CortexError, TimedOut
-from cortex.ops.code.declare import describe_caller, run_job
+from cortex.ops.code_jobs import describe_caller, run_job
 from cortex.ops.context import Context
 
 R = TypeVar("R", bound=Struct)

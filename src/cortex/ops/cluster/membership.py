@@ -5,10 +5,10 @@ from typing import Annotated, Protocol
 from msgspec import Meta
 
 from cortex.errors import Conflict, Invalid
-from cortex.ops.cluster.model import ClusterStatus, JoinToken, MembershipChange
 from cortex.ops.cluster.status import read_stored_status
 from cortex.ops.context import Context
 from cortex.ops.fields import KeyPath, pattern
+from cortex.ops.node_state.cluster import ClusterStatus, JoinToken, MembershipChange
 from cortex.ops.operation import Cli, Request, operation
 
 TOKEN_SECONDS = 86_400

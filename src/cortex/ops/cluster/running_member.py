@@ -2,7 +2,7 @@
 
 from typing import Protocol
 
-from cortex.ops.cluster.model import ClusterStatus
+from cortex.ops.node_state.cluster import ClusterStatus
 
 
 class RunningMember(Protocol):

@@ -5,9 +5,9 @@ from msgspec import structs
 from cortex.base import times
 from cortex.db.connect import Tx, integer
 from cortex.ledger.exchange import heads
-from cortex.ops.cluster.model import ClusterNode, ClusterNodes, ClusterStatus
 from cortex.ops.context import Context
-from cortex.ops.node.removed_member import MemberRemoved, is_removed
+from cortex.ops.node_state.cluster import ClusterNode, ClusterNodes, ClusterStatus
+from cortex.ops.node_state.removed_member import MemberRemoved, is_removed
 from cortex.ops.operation import Cli, Request, operation
 from cortex.votes import log as votes_log
 

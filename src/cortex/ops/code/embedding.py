@@ -14,7 +14,7 @@ from cortex.code.search.jobs import ExchangeVectors, TextBatch, VectorSpace
 from cortex.code.worker.files import WorkerFiles
 from cortex.errors import CortexError, Unavailable
 from cortex.memory.background.embedder_handle import EmbedderHandle
-from cortex.ops.code.declare import describe_caller, open_client, run_jobs
+from cortex.ops.code_jobs import describe_caller, open_client, run_jobs
 from cortex.ops.context import Context
 
 if TYPE_CHECKING:

@@ -19,8 +19,8 @@ from cortex.code.search.jobs import (
 from cortex.code.search.text import format_embedded, format_hits
 from cortex.errors import CortexError
 from cortex.memory.background.embedder_handle import EmbedderHandle
-from cortex.ops.code.declare import HELP_GROUP, run_job
 from cortex.ops.code.embedding import embed_later, embed_now, find_space, get_embedder
+from cortex.ops.code_jobs import HELP_GROUP, run_job
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Output, Tool, operation
 

@@ -6,7 +6,7 @@ from msgspec import Struct
 
 from cortex.code.worker.launch import stop_workers
 from cortex.errors import Unavailable
-from cortex.ops.code.declare import HELP_GROUP
+from cortex.ops.code_jobs import HELP_GROUP
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Output, Request, operation
 

@@ -11,7 +11,7 @@ from cortex.base.quoting import label, quote
 from cortex.errors import Invalid
 from cortex.memory.episodes.model import EPISODE_UNITS_MAX, Episode, EpisodeOutcome, WorkPattern, name_units
 from cortex.ops import fields, refuse_secrets
-from cortex.ops.anchors.writing import UnitAddress
+from cortex.ops.facts.anchoring import UnitAddress
 from cortex.ops.operation import Request
 
 LESSONS_MAX = 10

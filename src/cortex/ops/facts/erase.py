@@ -20,9 +20,9 @@ from cortex.memory.model import ForgetReceipt
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import FactErased
 from cortex.ops.journal import Command
+from cortex.ops.node_state import hub_state
+from cortex.ops.node_state.devices import explain_unconfirmed
 from cortex.ops.operation import Order
-from cortex.ops.sync import hub_state
-from cortex.ops.sync.devices import explain_unconfirmed
 from cortex.retrieval.index import full_text
 from cortex.settings import Settings
 from cortex.votes import log as logs

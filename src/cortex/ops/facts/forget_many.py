@@ -12,7 +12,7 @@ from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts.erase import erase_facts
 from cortex.ops.facts.selection import SELECTOR_OPTIONS, Digest, FactSelector, Yes, bulk_removal, select_facts
-from cortex.ops.node.code_files import describe_kept_code
+from cortex.ops.node_state.code_files import describe_kept_code
 from cortex.ops.operation import Cli, Request
 
 

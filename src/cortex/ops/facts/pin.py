@@ -14,9 +14,9 @@ from cortex.memory.project_access import EVERYWHERE
 from cortex.ops import fields
 from cortex.ops.anchors.reading import attach_anchors
 from cortex.ops.context import Context
+from cortex.ops.facts import write_guard
 from cortex.ops.journal import Command
 from cortex.ops.operation import Cli, Order, Request, Tool, operation
-from cortex.ops.sync import write_guard
 
 
 class PinResult(ChangedFact, frozen=True, kw_only=True):

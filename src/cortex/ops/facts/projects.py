@@ -12,7 +12,7 @@ from cortex.memory.projects import IN_USE, find_number, has_facts
 from cortex.ops import refuse_secrets
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import ProjectRenamed
-from cortex.ops.node import code_files
+from cortex.ops.node_state import code_files
 from cortex.ops.operation import Cli, Request, Tool, operation
 from cortex.settings import project_detection
 

@@ -24,15 +24,13 @@ from cortex.memory.model import (
 )
 from cortex.memory.personal_preferences import is_about_person
 from cortex.ops import fields, journal, refuse_secrets
-from cortex.ops.anchors import writing as anchoring
 from cortex.ops.anchors.reading import attach_anchors, attach_to_all
 from cortex.ops.context import Context
-from cortex.ops.facts import deciding, nearest, preferences, replacing
+from cortex.ops.facts import anchoring, deciding, nearest, preferences, replacing, write_guard
 from cortex.ops.facts.commands import STORED_COMPARED_MAX, FactRetracted, FactRevised, name_position
 from cortex.ops.facts.deciding import decide as decide  # noqa: PLC0414 - programs import it from here
 from cortex.ops.operation import Cli, Request, Tool, operation
 from cortex.ops.private.api_keys import refuse_user_facts
-from cortex.ops.sync import write_guard
 
 _REVISE_ATTEMPTS_MAX = 8
 _LINES = fields_with("line")

@@ -11,8 +11,8 @@ from cortex.db.database import Database
 from cortex.errors import CortexError, RateLimited, Unauthenticated, Unavailable
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.ops.node import api_keys
-from cortex.ops.node.api_key_expiry import has_expired
-from cortex.ops.node.removed_member import MemberRemoved, is_removed
+from cortex.ops.node_state.api_key_expiry import has_expired
+from cortex.ops.node_state.removed_member import MemberRemoved, is_removed
 from cortex.ops.permissions import Permissions
 
 

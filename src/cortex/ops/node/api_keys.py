@@ -16,8 +16,8 @@ from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.journal import Proposal
 from cortex.ops.node import disk_reserve
-from cortex.ops.node.api_key_expiry import has_expired, parse_expiry
-from cortex.ops.node.api_key_records import ApiKeyRecord, KeysChanged, read_records
+from cortex.ops.node_state.api_key_expiry import has_expired, parse_expiry
+from cortex.ops.node_state.api_key_records import ApiKeyRecord, KeysChanged, read_records
 from cortex.ops.operation import Cli, Request, operation
 from cortex.ops.permissions import SCOPES, Scope
 

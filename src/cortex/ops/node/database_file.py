@@ -23,10 +23,11 @@ from cortex.ops import fields
 from cortex.ops.activity.clients import list_clients
 from cortex.ops.activity.model import ClientActivity
 from cortex.ops.context import Context
-from cortex.ops.node import code_files, model_advice
+from cortex.ops.node import model_advice
 from cortex.ops.node.backup_status import BackupStatus, read_backup_status
+from cortex.ops.node.private_backups import pack_private_file
+from cortex.ops.node_state import code_files
 from cortex.ops.operation import Cli, Request, Tool, operation
-from cortex.ops.private.backups import pack_private_file
 from cortex.ops.review.files import count_waiting
 from cortex.ops.sync.hub_status import HubStatus, read_device_status
 from cortex.ops.verification import run_history

@@ -27,11 +27,12 @@ from cortex.ops.agents import signing
 from cortex.ops.cluster.status import read_status
 from cortex.ops.context import Context
 from cortex.ops.facts.erase import clear_activity, scrub
-from cortex.ops.node import code_files, model_advice
-from cortex.ops.node.api_key_expiry import diagnose_expiry
+from cortex.ops.node import model_advice
 from cortex.ops.node.backup_status import advise_on_backups, read_backup_status
+from cortex.ops.node_state import code_files
+from cortex.ops.node_state.api_key_expiry import diagnose_expiry
+from cortex.ops.node_state.devices import diagnose_devices
 from cortex.ops.operation import Cli, Request, operation
-from cortex.ops.sync.devices import diagnose_devices
 from cortex.ops.sync.hub import diagnose_hub
 from cortex.ops.verification import run_history
 from cortex.retrieval.index import full_text, hnsw, vector_store

@@ -8,7 +8,7 @@ from cortex.base import limits, metrics
 from cortex.db.connect import Tx, integer
 from cortex.memory.runtime.resource_guard import disk_is_full
 from cortex.ops.context import Context
-from cortex.ops.node.removed_member import is_removed
+from cortex.ops.node_state.removed_member import is_removed
 from cortex.ops.operation import Cli, Request, operation
 from cortex.ops.verification import run_history
 from cortex.ops.verification.run_history import LastRun

@@ -11,9 +11,9 @@ from cortex.errors import Conflict, Unavailable
 from cortex.ledger.exchange import heads
 from cortex.memory import change_order, private_facts
 from cortex.ops.context import Context
+from cortex.ops.node_state import hub_state
 from cortex.ops.operation import Cli, Request, operation
 from cortex.ops.private import moving
-from cortex.ops.sync import hub_state
 
 SHARED_FOUND = "`user` facts are shared: everybody who uses this memory gets your personal preferences"
 SHARED_HINT = "`cortex private enable` keeps them on this machine"

@@ -207,17 +207,17 @@ async def export(both: BothFiles, request: "ExportFacts") -> Any:
 
 
 def _copy_lines(request: "ExportFacts", parts: tuple[Path, Path], write: Any) -> None:
-    from cortex.ops.private import marks  # loads the importers, which other commands do not need
+    from cortex.ops.transfer import private_marks  # loads the importers, which other commands do not need
 
     write(b"")  # an empty memory is a stream too
-    mark = marks.mark_csv_rows if request.choose_format() == "csv" else marks.mark_json_lines
+    mark = private_marks.mark_csv_rows if request.choose_format() == "csv" else private_marks.mark_json_lines
     with parts[0].open("rb") as lines:
         for line in itertools.chain(lines, mark(parts[1])):
             write(line)
 
 
 def _join_exports(both: BothFiles, request: "ExportFacts", parts: tuple[Path, Path]) -> str | None:
-    from cortex.ops.private import marks  # as above
+    from cortex.ops.transfer import private_marks  # as above
 
     if request.output is None:
         _copy_lines(request, parts, both.ctx.emit)
@@ -228,7 +228,7 @@ def _join_exports(both: BothFiles, request: "ExportFacts", parts: tuple[Path, Pa
             for page in parts[0].iterdir():
                 shutil.copy(page, folder)
             for page in parts[1].iterdir():
-                files.write_whole(folder / f"{page.stem}.private.md", marks.mark_page(page.read_bytes()))
+                files.write_whole(folder / f"{page.stem}.private.md", private_marks.mark_page(page.read_bytes()))
     else:
         with files.new_file(target) as file:
             _copy_lines(request, parts, file.write)

@@ -7,8 +7,8 @@ from msgspec import Meta, Struct, structs
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, NotFound
 from cortex.ops.context import Context
+from cortex.ops.node_state import devices
 from cortex.ops.operation import Cli, Request, operation
-from cortex.ops.sync import devices
 
 
 class AdmittedEntries(Struct, frozen=True, kw_only=True):

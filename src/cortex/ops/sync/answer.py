@@ -7,7 +7,8 @@ from cortex.db.connect import Tx, value
 from cortex.ledger.exchange.messages import SyncMessage
 from cortex.memory.replication import digests
 from cortex.ops.context import Context
-from cortex.ops.sync import devices, key_rules, round_log, skipping
+from cortex.ops.node_state import devices
+from cortex.ops.sync import key_rules, round_log, skipping
 from cortex.ops.sync.exchange import ExchangeSide, decode_message, encode_message
 
 

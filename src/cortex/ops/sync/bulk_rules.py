@@ -16,7 +16,7 @@ from cortex.errors import Forbidden
 from cortex.ledger.exchange.messages import LogRange, WireLeaf
 from cortex.memory.episodes.model import PATTERN
 from cortex.ops.context import Context
-from cortex.ops.sync import hub_state
+from cortex.ops.node_state import hub_state
 
 # A device of any version commits a bulk removal in batches of this size, so the last one may hold a single fact.
 FULL_BATCH_FACTS = 250

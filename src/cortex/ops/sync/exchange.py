@@ -16,7 +16,7 @@ from cortex.memory.erasure import Sample, unscrubbed
 from cortex.memory.replication import erasures, intake, outgoing, reasons, validation
 from cortex.ops.context import Context
 from cortex.ops.sync import compression, scrubbing
-from cortex.ops.sync.handle import RoundResult
+from cortex.ops.sync_handle import RoundResult
 
 # The limit of the wire format.
 _CAUSE_CHARS_MAX = 256

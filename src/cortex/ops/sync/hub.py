@@ -18,12 +18,13 @@ from cortex.ledger.exchange import heads
 from cortex.ops import fields
 from cortex.ops.client import http
 from cortex.ops.context import Context
-from cortex.ops.node.api_key_expiry import expires_soon
+from cortex.ops.node_state import devices, hub_state
+from cortex.ops.node_state.api_key_expiry import expires_soon
+from cortex.ops.node_state.hub_state import HubInfo
 from cortex.ops.operation import Cli, Operation, Request, operation
 from cortex.ops.private import enable, moving, sharing
-from cortex.ops.sync import admit, devices, hub_file, hub_state, repair_clock, verdicts
+from cortex.ops.sync import admit, hub_file, repair_clock, verdicts
 from cortex.ops.sync.hub_file import HubAddress
-from cortex.ops.sync.hub_state import HubInfo
 from cortex.ops.sync.hub_status import HUB, HubStatus, describe_lag, read_device_status
 from cortex.votes import log as votes_log
 

@@ -10,8 +10,9 @@ from cortex.db.connect import Tx, integer, value
 from cortex.errors import Unavailable
 from cortex.ledger.exchange import heads
 from cortex.ops.context import Context
-from cortex.ops.sync import hub_file, hub_state
-from cortex.ops.sync.devices import DeviceState, list_states
+from cortex.ops.node_state import hub_state
+from cortex.ops.node_state.devices import DeviceState, list_states
+from cortex.ops.sync import hub_file
 
 # The hub's name in `sync_log`, in metrics and in messages.
 HUB = "hub"

@@ -10,8 +10,9 @@ from cortex.ledger import checkpoint
 from cortex.ledger.exchange.messages import LogRange, WireLeaf, WireText
 from cortex.memory import projects
 from cortex.ops.context import Context
+from cortex.ops.node_state import devices
 from cortex.ops.permissions import Permissions
-from cortex.ops.sync import bulk_rules, devices
+from cortex.ops.sync import bulk_rules
 
 
 def check_key(grant: Permissions) -> None:

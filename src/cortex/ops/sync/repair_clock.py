@@ -13,8 +13,9 @@ from cortex.ledger import chain, verified_state
 from cortex.ledger.exchange import heads
 from cortex.ledger.exchange.messages import Probe, SyncMessage
 from cortex.ops.context import Context
+from cortex.ops.facts import write_guard
+from cortex.ops.node_state import hub_state
 from cortex.ops.operation import Request, operation
-from cortex.ops.sync import hub_state, write_guard
 
 
 class RepairedClock(Struct, frozen=True, kw_only=True):

@@ -6,7 +6,7 @@ import logging
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
 from cortex.ops.context import Context
-from cortex.ops.sync.handle import RoundResult
+from cortex.ops.sync_handle import RoundResult
 
 ROWS_MAX = 1_000
 ERROR_CHARS_MAX = 600

@@ -15,9 +15,9 @@ from cortex.memory.changes import facts, merge_projects
 from cortex.memory.model import RevisionContent, said_by
 from cortex.ops.context import Context
 from cortex.ops.journal import Command
+from cortex.ops.node_state import devices
+from cortex.ops.node_state.devices import SkippableEntry
 from cortex.ops.operation import Order
-from cortex.ops.sync import devices
-from cortex.ops.sync.devices import SkippableEntry
 
 ACTOR = "hub"
 BATCH_FACTS = 500

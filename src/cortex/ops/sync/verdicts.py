@@ -10,8 +10,8 @@ from cortex.memory import change_versions, lookup
 from cortex.memory.unvouched import unvouched_sql
 from cortex.ops import fields
 from cortex.ops.context import Context
+from cortex.ops.node_state import hub_state
 from cortex.ops.operation import Request, operation
-from cortex.ops.sync import hub_state
 from cortex.votes.tally import Verdict
 
 PAGE_EVENTS = 2_000

@@ -22,8 +22,8 @@ from cortex.memory.changes import facts, import_runs, restored_facts
 from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.model import RevisionContent
 from cortex.ops import fields
+from cortex.ops.facts import write_guard
 from cortex.ops.facts.commands import ImportAdvanced
-from cortex.ops.sync import write_guard
 from cortex.ops.transfer import document_updates, import_cortex4_votes, import_edits
 from cortex.ops.transfer.import_cortex4_votes import VotesImport
 from cortex.ops.transfer.import_request import FileImported

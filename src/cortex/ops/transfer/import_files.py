@@ -16,8 +16,8 @@ from cortex.memory import projects
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, operation
-from cortex.ops.private.importing import FileRouter
 from cortex.ops.transfer import document_updates, documents
+from cortex.ops.transfer.import_private import FileRouter
 from cortex.ops.transfer.import_request import FileImported, ImportFiles, ImportReport, Skipped
 from cortex.ops.transfer.import_sources import import_sources
 

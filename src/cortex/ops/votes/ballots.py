@@ -16,7 +16,7 @@ from cortex.ops.agents import key_rotation, persons, registration_notes
 from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, OutcomeUnknown, Proposal
 from cortex.ops.operation import Cli, Request, Tool, operation
-from cortex.ops.sync.handle import Syncing
+from cortex.ops.sync_handle import Syncing
 from cortex.ops.votes.tally import Tally, as_fields
 from cortex.ops.votes.vote_checker import (
     DecidedVote,

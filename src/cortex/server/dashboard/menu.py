@@ -7,9 +7,9 @@ from cortex.ops.cluster import conflicts, status
 from cortex.ops.facts import graph, read
 from cortex.ops.ledger import ledger
 from cortex.ops.node import api_keys, health
+from cortex.ops.node_state import hub_state
 from cortex.ops.operation import Operation
 from cortex.ops.search import search
-from cortex.ops.sync import hub_state
 from cortex.server.dashboard.request import PageRequest
 
 

@@ -13,8 +13,8 @@ from cortex.errors import CortexError, Invalid
 from cortex.memory import captured, private_facts
 from cortex.ops.catalog import BY_REQUEST
 from cortex.ops.context import Context
+from cortex.ops.node import private_backups
 from cortex.ops.operation import Operation
-from cortex.ops.private import backups
 from cortex.ops.private.files import BothFiles, Run
 
 Route = Callable[[BothFiles, Any], Awaitable[Any]]
@@ -83,7 +83,7 @@ async def _back_up(both: BothFiles, request: Any) -> Any:
     """Add the private file to a node's backup. A local backup packs it by itself."""
     result = await both.shared(request)
     target = Path(request.target)
-    error = await asyncio.to_thread(backups.add_to_node_backup, both.ctx.settings, target)
+    error = await asyncio.to_thread(private_backups.add_to_node_backup, both.ctx.settings, target)
     return structs.replace(result, bytes=(await asyncio.to_thread(target.stat)).st_size, private_error=error)
 
 

@@ -29,9 +29,9 @@ from cortex.memory.recall.arranging import Arrangement
 from cortex.memory.time_view import TimeView, effective_now
 from cortex.memory.updates import reading
 from cortex.ops import fields
-from cortex.ops.anchors.writing import UnitAddress
-from cortex.ops.code.declare import HELP_GROUP, run_job
+from cortex.ops.code_jobs import HELP_GROUP, run_job
 from cortex.ops.context import Context
+from cortex.ops.facts.anchoring import UnitAddress
 from cortex.ops.operation import Cli, Output, Request, Tool, operation
 
 # Facts take at most one in so many tokens of the budget of `code show`.

@@ -10,9 +10,9 @@ from msgspec import Meta
 from cortex.code.jobs import Job, TreeJob
 from cortex.code.sessions import jobs, results
 from cortex.errors import Invalid
-from cortex.ops.code.declare import run_job
+from cortex.ops.code.session_episodes import end_with_episode
+from cortex.ops.code_jobs import run_job
 from cortex.ops.context import Context
-from cortex.ops.session.episodes import end_with_episode
 
 SessionAction = Literal["start", "list", "status", "diff", "update", "preview", "merge", "resolve", "extend", "abandon"]
 

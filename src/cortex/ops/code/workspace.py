@@ -1,9 +1,9 @@
 """`cortex code index|status` and `cortex workspace ...` on all faces."""
 
 from cortex.code.workspaces import jobs
-from cortex.ops.code.declare import HELP_GROUP, declare
+from cortex.ops.code import workspace_output as output
+from cortex.ops.code_jobs import HELP_GROUP, declare
 from cortex.ops.operation import Cli, Output, Tool
-from cortex.ops.workspace import output
 
 OPERATIONS = (
     declare(

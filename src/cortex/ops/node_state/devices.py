@@ -13,7 +13,8 @@ from cortex.errors import CortexError
 from cortex.ledger.exchange import heads
 from cortex.ledger.exchange.messages import LogRange, SyncMessage
 from cortex.ops.context import Context
-from cortex.ops.sync import hub_state, write_guard
+from cortex.ops.facts import write_guard
+from cortex.ops.node_state import hub_state
 
 # A sync that changes nothing is written down this often at most.
 IDLE_WRITE_SECONDS = 300

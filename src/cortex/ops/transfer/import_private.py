@@ -10,7 +10,8 @@ from cortex.importers.items import Entry, Item, Skip
 from cortex.importers.sources.collect import SourceFile
 from cortex.memory.model import RevisionContent
 from cortex.ops.context import Context
-from cortex.ops.private import marks, moving
+from cortex.ops.private import moving
+from cortex.ops.transfer import private_marks
 from cortex.ops.transfer.import_decisions import UserDecisions
 from cortex.ops.transfer.import_file import import_file
 from cortex.ops.transfer.import_request import FileImported, ImportFiles
@@ -26,7 +27,7 @@ class _WholeTask(ImportTask):
     """Takes every entry of the file."""
 
     def decide(self, item: Item, now: str) -> RevisionContent:
-        return super().decide(marks.remove_mark(item), now)
+        return super().decide(private_marks.remove_mark(item), now)
 
 
 class _PartTask(_WholeTask):
@@ -48,7 +49,11 @@ class _PartTask(_WholeTask):
                 self.left_private = True
 
     def _is_private(self, item: Item) -> bool:
-        return self.is_private_page or marks.is_marked(item) or (self.keeps_user and self.choose_project(item) == USER)
+        return (
+            self.is_private_page
+            or private_marks.is_marked(item)
+            or (self.keeps_user and self.choose_project(item) == USER)
+        )
 
 
 class FileRouter:
@@ -69,9 +74,9 @@ class FileRouter:
             return await import_file(_WholeTask(ctx, *arguments, *self._state[1]))
         shared = _PartTask(ctx, *arguments, *self._state[0])
         shared.keeps_user = await moving.keeps_user(ctx)
-        header = await asyncio.to_thread(marks.read_page_header, Path(source.path))
+        header = await asyncio.to_thread(private_marks.read_page_header, Path(source.path))
         is_user_page = shared.keeps_user and self._request.project is None and header.get("project") == USER
-        shared.is_private_page = is_user_page or header.get(marks.MARK) is True
+        shared.is_private_page = is_user_page or header.get(private_marks.MARK) is True
         if shared.is_private_page and ctx.caller.grant.key is None:
             return await import_file(_WholeTask(await ctx.private.open(ctx), *arguments, *self._state[1]))
         report = await import_file(shared)

@@ -1,9 +1,9 @@
 """`cortex vfs ...` and `cortex workspace fork|import` on all faces."""
 
 from cortex.code.vfs import jobs
-from cortex.ops.code.declare import HELP_GROUP, declare
+from cortex.ops.code import vfs_output as output
+from cortex.ops.code_jobs import HELP_GROUP, declare
 from cortex.ops.operation import Cli, Tool
-from cortex.ops.vfs import output
 
 OPERATIONS = (
     declare(

@@ -4,11 +4,11 @@ from typing import Any
 
 from cortex.code.jobs import Job
 from cortex.code.sessions import jobs
-from cortex.ops.code.declare import HELP_GROUP, declare
+from cortex.ops.code import session_output as output
+from cortex.ops.code.session_episodes import end_with_episode
+from cortex.ops.code.session_tool import UseSession, use_session
+from cortex.ops.code_jobs import HELP_GROUP, declare
 from cortex.ops.operation import Cli, Operation, Output, Tool
-from cortex.ops.session import output
-from cortex.ops.session.episodes import end_with_episode
-from cortex.ops.session.tool import UseSession, use_session
 
 _DETAILS = Output(output.format_details)
 _CHANGES = Output(output.format_changes, shorten=output.shorten_report, raw=output.encode_changes)

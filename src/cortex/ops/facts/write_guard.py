@@ -12,7 +12,7 @@ from cortex.db.connect import Tx, value
 from cortex.errors import Forbidden
 from cortex.ledger.chain import LogAppender
 from cortex.memory.model import ChangedFact
-from cortex.ops.sync import hub_state
+from cortex.ops.node_state import hub_state
 from cortex.settings import Settings
 
 if TYPE_CHECKING:

@@ -8,9 +8,9 @@ from msgspec.structs import replace
 from cortex.code.flush import jobs
 from cortex.code.flush.model import WorkspaceCommands
 from cortex.code.locks.jobs import ListLocks, ReleaseLock, TakeLock
-from cortex.ops.code.declare import HELP_GROUP, declare, run_job
+from cortex.ops.code import flush_output as output
+from cortex.ops.code_jobs import HELP_GROUP, declare, run_job
 from cortex.ops.context import Context
-from cortex.ops.flush import output
 from cortex.ops.operation import Cli, Output, Tool
 
 

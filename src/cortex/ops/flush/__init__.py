@@ -1,1 +1,0 @@
-"""Flushes, the commands of a workspace, and locks."""

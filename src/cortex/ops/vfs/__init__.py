@@ -1,1 +1,0 @@
-"""The operations on files and their versions."""

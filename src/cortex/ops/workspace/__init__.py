@@ -1,1 +1,0 @@
-"""The operations on workspaces and their index."""
