@@ -13,7 +13,6 @@ from cortex.base.progress import Progress, silent
 from cortex.base.system import machine
 from cortex.base.system.invocation import current_folder, locate_folder
 from cortex.db.database import Database
-from cortex.errors import Invalid
 from cortex.ledger.node_key import NodeKey
 from cortex.memory.background.embedder_handle import EmbedderHandle
 from cortex.memory.background.semantic_index import SemanticIndex
@@ -21,12 +20,10 @@ from cortex.memory.project_location import RenameWatcher, locate_project
 from cortex.memory.runtime.alerts import Alerts
 from cortex.memory.runtime.answer_cache import AnswerCache
 from cortex.memory.runtime.resource_guard import ResourceGuard
-from cortex.ops.catalog import BY_REQUEST
-from cortex.ops.context import Caller, Context
-from cortex.ops.invoke import invoke
+from cortex.ops.context import Caller, Context, PrivateHandle
+from cortex.ops.invoke import invoke_request
 from cortex.ops.journal import ClusterOrder, LocalJournal
 from cortex.ops.operation import Request
-from cortex.ops.private.handle import PrivateHandle
 from cortex.ops.sync_handle import Syncing
 from cortex.settings import Settings, default_project
 from cortex.votes.keys.keyring import Keyring
@@ -62,10 +59,7 @@ class App:
 
     async def call(self, request: Request[R], *, context: Context | None = None) -> R:
         """Run the operation that `request` belongs to; `context` stands in for the application's own."""
-        operation = BY_REQUEST.get(type(request))
-        if operation is None:
-            raise Invalid(f"{type(request).__name__} is not a request", "see cortex.requests for those there are")
-        return cast("R", await invoke(context or self.current_context(), operation, request))
+        return cast("R", await invoke_request(context or self.current_context(), request))
 
     def close(self) -> None:
         """Finish what is queued and close the file."""
@@ -174,6 +168,7 @@ def app_on(
         alerts=Alerts(settings.alert_webhook),
         progress=progress,
         caller=caller,
+        invoke_request=invoke_request,
         load_membership=_load_membership,
         private=PrivateHandle(str(settings.private_db), lambda: _open_private_file(settings, caller, semantic_index)),
     )
@@ -236,6 +231,7 @@ def without_file(settings: Settings, cwd: Path | None = None) -> Context:
         semantic_index=absent,
         answers=absent,
         keyring=Keyring(settings.home),
+        invoke_request=invoke_request,
         caller=Caller(
             actor=actor_of(settings), face="cli", project=default_project(settings, cwd), folder=cwd or locate_folder()
         ),

@@ -13,6 +13,8 @@ R = TypeVar("R", bound=Struct)
 # What a command does with the database file: creates it if it is missing, requires it, or never opens it.
 # "beside" does not open it either, but uses the files next to it, so the request goes to a node if one is named.
 FileUse = Literal["made", "needed", "unused", "beside"]
+# local: this machine only; gossip: facts, in any order; consensus: one order for all; home: the workspace's node.
+Order = Literal["local", "gossip", "consensus", "home"]
 
 
 class Request(Struct, Generic[R], frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -98,7 +98,7 @@ OPERATION_COMMANDS: dict[str, tuple[str, str]] = {
     "hub sync": ("Cluster", "cortex.ops.sync.hub"),
     "hub status": ("Cluster", "cortex.ops.sync.hub"),
     "hub unset": ("Cluster", "cortex.ops.sync.hub"),
-    "private enable": ("Cluster", "cortex.ops.private.enable"),
+    "private enable": ("Cluster", "cortex.ops.sync.hub"),
     "private share": ("Memory", "cortex.ops.private.sharing"),
     "hub admit": ("Cluster", "cortex.ops.sync.admit"),
     "code search": ("Code", "cortex.ops.code.search"),

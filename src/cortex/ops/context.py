@@ -1,13 +1,18 @@
 """What an operation may use: the database, the journal, who calls, and the sources of time and randomness."""
 
+import asyncio
 import os
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+import threading
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+
+from msgspec import Struct
 
 from cortex.base import ids, times
 from cortex.base.progress import Progress, silent
+from cortex.base.request_base import Request
 from cortex.base.system import random_bytes
 from cortex.db.database import Database
 from cortex.errors import Invalid
@@ -19,16 +24,16 @@ from cortex.memory.runtime.answer_cache import AnswerCache
 from cortex.memory.runtime.resource_guard import ResourceGuard
 from cortex.memory.runtime.store_pace import StorePace
 from cortex.ops.permissions import EVERYTHING, Permissions
-from cortex.ops.private.handle import PrivateHandle
 from cortex.ops.sync_handle import SyncHandle
 from cortex.settings import Settings
 from cortex.votes.keys.keyring import Keyring
 
 if TYPE_CHECKING:
     from cortex.code.worker.client import CodeClient
-    from cortex.ops.cluster.membership import MembershipCommands
-    from cortex.ops.cluster.running_member import RunningMember
     from cortex.ops.journal import Journal
+    from cortex.ops.node_state.cluster import RunningMember
+
+R = TypeVar("R", bound=Struct)
 
 
 @dataclass(frozen=True)
@@ -69,7 +74,61 @@ class CodeHandle:
         return self._is_in_use
 
 
-def _refuse_membership() -> "MembershipCommands":
+class OpenFile(Protocol):
+    """An open application, which lives in a higher layer."""
+
+    context: "Context"
+
+    def close(self) -> None:
+        """Close its database."""
+
+
+class PrivateHandle:
+    """Opens the private file at its first use. Without a `path` the application cannot have one."""
+
+    def __init__(self, path: str = "", open_file: Callable[[], OpenFile] | None = None) -> None:
+        self._path = path
+        self._open_file = open_file
+        self._app: OpenFile | None = None
+        self._opening = threading.Lock()
+
+    def exists(self) -> bool:
+        """Asked for every request, so that a running server notices at once when another process creates the file."""
+        return self._app is not None or (self._open_file is not None and os.access(self._path, os.F_OK))
+
+    async def open(self, ctx: "Context | None" = None) -> "Context":
+        """The context of the private file, for the caller of `ctx`. Creates the file if it is missing."""
+        own = (self._app or await asyncio.to_thread(self._open)).context
+        if ctx is None:
+            return own
+        return replace(own, caller=ctx.caller, progress=ctx.progress, emit=ctx.emit, called=ctx.called)
+
+    async def keeps_user(self) -> bool:
+        """Whether this memory keeps its `user` facts in the private file."""
+        from cortex.memory import private_facts  # most stores do not need it
+
+        return self.exists() and await (await self.open()).database.read(private_facts.keeps_user)
+
+    def version(self) -> int | None:
+        """A number that changes with the file; None until it is open."""
+        return None if self._app is None else self._app.context.database.version()
+
+    def close(self) -> None:
+        """Close the file if it was opened."""
+        with self._opening:
+            app, self._app = self._app, None
+        if app is not None:
+            app.close()
+
+    def _open(self) -> OpenFile:
+        if self._open_file is None:
+            raise Invalid("this memory cannot have a private file", "open it with `cortex.open` or the command line")
+        with self._opening:
+            self._app = self._app or self._open_file()
+            return self._app
+
+
+def _refuse_membership() -> Any:
     raise Invalid("a cluster's operations need an open file", "use `cortex.open` or the command line")
 
 
@@ -85,6 +144,8 @@ class Context:
     answers: AnswerCache
     keyring: Keyring
     caller: Caller
+    # `invoke.invoke_request`, which imports every operation and so cannot be imported by one. See `call`.
+    invoke_request: Callable[..., Awaitable[Any]]
     # What is left of memory and disk; None where nobody looks.
     resource_guard: ResourceGuard | None = None
     # Where findings are told. Without a webhook they are in the program's log alone.
@@ -107,12 +168,18 @@ class Context:
     code: CodeHandle = field(default_factory=CodeHandle)
     # None unless this process serves a member of a cluster.
     cluster: "RunningMember | None" = None
-    load_membership: "Callable[[], MembershipCommands]" = field(default=_refuse_membership)
+    # Returns `MembershipCommands`, whose methods take a Context. Call it through `cluster.membership.load_commands`.
+    load_membership: Callable[[], Any] = field(default=_refuse_membership)
 
     @property
     def reach(self) -> ProjectAccess:
         """The projects that the caller may see."""
         return self.caller.grant.reach
+
+    async def call(self, request: Request[R], *, decoded: bool = False) -> R:
+        """Run another operation as the caller, with its permission check and its routing to the private file."""
+        response: R = await self.invoke_request(self, request, decoded=decoded)
+        return response
 
     def now(self) -> str:
         """The wall clock, in stored form."""

@@ -9,6 +9,7 @@ from msgspec import Struct
 from cortex.base import limits, metrics, tracing
 from cortex.errors import CortexError, Forbidden, Invalid
 from cortex.ops import consistency, validation_errors
+from cortex.ops.catalog import BY_REQUEST
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation, Request, decode_custom, encode_custom
 from cortex.ops.permissions import ACTING_KEY, Permissions
@@ -37,6 +38,14 @@ async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded
     finally:
         ACTING_KEY.reset(acting)
         metrics.OPERATIONS.labels(operation.name, ctx.caller.face, result).inc()
+
+
+async def invoke_request(ctx: Context, request: Request[Any], *, decoded: bool = False) -> Struct:
+    """Run the operation that `request` belongs to."""
+    operation = BY_REQUEST.get(type(request))
+    if operation is None:
+        raise Invalid(f"{type(request).__name__} is not a request", "see cortex.requests for those there are")
+    return await invoke(ctx, operation, request, decoded=decoded)
 
 
 async def _route(ctx: Context, operation: Operation, request: Request[Any]) -> Struct:

@@ -7,6 +7,7 @@ from typing import ClassVar, Generic, Literal, Protocol, TypeVar, cast
 
 from msgspec import Struct
 
+from cortex.base.request_base import Order
 from cortex.db.connect import Tx, value
 from cortex.db.database import Database
 from cortex.errors import Unavailable
@@ -14,10 +15,9 @@ from cortex.ledger import attribution, chain, checkpoint_signing
 from cortex.ledger.node_key import NodeKey
 from cortex.memory import change_versions
 from cortex.ops import clock_check
-from cortex.ops.facts import write_guard
+from cortex.ops.node_state import hub_state
 from cortex.ops.node_state.api_key_records import KeysChanged
 from cortex.ops.node_state.removed_member import MemberRemoved, is_removed
-from cortex.ops.operation import Order
 from cortex.ops.permissions import ACTING_KEY
 from cortex.settings import Settings
 from cortex.votes import apply
@@ -238,7 +238,7 @@ class LocalJournal:
 
     @contextmanager
     def _logging(self, tx: Tx) -> Iterator["_End"]:
-        end = _End(tx, self._key, write_guard.read_limits(tx, self._settings))
+        end = _End(tx, self._key, hub_state.read_limits(tx, self._settings))
         yield end
         end.keep(leaves=self._settings.checkpoint_leaves, seconds=self._settings.checkpoint_seconds)
 
@@ -246,7 +246,7 @@ class LocalJournal:
 class _End:
     """The end of the ledger, for the commands that follow each other in one transaction."""
 
-    def __init__(self, tx: Tx, key: NodeKey, hub_key: write_guard.KeyLimits | None) -> None:
+    def __init__(self, tx: Tx, key: NodeKey, hub_key: hub_state.KeyLimits | None) -> None:
         self._tx = tx
         self._hub_key = hub_key
         self._key = key
@@ -259,7 +259,7 @@ class _End:
     def apply(self, command: Command[R], key_id: str | None) -> R:
         """Make the change and append its entries. `key_id` is the caller's API key, if it has one."""
         if self._hub_key is not None:
-            write_guard.check_actor(self._hub_key, command.actor)
+            hub_state.check_actor(self._hub_key, command.actor)
         log = self._log
         if log is None:
             if is_removed(self._tx):
@@ -269,7 +269,7 @@ class _End:
         log.begin(command.at, command.actor)
         result = command.apply(self._tx, log)
         if self._hub_key is not None:
-            write_guard.check_texts(self._tx, self._hub_key, log)
+            hub_state.check_texts(self._tx, self._hub_key, log)
         log.end()
         if key_id is not None and log.entries:
             first, last = log.entries[0].placed.idx, log.entries[-1].placed.idx

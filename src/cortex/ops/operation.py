@@ -13,7 +13,7 @@ from typing import Any, Literal, TypeVar
 
 from msgspec import Struct
 
-from cortex.base.request_base import FileUse, Instant, Request, decode_custom, encode_custom
+from cortex.base.request_base import FileUse, Instant, Order, Request, decode_custom, encode_custom
 from cortex.ops.context import Context
 from cortex.ops.permissions import Scope
 
@@ -22,6 +22,7 @@ __all__ = [
     "FileUse",
     "Instant",
     "Operation",
+    "Order",
     "Output",
     "Request",
     "Tool",
@@ -34,8 +35,6 @@ R = TypeVar("R", bound=Struct)
 Q = TypeVar("Q", bound="Request[Any]")
 
 Effect = Literal["read", "write"]
-# local: this machine only; gossip: facts, in any order; consensus: one order for all; home: the workspace's node.
-Order = Literal["local", "gossip", "consensus", "home"]
 
 
 def schema_custom(kind: type) -> dict[str, Any]:

@@ -11,13 +11,12 @@ from typing import TYPE_CHECKING, Any, Protocol
 from msgspec import Struct
 
 from cortex.base.progress import Progress, silent
+from cortex.base.request_base import Request
 from cortex.errors import CortexError
 
 if TYPE_CHECKING:
     from cortex.ledger.exchange.messages import SyncMessage
     from cortex.memory.replication.reasons import MissingReasons
-    from cortex.ops.context import Context
-    from cortex.ops.operation import Operation, Request
 
 # How soon a running process notices `cortex hub set` or `unset` by another one.
 HUB_FILE_CHECK_SECONDS = 0.05
@@ -56,8 +55,11 @@ class Confirmations(Struct, frozen=True, kw_only=True):
 class Syncing(Protocol):
     """A sync loop. Its methods may be awaited on any event loop."""
 
-    async def run_operation(self, ctx: "Context", operation: "Operation", request: "Request[Any]") -> Struct:
-        """Run an operation, with the help of peers where it needs them."""
+    async def run_operation(self, ctx: Any, operation: Any, request: Request[Any]) -> Struct:
+        """Run an operation, with the help of peers where it needs them.
+
+        `ctx` is a Context and `operation` an Operation. Both types depend on this module, so it cannot name them.
+        """
 
     async def sync_now(self, progress: Progress = silent) -> dict[str, RoundResult | CortexError]:
         """Run a round with every peer."""

@@ -35,7 +35,6 @@ from cortex.memory import lookup
 from cortex.ops.client import vote_signing
 from cortex.ops.consistency import is_linearizable
 from cortex.ops.context import Context
-from cortex.ops.facts import write_guard
 from cortex.ops.facts.projects import RenameProject
 from cortex.ops.node_state import hub_state
 from cortex.ops.node_state.hub_state import HubInfo
@@ -118,7 +117,7 @@ class DeviceLoop(SyncLoop):
             await self._exchange_with_hub(round_)
         except (Forbidden, Unauthenticated) as error:
             # Stored, so that a write in any process can report it without the network.
-            refusal = partial(hub_state.write_value, name=write_guard.REFUSAL, text=error.message)
+            refusal = partial(hub_state.write_value, name=hub_state.REFUSAL, text=error.message)
             await self._ctx.database.write(refusal)
             raise
 
@@ -272,7 +271,7 @@ class DeviceLoop(SyncLoop):
 
 def _record_success(tx: Tx, at: str) -> None:
     hub_state.write_value(tx, "synced_at", at)
-    tx.execute("DELETE FROM hub_state WHERE name = ?", (write_guard.REFUSAL,))
+    tx.execute("DELETE FROM hub_state WHERE name = ?", (hub_state.REFUSAL,))
 
 
 def _check_rename(tx: Tx, ctx: Context, request: RenameProject) -> None:

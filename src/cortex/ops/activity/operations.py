@@ -2,17 +2,15 @@
 
 import asyncio
 from functools import partial
-from typing import cast
 
 from cortex.memory import projects
 from cortex.memory.activity.joining import JoinedSession
 from cortex.memory.activity.record import ActivityRecord
 from cortex.ops.activity import sessions
 from cortex.ops.activity.clients import list_clients, sort_clients
-from cortex.ops.activity.model import Activity, ClientActivity, ListActivity, LookUpToldFacts, ToldFacts
+from cortex.ops.activity.model import Activity, ClientActivity, ListActivity
 from cortex.ops.activity.told_facts import look_up_told_facts
 from cortex.ops.context import Context
-from cortex.ops.invoke import invoke
 from cortex.ops.operation import Cli, Operation, operation
 
 
@@ -31,15 +29,11 @@ async def list_activity(ctx: Context, request: ListActivity) -> Activity:
     Lists recent agent sessions with their counts of facts and tokens. For one session it shows the briefing, the
     facts that hooks and tools added, and those that the agent stored or changed.
     """
-
-    async def look_up(part: LookUpToldFacts) -> ToldFacts:
-        # Through `invoke`, which adds the private file for its owner.
-        return cast("ToldFacts", await invoke(ctx, look_up_told_facts, part, decoded=True))
-
     joined = await sessions.read_sessions(ActivityRecord.locate(ctx.settings), ctx.reach)
     if ctx.caller.grant.key is not None:
         joined = await _drop_unshared(ctx, joined)
-    described = await sessions.describe_sessions(joined, request, look_up)
+    # Through `call`, which adds the private file for its owner.
+    described = await sessions.describe_sessions(joined, request, partial(ctx.call, decoded=True))
     clients = _list_seen(joined) if ctx.reach.limited else await asyncio.to_thread(list_clients, ctx.settings)
     activity = sessions.build_activity(described, clients, request)
     return sessions.add_other_clients(activity, request, (one.events[0].client for one in joined))

@@ -4,8 +4,8 @@ from typing import Annotated, Protocol
 
 from msgspec import Meta
 
+from cortex.db.connect import value
 from cortex.errors import Conflict, Invalid
-from cortex.ops.cluster.status import read_stored_status
 from cortex.ops.context import Context
 from cortex.ops.fields import KeyPath, pattern
 from cortex.ops.node_state.cluster import ClusterStatus, JoinToken, MembershipChange
@@ -95,6 +95,12 @@ class MembershipCommands(Protocol):
     async def fetch_status(self, ctx: Context, stored: ClusterStatus) -> ClusterStatus: ...
 
 
+def load_commands(ctx: Context) -> MembershipCommands:
+    """Load the membership commands of the application that `ctx` belongs to."""
+    commands: MembershipCommands = ctx.load_membership()
+    return commands
+
+
 @operation(
     "cluster.init",
     effect="write",
@@ -109,7 +115,7 @@ async def init_cluster(ctx: Context, request: InitCluster) -> JoinToken:
 
     The file's facts, votes, agents and API keys become the cluster's.
     """
-    return await ctx.load_membership().init_cluster(ctx, request)
+    return await load_commands(ctx).init_cluster(ctx, request)
 
 
 @operation(
@@ -126,7 +132,7 @@ async def init_cluster(ctx: Context, request: InitCluster) -> JoinToken:
 async def create_token(ctx: Context, request: CreateJoinToken) -> JoinToken:
     """Make a token with which one node can join."""
     await _require_member(ctx)
-    return ctx.load_membership().create_token(ctx, request)
+    return load_commands(ctx).create_token(ctx, request)
 
 
 @operation(
@@ -152,7 +158,7 @@ async def join_cluster(ctx: Context, request: JoinCluster) -> MembershipChange:
             f"run `cortex cluster token` on {where} (`cortex cluster init` if it has no cluster yet),"
             " and give what it prints as --token or CORTEX_CLUSTER_TOKEN",
         )
-    return await ctx.load_membership().join_cluster(ctx, request, token)
+    return await load_commands(ctx).join_cluster(ctx, request, token)
 
 
 @operation(
@@ -172,9 +178,10 @@ async def leave_cluster(ctx: Context, request: LeaveCluster) -> MembershipChange
     A node that leaves keeps its facts and votes, and goes on as a single node.
     """
     await _require_member(ctx)
-    return await ctx.load_membership().leave_cluster(ctx, request)
+    return await load_commands(ctx).leave_cluster(ctx, request)
 
 
 async def _require_member(ctx: Context) -> None:
-    if (await ctx.database.read(read_stored_status)).cluster is None and not ctx.settings.roster_path.exists():
+    cluster = await ctx.database.read(lambda tx: value(tx, "SELECT cluster FROM member"))
+    if cluster is None and not ctx.settings.roster_path.exists():
         raise Conflict("this node is not in a cluster", "`cortex cluster init` founds one and prints its token")

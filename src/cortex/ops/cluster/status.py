@@ -5,6 +5,7 @@ from msgspec import structs
 from cortex.base import times
 from cortex.db.connect import Tx, integer
 from cortex.ledger.exchange import heads
+from cortex.ops.cluster.membership import load_commands
 from cortex.ops.context import Context
 from cortex.ops.node_state.cluster import ClusterNode, ClusterNodes, ClusterStatus
 from cortex.ops.node_state.removed_member import MemberRemoved, is_removed
@@ -57,7 +58,7 @@ async def read_status(ctx: Context) -> ClusterStatus:
     stored = await ctx.database.read(read_stored_status)
     if stored.cluster is None and ctx.settings.cluster_peers:
         return structs.replace(stored, summary="not a member yet; the log of `cortex serve` says what it waits for")
-    return stored if stored.cluster is None else await ctx.load_membership().fetch_status(ctx, stored)
+    return stored if stored.cluster is None else await load_commands(ctx).fetch_status(ctx, stored)
 
 
 def read_stored_status(tx: Tx) -> ClusterStatus:

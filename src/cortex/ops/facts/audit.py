@@ -5,7 +5,7 @@ import json
 import re
 import shlex
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -22,15 +22,17 @@ from cortex.db.connect import Tx
 from cortex.errors import Invalid
 from cortex.importers import Item, document_names
 from cortex.memory import captured, lookup
+from cortex.memory.anchors import stored
 from cortex.memory.checks import audit_rules
 from cortex.memory.checks.audit_rules import AuditedText, AuditFinding, Kind
 from cortex.memory.language_share import is_foreign
+from cortex.memory.lookup import Filters
 from cortex.memory.model import is_resolved_false
 from cortex.memory.project_access import ProjectAccess
 from cortex.memory.statements.related_pairs import StoredVector
 from cortex.memory.time_view import TimeView, effective_now
 from cortex.ops import fields, refuse_secrets
-from cortex.ops.anchors.auditing import add_outdated
+from cortex.ops.anchors.reading import attach_to_all
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, FileUse, Request, Tool, operation
 from cortex.retrieval.embed import model_files
@@ -162,7 +164,7 @@ async def audit(ctx: Context, request: AuditFacts) -> AuditReport:
         looked = await _facts(ctx, request)
     found = await asyncio.to_thread(lambda: list(audit_rules.audit(looked.statements, looked.now)))
     if not request.paths and (not request.kinds or "stale" in request.kinds):
-        found = await add_outdated(ctx, found, looked.statements, looked.now)
+        found = await _add_outdated(ctx, found, looked.statements, looked.now)
     if not request.paths and (not request.kinds or "update" in request.kinds):
         await ctx.semantic_index.link_before_read(embeds=False)
         ids = json.dumps([each.id for each in looked.statements if each.holds])
@@ -379,3 +381,20 @@ def _to_settle(flaw: AuditFinding, *, commands: bool) -> AuditSuggestion:
         settle=going if commands else [],
         either=not flaw.all_go,
     )
+
+
+async def _add_outdated(
+    ctx: Context, found: list[AuditFinding], statements: Sequence[AuditedText], now: str
+) -> list[AuditFinding]:
+    """The findings, after one for each statement whose code changed or is gone. That replaces one about its age."""
+    holding = {statement.id: statement for statement in statements if statement.holds}
+    filters = Filters(projects=tuple({statement.project for statement in holding.values()}), reach=ctx.reach)
+    facts = await ctx.database.read(lambda tx: stored.find_anchored(tx, filters, TimeView(now)))
+    outdated = {}
+    for fact in await attach_to_all(ctx, [fact for fact in facts if fact.id in holding], wait=True):
+        if changes := "; ".join(anchor.describe() for anchor in fact.anchors if anchor.is_outdated):
+            about = (holding[fact.id],)
+            outdated[fact.id] = AuditFinding(
+                kind="stale", why=f"its code changed: {changes}", about=about, may_go=about, all_go=False, by_code=True
+            )
+    return [*outdated.values(), *(one for one in found if one.kind != "stale" or one.about[0].id not in outdated)]

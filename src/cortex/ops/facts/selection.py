@@ -8,16 +8,17 @@ from typing import Annotated, NamedTuple
 from msgspec import Meta, Struct, structs
 
 from cortex.base import limits
+from cortex.base.system.files import stat_or_none
 from cortex.db.connect import Tx
-from cortex.errors import Conflict, Invalid
+from cortex.errors import Conflict, Forbidden, Invalid
 from cortex.memory import lookup
 from cortex.memory.changes import bulk_erase
 from cortex.memory.model import Fact
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts.write import resolve_id
+from cortex.ops.node_state import hub_state
 from cortex.ops.operation import operation
-from cortex.ops.sync.bulk_rules import check_bulk_removal
 
 PREVIEW_FACTS = 10
 # Fields of `FactSelector` that have another name on the command line.
@@ -99,4 +100,21 @@ async def select_facts(ctx: Context, selector: FactSelector, *, believed_only: b
         raise Conflict("the facts have changed since the preview; nothing was done", "look at a new preview")
     if not selected.ids:
         return selected
-    return selected._replace(note=await check_bulk_removal(ctx, confirmed=selector.yes))
+    return selected._replace(note=await _check_bulk_removal(ctx, confirmed=selector.yes))
+
+
+async def _check_bulk_removal(ctx: Context, *, confirmed: bool) -> str:
+    """Return a preview's note on the other copies. Raises Forbidden for a `confirmed` removal that the hub refuses."""
+    if stat_or_none(ctx.settings.hub_file) is None:
+        devices = await ctx.database.read(hub_state.list_devices)
+        return "This also applies to the devices that sync with this hub." if devices else ""
+    info = await ctx.database.read(hub_state.read_info)
+    if info is None or info.admin:
+        return "This also applies to the hub and to all its devices."
+    if confirmed:
+        raise Forbidden(
+            "cannot remove facts in bulk: that would also remove them on the hub, where it needs the scope 'admin',"
+            " and this device's API key has 'write'",
+            "ask an admin to run it on the hub, or remove the facts one by one",
+        )
+    return "This would also apply to the hub, so it will be refused: this device's API key lacks the scope 'admin'."

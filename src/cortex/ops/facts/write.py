@@ -1,6 +1,7 @@
 """Operations that change facts: store, revise, retract, forget."""
 
 import asyncio
+from collections.abc import Iterable
 from functools import partial
 from typing import Annotated, Any, Literal
 
@@ -9,7 +10,7 @@ from msgspec import Meta, Struct, structs
 from cortex.base import limits
 from cortex.base.ids import plain
 from cortex.db.connect import Tx
-from cortex.errors import Invalid, RevisionConflict, TooLarge, Unavailable
+from cortex.errors import Forbidden, Invalid, RevisionConflict, TooLarge, Unavailable
 from cortex.ledger.fact_fields import FACT_FIELDS, fields_with
 from cortex.ledger.mark_entries import PIN_EXPORT_KEY, REVIEW_EXPORT_KEY
 from cortex.memory import lookup, slots
@@ -18,19 +19,20 @@ from cortex.memory.model import (
     Confidence,
     Fact,
     ForgetReceipt,
+    RevisionContent,
     StoredFact,
     WrittenFact,
+    said_by,
     written_fact,
 )
 from cortex.memory.personal_preferences import is_about_person
 from cortex.ops import fields, journal, refuse_secrets
 from cortex.ops.anchors.reading import attach_anchors, attach_to_all
 from cortex.ops.context import Context
-from cortex.ops.facts import anchoring, deciding, nearest, preferences, replacing, write_guard
-from cortex.ops.facts.commands import STORED_COMPARED_MAX, FactRetracted, FactRevised, name_position
-from cortex.ops.facts.deciding import decide as decide  # noqa: PLC0414 - programs import it from here
+from cortex.ops.facts import anchoring, nearest, preferences, replacing, write_guard
+from cortex.ops.facts.commands import STORED_COMPARED_MAX, FactRetracted, FactRevised, FactsStored, name_position
 from cortex.ops.operation import Cli, Request, Tool, operation
-from cortex.ops.private.api_keys import refuse_user_facts
+from cortex.settings.project_detection import USER
 
 _REVISE_ATTEMPTS_MAX = 8
 _LINES = fields_with("line")
@@ -118,10 +120,10 @@ async def store(ctx: Context, request: StoreFact) -> StoredFact:
     if _is_personal_preference(ctx, request):
         place = await preferences.place_preference(ctx, request.project, request.type, request.key)
         request, note = structs.replace(request, project=place.project, type=place.type), place.note
-    command = await refuse_secrets.in_thread_if_long(request, deciding.decide_all, ctx, [request], request.allow_secret)
-    await refuse_user_facts(ctx, command.facts)
+    command = await refuse_secrets.in_thread_if_long(request, decide_all, ctx, [request], request.allow_secret)
+    await _refuse_user_facts(ctx, command.facts)
     command, anchor_notes = await anchoring.anchor_new(ctx, command, [request.at])
-    command = await deciding.resolve_replaced(ctx, command, [request.replaces])
+    command = await resolve_replaced(ctx, command, [request.replaces])
     compare = nearest.should_compare(ctx, command.facts[0], command.at) if request.compare is None else request.compare
     method = nearest.choose_method(ctx, request.content) if compare else None
     warnings = await write_guard.read_warnings(ctx)
@@ -192,10 +194,10 @@ class StoredFacts(Struct, frozen=True, kw_only=True):
 )
 async def store_batch(ctx: Context, request: StoreFacts) -> StoredFacts:
     """Store several facts in one transaction: all of them, or none and the wrong one named."""
-    command = await asyncio.to_thread(deciding.decide_all, ctx, list(request.facts), request.allow_secret)
-    await refuse_user_facts(ctx, command.facts)
+    command = await asyncio.to_thread(decide_all, ctx, list(request.facts), request.allow_secret)
+    await _refuse_user_facts(ctx, command.facts)
     command, anchor_notes = await anchoring.anchor_new(ctx, command, [fact.at for fact in request.facts])
-    command = await deciding.resolve_replaced(ctx, command, [fact.replaces for fact in request.facts])
+    command = await resolve_replaced(ctx, command, [fact.replaces for fact in request.facts])
     warnings = await write_guard.read_warnings(ctx)
     stored = await attach_to_all(ctx, await ctx.journal.commit(command))
     for number, note in anchor_notes.items():
@@ -279,10 +281,10 @@ async def revise(ctx: Context, request: ReviseFact) -> WrittenFact:
 
     for _ in range(_REVISE_ATTEMPTS_MAX):
         before, salt, replaced, earliest = await ctx.database.read(read)
-        after = await refuse_secrets.in_thread_if_long(request, deciding.decide_revision, ctx, request, before)
+        after = await refuse_secrets.in_thread_if_long(request, decide_revision, ctx, request, before)
         at, restated = [] if "anchors" in request.clear else request.at, request.content is not None
         after = await anchoring.anchor_revised(ctx, before, after, at, restated=restated, confirm=request.confirm)
-        is_same = request.if_revision in {None, before.revision} and deciding.is_unchanged(after, before)
+        is_same = request.if_revision in {None, before.revision} and is_unchanged(after, before)
         if is_same and not replaced:
             slot = await ctx.database.read(
                 partial(slots.current, project=before.project, key=before.key, now=ctx.now())
@@ -378,3 +380,79 @@ def _check_names(given: NewFact | ReviseFact) -> None:
     for name in _LINES:
         if (text := getattr(given, name)) is not None:
             fields.check_name(name, text)
+
+
+def decide_all(ctx: Context, new: list[Any], allow_secret: bool) -> FactsStored:
+    """The command that stores these facts. An error names the position of the wrong one."""
+    now = ctx.now()
+    decided = []
+    for number, fact in enumerate(new):
+        with name_position(number, is_batch=len(new) > 1):
+            decided.append(decide(ctx, fact, now, allow_secret=allow_secret))
+    return FactsStored(actor=ctx.caller.actor, at=now, facts=tuple(decided))
+
+
+async def resolve_replaced(ctx: Context, command: FactsStored, names: list[list[str]]) -> FactsStored:
+    """The command with the full ids of the facts that each new one replaces."""
+    if not any(names):
+        return command
+
+    def read(tx: Tx) -> FactsStored:
+        facts = []
+        for number, (new, named) in enumerate(zip(command.facts, names, strict=True)):
+            with name_position(number, is_batch=len(names) > 1):
+                facts.append(structs.replace(new, replaces=replacing.resolve_all(tx, named, ctx.reach)))
+        at = replacing.choose_time(tx, command.at)
+        return structs.replace(command, facts=tuple(facts), at=at, reach=ctx.reach.patterns)
+
+    return await ctx.database.read(read)
+
+
+def decide(ctx: Context, fact: NewFact, now: str, *, allow_secret: bool = False) -> RevisionContent:
+    """Settle what `apply` may not: id, salt, times, project. Raises Sensitive for what is not to be stored."""
+    said = fields.as_stored(fact)
+    said["type"] = said["type"] or "knowledge"
+    said["valid_from"] = said["valid_from"] or now
+    _check_interval(said["valid_from"], said["valid_until"])
+    said["id"], said["project"] = ctx.new_id(), fields.project_name(ctx, fact.project)
+    said["salt"], said["dated"] = ctx.new_salt(), fact.valid_from is not None
+    new = RevisionContent(**said)
+    return refuse_secrets.check_secrets(ctx, new, allow_secret=allow_secret)
+
+
+def decide_revision(ctx: Context, request: ReviseFact, before: Fact) -> RevisionContent:
+    """The revision that follows `before`. Raises Sensitive for what is not to be stored."""
+    cleared: dict[str, Any] = {name: [] if name == "tags" else None for name in request.clear}
+    said = fields.as_stored(
+        replacing.carry_links(before, structs.replace(before, **request.changes() | cleared), ctx.now())
+    )
+    _check_interval(said["valid_from"], said["valid_until"])
+    after = RevisionContent(
+        id=before.id,
+        project=before.project,
+        **said,
+        salt=ctx.new_salt(),
+        dated=True,
+    )
+    return refuse_secrets.check_secrets(ctx, after, allow_secret=request.allow_secret, given=request.changes())
+
+
+def is_unchanged(after: RevisionContent, before: Fact) -> bool:
+    """Whether a revision says what the fact says already."""
+    return before.retired_at is None and said_by(after) == tuple(fields.as_stored(before).values())
+
+
+def _check_interval(valid_from: str, valid_until: str | None) -> None:
+    if valid_until is not None and valid_until <= valid_from:
+        raise Invalid(f"valid_until {valid_until} is not after valid_from {valid_from}", "give a later end")
+
+
+async def _refuse_user_facts(ctx: Context, facts: Iterable[RevisionContent]) -> None:
+    """Such a fact could neither be shared nor be put among the owner's private ones."""
+    if ctx.caller.grant.key is None or not ctx.private.exists() or all(fact.project != USER for fact in facts):
+        return
+    if await ctx.private.keeps_user():
+        raise Forbidden(
+            "an API key cannot store a personal fact here: this node keeps the project `user` private",
+            "store it with Cortex on your own machine, or name a shared project",
+        )

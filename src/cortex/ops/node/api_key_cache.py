@@ -12,6 +12,7 @@ from cortex.errors import CortexError, RateLimited, Unauthenticated, Unavailable
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.ops.node import api_keys
 from cortex.ops.node_state.api_key_expiry import has_expired
+from cortex.ops.node_state.api_key_records import list_key_agents
 from cortex.ops.node_state.removed_member import MemberRemoved, is_removed
 from cortex.ops.permissions import Permissions
 
@@ -131,7 +132,7 @@ def _read(tx: Tx, hashed: bytes) -> list[ApiKeyAccess]:
         return []
     key = api_keys.of_row(row)
     reach = EVERYWHERE if key.projects is None else ProjectAccess(tuple(key.projects))
-    taken = api_keys.agents(tx) if key.agent is None else frozenset[str]()
+    taken = list_key_agents(tx) if key.agent is None else frozenset[str]()
     grant = Permissions(
         scope=key.scopes[-1], reach=reach, agent=key.agent, key=key.id, taken=taken, expires_at=key.expires_at
     )

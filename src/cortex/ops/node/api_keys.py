@@ -177,15 +177,6 @@ def digest(secret: str) -> bytes:
     return hashlib.sha256(secret.encode()).digest()
 
 
-def agents(tx: Tx) -> frozenset[str]:
-    """The agents that keys stand for, in lower case: names that differ in their case alone look alike.
-
-    An expired key keeps its agent's name reserved until it is revoked.
-    """
-    found = tx.execute("SELECT lower(agent) FROM api_key WHERE agent IS NOT NULL AND revoked_at IS NULL").fetchall()
-    return frozenset(str(agent) for (agent,) in found)
-
-
 def any_valid(tx: Tx) -> bool:
     """Whether anybody has a key that is valid."""
     return bool(integer(tx, f"SELECT EXISTS (SELECT 1 FROM api_key WHERE {VALID})", (times.now(),)))

@@ -1,1 +1,1 @@
-"""What a node records about its API keys, hub, devices, cluster and workspaces. Several subjects share these."""
+"""What a node records about its API keys, hub, devices, cluster and workspaces, for use by several subjects."""

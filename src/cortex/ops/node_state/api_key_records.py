@@ -51,3 +51,12 @@ def read_records(tx: Tx, id_or_name: str | None = None) -> tuple[ApiKeyRecord, .
         f"SELECT {_COLUMNS} FROM api_key WHERE ?1 IS NULL OR ?1 IN (id, name) ORDER BY id", (id_or_name,)
     )
     return tuple(ApiKeyRecord(*row) for row in rows)
+
+
+def list_key_agents(tx: Tx) -> frozenset[str]:
+    """The agents that keys stand for, in lower case: names that differ in their case alone look alike.
+
+    An expired key keeps its agent's name reserved until it is revoked.
+    """
+    found = tx.execute("SELECT lower(agent) FROM api_key WHERE agent IS NOT NULL AND revoked_at IS NULL").fetchall()
+    return frozenset(str(agent) for (agent,) in found)

@@ -1,6 +1,6 @@
-"""What the cluster operations answer."""
+"""The responses of the cluster operations, and the interface of the running member that reports its status."""
 
-from typing import Literal
+from typing import Literal, Protocol
 
 from msgspec import Struct
 
@@ -71,3 +71,19 @@ class MembershipChange(Struct, frozen=True, kw_only=True):
     node: str
     members: list[str]
     notes: list[str] = []
+
+
+class RunningMember(Protocol):
+    """The member that this process serves."""
+
+    def is_ready(self) -> bool:
+        """Whether a node of cluster.peers has caught up with the others since its start."""
+        ...
+
+    def get_status(self) -> ClusterStatus:
+        """The status after the last heartbeats. Waits for nothing."""
+        ...
+
+    async def refresh_status(self) -> ClusterStatus:
+        """Ask the members and etcd now."""
+        ...

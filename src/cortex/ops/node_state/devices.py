@@ -1,23 +1,15 @@
 """A hub's record of its devices: last sync, lag and refused entries. One JSON row in `hub_state` for each API key."""
 
 import hashlib
-from contextlib import suppress
 from typing import Annotated
 
 import msgspec
-from msgspec import Meta, Struct, structs
+from msgspec import Meta, Struct
 
-from cortex.base import times
 from cortex.db.connect import Tx, value
-from cortex.errors import CortexError
 from cortex.ledger.exchange import heads
-from cortex.ledger.exchange.messages import LogRange, SyncMessage
-from cortex.ops.context import Context
-from cortex.ops.facts import write_guard
+from cortex.ledger.exchange.messages import LogRange
 from cortex.ops.node_state import hub_state
-
-# A sync that changes nothing is written down this often at most.
-IDLE_WRITE_SECONDS = 300
 
 
 class SkippableEntry(Struct, frozen=True, array_like=True):
@@ -77,35 +69,6 @@ def write_record(tx: Tx, name: str, record: DeviceRecord) -> None:
     hub_state.write_value(tx, f"device {name}", msgspec.json.encode(record).decode())
 
 
-async def record_sync(
-    ctx: Context, name: str, message: SyncMessage, reply: SyncMessage, refusals: dict[str, Refusal]
-) -> None:
-    """Update a device's record after one message. A sync does not fail because it cannot be recorded."""
-    now, held = ctx.now(), {origin: heads.parse_size(head) for origin, head in reply.have.items()}
-    sizes = {origin: heads.parse_size(head) for origin, head in message.have.items()}
-    sizes |= {part.origin: part.start + len(part.leaves) for part in reply.logs}
-    offered = {part.origin for part in message.logs}
-
-    def find_update(tx: Tx) -> DeviceRecord | None:
-        old = read_record(tx, name)
-        waiting = {
-            origin: refusal
-            for origin, refusal in old.refusals.items()
-            if origin not in offered and sizes.get(origin, 0) > held.get(origin, 0)
-        }
-        new = structs.replace(old, sizes=sizes, refusals=waiting | refusals)
-        is_recent = times.later(now, seconds=-IDLE_WRITE_SECONDS) < (old.synced_at or "") <= now
-        return None if new == old and is_recent else structs.replace(new, node=message.node, synced_at=now)
-
-    def write(tx: Tx) -> None:
-        if (record := find_update(tx)) is not None:
-            write_record(tx, name, record)
-
-    if await ctx.database.read(find_update) is not None:
-        with suppress(CortexError):
-            await ctx.database.write(write)
-
-
 def list_states(tx: Tx, now: str) -> list[DeviceState]:
     """Every device that has synced with this node."""
     held = {origin: heads.parse_size(head) for origin, head in heads.read_heads(tx).items()}
@@ -147,7 +110,7 @@ def diagnose_devices(tx: Tx, now: str) -> tuple[str, str] | None:
 def explain_unconfirmed(tx: Tx, peers: list[str], now: str) -> list[str]:
     """For `forget`: when the unconfirmed peers and this hub's devices will erase the text, if ever."""
     states, notes = list_states(tx, now), []
-    if "hub" in peers and (refusal := hub_state.read_value(tx, write_guard.REFUSAL)) is not None:
+    if "hub" in peers and (refusal := hub_state.read_value(tx, hub_state.REFUSAL)) is not None:
         peers = [name for name in peers if name != "hub"]
         notes.append(f"Not confirmed by hub, which keeps the text while this device is held back: {refusal}")
     if names := [*peers, *(state.name for state in states if state.key_valid and not state.refusals)]:

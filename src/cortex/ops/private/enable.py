@@ -12,7 +12,7 @@ from cortex.ledger.exchange import heads
 from cortex.memory import change_order, private_facts
 from cortex.ops.context import Context
 from cortex.ops.node_state import hub_state
-from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.operation import Request
 from cortex.ops.private import moving
 
 SHARED_FOUND = "`user` facts are shared: everybody who uses this memory gets your personal preferences"
@@ -30,27 +30,6 @@ class PrivateFile(Struct, frozen=True, kw_only=True):
 
 class EnablePrivate(Request[PrivateFile], frozen=True, kw_only=True):
     """Keep the project `user` on this machine."""
-
-
-@operation(
-    "private.enable",
-    effect="write",
-    order="local",
-    method="enable_private",
-    cli=(Cli("private enable", group="Cluster"),),
-    scope="admin",
-    slow=True,
-)
-async def enable_private(ctx: Context, request: EnablePrivate) -> PrivateFile:
-    """Keep personal facts (the project `user`) in a private file that never syncs.
-
-    A new `hub set` does this by itself. It is safe to run again, also after an interruption.
-    """
-    from cortex.ops.sync.hub import read_hub_heads  # that module imports this one
-
-    if ctx.settings.roster_path.exists():
-        raise Conflict("a member of a cluster cannot keep `user` private", "run this on a device or on a client")
-    return await make_user_private(ctx, await read_hub_heads(ctx))
 
 
 async def make_user_private(ctx: Context, hub_heads: Mapping[str, str] | None) -> PrivateFile:

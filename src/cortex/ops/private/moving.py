@@ -82,11 +82,6 @@ class CopiedFactsErased(Command[list[str]], frozen=True, kw_only=True, tag="copi
         return changed
 
 
-async def keeps_user(ctx: Context) -> bool:
-    """Whether this memory keeps its `user` facts in the private file."""
-    return ctx.private.exists() and await (await ctx.private.open()).database.read(private_facts.keeps_user)
-
-
 async def set_keeps_user(ctx: Context, *, keeps: bool) -> None:
     """From now on every process stores `user` facts in the private file, or in the shared one."""
     await (await ctx.private.open()).database.write(partial(private_facts.set_keeps_user, keeps=keeps))
@@ -161,7 +156,7 @@ async def withhold_user_facts(ctx: Context, message: SyncMessage) -> SyncMessage
         for place, leaf in enumerate(part.leaves)
         if leaf.kind == "fact" and leaf.project == USER and place in part.texts
     }
-    if not strays or not await keeps_user(ctx):
+    if not strays or not await ctx.private.keeps_user():
         return message
     await move_facts(ctx, strays)
 

@@ -15,12 +15,9 @@ from cortex.memory.review import decisions
 from cortex.memory.review.cases import ReviewCase
 from cortex.memory.review.rows import FactRow
 from cortex.memory.review.undo_log import ReviewStep, StepKind
-from cortex.ops.catalog import BY_REQUEST
-from cortex.ops.context import Context
 from cortex.ops.facts import replacing
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.write import RetractFact, ReviseFact
-from cortex.ops.invoke import invoke
 from cortex.ops.operation import Request
 from cortex.ops.refuse_secrets import TO_ALLOW
 from cortex.ops.review.commands import NewMark, RevisionRepeated
@@ -33,11 +30,6 @@ STAMP_BITS = 32
 # The actions that give a fact a new revision, each with the verb of its summary.
 REVISING = {"confirm": "Confirmed", "accept": "Accepted", "edit": "Edited"}
 _UNCONFIRMED_TAGS = (captured.LESSON_TAG, captured.CANDIDATE_TAG)
-
-
-async def call_operation(ctx: Context, request: Request[Any]) -> Any:
-    """Run a request as the caller."""
-    return await invoke(ctx, BY_REQUEST[type(request)], request)
 
 
 def read_stamp(tx: Tx, fact_id: str) -> int:
@@ -206,7 +198,7 @@ class CaseChanges:
         self.steps.append((file, ReviewStep(f"{self.name}{len(self.steps):04x}", kind, fact_id, project, argument)))
 
     async def _call(self, request: Request[Any]) -> Any:
-        response = await call_operation(self.files.ctx, request)
+        response = await self.files.ctx.call(request)
         self.notes += response.notes
         return response
 

@@ -22,7 +22,7 @@ from cortex.ops.facts.commands import FactsStored
 from cortex.ops.facts.pin import PinFact, UnpinFact
 from cortex.ops.operation import operation
 from cortex.ops.review import listing
-from cortex.ops.review.changes import STAMP_BITS, call_operation, read_stamp, read_text_stamp, read_truth
+from cortex.ops.review.changes import STAMP_BITS, read_stamp, read_text_stamp, read_truth
 from cortex.ops.review.commands import NewMark, ReviewRecorded, RevisionRepeated, copy_revision
 from cortex.ops.review.deciding import describe_failure, run_to_end
 from cortex.ops.review.files import ReviewFiles, open_files
@@ -137,7 +137,7 @@ async def _undo_step(files: ReviewFiles, ctx: Context, step: ReviewStep, notes: 
     if step.kind == StepKind.RETRACTED:
         copy_id = await _store_again(ctx, fact)
         if step.argument:
-            await call_operation(files.ctx, PinFact(id=copy_id))
+            await files.ctx.call(PinFact(id=copy_id))
         notes.append(f"{short(fact.id)} is back as {short(copy_id)}.")
     elif step.kind == StepKind.REVISED:
         number, stamp = divmod(step.argument, 1 << STAMP_BITS)
@@ -147,7 +147,7 @@ async def _undo_step(files: ReviewFiles, ctx: Context, step: ReviewStep, notes: 
             RevisionRepeated(actor=actor, at=ctx.now(), fact_id=fact.id, number=number, if_revision=fact.revision)
         )
     elif step.kind == StepKind.PINNED:
-        await call_operation(files.ctx, UnpinFact(id=fact.id))
+        await files.ctx.call(UnpinFact(id=fact.id))
     elif step.kind == StepKind.VOTED:
         earlier, stamp = divmod(step.argument, 1 << STAMP_BITS)
         _refuse_changed(fact, stamp, await ctx.database.read(partial(read_text_stamp, fact_id=fact.id)))
@@ -166,7 +166,7 @@ async def _restore_resolution(files: ReviewFiles, fact: Fact, step: ReviewStep) 
     is_true, earlier = divmod(step.argument, 3)
     if read_truth(fact) != (1 if is_true else -1):
         raise Conflict(f"cannot undo: the resolution of fact {short(fact.id)} changed since", "use `cortex resolve`")
-    await call_operation(files.ctx, ResolveFact(id=fact.id, truth=TRUTHS.get(earlier - 1, "open")))
+    await files.ctx.call(ResolveFact(id=fact.id, truth=TRUTHS.get(earlier - 1, "open")))
 
 
 async def _store_again(ctx: Context, fact: Fact) -> str:

@@ -1,15 +1,24 @@
 """Answering `POST /v1/sync`, for members and for callers with an API key."""
 
 import time
+from contextlib import suppress
 
+from msgspec import structs
+
+from cortex.base import times
 from cortex.base.system import machine
 from cortex.db.connect import Tx, value
+from cortex.errors import CortexError
+from cortex.ledger.exchange import heads
 from cortex.ledger.exchange.messages import SyncMessage
 from cortex.memory.replication import digests
 from cortex.ops.context import Context
 from cortex.ops.node_state import devices
 from cortex.ops.sync import key_rules, round_log, skipping
 from cortex.ops.sync.exchange import ExchangeSide, decode_message, encode_message
+
+# A sync that changes nothing is written down this often at most.
+IDLE_WRITE_SECONDS = 300
 
 
 async def answer_encoded(ctx: Context, body: bytes, *, member: bool) -> bytes:
@@ -41,7 +50,7 @@ async def answer_message(ctx: Context, message: SyncMessage, *, member: bool) ->
     if not member:
         await skipping.undo_skipped(ctx, key_name)
         invalid = {origin: devices.Refusal(cause) for origin, cause in side.refused.items()}
-        await devices.record_sync(ctx, key_name, message, reply, invalid | refusals)
+        await _record_sync(ctx, key_name, message, reply, invalid | refusals)
     if (loop := ctx.sync.current_loop()) is not None and not member and side.result.received:
         loop.wake()  # only this node can pass the device's entries on
     if side.result.received or side.result.sent or side.refused:
@@ -54,3 +63,32 @@ def _read_names(tx: Tx, ctx: Context) -> tuple[str, str]:
     """The name of this node, and of the caller's API key."""
     key_name = value(tx, "SELECT name FROM api_key WHERE id = ?", (ctx.caller.grant.key,))
     return str(value(tx, "SELECT node FROM member") or machine.machine_name()), str(key_name or "owner")
+
+
+async def _record_sync(
+    ctx: Context, name: str, message: SyncMessage, reply: SyncMessage, refusals: dict[str, devices.Refusal]
+) -> None:
+    """Update a device's record after one message. A sync does not fail because it cannot be recorded."""
+    now, held = ctx.now(), {origin: heads.parse_size(head) for origin, head in reply.have.items()}
+    sizes = {origin: heads.parse_size(head) for origin, head in message.have.items()}
+    sizes |= {part.origin: part.start + len(part.leaves) for part in reply.logs}
+    offered = {part.origin for part in message.logs}
+
+    def find_update(tx: Tx) -> devices.DeviceRecord | None:
+        old = devices.read_record(tx, name)
+        waiting = {
+            origin: refusal
+            for origin, refusal in old.refusals.items()
+            if origin not in offered and sizes.get(origin, 0) > held.get(origin, 0)
+        }
+        new = structs.replace(old, sizes=sizes, refusals=waiting | refusals)
+        is_recent = times.later(now, seconds=-IDLE_WRITE_SECONDS) < (old.synced_at or "") <= now
+        return None if new == old and is_recent else structs.replace(new, node=message.node, synced_at=now)
+
+    def write(tx: Tx) -> None:
+        if (record := find_update(tx)) is not None:
+            devices.write_record(tx, name, record)
+
+    if await ctx.database.read(find_update) is not None:
+        with suppress(CortexError):
+            await ctx.database.write(write)

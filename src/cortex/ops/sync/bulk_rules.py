@@ -1,6 +1,7 @@
 """Erasing or retracting many facts at once needs the scope `admin`, also through a device.
 
-The hub decides, since a device may be of any version. The device checks first, so that it does not block its own log.
+The hub decides, since a device may be of any version. The device checks first (`facts/selection.py`), so that it does
+not block its own log.
 """
 
 import itertools
@@ -10,13 +11,9 @@ from typing import Any
 
 from cortex.base import times
 from cortex.base.plurals import counted
-from cortex.base.system.files import stat_or_none
 from cortex.db.connect import Tx, value
-from cortex.errors import Forbidden
 from cortex.ledger.exchange.messages import LogRange, WireLeaf
 from cortex.memory.episodes.model import PATTERN
-from cortex.ops.context import Context
-from cortex.ops.node_state import hub_state
 
 # A device of any version commits a bulk removal in batches of this size, so the last one may hold a single fact.
 FULL_BATCH_FACTS = 250
@@ -75,20 +72,3 @@ def _judge_batch(tx: Tx, key_name: str, leaves: Iterable[WireLeaf], earlier: int
     if is_bulk and value(tx, _IS_FROM_OTHERS, (json.dumps(retracted), key_name)):
         return f"retracting {counted(earlier + len(retracted), 'fact')} at once needs 'admin'"
     return None
-
-
-async def check_bulk_removal(ctx: Context, *, confirmed: bool) -> str:
-    """Return a preview's note on the other copies. Raises Forbidden for a `confirmed` removal that the hub refuses."""
-    if stat_or_none(ctx.settings.hub_file) is None:
-        devices = await ctx.database.read(hub_state.list_devices)
-        return "This also applies to the devices that sync with this hub." if devices else ""
-    info = await ctx.database.read(hub_state.read_info)
-    if info is None or info.admin:
-        return "This also applies to the hub and to all its devices."
-    if confirmed:
-        raise Forbidden(
-            "cannot remove facts in bulk: that would also remove them on the hub, where it needs the scope 'admin',"
-            " and this device's API key has 'write'",
-            "ask an admin to run it on the hub, or remove the facts one by one",
-        )
-    return "This would also apply to the hub, so it will be refused: this device's API key lacks the scope 'admin'."

@@ -1,6 +1,8 @@
 """One side of an exchange: taking in the other side's message, and composing the next. Both sides do the same."""
 
 import asyncio
+import time
+from collections.abc import Sequence
 from functools import partial
 
 import msgspec
@@ -15,8 +17,13 @@ from cortex.ledger.exchange.messages import LogRange, SyncMessage
 from cortex.memory.erasure import Sample, unscrubbed
 from cortex.memory.replication import erasures, intake, outgoing, reasons, validation
 from cortex.ops.context import Context
-from cortex.ops.sync import compression, scrubbing
+from cortex.ops.facts import erase
+from cortex.ops.sync import compression
 from cortex.ops.sync_handle import RoundResult
+
+SCRUB_ATTEMPTS_MAX = 3
+# How long erased facts are left to the `forget` that may be scrubbing them right now.
+SCRUB_GRACE_SECONDS = 20
 
 # The limit of the wire format.
 _CAUSE_CHARS_MAX = 256
@@ -103,7 +110,7 @@ class ExchangeSide:
                 )
             )
             lag = (await database.read(inspect))[0]
-        await scrubbing.scrub_leftovers(self._ctx, leftovers)
+        await _scrub_leftovers(self._ctx, leftovers)
         return lag
 
     async def compose(self, theirs: SyncMessage | None = None, lag: Comparison | None = None) -> SyncMessage:
@@ -160,7 +167,7 @@ class ExchangeSide:
             progress(self.result.received, 0, "receiving")
         ctx.semantic_index.committed()
         if erased:
-            await scrubbing.scrub_received(ctx, samples)
+            await _scrub_received(ctx, samples)
         return forks
 
     def _report_clocks(self, origins: list[str]) -> None:
@@ -178,3 +185,26 @@ class ExchangeSide:
         at = ctx.now()
         for origin in await ctx.database.write(lambda tx: heads.record_forks(tx, self._peer, new, healed, at)):
             ctx.alerts.report_findings("sync", "transactions", origin, ["SPLIT_VIEW"])
+
+
+async def _scrub_received(ctx: Context, samples: Sequence[Sample]) -> None:
+    """Scrub after taking in erasures. If a reader prevents it, `_scrub_leftovers` finishes the work later."""
+    for _ in range(SCRUB_ATTEMPTS_MAX):
+        cleanup = await erase.scrub_erased(ctx, samples)
+        if cleanup.state == "scrubbed":
+            return
+        if cleanup.residue:
+            await asyncio.to_thread(ctx.database.rewrite)
+
+
+async def _scrub_leftovers(ctx: Context, unscrubbed: list[str]) -> None:
+    """Finish what a crash or a long reader left undone: at a process's first exchange, or after a grace period."""
+    before, now = ctx.sync.unscrubbed, time.monotonic()
+    is_same = before is not None and before[0] == unscrubbed
+    is_due = before is None or (is_same and now - before[1] >= SCRUB_GRACE_SECONDS)
+    if is_due or not is_same:
+        ctx.sync.unscrubbed = unscrubbed, now
+    if unscrubbed and is_due and await erase.scrub(ctx):
+        # There are no samples to search for any more. A file written anew holds nothing of the texts.
+        await asyncio.to_thread(ctx.database.rewrite)
+        await erase.scrub_erased(ctx)

@@ -86,9 +86,9 @@ async def _connect(ctx: Context, request: SetHub, *, makes_private: bool) -> Hub
     if makes_private:
         user_notes = (await enable.make_user_private(ctx, None if info is None else info.have)).notes
     else:
-        if request.share_user and await moving.keeps_user(ctx):
+        if request.share_user and await ctx.private.keeps_user():
             await moving.set_keeps_user(ctx, keeps=False)
-        is_private = await moving.keeps_user(ctx)
+        is_private = await ctx.private.keeps_user()
         user_notes = ["`user` facts stay on this machine" if is_private else "every project is shared, `user` too"]
 
     def remember(tx: Tx) -> None:
@@ -326,7 +326,26 @@ async def diagnose_hub(ctx: Context) -> tuple[str, str]:
     return found, ""
 
 
-async def read_hub_heads(ctx: Context) -> dict[str, str] | None:
+@operation(
+    "private.enable",
+    effect="write",
+    order="local",
+    method="enable_private",
+    cli=(Cli("private enable", group=_GROUP),),
+    scope="admin",
+    slow=True,
+)
+async def enable_private(ctx: Context, request: enable.EnablePrivate) -> enable.PrivateFile:
+    """Keep personal facts (the project `user`) in a private file that never syncs.
+
+    A new `hub set` does this by itself. It is safe to run again, also after an interruption.
+    """
+    if ctx.settings.roster_path.exists():
+        raise Conflict("a member of a cluster cannot keep `user` private", "run this on a device or on a client")
+    return await enable.make_user_private(ctx, await _read_hub_heads(ctx))
+
+
+async def _read_hub_heads(ctx: Context) -> dict[str, str] | None:
     """What the hub holds now; None without a hub, or if it cannot be reached."""
     address = await asyncio.to_thread(hub_file.read_address, ctx.settings)
     answer = None if address is None else await asyncio.to_thread(_probe, address)
@@ -382,7 +401,7 @@ OPERATIONS: tuple[Operation, ...] = (
     sync_hub,
     read_hub_status,
     unset_hub,
-    enable.enable_private,
+    enable_private,
     sharing.share_private,
     read_hub_info,
     admit.admit_entries,

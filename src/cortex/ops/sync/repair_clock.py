@@ -13,7 +13,6 @@ from cortex.ledger import chain, verified_state
 from cortex.ledger.exchange import heads
 from cortex.ledger.exchange.messages import Probe, SyncMessage
 from cortex.ops.context import Context
-from cortex.ops.facts import write_guard
 from cortex.ops.node_state import hub_state
 from cortex.ops.operation import Request, operation
 
@@ -49,7 +48,7 @@ async def repair_clock(ctx: Context, request: RepairClock) -> RepairedClock:
             if gap_seconds > limits.CLOCK_STEP_SECONDS:
                 raise ClockAhead(f"the clocks disagree: {ctx.now()} here, {reply.at} on {name}", "set them first")
     await ctx.sync.sync_now(ctx.progress)  # the repair has to know the edits of other nodes
-    key = await ctx.database.read(partial(write_guard.read_limits, settings=ctx.settings))
+    key = await ctx.database.read(partial(hub_state.read_limits, settings=ctx.settings))
     actor = (key and key.agent) or ctx.caller.actor
 
     def find_cuts(tx: Tx) -> dict[str, int]:

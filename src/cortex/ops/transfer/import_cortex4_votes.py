@@ -25,7 +25,7 @@ from cortex.ops import refuse_secrets
 from cortex.ops.agents import signing
 from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, Proposal
-from cortex.ops.node import api_keys
+from cortex.ops.node_state.api_key_records import list_key_agents
 from cortex.ops.votes.vote_checker import keep_reason
 from cortex.votes import events
 from cortex.votes import log as logs
@@ -202,7 +202,7 @@ def _registered(kind: str, event: str | None) -> str | None:
 def _free(ctx: Context, tx: Tx, log: Log, taking: VotesImport, wanted: str, given: set[str | None]) -> str:
     """The name that an agent of the file gets: its own where nobody has it here, else with a number after it."""
     others = {name.lower() for name in given if name is not None} | {ctx.caller.actor.lower()}
-    others |= api_keys.agents(tx)
+    others |= list_key_agents(tx)
 
     def taken(name: str) -> bool:
         known = tx.execute("SELECT 1 FROM vote_agent WHERE name = ? COLLATE NOCASE", (name,)).fetchone() is not None

@@ -10,7 +10,6 @@ from cortex.importers.items import Entry, Item, Skip
 from cortex.importers.sources.collect import SourceFile
 from cortex.memory.model import RevisionContent
 from cortex.ops.context import Context
-from cortex.ops.private import moving
 from cortex.ops.transfer import private_marks
 from cortex.ops.transfer.import_decisions import UserDecisions
 from cortex.ops.transfer.import_file import import_file
@@ -73,7 +72,7 @@ class FileRouter:
         if ctx.settings.is_private_file:
             return await import_file(_WholeTask(ctx, *arguments, *self._state[1]))
         shared = _PartTask(ctx, *arguments, *self._state[0])
-        shared.keeps_user = await moving.keeps_user(ctx)
+        shared.keeps_user = await ctx.private.keeps_user()
         header = await asyncio.to_thread(private_marks.read_page_header, Path(source.path))
         is_user_page = shared.keeps_user and self._request.project is None and header.get("project") == USER
         shared.is_private_page = is_user_page or header.get(private_marks.MARK) is True

@@ -2,7 +2,7 @@
 
 import hashlib
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
 from msgspec import structs
@@ -18,11 +18,11 @@ from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import PIN_EXPORT_KEY, REVIEW_EXPORT_KEY
 from cortex.memory import import_marks
 from cortex.memory.changes.import_runs import ImportRun
+from cortex.memory.changes.restored_facts import RestoredFact
 from cortex.memory.model import RevisionContent
 from cortex.ops import refuse_secrets
 from cortex.ops.context import Context
 from cortex.ops.facts.write import NewFact, decide
-from cortex.ops.transfer import restore
 from cortex.ops.transfer.import_cortex4_votes import VotesImport
 from cortex.ops.transfer.import_decisions import UserDecisions
 from cortex.ops.transfer.import_request import FileImported, ImportFiles, Skipped
@@ -94,7 +94,7 @@ class ImportTask:
         if not isinstance(entry, Item):
             return None
         try:
-            fact = restore.decide_history(self.ctx, entry, lambda item: self.decide(item, now), self.skip)
+            fact = _decide_history(self.ctx, entry, lambda item: self.decide(item, now), self.skip)
         except CortexError as error:
             self.skip(entry.where, error.message)
             return None
@@ -188,3 +188,29 @@ class ImportTask:
             personal=self.personal,
             trust=None if self.trust is None else self.trust.report(),
         )
+
+
+def _decide_history(
+    ctx: Context, item: Item, decide: Callable[[Item], RevisionContent], skip: Callable[[str, str], None]
+) -> RevisionContent:
+    """The fact of an item, with its history if it has an origin.
+
+    An earlier revision that `decide` refuses, such as one with a secret, goes to `skip` and does not keep the fact out.
+    """
+    last = decide(item)
+    if item.origin is None:
+        return last
+    earlier = []
+    for revision in item.origin.earlier:
+        try:
+            earlier.append(decide(revision))
+        except CortexError as error:
+            skip(revision.where, f"an earlier revision: {error.message}")
+    return RestoredFact(
+        **structs.asdict(last),
+        origin_id=item.origin.id,
+        earlier=tuple(earlier),
+        retracted=item.origin.retracted,
+        nested=item.origin.nested,
+        keep_ending=not ctx.reach.limited,
+    )
