@@ -105,6 +105,13 @@ if TYPE_CHECKING:  # code memory is imported when one of its methods is called
     )
     from cortex.code.flush.model import CommandRun, CommandRuns, FlushReport, ResolvedFlush, WorkspaceCommands
     from cortex.code.locks.jobs import LockList, ReleasedLocks, TakenLock
+    from cortex.code.model import (
+        IndexStatus,
+        WorkspaceDeleted,
+        WorkspaceDetails,
+        WorkspaceList,
+        WorkspaceVerification,
+    )
     from cortex.code.search.jobs import CodeHits, EmbeddedTree
     from cortex.code.sessions.results import (
         SessionChanges,
@@ -127,13 +134,6 @@ if TYPE_CHECKING:  # code memory is imported when one of its methods is called
         RestoredFiles,
         VersionsStatus,
         WrittenFile,
-    )
-    from cortex.code.workspaces.model import (
-        IndexStatus,
-        WorkspaceDeleted,
-        WorkspaceDetails,
-        WorkspaceList,
-        WorkspaceVerification,
     )
     from cortex.memory.episodes.model import Episode, WorkPattern
     from cortex.ops.code.anchored_facts import AnchoredFacts

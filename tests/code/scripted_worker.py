@@ -9,9 +9,9 @@ from typing import ClassVar
 
 from msgspec import Struct
 
+from cortex.code.context import JobContext, Resident
 from cortex.code.jobs import Job
 from cortex.code.worker import server
-from cortex.code.worker.context import JobContext, Resident
 from cortex.errors import LockConflict
 
 

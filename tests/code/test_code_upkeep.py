@@ -16,9 +16,9 @@ from cortex.app import open_app
 from cortex.backup import backup_schedule
 from cortex.backup.workspace_restore import restore_workspace
 from cortex.base.progress import silent
+from cortex.code import work_file
 from cortex.code.flush.jobs import ListCommands, SetCommand, UnsetCommand
 from cortex.code.trees.blobs import hash_blob
-from cortex.code.workspaces import work_file
 from cortex.code.workspaces.jobs import IndexCode, ListWorkspaces
 from cortex.errors import Corrupt
 from cortex.ops.node.database_file import Backup

@@ -17,10 +17,11 @@ from tests.code import scripted_worker
 from tests.code.scripted_worker import DieOnce, Hold, Inspect, Process, WriteAndDie
 
 from cortex.base.progress import silent
+from cortex.code import residents
+from cortex.code.context import JobContext, Resident
 from cortex.code.jobs import CodeSettings, JobCaller
-from cortex.code.worker import launch, residents, runner
+from cortex.code.worker import launch, runner
 from cortex.code.worker.client import CodeClient
-from cortex.code.worker.context import JobContext, Resident
 from cortex.code.worker.files import WorkerFiles, identify_build
 from cortex.code.worker.memory_limit import MemoryLimit
 from cortex.errors import Internal, Invalid, LockConflict, Unavailable

@@ -9,10 +9,10 @@ from types import SimpleNamespace
 import pytest
 
 from cortex.bench.code.call_cases import build_tree, list_languages, read_cases, score_language
+from cortex.code.languages.tree_view import MemoryTree
 from cortex.code.resolve.cache import ResolverCache
 from cortex.code.resolve.evaluate import memo
 from cortex.code.resolve.resolver import Resolver
-from cortex.code.resolve.tree_view import MemoryTree
 from cortex.code.units import UnitId
 
 DOCS = Path(__file__).parents[2] / "docs" / "languages.md"

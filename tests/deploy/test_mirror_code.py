@@ -10,10 +10,10 @@ from tests.deploy.mirrors import IMPACT, SIMILAR_CODE, Mirror
 from cortex.backup.mirror import commands
 from cortex.code.answers.questions import AssessImpact
 from cortex.code.export import handlers
-from cortex.code.search.embedding import TreeEmbedder
 from cortex.code.search.jobs import ExchangeVectors, VectorSpace
+from cortex.code.work_file import WORK_FILE_NAME
+from cortex.code.worker.embedding import TreeEmbedder
 from cortex.code.workspaces.jobs import CreateWorkspace, DeleteWorkspace
-from cortex.code.workspaces.work_file import WORK_FILE_NAME
 from cortex.db.database import Database
 from cortex.memory.background.embedder_handle import EmbedderHandle
 from cortex.retrieval.embed.stub import WordEmbedder

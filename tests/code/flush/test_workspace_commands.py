@@ -9,7 +9,7 @@ from tests.code.flush.drafts import REMOTE_WRITER, edit
 from tests.kills import run_until_step
 from tests.repositories import Repository
 
-from cortex.code.flush import shell
+from cortex.code.commands import shell
 from cortex.errors import Forbidden, NotFound, SyncConflict
 from cortex.requests import ListCommandRuns, RunCommand, RunFlush, SetCommand, UnsetCommand
 

@@ -11,11 +11,11 @@ import pytest
 from tests.code.trees.observer import Observer
 from tests.kills import describe_folder, run_until_step
 
-from cortex.code.flush import recovery, targets
-from cortex.code.flush.journal import write_files
+from cortex.code.journal import recovery, targets
 from cortex.code.trees.blobs import hash_blob
 from cortex.code.trees.model import EXECUTABLE, LINK, REGULAR, FileEntry, PathChange
-from cortex.code.workspaces.work_file import keep_content
+from cortex.code.work_file import keep_content
+from cortex.code.writing.disk import write_files
 from cortex.errors import Invalid, OutOfScope, SyncConflict, Unavailable
 
 BEFORE = ("edited", "script", "gone/deep/file", "to_folder", "to_file/inner", "to_link")

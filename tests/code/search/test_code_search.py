@@ -12,8 +12,8 @@ import pytest
 
 from cortex.code.index.blob_rows import delete_blobs
 from cortex.code.index.parsers import PARSERS
-from cortex.code.search import embedding
 from cortex.code.search.jobs import EmbedCode, ExchangeVectors, FindSimilarCode, SearchCode, SearchSemantic, VectorSpace
+from cortex.code.worker import embedding
 from cortex.errors import Invalid, NotFound, Unavailable
 from cortex.retrieval.embed import choose, model_files
 from cortex.retrieval.embed.embedder import Vectors

@@ -11,8 +11,8 @@ from tests.code.sessions.shop import BILLING, NOTES, list_conflicts, merge, read
 from tests.repositories import Repository
 
 from cortex import errors, requests
+from cortex.code import work_file
 from cortex.code.versions import coverage
-from cortex.code.workspaces import work_file
 
 MARKERS = "<<<<<<< HEAD\none\n=======\ntwo\n>>>>>>> other\n"
 VARIABLES = 'region = "eu"\n\nsize = 1\n\npassword = "first"\n'

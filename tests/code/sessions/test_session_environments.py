@@ -13,7 +13,7 @@ from tests.kills import describe_folder
 from tests.repositories import Repository
 
 from cortex import errors, requests
-from cortex.code.sessions import environments
+from cortex.code.commands import environments
 
 FINDER = """import importlib.util, sys
 class Finder:

@@ -18,8 +18,9 @@ from cortex.code.index import garbage, indexer
 from cortex.code.index.parsers import LARGE_FILE_BYTES, MEDIUM_FILE_BYTES, ParserPool
 from cortex.code.resolve.edges import CodeEdge
 from cortex.code.storage import hold_lock
+from cortex.code.trees import open_trees
 from cortex.code.units import UnitId
-from cortex.code.workspaces import background, open_trees
+from cortex.code.workspaces import background
 from cortex.code.workspaces.jobs import IndexCode, ShowIndexStatus, VerifyWorkspace
 
 MODULES = {f"m{number}.py": define(f"f{number}") for number in range(30)}

@@ -8,10 +8,11 @@ import pytest
 from tests.code.trees.observer import define
 from tests.repositories import Repository
 
+from cortex.code import work_file
 from cortex.code.compression import compress
 from cortex.code.trees import blobs
 from cortex.code.trees.blobs import hash_blob
-from cortex.code.workspaces import work_file
+from cortex.code.trees.open_trees import OpenTrees
 from cortex.code.workspaces.jobs import (
     CreateWorkspace,
     DeleteWorkspace,
@@ -21,7 +22,6 @@ from cortex.code.workspaces.jobs import (
     ShowWorkspace,
     VerifyWorkspace,
 )
-from cortex.code.workspaces.open_trees import OpenTrees
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, Unavailable
 from cortex.memory.project_access import ProjectAccess
 from cortex.ops.permissions import Permissions

@@ -11,19 +11,19 @@ from contextlib import closing
 import pytest
 from tests.repositories import CodeHome, Repository
 
+from cortex.code import work_file
 from cortex.code.storage import hold_lock
 from cortex.code.trees.blobs import hash_blob
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.inotify import _LOCAL_FILE_SYSTEMS, find_file_system
+from cortex.code.trees.open_trees import OpenTrees
 from cortex.code.versions import early_edits, watcher
 from cortex.code.versions.store import TreeStore
 from cortex.code.versions.watch_threads import WatchThreads
 from cortex.code.vfs import jobs
 from cortex.code.worker import keeper
 from cortex.code.worker.files import WorkerFiles
-from cortex.code.workspaces import work_file
 from cortex.code.workspaces.jobs import ListWorkspaces
-from cortex.code.workspaces.open_trees import OpenTrees
 
 
 @pytest.fixture

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from cortex.backup.mirror.records import MirrorRecord, RecordKey, make_edge
 from cortex.base import times
 from cortex.code.export.jobs import ExportedSource, UnitAddress, UnitDependency
-from cortex.code.workspaces.model import WorkspaceRecord
+from cortex.code.model import WorkspaceRecord
 
 _VERSION_FIELDS = ("version", "blob", "size", "author", "cause", "omitted")
 _UNIT_FIELDS = (

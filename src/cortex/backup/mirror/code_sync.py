@@ -11,9 +11,9 @@ from cortex.backup.mirror.records import MirrorRecord
 from cortex.backup.mirror.writer import BATCH_RECORDS, MirrorWriter
 from cortex.code.export.jobs import ExportDependencies, ExportSources, ReadExportStamps
 from cortex.code.jobs import JobCaller
+from cortex.code.model import WorkspaceList, WorkspaceRecord
 from cortex.code.worker.client import CodeClient
 from cortex.code.workspaces import registry
-from cortex.code.workspaces.model import WorkspaceList, WorkspaceRecord
 from cortex.errors import CortexError
 from cortex.settings import Settings
 

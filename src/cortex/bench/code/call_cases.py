@@ -18,8 +18,8 @@ from importlib.resources import files
 from msgspec import Struct
 
 from cortex.code.languages.registry import WITH_EDGES, lower_file
+from cortex.code.languages.tree_view import MemoryTree
 from cortex.code.resolve.resolver import Resolver
-from cortex.code.resolve.tree_view import MemoryTree
 from cortex.code.syntax.detection import detect_language
 from cortex.code.units import UnitId
 

@@ -15,8 +15,8 @@ from cortex.code.anchors.history import trace_unit
 from cortex.code.anchors.jobs import CheckedAnchor
 from cortex.code.anchors.reader import PlacedUnit, UnitReader
 from cortex.code.anchors.successors import SCORE_AFTER_DELETION, SuccessorSearch, measure_similarity, pair_tokens
+from cortex.code.context import JobContext
 from cortex.code.versions.secret_files import is_secret_file
-from cortex.code.worker.context import JobContext
 from cortex.errors import NotFound, TimedOut, TooLarge, Unavailable
 
 DIFF_LINES_MAX = 40

@@ -14,14 +14,14 @@ from cortex.code.anchors.checking import AnchorChecker
 from cortex.code.anchors.comparing import CodeComparer
 from cortex.code.anchors.reader import UnitReader, open_reader
 from cortex.code.answers.changes import compare_units
+from cortex.code.context import JobContext
 from cortex.code.jobs import TreeJob
+from cortex.code.model import WorkspaceRecord
 from cortex.code.trees.git import Git
 from cortex.code.trees.git_layout import find_git_folders, real_path
-from cortex.code.worker.context import JobContext
 from cortex.code.workspaces import registry
 from cortex.code.workspaces.access import JobTarget, find_target, use_workspace
 from cortex.code.workspaces.locating import locate_folder
-from cortex.code.workspaces.model import WorkspaceRecord
 from cortex.errors import Invalid, NotFound
 
 T = TypeVar("T")

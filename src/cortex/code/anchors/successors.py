@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from cortex.base.anchors import AnchorRecord
 from cortex.code.anchors.reader import PlacedUnit, UnitReader
 from cortex.code.answers.inquiry import is_anonymous
-from cortex.code.search.terms import split_words
+from cortex.code.index.terms import split_words
 from cortex.code.units import CALLABLE_KINDS, TYPE_KINDS, VARIABLE_KINDS, Unit
 
 # A score is the similarity of two bodies, from 0 to 1, plus a bonus for each part of the address that stayed.

@@ -11,8 +11,8 @@ from cortex.code.answers.inquiry import Inquiry, is_anonymous
 from cortex.code.answers.lookup import find_units
 from cortex.code.answers.questions import ListUnits, OutlineCode, ShowCode
 from cortex.code.answers.results import UnitDetails, UnitListing
-from cortex.code.sessions.guards import guard_read
 from cortex.code.units import MODULE_UNIT, UnitId
+from cortex.code.workspaces.session_guards import guard_read
 from cortex.errors import Invalid
 
 # The least that the heading of a unit takes.

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from itertools import chain, islice
 
 from cortex.code.answers.inquiry import Inquiry
-from cortex.code.search import rows
-from cortex.code.search.terms import list_terms
+from cortex.code.index import search_rows
+from cortex.code.index.terms import list_terms
 from cortex.code.syntax.decoding import decode_source
 from cortex.code.units import MODULE_UNIT, UnitId
 
@@ -116,7 +116,7 @@ def _list_spellings(inquiry: Inquiry, unit: UnitId) -> list[str]:
 def _list_files_with_terms(inquiry: Inquiry, names: list[str]) -> set[str]:
     """The parsed files that may contain one of the names. The last term of an identifier stands for all of it."""
     terms = [term for name in names for term in list_terms(name.encode(errors="replace"))[-1:]]
-    blobs = (blob for term in terms for blob in rows.find_blobs(inquiry.view.db, term))
+    blobs = (blob for term in terms for blob in search_rows.find_blobs(inquiry.view.db, term))
     return {path for blob in blobs for path in inquiry.view.paths_by_blob.get(blob, ())}
 
 

@@ -5,9 +5,9 @@ import re
 from collections.abc import Sequence
 from pathlib import Path
 
-from cortex.code.flush import targets
-from cortex.code.flush.scratch import make_scratch_folder
-from cortex.code.flush.staging import read_new_content
+from cortex.code.commands.scratch import make_scratch_folder
+from cortex.code.journal import targets
+from cortex.code.journal.staging import read_new_content
 from cortex.code.trees import paths
 from cortex.code.trees.git import Git, config_arguments
 from cortex.code.trees.git_layout import read_text

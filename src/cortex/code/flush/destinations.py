@@ -6,12 +6,13 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from cortex.code.flush import branches, journal, targets
+from cortex.code.context import JobContext
+from cortex.code.flush import branches
 from cortex.code.flush.jobs import FlushJob
-from cortex.code.flush.marks import FlushMark, FlushMarks
 from cortex.code.flush.sources import FlushSource
-from cortex.code.flush.staging import make_sync_conflict
-from cortex.code.locks.fencing import check_locks
+from cortex.code.journal import targets
+from cortex.code.journal.staging import make_sync_conflict
+from cortex.code.sessions.flush_marks import FlushMark, FlushMarks
 from cortex.code.sessions.tracking import track_ignored
 from cortex.code.storage import transaction
 from cortex.code.trees import paths
@@ -21,13 +22,13 @@ from cortex.code.trees.tree import ReadBlob, Tree
 from cortex.code.versions import rows
 from cortex.code.versions.model import OMISSION_TEXTS
 from cortex.code.versions.secret_files import is_secret_file
-from cortex.code.vfs import writing
-from cortex.code.vfs.writing import FileWrite, WriteBatch
-from cortex.code.worker.context import JobContext
 from cortex.code.workspaces import registry
 from cortex.code.workspaces.access import expand_folder
 from cortex.code.workspaces.locating import locate_root
 from cortex.code.workspaces.workspace import Workspace
+from cortex.code.writing import disk
+from cortex.code.writing.fencing import check_locks
+from cortex.code.writing.files import WRITE_GUARDS, FileWrite, WriteBatch, write_files
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, OutOfScope, TooLarge
 
@@ -116,7 +117,7 @@ class _Folder(Destination):
         return targets.find_obstacle(self.root, path, deleted)
 
     def check(self, order: FlushOrder) -> None:
-        journal.check_destinations(self.workspace, self.root, order.changes)
+        disk.check_destinations(self.workspace, self.root, order.changes)
 
 
 class WorktreeDestination(_Folder):
@@ -130,7 +131,7 @@ class WorktreeDestination(_Folder):
         super().check(order)
         self.source.check_reads(self.workspace, self.tree)
         batch = self._make_batch(order)
-        for guard in writing.WRITE_GUARDS:
+        for guard in WRITE_GUARDS:
             guard(self.workspace, self.tree, batch)
 
     def write(self, order: FlushOrder) -> None:
@@ -139,7 +140,7 @@ class WorktreeDestination(_Folder):
                 raise make_sync_conflict(self.root, unexpected)
             self._save_marks(tx, order, self.source.content)
 
-        writing.write_files(self.workspace, self.tree, self._make_batch(order)._replace(record=record))
+        write_files(self.workspace, self.tree, self._make_batch(order)._replace(record=record))
         track_ignored(self.workspace, self.tree, self.source.added_to_git)
 
     @cached_property
@@ -172,7 +173,7 @@ class ExportDestination(_Folder):
             if not rows.find_tree(self.workspace.work_db, self.snapshot):
                 self.workspace.store.fork_tree(unkept, self.snapshot, order.actor, "snapshot")
         record = partial(self._save_marks, order=order, result=self.source.content)
-        journal.write_files(self.workspace, self.root, order.changes, self._make_reader(order), record)
+        disk.write_files(self.workspace, self.root, order.changes, self._make_reader(order), record)
 
     def _open_unkept(self, order: FlushOrder) -> Tree:
         """The replaced files whose content neither git nor Cortex has. Raises Conflict for one that cannot be kept."""

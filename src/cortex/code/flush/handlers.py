@@ -9,17 +9,18 @@ from msgspec.structs import replace
 
 from cortex.base.sensitive import credentials
 from cortex.base.sensitive.match import redact
-from cortex.code.flush import commands, jobs
-from cortex.code.flush.commands import RunPlace
+from cortex.code.commands import runs as commands
+from cortex.code.commands.runs import RunPlace
+from cortex.code.commands.scratch import export_files, make_scratch_folder
+from cortex.code.context import JobContext
+from cortex.code.flush import jobs
 from cortex.code.flush.destinations import FlushOrder
 from cortex.code.flush.model import CommandRun, CommandRuns, FlushReport, WorkspaceCommand, WorkspaceCommands
 from cortex.code.flush.plans import FlushPlan, open_plan
 from cortex.code.flush.resolving import resolve_flush
-from cortex.code.flush.scratch import export_files, make_scratch_folder
 from cortex.code.sessions.local_files import fill_scratch_folder, find_local_files
 from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import Tree
-from cortex.code.worker.context import JobContext
 from cortex.code.workspaces.access import JobTarget, find_target, open_workspace, use_workspace
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, Forbidden, NotFound, SyncConflict

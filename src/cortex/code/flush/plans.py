@@ -7,16 +7,16 @@ from typing import Any
 
 import msgspec
 
-from cortex.code.flush import targets
+from cortex.code.context import JobContext
 from cortex.code.flush.destinations import Destination, FlushOrder, open_destination
 from cortex.code.flush.jobs import FlushJob
 from cortex.code.flush.model import FileAction, FlushConflict, FlushedFile, FlushReport
 from cortex.code.flush.sources import open_source
+from cortex.code.journal import targets
 from cortex.code.merge.versions import Three
 from cortex.code.merge.worktree.migrations import find_rival_migrations
 from cortex.code.trees import paths
 from cortex.code.trees.model import FileEntry, PathChange, compare_files
-from cortex.code.worker.context import JobContext
 from cortex.code.workspaces.access import JobTarget, use_workspace
 from cortex.errors import Unavailable
 

@@ -3,19 +3,19 @@
 import posixpath
 from contextlib import closing, suppress
 
+from cortex.code.context import JobContext
 from cortex.code.flush.jobs import ResolveFlush
-from cortex.code.flush.marks import FlushMark
 from cortex.code.flush.model import ResolvedFlush
 from cortex.code.flush.plans import FlushPlan, open_plan
 from cortex.code.merge.worktree.file_merger import FileMerger
 from cortex.code.merge.worktree.merge_orders import MergeOrder
+from cortex.code.sessions.flush_marks import FlushMark
 from cortex.code.storage import transaction
 from cortex.code.trees.model import LINK, PathChange
 from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.vfs.opening import is_at_or_below
-from cortex.code.vfs.writing import FileWrite, WriteBatch, write_files
-from cortex.code.worker.context import JobContext
 from cortex.code.workspaces.access import find_target
+from cortex.code.writing.files import FileWrite, WriteBatch, write_files
 from cortex.db.connect import Tx
 from cortex.errors import Forbidden, MergeFailed, NotFound, TooLarge
 

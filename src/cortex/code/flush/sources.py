@@ -7,10 +7,9 @@ from typing import NamedTuple
 from cortex.code.merge.versions import Three
 from cortex.code.merge.worktree.decisions import MergeDecisions
 from cortex.code.merge.worktree.drafts import DraftTree, read_shareable
-from cortex.code.sessions import flushed, guards, sides
+from cortex.code.sessions import flushed, sides
 from cortex.code.sessions.planning import list_stale_reads
 from cortex.code.sessions.results import CodeSession
-from cortex.code.sessions.rows import find_by_tree, find_session, list_resolutions
 from cortex.code.sessions.selection import select_changes
 from cortex.code.sessions.submodules import find_changed_submodules
 from cortex.code.sessions.tracking import list_untracked
@@ -20,7 +19,9 @@ from cortex.code.trees.tree import Tree
 from cortex.code.versions import rows
 from cortex.code.versions.model import StoredTree
 from cortex.code.versions.store import VirtualTree
+from cortex.code.workspaces import session_guards
 from cortex.code.workspaces.access import JobTarget
+from cortex.code.workspaces.session_rows import find_by_tree, find_session, list_resolutions
 from cortex.code.workspaces.workspace import Workspace
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Invalid, OutOfScope, VersionConflict
@@ -49,7 +50,7 @@ class FlushSource(NamedTuple):
         """The agents that wrote these files since they had these entries: first the one that wrote most of them."""
         pending, written = dict(ancestors), set()
         for version in rows.list_versions(db, self.row.id, ""):
-            if version.path not in pending or version.cause in {guards.FOLLOW_CAUSE, "resolve"}:
+            if version.path not in pending or version.cause in {session_guards.FOLLOW_CAUSE, "resolve"}:
                 continue
             if version.entry == pending[version.path]:
                 del pending[version.path]
@@ -87,7 +88,7 @@ def open_source(workspace: Workspace, place: JobTarget) -> FlushSource:
 def _open_session(workspace: Workspace, session: CodeSession) -> FlushSource:
     """A session that has ended has no origin, but its work can still be flushed to a target that is named."""
     if not session.ended_at:
-        guards.require_running(session)
+        session_guards.require_running(session)
     base, tree, target = trees = sides.open_sides(workspace, session)
     sides.require_current(session, tree, "flush")
     require_finished(tree, "flush")
@@ -97,7 +98,7 @@ def _open_session(workspace: Workspace, session: CodeSession) -> FlushSource:
         _refuse_markers(workspace, session, trees, changes)
     doubts = _list_doubts(workspace, session, trees, changes)
     base = _drop_unkept(workspace, base, {change.path for change in changes})
-    if outside := [change.path for change in changes if not guards.may_write(session, change.path)]:
+    if outside := [change.path for change in changes if not session_guards.may_write(session, change.path)]:
         raise OutOfScope(f"the session {session.name} may not write {name_some(outside)}", "undo that in its folder")
     row = workspace.store.find_row(tree)
     assert row is not None, "a refreshed tree is recorded"

@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-from cortex.code.search.documents import BlobDocuments
+from cortex.code.index.documents import BlobDocuments
 from cortex.code.trees.model import SkipReason
 
 

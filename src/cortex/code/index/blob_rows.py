@@ -8,7 +8,7 @@ import msgspec
 from cortex.code.compression import decompress
 from cortex.code.index.blob_data import BlobKey, BlobSummary, DerivedBlob
 from cortex.code.index.index_file import IndexDamaged
-from cortex.code.search.rows import delete_documents, insert_documents
+from cortex.code.index.search_rows import delete_documents, insert_documents
 from cortex.code.units import Unit
 from cortex.db.connect import Tx
 

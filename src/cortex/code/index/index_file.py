@@ -17,7 +17,7 @@ INDEX_FILE_NAME = "index.db"
 
 _PACKAGE = Path(__file__).parents[2]
 # The files that decide which text is embedded for a unit.
-_TEXT_FILES = ("code/search/documents.py", "code/search/terms.py")
+_TEXT_FILES = ("code/index/documents.py", "code/index/terms.py")
 # The files that decide what is stored.
 _DERIVING_FILES = (
     "code/index/schema.sql",

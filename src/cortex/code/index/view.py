@@ -13,9 +13,9 @@ from cortex.code.index.blob_rows import BlobRow
 from cortex.code.index.folders import FolderIndex
 from cortex.code.index.indexer import BlobIndexer, make_key
 from cortex.code.languages.registry import rules_for
+from cortex.code.languages.rules import LanguageRules
 from cortex.code.resolve.cache import PROCESS_CACHE
 from cortex.code.resolve.resolver import Resolver
-from cortex.code.resolve.rules import LanguageRules
 from cortex.code.syntax.detection import detect_language
 from cortex.code.trees.model import FileEntry, SkippedPath, TreeInfo, name_some
 from cortex.code.trees.tree import Tree

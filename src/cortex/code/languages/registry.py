@@ -14,8 +14,8 @@ from cortex.code.languages.outlines.markdown import read_markdown
 from cortex.code.languages.outlines.outline import OutlineFormat, outline_file
 from cortex.code.languages.outlines.sql import read_sql
 from cortex.code.languages.outlines.syntax_trees import read_css, read_html, read_keys, read_shell
+from cortex.code.languages.rules import LanguageRules
 from cortex.code.languages.typed.reparsing import has_unmatched_brackets, parse_c, parse_csharp, parse_kotlin
-from cortex.code.resolve.rules import LanguageRules
 from cortex.code.syntax.decoding import normalize_source
 from cortex.code.syntax.detection import detect_language
 from cortex.code.syntax.parsing import parse_source

@@ -9,17 +9,17 @@ from msgspec.structs import asdict, replace
 from cortex.base import times
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.lookup import find_units
+from cortex.code.context import JobContext
 from cortex.code.locks import leases
 from cortex.code.locks.jobs import TTL_SECONDS_MAX, ListLocks, LockList, ReleasedLocks, ReleaseLock, TakeLock, TakenLock
 from cortex.code.locks.leases import Lease, LockHolder, LockTarget
-from cortex.code.sessions.guards import require_running
 from cortex.code.sessions.results import CodeSession
-from cortex.code.sessions.rows import find_by_folder, find_by_tree, find_session
 from cortex.code.storage import transaction
 from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import Tree
-from cortex.code.worker.context import JobContext
 from cortex.code.workspaces.access import JobTarget, OpenedTree, find_target, use_workspace
+from cortex.code.workspaces.session_guards import require_running
+from cortex.code.workspaces.session_rows import find_by_folder, find_by_tree, find_session
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Forbidden, Invalid, LockConflict, NotFound, TimedOut, Unavailable
 

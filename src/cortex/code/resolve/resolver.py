@@ -10,6 +10,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator
 from cortex.code.form import expressions as ex
 from cortex.code.form.keys import join_names
 from cortex.code.languages import registry
+from cortex.code.languages.tree_view import TreeView
 from cortex.code.resolve import hierarchy
 from cortex.code.resolve.cache import PROCESS_CACHE, ResolverCache
 from cortex.code.resolve.call_edges import find_callee_edges
@@ -23,7 +24,6 @@ from cortex.code.resolve.evaluate.static.namesakes import find_declared_function
 from cortex.code.resolve.evaluate.values import FunctionValue
 from cortex.code.resolve.imports import find_import_edges, find_importer_edges
 from cortex.code.resolve.references import find_reference_edges, find_variable_calls
-from cortex.code.resolve.tree_view import TreeView
 from cortex.code.units import MODULE_UNIT, UnitId
 
 GRAPH_LEVEL = 3

@@ -3,12 +3,12 @@
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 
-from cortex.code.answers.handlers import make_handler
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.results import CodeAnswer
+from cortex.code.context import JobContext
+from cortex.code.queries.handlers import make_handler
 from cortex.code.search.jobs import SYNTAX_MODES, ExchangeVectors, RunCodeSearch
 from cortex.code.search.syntax_search import search_syntax
-from cortex.code.worker.context import JobContext
 
 if TYPE_CHECKING:
     from cortex.code.search.searcher import UnitSearcher

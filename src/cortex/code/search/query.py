@@ -5,8 +5,8 @@ from collections import Counter
 from itertools import islice, pairwise
 from typing import NamedTuple
 
+from cortex.code.index.terms import list_terms
 from cortex.code.search.jobs import find_languages
-from cortex.code.search.terms import list_terms
 from cortex.retrieval.index.full_text import STOP_WORDS
 
 TERMS_MAX = 64

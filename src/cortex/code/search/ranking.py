@@ -5,8 +5,8 @@ import re
 import numpy as np
 
 from cortex.code.answers.inquiry import Inquiry
+from cortex.code.index.documents import encode_kind
 from cortex.code.languages.registry import WITH_EDGES
-from cortex.code.search.documents import encode_kind
 from cortex.code.search.query import WordQuery
 from cortex.code.search.tree_vectors import TreeVectors
 from cortex.code.search.unit_table import Mask, Scores, UnitTable, pick_best

@@ -7,9 +7,11 @@ from itertools import islice
 import numpy as np
 
 from cortex.code.answers.inquiry import Inquiry
+from cortex.code.context import Resident
+from cortex.code.index import search_rows
+from cortex.code.index.documents import describe_unit, encode_kind
 from cortex.code.index.view import IndexedTree
-from cortex.code.search import ranking, rows
-from cortex.code.search.documents import describe_unit, encode_kind
+from cortex.code.search import ranking
 from cortex.code.search.hits import SearchFilter, make_hit
 from cortex.code.search.jobs import CodeHits, ExchangeVectors, RunCodeSearch, SearchCode, TextBatch, VectorSpace
 from cortex.code.search.query import parse_query
@@ -19,7 +21,6 @@ from cortex.code.search.unit_table import Mask, Positions, Scores, UnitTable, pi
 from cortex.code.storage import transaction
 from cortex.code.syntax.decoding import normalize_source
 from cortex.code.units import UnitId
-from cortex.code.worker.context import Resident
 
 NEWEST_FILES = 5
 
@@ -57,7 +58,7 @@ class UnitSearcher(Resident):
         """Store the job's vectors, and choose the texts to embed next."""
         if job.vectors:
             with transaction(inquiry.view.db) as tx:
-                rows.insert_vectors(tx, job.space.id, job.vectors)
+                search_rows.insert_vectors(tx, job.space.id, job.vectors)
         vectors = self._load_vectors(inquiry.view, job.space)
         texts, query_text = {}, None
         if job.search and job.search.mode != "similar":
@@ -73,7 +74,7 @@ class UnitSearcher(Resident):
         return inquiry.answer(TextBatch, vectors=vectors.coverage, texts=texts, query_text=query_text)
 
     def _load_table(self, view: IndexedTree) -> UnitTable:
-        if (generation := rows.read_generation(view.db)) != self._generation:
+        if (generation := search_rows.read_generation(view.db)) != self._generation:
             self.trim()
         # Any change of the tree empties its memo, and this marker with it.
         state = view.memo.setdefault(UnitSearcher, object())

@@ -11,8 +11,8 @@ import numpy as np
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.lookup import find_units
 from cortex.code.answers.text import join_some
-from cortex.code.search.documents import encode_kind
-from cortex.code.search.terms import list_shape_terms, list_terms
+from cortex.code.index.documents import encode_kind
+from cortex.code.index.terms import list_shape_terms, list_terms
 from cortex.code.search.tree_vectors import TreeVectors
 from cortex.code.search.unit_table import Mask, Positions, Scores, UnitTable, pick_best
 from cortex.code.units import CALLABLE_KINDS, TYPE_KINDS, VARIABLE_KINDS, UnitId

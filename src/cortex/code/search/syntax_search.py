@@ -12,14 +12,14 @@ from msgspec.structs import replace
 from cortex.base.quoting import abridge
 from cortex.base.system.child_process import ChildProcess
 from cortex.code.answers.inquiry import Inquiry
+from cortex.code.index import search_rows
+from cortex.code.index.documents import is_searchable
+from cortex.code.index.terms import list_terms
 from cortex.code.languages.registry import WITH_EDGES
-from cortex.code.search import rows
-from cortex.code.search.documents import is_searchable
 from cortex.code.search.hits import SearchFilter, make_hit
 from cortex.code.search.jobs import CodeHit, CodeHits, SearchCode
 from cortex.code.search.matcher_process import FileMatches, MatchOrder
 from cortex.code.search.pattern import CodePattern, SyntaxMatch
-from cortex.code.search.terms import list_terms
 from cortex.code.syntax.decoding import normalize_source
 from cortex.code.units import MODULE_UNIT, UnitId
 from cortex.errors import Invalid
@@ -71,7 +71,7 @@ def search_syntax(inquiry: Inquiry, search: SearchCode) -> CodeHits:
     languages = set(files.values()) & WITH_EDGES.keys() or set(files.values())
     blobs = set(view.paths_by_blob)
     for term in sorted(set(list_terms(b" ".join(words))), key=len)[-_PREFILTER_TERMS_MAX:]:
-        blobs &= rows.find_blobs(view.db, term)
+        blobs &= search_rows.find_blobs(view.db, term)
     with closing(_Matcher(inquiry, search)) as matcher:
         if search.mode == "tree-sitter":
             languages = _keep_valid_languages(inquiry, matcher, languages)

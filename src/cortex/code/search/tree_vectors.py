@@ -6,8 +6,8 @@ from itertools import islice
 import numpy as np
 from numpy.typing import NDArray
 
+from cortex.code.index import search_rows
 from cortex.code.index.index_file import IndexDamaged
-from cortex.code.search import rows
 from cortex.code.search.jobs import VectorCoverage, VectorSpace
 from cortex.code.search.unit_table import Mask, Positions, Scores, UnitTable, pick_best
 from cortex.db.connect import Tx
@@ -40,8 +40,8 @@ class TreeVectors:
 
     def catch_up(self) -> None:
         """Load the vectors that any process has stored since the last call."""
-        newest = rows.find_last_vector_id(self._db)
-        self._load(rows.read_vectors_after(self._db, self.space.id, self.last_id))
+        newest = search_rows.find_last_vector_id(self._db)
+        self._load(search_rows.read_vectors_after(self._db, self.space.id, self.last_id))
         self.last_id = newest
 
     def mark_pending(self) -> Mask:
@@ -63,7 +63,7 @@ class TreeVectors:
     def read_vector(self, position: int) -> bytes | None:
         """The vector of a unit, if it has one."""
         key = int(self.table.keys[position])
-        return dict(rows.read_vectors(self._db, self.space.id, [key])).get(key)
+        return dict(search_rows.read_vectors(self._db, self.space.id, [key])).get(key)
 
     def find_nearest(self, vector: bytes, allowed: Mask, count: int) -> Positions:
         """The allowed units whose vectors agree with `vector` in the most signs."""
@@ -78,7 +78,7 @@ class TreeVectors:
         """The cosine of each unit's vector with `vector`; NaN for a unit that has none."""
         query = np.frombuffer(vector, np.int8).astype(np.int32)
         cosines = np.full(len(self.keys), np.nan, np.float32)
-        stored = rows.read_vectors(self._db, self.space.id, self.table.keys[positions].tolist())
+        stored = search_rows.read_vectors(self._db, self.space.id, self.table.keys[positions].tolist())
         for slots, vectors in self._decode(stored):
             wide = vectors.astype(np.int32)  # integer sums are exact, whichever rows are read together
             cosines[slots] = wide @ query / np.sqrt(np.square(wide).sum(axis=1) * float(query @ query))
@@ -89,7 +89,7 @@ class TreeVectors:
         self.bits[slots] = previous.bits[is_shared]
         self.is_embedded[slots] = previous.is_embedded[is_shared]
         self.last_id = previous.last_id
-        self._load(rows.read_vectors(self._db, self.space.id, np.delete(self.keys, slots).tolist()))
+        self._load(search_rows.read_vectors(self._db, self.space.id, np.delete(self.keys, slots).tolist()))
 
     def _load(self, stored: Iterator[tuple[int, bytes]]) -> None:
         for slots, vectors in self._decode(stored):

@@ -9,11 +9,11 @@ import numpy as np
 from numpy.typing import NDArray
 
 from cortex.code.answers.testing import is_test_code
+from cortex.code.index import search_rows
+from cortex.code.index.documents import ORDINAL_BITS
 from cortex.code.index.index_file import IndexDamaged
+from cortex.code.index.terms import list_terms
 from cortex.code.index.view import IndexedTree
-from cortex.code.search import rows
-from cortex.code.search.documents import ORDINAL_BITS
-from cortex.code.search.terms import list_terms
 from cortex.code.units import UnitId
 
 Positions: TypeAlias = NDArray[np.int64]
@@ -48,7 +48,7 @@ class UnitTable:
         self.languages = Counter(file.language for file in self.files)
         self._db = view.db
         blobs = [file.blob for file in self.files]
-        stored = rows.read_records(view.db, blobs)
+        stored = search_rows.read_records(view.db, blobs)
         if len(stored) < len(blobs) or any(len(records) % _RECORD.itemsize for records in stored.values()):
             raise IndexDamaged(f"{view.db.filename} has lost the words of a file", "run `cortex code index --rebuild`")
         records = np.frombuffer(b"".join(stored[blob] for blob in blobs), _RECORD)
@@ -102,7 +102,7 @@ class UnitTable:
 
     def _count_term(self, term: str) -> Scores:
         counts = np.zeros(self.size, np.float32)
-        for count, listed in rows.read_postings(self._db, term):
+        for count, listed in search_rows.read_postings(self._db, term):
             blobs, ordinals = np.divmod(np.fromstring(listed, np.int64, sep=","), 1 << ORDINAL_BITS)
             starts = self._start_by_blob.take(blobs, mode="clip")
             counts[(starts + ordinals)[starts >= 0]] = count

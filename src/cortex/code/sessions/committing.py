@@ -8,23 +8,11 @@ from typing import Any
 from msgspec.structs import replace
 
 from cortex.base import times
-from cortex.code.flush import commands, scratch
-from cortex.code.locks.fencing import check_locks
+from cortex.code.commands import runs, scratch
+from cortex.code.context import JobContext
 from cortex.code.merge.worktree.decisions import MergeDecisions
 from cortex.code.merge.worktree.model import ConflictResolution
-from cortex.code.sessions import (
-    ending,
-    flushed,
-    following,
-    guards,
-    opening,
-    owners,
-    planning,
-    reports,
-    rows,
-    scripts,
-    sides,
-)
+from cortex.code.sessions import ending, flushed, following, opening, owners, planning, reports, scripts, sides
 from cortex.code.sessions.jobs import MergeJob, MergeSession
 from cortex.code.sessions.local_files import fill_scratch_folder, find_local_files
 from cortex.code.sessions.planning import MergePlan
@@ -32,9 +20,10 @@ from cortex.code.sessions.results import CodeSession, MergeCheck, SessionCollisi
 from cortex.code.sessions.tracking import track_ignored
 from cortex.code.trees.disk_tree import ChangedMeanwhile, DiskTree
 from cortex.code.trees.model import name_some
-from cortex.code.vfs.writing import WriteBatch, write_files
-from cortex.code.worker.context import JobContext
+from cortex.code.workspaces import session_guards, session_rows
 from cortex.code.workspaces.workspace import Workspace
+from cortex.code.writing.fencing import check_locks
+from cortex.code.writing.files import WriteBatch, write_files
 from cortex.db.connect import Tx
 from cortex.errors import LockConflict, SyncConflict, Unavailable, VersionConflict
 
@@ -65,10 +54,10 @@ def make_plan(
     ctx: JobContext, workspace: Workspace, session: CodeSession, job: MergeJob[Any], *tried: ConflictResolution
 ) -> MergePlan:
     """The plan that a job asks for, with the session's stored decisions and those that are `tried`."""
-    guards.require_open(session)
+    session_guards.require_open(session)
     into = opening.open_named_target(ctx, workspace, job.into) if job.into else None
     decisions = MergeDecisions(
-        job.strategy, ctx.caller.actor, [*rows.list_resolutions(workspace.work_db, session), *tried]
+        job.strategy, ctx.caller.actor, [*session_rows.list_resolutions(workspace.work_db, session), *tried]
     )
     return planning.plan_merge(ctx, workspace, session, into, decisions)
 
@@ -103,7 +92,7 @@ def _attempt_merge(
     collisions: list[SessionCollision] = []
     notes: list[str] = []
     if not job.preview:  # before the plan, since the search refreshes the trees that a plan reads
-        guards.require_running(rows.read_again(workspace.work_db, session))
+        session_guards.require_running(session_rows.read_again(workspace.work_db, session))
         into = opening.open_named_target(ctx, workspace, job.into) if job.into else None
         trees = sides.open_sides(workspace, session, into)
         collisions, notes = workspace.retry(lambda: reports.find_collisions(ctx, workspace, trees, only_target=True))
@@ -125,11 +114,11 @@ def _attempt_merge(
         report = _track_ignored(workspace, plan, report)
         notes += following.update_following_folders(ctx, workspace, sides.name_target(workspace, plan.target))
     else:
-        rows.update_session(workspace.work_db, session, state="merging")
+        session_rows.update_session(workspace.work_db, session, state="merging")
     return plan, replace(
         report,
         merged=is_ready,
-        session=rows.read_again(workspace.work_db, session),
+        session=session_rows.read_again(workspace.work_db, session),
         collisions=collisions[: job.limit],
         notes=report.notes + notes,
     )
@@ -185,33 +174,33 @@ def _record_merge(ctx: JobContext, workspace: Workspace, plan: MergePlan, job: M
         decisions=[replace(resolution, text=None) for resolution in plan.decisions.applied],
         overwritten=plan.overwritten,
     )
-    rows.insert_merge(tx, session, record)
+    session_rows.insert_merge(tx, session, record)
     if not job.keep_open:
         ending.end_session(workspace, session, plan.trees, "merged")
         return
-    rows.clear_merge_state(tx, session)
+    session_rows.clear_merge_state(tx, session)
     flushed.clear_marks(workspace, session, plan.trees)
-    rows.update_session(tx, session, state="active")
+    session_rows.update_session(tx, session, state="active")
     if sides.name_target(workspace, plan.target) == session.target:  # otherwise its own target still lacks the work
         sides.save_snapshot(workspace, session, "base", plan.offered)
-        rows.update_session(tx, session, target_branch=plan.target.head.branch)
+        session_rows.update_session(tx, session, target_branch=plan.target.head.branch)
 
 
 def _prepare_check(
     ctx: JobContext, workspace: Workspace, plan: MergePlan, name: str, scratch_folders: ExitStack
 ) -> Callable[[], MergeCheck]:
     """Lay the result out in a scratch folder. The function that is returned runs the command there."""
-    command, record = commands.get_command(workspace.work_db, ctx.caller, name), workspace.record
+    command, record = runs.get_command(workspace.work_db, ctx.caller, name), workspace.record
     folder = scratch_folders.enter_context(scratch.make_scratch_folder())
     left_out = scratch.export_files(folder, plan.result.files, plan.result.read)
     git = plan.target.git if isinstance(plan.target, DiskTree) else None
     local = find_local_files(git) if git else None
     originals = [tree.root for tree in (plan.target, plan.trees.tree) if tree.root]
-    place = commands.RunPlace(folder, plan.session.name, plan.result.revision, left_out, originals)
+    place = runs.RunPlace(folder, plan.session.name, plan.result.revision, left_out, originals)
 
     def run_check() -> MergeCheck:
         notes = fill_scratch_folder(local, folder) if local else []
-        run = commands.run_command(ctx, record, command, place, scripts.list_variables(plan.session))
+        run = runs.run_command(ctx, record, command, place, scripts.list_variables(plan.session))
         ending_notes = [] if run.ok else [f"The run ended as: {run.outcome}.", *notes]
         return MergeCheck(command=name, passed=run.ok, output="\n".join([run.output.rstrip(), *ending_notes]))
 

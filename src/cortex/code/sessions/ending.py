@@ -7,9 +7,11 @@ from typing import Literal
 from cortex.base import times
 from cortex.base.quoting import label
 from cortex.base.system.folder_users import find_folder_user
+from cortex.code.context import JobContext
 from cortex.code.jobs import JobCaller
 from cortex.code.locks import leases
-from cortex.code.sessions import folders, guards, opening, owners, rows, sides
+from cortex.code.model import WorkspaceRecord
+from cortex.code.sessions import folders, opening, owners, sides
 from cortex.code.sessions.jobs import AbandonSession, CleanSessions
 from cortex.code.sessions.relinking import relink_worktree
 from cortex.code.sessions.results import CodeSession, SessionCleanup, SessionDetails
@@ -19,9 +21,8 @@ from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.git_layout import real_path
 from cortex.code.trees.model import name_some
 from cortex.code.versions.rows import delete_tree
-from cortex.code.worker.context import JobContext
+from cortex.code.workspaces import session_guards, session_rows
 from cortex.code.workspaces.access import find_target
-from cortex.code.workspaces.model import WorkspaceRecord
 from cortex.code.workspaces.workspace import Workspace
 from cortex.db.connect import Tx
 from cortex.errors import Unavailable
@@ -30,7 +31,7 @@ from cortex.errors import Unavailable
 def abandon_session(ctx: JobContext, job: AbandonSession) -> SessionDetails:
     """End a session and keep its files."""
     with opening.open_session(ctx, job) as (workspace, chosen):
-        guards.require_open(chosen)
+        session_guards.require_open(chosen)
         owners.require_session_owner(workspace.work_db, ctx.caller, chosen, "abandon it")
         session, record = _abandon(workspace, chosen), workspace.record
     notes = release_folder(ctx, record, session)
@@ -46,15 +47,15 @@ def clean_sessions(ctx: JobContext, job: CleanSessions) -> SessionCleanup:
     """Try again to remove the folders that ended sessions have left, and delete old sessions if asked to."""
     record, notes = find_target(ctx, job).record, []
     with opening.lock_sessions(ctx, record) as workspace:
-        expired = rows.list_sessions(workspace.work_db, "expired") if job.expired else []
-        ended = rows.list_sessions(workspace.work_db, "ended")
+        expired = session_rows.list_sessions(workspace.work_db, "expired") if job.expired else []
+        ended = session_rows.list_sessions(workspace.work_db, "ended")
         refused = [one.name for one in expired if not owners.may_end(workspace.work_db, ctx.caller, one)]
     expired = [session for session in expired if session.name not in refused]
     left = [session for session in ended if _has_own_folder(session)]
     candidates = [str(session.folder) for session in (*expired, *left) if _has_own_folder(session)]
     for listed in expired:  # one at a time, so that other jobs go on and open trees are closed
         with opening.lock_sessions(ctx, record) as workspace:
-            session = rows.read_again(workspace.work_db, listed)
+            session = session_rows.read_again(workspace.work_db, listed)
             if session.state != "expired":
                 continue
             session = _abandon(workspace, session)
@@ -81,8 +82,8 @@ def end_session(
         sides.save_snapshot(workspace, session, "base", trees.base)
         sides.save_snapshot(workspace, session, "last", trees.tree)
     leases.release_tree(workspace.work_db, trees.tree.id)
-    rows.clear_merge_state(workspace.work_db, session)
-    return rows.update_session(workspace.work_db, session, state=state, ended_at=times.now())
+    session_rows.clear_merge_state(workspace.work_db, session)
+    return session_rows.update_session(workspace.work_db, session, state=state, ended_at=times.now())
 
 
 def release_folder(ctx: JobContext, record: WorkspaceRecord, session: CodeSession) -> list[str]:
@@ -102,14 +103,14 @@ def _abandon(workspace: Workspace, session: CodeSession) -> CodeSession:
 def _delete_old_sessions(tx: Tx, caller: JobCaller, days: int, *, force: bool) -> tuple[int, list[CodeSession]]:
     """Delete ended sessions with their stored trees. Returns their number, and the old ones that stay."""
     latest_end, deleted, kept = times.later(times.now(), seconds=-days * 86_400), 0, []
-    for session in rows.list_sessions(tx, "ended"):
+    for session in session_rows.list_sessions(tx, "ended"):
         if str(session.ended_at) > latest_end:
             continue
         may_delete = owners.may_end(tx, caller, session) if force else owners.was_merged_completely(tx, session)
         if _has_own_folder(session) or not may_delete:
             kept.append(session)
             continue
-        rows.delete_session(tx, session)
+        session_rows.delete_session(tx, session)
         delete_tree(tx, sides.name_snapshot(session, "base"))
         delete_tree(tx, session.name if session.kind == "virtual" else sides.name_snapshot(session, "last"))
         deleted += 1
@@ -123,7 +124,7 @@ def _has_own_folder(session: CodeSession) -> bool:
 def _remove_folder(ctx: JobContext, record: WorkspaceRecord, session: CodeSession) -> list[str]:
     folder = Path(str(session.folder))
     with opening.lock_sessions(ctx, record) as workspace:
-        git, latest = workspace.trees.git, rows.find_by_folder(workspace.work_db, str(folder))
+        git, latest = workspace.trees.git, session_rows.find_by_folder(workspace.work_db, str(folder))
         if git is None or latest is None or latest.id != session.id:
             return []
         try:
@@ -134,7 +135,7 @@ def _remove_folder(ctx: JobContext, record: WorkspaceRecord, session: CodeSessio
                 reason = f"process {user.pid} ({label(user.name)}) is working in it"
                 return [f"{folder} stays: {reason}. `cortex session clean` tries again."]
             folders.remove_worktree(git, folder)
-            rows.update_session(workspace.work_db, session, folder=None)
+            session_rows.update_session(workspace.work_db, session, folder=None)
             is_spare = folders.delete_spare_branch(git, str(session.branch))
         except (Unavailable, OSError) as error:
             return [f"{folder} could not be cleaned up: {error}."]

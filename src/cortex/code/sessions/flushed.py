@@ -1,7 +1,7 @@
 """What a session has flushed to a worktree belongs to the base of its next merge or update with that worktree."""
 
-from cortex.code.flush.marks import FlushMarks
 from cortex.code.sessions import sides
+from cortex.code.sessions.flush_marks import FlushMarks
 from cortex.code.sessions.results import CodeSession
 from cortex.code.trees.model import PathChange
 from cortex.code.trees.tree import Tree

@@ -8,9 +8,9 @@ from contextlib import suppress
 from itertools import islice
 from pathlib import Path
 
-from cortex.code.flush import scratch
+from cortex.code.commands import scratch
+from cortex.code.commands.environments import is_environment, list_hand_edits
 from cortex.code.sessions import sides
-from cortex.code.sessions.environments import is_environment, list_hand_edits
 from cortex.code.sessions.results import CodeSession
 from cortex.code.sessions.unfinished import find_unfinished_command, list_unmerged
 from cortex.code.trees import paths

@@ -6,6 +6,7 @@ from functools import partial
 from weakref import WeakKeyDictionary
 
 from cortex.base.plurals import counted
+from cortex.code.context import JobContext
 from cortex.code.merge.versions import Three
 from cortex.code.merge.worktree.contents import ContentMerger
 from cortex.code.merge.worktree.decisions import MergeDecisions
@@ -13,14 +14,14 @@ from cortex.code.merge.worktree.drafts import read_available, read_shareable
 from cortex.code.merge.worktree.file_merger import FileMerger
 from cortex.code.merge.worktree.references import check_merged_tree
 from cortex.code.merge.worktree.trees import MergedTree, TrackedFile, merge_trees
-from cortex.code.sessions import flushed, guards, planning, rows, sides
+from cortex.code.sessions import flushed, planning, sides
 from cortex.code.sessions.results import CodeSession
 from cortex.code.sessions.tracking import is_tracked
 from cortex.code.trees.model import compare_files, name_some
 from cortex.code.trees.tree import Tree
-from cortex.code.vfs.writing import WriteBatch, write_files
-from cortex.code.worker.context import JobContext
+from cortex.code.workspaces import session_guards, session_rows
 from cortex.code.workspaces.workspace import Workspace
+from cortex.code.writing.files import WriteBatch, write_files
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
 
@@ -30,7 +31,7 @@ _followed: WeakKeyDictionary[Tree, tuple[str, str]] = WeakKeyDictionary()
 
 def follow_target(ctx: JobContext, workspace: Workspace, tree: Tree) -> bool:
     """Update a tree that is about to be used, if it is a virtual `read_committed` session. True if it changed."""
-    session = rows.find_by_tree(workspace.work_db, tree) if tree.kind == "virtual" else None
+    session = session_rows.find_by_tree(workspace.work_db, tree) if tree.kind == "virtual" else None
     if session is None or session.isolation != "read_committed" or session.state not in {"active", "merging"}:
         return False
     before, target = tree.revision, sides.open_target(workspace, session.target)
@@ -43,7 +44,7 @@ def follow_target(ctx: JobContext, workspace: Workspace, tree: Tree) -> bool:
 def update_following_folders(ctx: JobContext, workspace: Workspace, target: str) -> list[str]:
     """After a merge, update the folders that follow its target, since their agents read them without Cortex."""
     notes = []
-    for session in rows.list_following_folders(workspace.work_db, target):
+    for session in session_rows.list_following_folders(workspace.work_db, target):
         try:
             update_from_target(ctx, workspace, session)
         except CortexError as error:  # the merge has succeeded, so its caller gets this as a note
@@ -75,12 +76,12 @@ def update_from_target(ctx: JobContext, workspace: Workspace, session: CodeSessi
     def record(tx: Tx) -> None:
         sides.save_snapshot(workspace, session, "base", ours)
         flushed.clear_marks(workspace, session, opened)
-        read = rows.list_reads(tx, session).keys() & {change.path for change in incoming}
-        rows.save_reads(tx, session, read, outdated=True)
+        read = session_rows.list_reads(tx, session).keys() & {change.path for change in incoming}
+        session_rows.save_reads(tx, session, read, outdated=True)
 
     if ours.revision != base.revision:
         writes = planning.list_writes(merged.tree, incoming)
-        batch = WriteBatch(writes, ctx.caller.actor, guards.FOLLOW_CAUSE, tree.revision, record=record)
+        batch = WriteBatch(writes, ctx.caller.actor, session_guards.FOLLOW_CAUSE, tree.revision, record=record)
         write_files(workspace, tree, batch)
     waiting = sorted(path for path in held if base.files.get(path) != target.files.get(path))
     return [f"Updated {counted(len(incoming), 'file')}."] + [f"Not updated: {name_some(waiting)}."] * bool(waiting)

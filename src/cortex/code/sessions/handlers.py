@@ -6,27 +6,16 @@ from pathlib import Path
 from msgspec.structs import asdict, replace
 
 from cortex.base import times
+from cortex.code.context import JobContext
 from cortex.code.merge.worktree.model import ConflictResolution
-from cortex.code.sessions import (
-    committing,
-    ending,
-    following,
-    guards,
-    jobs,
-    opening,
-    reports,
-    results,
-    rows,
-    sides,
-    starting,
-)
+from cortex.code.sessions import committing, ending, following, jobs, opening, reports, results, sides, starting
 from cortex.code.sessions.local_files import warn_of_links
 from cortex.code.sessions.selection import is_copy_of_target
 from cortex.code.sessions.submodules import find_changed_submodules
 from cortex.code.sessions.tracking import list_untracked
 from cortex.code.trees.model import PathChange, name_some
 from cortex.code.versions.secret_files import is_secret_file
-from cortex.code.worker.context import JobContext
+from cortex.code.workspaces import session_guards, session_rows
 from cortex.code.workspaces.access import find_target, open_workspace, use_workspace
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Invalid, NotFound
@@ -39,8 +28,8 @@ def list_sessions(ctx: JobContext, job: jobs.ListSessions) -> results.SessionLis
     with open_workspace(ctx, job) as workspace:
         return results.SessionList(
             workspace=workspace.record.name,
-            sessions=rows.list_sessions(workspace.work_db, job.state, job.limit, job.offset),
-            total=rows.count_sessions(workspace.work_db, job.state),
+            sessions=session_rows.list_sessions(workspace.work_db, job.state, job.limit, job.offset),
+            total=session_rows.count_sessions(workspace.work_db, job.state),
         )
 
 
@@ -73,18 +62,18 @@ def diff_session(ctx: JobContext, job: jobs.DiffSession) -> results.SessionChang
 def extend_session(ctx: JobContext, job: jobs.ExtendSession) -> results.SessionDetails:
     """The time is added to what is left, up to the longest time to live."""
     with opening.open_session(ctx, job) as (workspace, session):
-        guards.require_open(session)
+        session_guards.require_open(session)
         now = times.now()
         wanted = times.later(max(now, session.expires_at), seconds=job.ttl_seconds or session.ttl_seconds)
         expires_at = min(wanted, times.later(now, seconds=jobs.TTL_SECONDS_MAX))
-        rows.update_session(workspace.work_db, session, expires_at=expires_at)
+        session_rows.update_session(workspace.work_db, session, expires_at=expires_at)
         return opening.describe_session(workspace, session, [])
 
 
 def update_session(ctx: JobContext, job: jobs.UpdateSession) -> results.SessionDetails:
     """The notes say what was updated and what was not."""
     with opening.open_session(ctx, job) as (workspace, session):
-        guards.require_running(session)
+        session_guards.require_running(session)
         return opening.describe_session(
             workspace, session, following.update_from_target(ctx, workspace, session) + warn_of_links(session)
         )
@@ -107,7 +96,7 @@ def resolve_conflict(ctx: JobContext, job: jobs.ResolveConflict) -> results.Sess
     """A decision is stored only after a plan has worked with it."""
     resolution = ConflictResolution(job.conflict, "", job.take, ctx.caller.actor, job.text)
     with opening.open_session(ctx, job) as (workspace, session):
-        guards.require_running(session)
+        session_guards.require_running(session)
         plan = workspace.retry(lambda: committing.make_plan(ctx, workspace, session, job, resolution))
         conflict = next((one for one in plan.decisions.open + plan.decisions.resolved if one.id == job.conflict), None)
         if conflict is None:
@@ -118,8 +107,8 @@ def resolve_conflict(ctx: JobContext, job: jobs.ResolveConflict) -> results.Sess
         had_markers = any(_CONFLICT_MARKER.search(text or "") for text in (conflict.ours, conflict.theirs))
         if _CONFLICT_MARKER.search(job.text or "") and not had_markers:
             raise Invalid("the text has conflict markers", "give the lines as they should be")
-        rows.save_resolution(workspace.work_db, session, replace(resolution, path=conflict.path))
-        plan = plan._replace(session=rows.update_session(workspace.work_db, session, state="merging"))
+        session_rows.save_resolution(workspace.work_db, session, replace(resolution, path=conflict.path))
+        plan = plan._replace(session=session_rows.update_session(workspace.work_db, session, state="merging"))
         return results.SessionResolved(**asdict(reports.describe_plan(workspace, plan, job.limit)))
 
 
@@ -133,7 +122,7 @@ def _describe_status(
     if session and session.ended_at:
         return status
     collisions, notes = reports.find_collisions(ctx, workspace, trees)
-    if session and (outside := [file.path for file in files if not guards.may_write(session, file.path)]):
+    if session and (outside := [file.path for file in files if not session_guards.may_write(session, file.path)]):
         notes.append(f"Outside its write globs, so they will not merge: {name_some(outside)}.")
     if session and (submodules := find_changed_submodules(trees)):
         notes.append(f"Submodules at another commit, which will not merge: {name_some(list(submodules))}.")

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from cortex.code.sessions import environments
+from cortex.code.commands import environments
 from cortex.code.sessions.results import CodeSession
 from cortex.code.trees.git import Git
 from cortex.code.trees.git_layout import find_git_folders, real_path

@@ -5,16 +5,17 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from cortex.code.sessions import rows, sides
+from cortex.code.context import JobContext
+from cortex.code.model import WorkspaceRecord
+from cortex.code.sessions import sides
 from cortex.code.sessions.jobs import SessionJob
 from cortex.code.sessions.results import CodeSession, SessionDetails
 from cortex.code.storage import hold_lock
 from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.versions.store import MAIN_TREE_NAME, VirtualTree
-from cortex.code.worker.context import JobContext
+from cortex.code.workspaces import session_rows
 from cortex.code.workspaces.access import expand_folder, find_target, use_workspace
-from cortex.code.workspaces.model import WorkspaceRecord
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Invalid, NotFound
 
@@ -33,7 +34,7 @@ def open_session(ctx: JobContext, job: SessionJob[Any]) -> Iterator[tuple[Worksp
     with (lock_sessions if job.writes else use_workspace)(ctx, place.record) as workspace:
         session = choose_session(ctx, workspace, job.session, place.root)
         if session is None:
-            names = name_some([other.name for other in rows.list_sessions(workspace.work_db, "open", 3)])
+            names = name_some([other.name for other in session_rows.list_sessions(workspace.work_db, "open", 3)])
             hint = f"name one, such as {names}" if names else "start one with `cortex session start`"
             raise NotFound("this folder is no session", f"{hint}, or adopt a worktree with `session start --adopt`")
         yield workspace, session
@@ -42,13 +43,15 @@ def open_session(ctx: JobContext, job: SessionJob[Any]) -> Iterator[tuple[Worksp
 def choose_session(ctx: JobContext, workspace: Workspace, name: str | None, root: Path | None) -> CodeSession | None:
     """The named session; else that of the caller's worktree; in the main checkout, the caller's only open one."""
     if name is not None:
-        session = rows.find_session(workspace.work_db, name) or rows.find_by_folder(workspace.work_db, name)
+        session = session_rows.find_session(workspace.work_db, name) or session_rows.find_by_folder(
+            workspace.work_db, name
+        )
         if session is None:
             raise NotFound(f"{workspace.record.name} has no session {name}", "`cortex session list` shows them")
         return session
     if root not in {None, workspace.trees.root}:
-        return rows.find_by_folder(workspace.work_db, str(root))
-    own = rows.list_sessions(workspace.work_db, "open", 2, agent=ctx.caller.actor)
+        return session_rows.find_by_folder(workspace.work_db, str(root))
+    own = session_rows.list_sessions(workspace.work_db, "open", 2, agent=ctx.caller.actor)
     return own[0] if len(own) == 1 else None
 
 
@@ -56,7 +59,7 @@ def open_named_target(ctx: JobContext, workspace: Workspace, name: str) -> Tree:
     """The refreshed tree that a job's `into` names."""
     if ctx.caller.folder and name.startswith((".", "~", "/")):
         name = str(expand_folder(name, Path(ctx.caller.folder)))
-    session = rows.find_session(workspace.work_db, name)
+    session = session_rows.find_session(workspace.work_db, name)
     if session and not session.ended_at:
         tree = sides.open_own_tree(workspace, session)
     else:
@@ -77,7 +80,7 @@ def describe_session(workspace: Workspace, session: CodeSession, notes: list[str
     """A session as it is now."""
     return SessionDetails(
         workspace=workspace.record.name,
-        session=rows.read_again(workspace.work_db, session),
-        merges=rows.list_merges(workspace.work_db, session),
+        session=session_rows.read_again(workspace.work_db, session),
+        merges=session_rows.list_merges(workspace.work_db, session),
         notes=notes,
     )

@@ -1,9 +1,9 @@
 """Who may end a session or drop a named tree. The API key decides, since a caller can choose any agent name."""
 
 from cortex.code.jobs import JobCaller
-from cortex.code.sessions import rows
 from cortex.code.sessions.results import CodeSession
 from cortex.code.versions.model import StoredTree
+from cortex.code.workspaces import session_rows
 from cortex.db.connect import Tx
 from cortex.errors import Forbidden
 
@@ -43,7 +43,7 @@ def require_tree_owner(db: Tx, caller: JobCaller, tree: StoredTree) -> None:
 
 def was_merged_completely(db: Tx, session: CodeSession) -> bool:
     """A decision on a conflict may have dropped lines that only the session has."""
-    merges = rows.list_merges(db, session)
+    merges = session_rows.list_merges(db, session)
     return session.state == "merged" and not any(merge.decisions or merge.overwritten for merge in merges)
 
 

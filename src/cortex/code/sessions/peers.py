@@ -8,10 +8,11 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from cortex.code.answers.changes import UnitChange, compare_units
-from cortex.code.sessions import rows, sides
+from cortex.code.sessions import sides
 from cortex.code.sessions.results import CodeSession
 from cortex.code.trees.model import PathChange, compare_files
 from cortex.code.trees.tree import Tree
+from cortex.code.workspaces import session_rows
 from cortex.code.workspaces.workspace import Workspace
 
 
@@ -34,7 +35,7 @@ def list_peers(
     Only changes of `paths` are listed, unless `whole` is set. Sessions that wrote nothing are never looked at.
     """
     db, wanted = workspace.work_db, None if whole else paths
-    own, target = rows.find_by_tree(db, tree), None
+    own, target = session_rows.find_by_tree(db, tree), None
     if own:
         base, _, target = sides.open_sides(workspace, own)
         if target:
@@ -43,8 +44,8 @@ def list_peers(
         differs = whole or any(sibling.files.get(path) != tree.files.get(path) for path in paths)
         if differs and sibling is not target and (parted := _find_base(workspace, tree, sibling)):
             yield make_peer(workspace, parted, sibling, wanted)
-    writers = rows.list_virtual_writers(db, paths, limit) + (
-        rows.list_virtual_writers(db, None, limit) if whole else []
+    writers = session_rows.list_virtual_writers(db, paths, limit) + (
+        session_rows.list_virtual_writers(db, None, limit) if whole else []
     )
     for session in {session.id: session for session in writers}.values():
         if not (own and session.name in {own.name, own.target}):
@@ -59,7 +60,7 @@ def make_peer(workspace: Workspace, base: Tree, tree: Tree, paths: Collection[st
         changes = compare_files(
             *({path: one.files[path] for path in paths if path in one.files} for one in (base, tree))
         )
-    session = rows.find_by_tree(workspace.work_db, tree)
+    session = session_rows.find_by_tree(workspace.work_db, tree)
     return PeerTree(session.name if session else tree.name, session, changes, base, tree, lambda: tree)
 
 
@@ -71,7 +72,7 @@ def list_changed_units(workspace: Workspace, base: Tree, tree: Tree, change: Pat
 
 
 def _find_base(workspace: Workspace, tree: Tree, sibling: Tree) -> Tree | None:
-    if session := rows.find_by_tree(workspace.work_db, sibling):
+    if session := session_rows.find_by_tree(workspace.work_db, sibling):
         return None if session.ended_at else sides.open_sides(workspace, session).base
     git, ours, theirs = workspace.trees.git, tree.head.commit, sibling.head.commit
     shared = sides.find_shared_commit(git, ours, theirs) if git and ours and theirs else None

@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from contextlib import closing
 from typing import NamedTuple
 
+from cortex.code.context import JobContext
 from cortex.code.merge.versions import Three
 from cortex.code.merge.worktree.contents import ContentMerger
 from cortex.code.merge.worktree.decisions import MergeDecisions, show_files
@@ -12,7 +13,7 @@ from cortex.code.merge.worktree.file_merger import FileMerger
 from cortex.code.merge.worktree.references import check_merged_tree
 from cortex.code.merge.worktree.renames import find_renames
 from cortex.code.merge.worktree.trees import merge_trees, overwrite_tree
-from cortex.code.sessions import flushed, guards, rows, sides
+from cortex.code.sessions import flushed, sides
 from cortex.code.sessions.results import CodeSession
 from cortex.code.sessions.selection import SelectedChanges, select_changes
 from cortex.code.sessions.submodules import find_changed_submodules
@@ -20,9 +21,9 @@ from cortex.code.sessions.tracking import list_untracked
 from cortex.code.sessions.unfinished import check_markers, require_finished
 from cortex.code.trees.model import PathChange, compare_files
 from cortex.code.trees.tree import Tree
-from cortex.code.vfs.writing import FileWrite
-from cortex.code.worker.context import JobContext
+from cortex.code.workspaces import session_guards, session_rows
 from cortex.code.workspaces.workspace import Workspace
+from cortex.code.writing.files import FileWrite
 from cortex.errors import Conflict, Invalid, NotFound
 
 
@@ -51,7 +52,7 @@ def plan_merge(
     target = into or require_target(session, opened.target)
     if target is tree:
         raise Invalid("a session cannot be merged into itself", "name another tree")
-    if (owner := rows.find_by_tree(workspace.work_db, target)) and owner.ended_at:
+    if (owner := session_rows.find_by_tree(workspace.work_db, target)) and owner.ended_at:
         raise Conflict(f"the target {owner.name} is a session that was {owner.state}", "name another with into")
     sides.require_current(session, tree, "merge")
     for side in (tree, target):
@@ -76,7 +77,7 @@ def plan_merge(
         merged, overwritten = _merge_and_check(ctx, workspace, trees, decisions, notes), []
     changes = compare_files(ours.files, merged.files)
     result = sides.build_side(target, merged, changes)
-    added = [path for path in selected.added_to_git if guards.may_write(session, path)]
+    added = [path for path in selected.added_to_git if session_guards.may_write(session, path)]
     return MergePlan(
         session, opened, target, target.revision, theirs, result, changes, decisions, overwritten, notes, added
     )
@@ -132,7 +133,7 @@ def _decide_changes(
         decisions.decide(change.path, "unreadable", reason, change, choices=("ours",))
     changes, unconfirmed = [], set(sides.list_unconfirmed(workspace, session, trees.tree))
     for change in selected.carried:
-        if not guards.may_write(session, change.path):
+        if not session_guards.may_write(session, change.path):
             reason = f"the session may write only {', '.join(session.write)}; ours leaves this change out"
             decisions.decide(change.path, "out_of_scope", reason, change, choices=("ours",))
         elif change.path in unconfirmed:
@@ -157,11 +158,11 @@ def _check_git_index(workspace: Workspace, trees: sides.SessionSides, decisions:
 
 def list_stale_reads(workspace: Workspace, session: CodeSession, trees: Three[Tree]) -> list[str]:
     """Reads in a folder cannot be seen, so there all that the session may read counts as read."""
-    reads = rows.list_reads(workspace.work_db, session)
+    reads = session_rows.list_reads(workspace.work_db, session)
     stale = {path for path, is_outdated in reads.items() if is_outdated}
     for change in compare_files(trees.base.files, trees.ours.files):
         own = trees.theirs.files.get(change.path)
-        may_have_read = session.folder and guards.may_read(session, change.path)
+        may_have_read = session.folder and session_guards.may_read(session, change.path)
         was_read = change.path in reads or own != change.old or may_have_read
         if was_read and own != change.new and (change.old or read_shareable(trees.ours, change.path) is not None):
             stale.add(change.path)

@@ -7,6 +7,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from cortex.code.answers.inquiry import Inquiry
+from cortex.code.context import JobContext
 from cortex.code.merge.worktree.drafts import read_shareable
 from cortex.code.merge.worktree.renames import find_renames
 from cortex.code.sessions import peers, sides
@@ -18,7 +19,6 @@ from cortex.code.trees.tree import Tree
 from cortex.code.vfs.differences import DIFF_CHARACTERS_MAX, PatchSide, format_patch
 from cortex.code.vfs.opening import is_at_or_below
 from cortex.code.vfs.reading import decode_text
-from cortex.code.worker.context import JobContext
 from cortex.code.workspaces.access import OpenedTree
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import NotFound

@@ -4,11 +4,11 @@ from pathlib import Path
 from typing import Literal
 
 from cortex.base.quoting import quote
-from cortex.code.flush import commands
+from cortex.code.commands import runs
+from cortex.code.context import JobContext
+from cortex.code.model import WorkspaceRecord
 from cortex.code.sessions.results import CodeSession
-from cortex.code.worker.context import JobContext
 from cortex.code.workspaces.access import use_workspace
-from cortex.code.workspaces.model import WorkspaceRecord
 from cortex.errors import Forbidden, NotFound, Unavailable
 
 _OUTPUT_CHARS_MAX = 300
@@ -26,9 +26,9 @@ def run_folder_script(
     assert session.folder is not None
     try:
         with use_workspace(ctx, record) as workspace:
-            command = commands.get_command(workspace.work_db, ctx.caller, name)
-        place = commands.RunPlace(Path(session.folder), session.name, "")
-        run = commands.run_command(ctx, record, command, place, list_variables(session))
+            command = runs.get_command(workspace.work_db, ctx.caller, name)
+        place = runs.RunPlace(Path(session.folder), session.name, "")
+        run = runs.run_command(ctx, record, command, place, list_variables(session))
     except NotFound:
         return []
     except (Forbidden, Unavailable) as error:

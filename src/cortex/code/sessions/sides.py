@@ -12,7 +12,6 @@ from cortex.code.merge.deadline import limit_time
 from cortex.code.merge.diff import merge_lines
 from cortex.code.merge.versions import Three
 from cortex.code.merge.worktree.drafts import DraftTree, read_available
-from cortex.code.sessions import rows
 from cortex.code.sessions.relinking import relink_worktree
 from cortex.code.sessions.removed_folders import LastFiles, rebuild_last_files
 from cortex.code.sessions.results import CodeSession
@@ -25,6 +24,7 @@ from cortex.code.versions import rows as tree_rows
 from cortex.code.versions.listings import store_listing
 from cortex.code.versions.model import StoredTree
 from cortex.code.versions.store import MAIN_TREE_NAME
+from cortex.code.workspaces import session_rows
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, NotFound, TooLarge, Unavailable
 
@@ -209,14 +209,14 @@ def is_listed_file(file: Path) -> bool:
 
 
 def _follow_moved_folder(workspace: Workspace, session: CodeSession) -> Tree | None:
-    git, current = workspace.trees.git, rows.read_again(workspace.work_db, session)
+    git, current = workspace.trees.git, session_rows.read_again(workspace.work_db, session)
     if current.folder and current.folder != session.folder:  # an earlier step of this job has followed it
         return open_worktree(workspace, Path(current.folder))
     if git and (folder := relink_worktree(git, Path(str(session.folder)))):
         _record_move(workspace, session, str(folder))
         return open_worktree(workspace, folder)
     for worktree in workspace.worktrees()[1:] if session.branch else ():
-        if worktree.branch == session.branch and not rows.find_by_folder(workspace.work_db, worktree.root):
+        if worktree.branch == session.branch and not session_rows.find_by_folder(workspace.work_db, worktree.root):
             _record_move(workspace, session, worktree.root)
             return open_worktree(workspace, Path(worktree.root))
     return None
@@ -224,7 +224,7 @@ def _follow_moved_folder(workspace: Workspace, session: CodeSession) -> Tree | N
 
 def _record_move(workspace: Workspace, session: CodeSession, folder: str) -> None:
     with transaction(workspace.work_db) as tx:
-        rows.update_session(tx, session, folder=folder)
+        session_rows.update_session(tx, session, folder=folder)
         tx.execute("UPDATE session SET target = ? WHERE target = ?", (folder, session.folder))
 
 

@@ -10,7 +10,8 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from cortex.base import times
-from cortex.code.sessions import folders, guards, opening, owners, rows, sides
+from cortex.code.context import JobContext
+from cortex.code.sessions import folders, opening, owners, sides
 from cortex.code.sessions.jobs import StartSession
 from cortex.code.sessions.local_files import bring_local_files, find_local_files
 from cortex.code.sessions.results import CodeSession, SessionDetails
@@ -21,7 +22,7 @@ from cortex.code.trees.git import Git
 from cortex.code.trees.git_layout import real_path
 from cortex.code.trees.tree import Tree
 from cortex.code.versions import rows as tree_rows
-from cortex.code.worker.context import JobContext
+from cortex.code.workspaces import session_guards, session_rows
 from cortex.code.workspaces.access import expand_folder, find_target, use_workspace
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, Forbidden, Invalid, Unavailable
@@ -33,7 +34,7 @@ FOLDERS_NAME = "sessions"
 
 def start_session(ctx: JobContext, job: StartSession) -> SessionDetails:
     """Start a session, and run the project's `setup` in a new folder."""
-    guards.compile_globs(*job.write, *job.read)
+    session_guards.compile_globs(*job.write, *job.read)
     place = find_target(ctx, job)
     notes: list[str] = []
     # A virtual session is one transaction, so it need not wait for a merge in another process.
@@ -66,13 +67,15 @@ def _choose_name(workspace: Workspace, wanted: str | None, suggestion: str = "")
     """A name that no open session and no stored tree has."""
     db = workspace.work_db
     if wanted is None:
-        names = chain(filter(None, [suggestion]), (f"s{number}" for number in count(rows.read_next_id(db))))
-        return next(name for name in names if not (rows.find_session(db, name) or tree_rows.find_tree(db, name)))
-    if (earlier := rows.find_session(db, wanted)) and earlier.name == wanted:
+        names = chain(filter(None, [suggestion]), (f"s{number}" for number in count(session_rows.read_next_id(db))))
+        return next(
+            name for name in names if not (session_rows.find_session(db, name) or tree_rows.find_tree(db, name))
+        )
+    if (earlier := session_rows.find_session(db, wanted)) and earlier.name == wanted:
         if not earlier.ended_at:
             raise Conflict(f"{earlier.agent} has an open session named {wanted}", "choose another name")
         with transaction(db) as tx:
-            rows.retire_name(tx, earlier)
+            session_rows.retire_name(tx, earlier)
     if tree_rows.find_tree(db, wanted):
         raise Conflict(f"a tree named {wanted} exists already", "choose another name")
     return wanted
@@ -116,7 +119,9 @@ def _start_virtual(ctx: JobContext, workspace: Workspace, job: StartSession, ori
     target = _choose_target(ctx, workspace, job, origin)
     with unsynced_transaction(workspace.work_db) as tx:  # it holds no work yet, and its first write syncs it
         session = _draft_session(ctx, workspace, job, _choose_name(workspace, job.name), target)
-        session = rows.insert_session(tx, session, workspace.store.fork_tree(origin, session.name, session.agent).id)
+        session = session_rows.insert_session(
+            tx, session, workspace.store.fork_tree(origin, session.name, session.agent).id
+        )
         owners.save_session_owner(tx, ctx.caller, session)
     return session
 
@@ -124,7 +129,7 @@ def _start_virtual(ctx: JobContext, workspace: Workspace, job: StartSession, ori
 def _adopt_worktree(ctx: JobContext, workspace: Workspace, job: StartSession, tree: Tree) -> CodeSession:
     if tree.root in {None, workspace.trees.root}:
         raise Invalid("only a linked git worktree can be adopted", "run this in one, or name it as tree")
-    earlier = rows.find_by_folder(workspace.work_db, str(tree.root))
+    earlier = session_rows.find_by_folder(workspace.work_db, str(tree.root))
     if earlier and not earlier.ended_at:
         raise Conflict(f"{tree.root} is the session {earlier.name} already", "go on with that")
     workspace.refresh(tree, ctx.progress)
@@ -183,7 +188,7 @@ def _choose_folder(ctx: JobContext, workspace: Workspace, job: StartSession, nam
     if not ctx.caller.may_register:
         raise Forbidden("only an admin may choose a folder on this machine", "leave folder out")
     folder = expand_folder(job.folder, Path(ctx.caller.folder or workspace.trees.root))
-    earlier = rows.find_by_folder(workspace.work_db, str(folder))
+    earlier = session_rows.find_by_folder(workspace.work_db, str(folder))
     if os.path.lexists(folder) or (earlier and not earlier.ended_at):
         raise Conflict(f"{folder} exists already, or belongs to an open session", "name a new folder")
     return folder, BRANCH_PREFIX + free
@@ -216,7 +221,7 @@ def _undo_worktree(git: Git, folder: Path, branch: str) -> None:
 def _insert_with_base(ctx: JobContext, workspace: Workspace, draft: CodeSession, base: Tree) -> CodeSession:
     """Git does not sync a new checkout either, and a sync here would wait for the file system to record all of it."""
     with (unsynced_transaction if draft.kind == "folder" else transaction)(workspace.work_db) as tx:
-        session = rows.insert_session(tx, draft)
+        session = session_rows.insert_session(tx, draft)
         owners.save_session_owner(tx, ctx.caller, session)
         sides.save_snapshot(workspace, session, "base", base)
     return session

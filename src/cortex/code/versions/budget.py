@@ -1,9 +1,9 @@
 """Keeping the versions of a workspace within `code.versions_mb`."""
 
 from cortex.base import times
+from cortex.code import work_file
 from cortex.code.storage import transaction
 from cortex.code.versions import listings
-from cortex.code.workspaces import work_file
 from cortex.db.connect import Tx, integer
 
 # Pruning goes down to this share of the budget, so that it is rare.

@@ -8,16 +8,16 @@ from pathlib import Path
 
 from cortex.base import times
 from cortex.base.system.files import stat_or_none
+from cortex.code import work_file
 from cortex.code.trees import paths
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.git import Git
 from cortex.code.trees.git_layout import real_path
+from cortex.code.trees.open_trees import OpenTrees
 from cortex.code.trees.walker import FolderWalker, is_in_tool_folder
 from cortex.code.versions import coverage, recording
 from cortex.code.versions.model import StoredTree
 from cortex.code.versions.store import TreeStore
-from cortex.code.workspaces import work_file
-from cortex.code.workspaces.open_trees import OpenTrees
 from cortex.errors import TimedOut
 
 _BATCH_FILES = 50

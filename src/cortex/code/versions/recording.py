@@ -13,6 +13,7 @@ from contextlib import suppress
 from msgspec.structs import replace
 
 from cortex.base import times
+from cortex.code import work_file
 from cortex.code.storage import transaction, unsynced_transaction
 from cortex.code.trees import blobs
 from cortex.code.trees.disk_tree import DiskTree
@@ -22,7 +23,6 @@ from cortex.code.versions import listings, rows
 from cortex.code.versions.model import FileVersion, StoredTree
 from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.versions.store import TreeStore
-from cortex.code.workspaces import work_file
 
 # A hook names the author of changes that were seen at most this long before it.
 CLAIM_SECONDS = 60

@@ -7,17 +7,17 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from cortex.base import times
+from cortex.code import work_file
 from cortex.code.storage import transaction, unsynced_transaction
 from cortex.code.trees.blobs import hash_blob
 from cortex.code.trees.git import GitHead
 from cortex.code.trees.model import FileEntry, PathChange, compare_files
+from cortex.code.trees.open_trees import OpenTrees
 from cortex.code.trees.tree import Tree, advance_revision
 from cortex.code.versions import listings, rows
 from cortex.code.versions.budget import VersionBudget
 from cortex.code.versions.model import FileVersion, StoredKind, StoredTree
 from cortex.code.versions.secret_files import is_secret_file
-from cortex.code.workspaces import work_file
-from cortex.code.workspaces.open_trees import OpenTrees
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, NotFound, TooLarge, Unavailable
 

@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
+from cortex.code.context import JobContext
 from cortex.code.jobs import TreeJob
 from cortex.code.versions import recording
 from cortex.code.vfs.opening import open_versions
-from cortex.code.worker.context import JobContext
 from cortex.errors import Invalid
 
 

@@ -6,10 +6,10 @@ from itertools import count
 from pathlib import Path
 
 from cortex.base.plurals import counted
-from cortex.code.flush.marks import select_unflushed
+from cortex.code.context import JobContext
 from cortex.code.locks.leases import release_tree
 from cortex.code.sessions import owners
-from cortex.code.sessions.rows import find_by_tree
+from cortex.code.sessions.flush_marks import select_unflushed
 from cortex.code.storage import transaction
 from cortex.code.trees.blobs import CONTENT_BYTES_MAX
 from cortex.code.trees.disk_tree import DiskTree
@@ -21,8 +21,8 @@ from cortex.code.versions import rows
 from cortex.code.versions.model import StoredKind
 from cortex.code.vfs import jobs, results
 from cortex.code.vfs.opening import VersionedTree, open_versions
-from cortex.code.worker.context import JobContext
 from cortex.code.workspaces import access, locating
+from cortex.code.workspaces.session_rows import find_by_tree
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, TooLarge
 

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import NamedTuple
 
+from cortex.code.context import JobContext
 from cortex.code.trees.model import FileEntry, quote_path
 from cortex.code.versions.model import OMISSION_TEXTS, FileVersion
 from cortex.code.versions.secret_files import is_secret_file
@@ -13,7 +14,6 @@ from cortex.code.versions.store import VirtualTree
 from cortex.code.vfs import jobs, results
 from cortex.code.vfs.opening import VersionedTree, open_versions
 from cortex.code.vfs.reading import decode_text
-from cortex.code.worker.context import JobContext
 from cortex.errors import NotFound, TooLarge
 
 DIFF_CHARACTERS_MAX = 8 << 20

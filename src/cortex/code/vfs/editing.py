@@ -8,6 +8,7 @@ from typing import Any
 from msgspec.structs import asdict
 
 from cortex.base.plurals import counted
+from cortex.code.context import JobContext
 from cortex.code.syntax.detection import detect_language
 from cortex.code.trees import paths
 from cortex.code.trees.git_layout import real_path
@@ -15,8 +16,7 @@ from cortex.code.trees.model import EXECUTABLE, REGULAR
 from cortex.code.versions.model import FileVersion
 from cortex.code.vfs import jobs, results
 from cortex.code.vfs.opening import VersionedTree, is_at_or_below, open_versions, rebase_path
-from cortex.code.vfs.writing import FileWrite, WriteBatch, write_files
-from cortex.code.worker.context import JobContext
+from cortex.code.writing.files import FileWrite, WriteBatch, write_files
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, TooLarge, VersionConflict
 from cortex.settings.project_detection import user_home
 

@@ -4,12 +4,12 @@ from collections import defaultdict
 
 import apsw
 
+from cortex.code import work_file
+from cortex.code.context import JobContext
 from cortex.code.storage import transaction
 from cortex.code.versions import rows
 from cortex.code.vfs import jobs, results
 from cortex.code.vfs.opening import VersionedTree, is_at_or_below, open_versions
-from cortex.code.worker.context import JobContext
-from cortex.code.workspaces import work_file
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Invalid, NotFound
 

@@ -9,9 +9,10 @@ from typing import Any, TypeAlias
 
 from msgspec.structs import replace
 
+from cortex.code import work_file
+from cortex.code.context import JobContext
 from cortex.code.jobs import TreeJob
 from cortex.code.sessions.following import follow_target
-from cortex.code.sessions.guards import guard_read
 from cortex.code.trees import paths
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.model import TreeInfo
@@ -21,8 +22,8 @@ from cortex.code.versions.model import OMISSION_TEXTS, FileVersion
 from cortex.code.versions.moments import parse_moment
 from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.versions.store import MAIN_TREE_NAME
-from cortex.code.worker.context import JobContext
-from cortex.code.workspaces import access, registry, work_file
+from cortex.code.workspaces import access, registry
+from cortex.code.workspaces.session_guards import guard_read
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Forbidden, Forgotten, Invalid, NotFound, TooLarge
 

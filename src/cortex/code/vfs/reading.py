@@ -8,6 +8,8 @@ from typing import BinaryIO
 
 from msgspec.structs import asdict, replace
 
+from cortex.code import work_file
+from cortex.code.context import JobContext
 from cortex.code.syntax.detection import detect_language
 from cortex.code.trees import blobs, paths
 from cortex.code.trees.model import LINK
@@ -18,8 +20,6 @@ from cortex.code.versions.secret_files import is_secret_file, mask_hash
 from cortex.code.versions.store import MAIN_TREE_NAME
 from cortex.code.vfs import jobs, results
 from cortex.code.vfs.opening import VersionedTree, open_versions, rebase_path
-from cortex.code.worker.context import JobContext
-from cortex.code.workspaces import work_file
 from cortex.errors import NotFound, TooLarge, Unavailable
 
 REMOVED_WORKTREES_MAX = 10

@@ -5,15 +5,15 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from cortex.base import times
+from cortex.code.context import JobContext
 from cortex.code.trees.model import name_some
 from cortex.code.versions import coverage
 from cortex.code.versions.model import OMISSION_TEXTS, FileVersion
 from cortex.code.versions.moments import parse_moment
-from cortex.code.vfs import editing, jobs, lost_work, reading, results, writing
+from cortex.code.vfs import editing, jobs, lost_work, reading, results
 from cortex.code.vfs.opening import VersionedTree, open_versions, rebase_path
-from cortex.code.vfs.writing import FileWrite
-from cortex.code.worker.context import JobContext
 from cortex.code.workspaces import access
+from cortex.code.writing.files import FileWrite, write_new_folder
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, TooLarge
 
 LISTED_VERSIONS_MAX = 20
@@ -44,7 +44,7 @@ def restore_files(ctx: JobContext, job: jobs.RestoreFiles) -> results.RestoredFi
             raise errors[to]
         folder = _check_folder(ctx, job.folder) if job.folder else None
         if folder and not dry_run:
-            writing.write_new_folder(opened.workspace, folder, writes)
+            write_new_folder(opened.workspace, folder, writes)
         elif writes and not dry_run:
             editing.apply_writes(target, job, writes, "restore")
         skipped = {name: error.message for name, error in errors.items()}

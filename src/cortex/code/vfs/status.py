@@ -1,12 +1,12 @@
 """What a workspace keeps, and whether it is watched."""
 
+from cortex.code.context import JobContext
 from cortex.code.versions import budget, rows
 from cortex.code.versions.model import OMISSION_TEXTS
 from cortex.code.versions.watch_threads import WATCHERS
 from cortex.code.versions.watcher import POLL_SECONDS
 from cortex.code.vfs import jobs, results
 from cortex.code.vfs.opening import open_versions
-from cortex.code.worker.context import JobContext
 from cortex.code.workspaces import access
 from cortex.db.connect import integer
 from cortex.errors import Invalid, Unavailable

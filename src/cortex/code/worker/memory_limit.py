@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable
 
 from cortex.base.system import process_memory
-from cortex.code.worker.residents import ResidentPool, ResidentSlot
+from cortex.code.residents import ResidentPool, ResidentSlot
 
 # Background work stops at this share of the limit, so that it does not fill caches that then have to be emptied.
 BACKGROUND_SHARE = 0.85

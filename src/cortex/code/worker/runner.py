@@ -9,10 +9,10 @@ from typing import Any
 from msgspec import Struct
 
 from cortex.base.progress import Progress
+from cortex.code.context import JobCancelled, JobContext
 from cortex.code.jobs import CodeSettings, Job, JobCaller
-from cortex.code.worker.context import JobCancelled, JobContext
+from cortex.code.residents import ResidentPool
 from cortex.code.worker.handlers import HANDLERS, Handler
-from cortex.code.worker.residents import ResidentPool
 from cortex.errors import Unavailable
 
 TICK_SECONDS = 1.0

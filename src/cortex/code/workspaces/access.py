@@ -6,16 +6,16 @@ from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
+from cortex.code.context import JobContext
 from cortex.code.index.view import IndexedTree
 from cortex.code.jobs import TreeJob, WorkspaceJob
+from cortex.code.model import WorkspaceRecord
 from cortex.code.trees import paths
 from cortex.code.trees.git_layout import real_path
 from cortex.code.versions.watch_threads import WATCHERS
-from cortex.code.worker.context import JobContext
+from cortex.code.work_file import translate_errors
 from cortex.code.workspaces import registry
 from cortex.code.workspaces.locating import TreeLocation, is_too_wide, locate_folder, may_hold_source
-from cortex.code.workspaces.model import WorkspaceRecord
-from cortex.code.workspaces.work_file import translate_errors
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Invalid, NotFound
 from cortex.settings import project_detection

@@ -10,8 +10,8 @@ from cortex.base.progress import silent
 from cortex.code.index import garbage, tree_rows
 from cortex.code.index.index_file import IndexFile
 from cortex.code.index.view import IndexedTree
+from cortex.code.trees.open_trees import OpenTrees
 from cortex.code.units import UnitId
-from cortex.code.workspaces.open_trees import OpenTrees
 from cortex.errors import Unavailable
 
 _INDEX_STEP_SECONDS = 0.5

@@ -12,12 +12,12 @@ from cortex.base import times
 from cortex.base.plurals import counted
 from cortex.base.progress import Progress, silent
 from cortex.base.system import private_files
+from cortex.code import work_file
 from cortex.code.storage import transaction
 from cortex.code.versions.budget import list_pinned
-from cortex.code.workspaces import work_file
+from cortex.code.work_file import WORK_FILE_NAME
 from cortex.code.workspaces.registry import change_registry
 from cortex.code.workspaces.verification import check_work_file
-from cortex.code.workspaces.work_file import WORK_FILE_NAME
 from cortex.db import backup
 from cortex.db.connect import Tx, create_file
 from cortex.errors import Corrupt, CortexError, Invalid

@@ -8,20 +8,21 @@ from pathlib import Path
 from msgspec.structs import asdict
 
 from cortex.base.plurals import counted
+from cortex.code import work_file
+from cortex.code.context import JobContext
 from cortex.code.index import blob_rows
-from cortex.code.sessions.rows import count_sessions
-from cortex.code.storage import measure_database, transaction
-from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.versions.watch_threads import WATCHERS
-from cortex.code.worker.context import JobContext
-from cortex.code.workspaces import access, background, jobs, locating, registry, verification, work_file
-from cortex.code.workspaces.model import (
+from cortex.code.model import (
     IndexStatus,
     WorkspaceDeleted,
     WorkspaceDetails,
     WorkspaceList,
     WorkspaceVerification,
 )
+from cortex.code.storage import measure_database, transaction
+from cortex.code.trees.disk_tree import DiskTree
+from cortex.code.versions.watch_threads import WATCHERS
+from cortex.code.workspaces import access, background, jobs, locating, registry, verification
+from cortex.code.workspaces.session_rows import count_sessions
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, Forbidden, Invalid
 

@@ -5,7 +5,7 @@ from typing import Annotated, ClassVar
 from msgspec import Meta
 
 from cortex.code.jobs import Job, TreeJob, WorkspaceField, WorkspaceJob
-from cortex.code.workspaces.model import (
+from cortex.code.model import (
     IndexStatus,
     WorkspaceDeleted,
     WorkspaceDetails,

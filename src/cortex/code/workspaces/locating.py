@@ -7,9 +7,9 @@ from itertools import islice, takewhile
 from pathlib import Path
 from typing import NamedTuple
 
+from cortex.code.model import WorkspaceRecord, WorkspaceType
 from cortex.code.syntax.detection import detect_language
 from cortex.code.trees.git_layout import find_git_folders, real_path, repository_root
-from cortex.code.workspaces.model import WorkspaceRecord, WorkspaceType
 from cortex.settings.project_detection import user_home
 
 _MANIFESTS: dict[str, WorkspaceType] = {

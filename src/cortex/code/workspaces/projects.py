@@ -5,7 +5,8 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from cortex.code.workspaces import registry, work_file
+from cortex.code import work_file
+from cortex.code.workspaces import registry
 
 
 def rename_project(folder: Path, old: str, new: str) -> None:

@@ -15,13 +15,13 @@ from msgspec.structs import replace
 from cortex.base.system.files import sync_folder
 from cortex.base.system.folder_identity import identify_folder
 from cortex.base.times import now
+from cortex.code import work_file
+from cortex.code.model import WorkspaceList, WorkspaceRecord, WorkspaceType
 from cortex.code.storage import hold_lock
 from cortex.code.trees import paths
 from cortex.code.trees.blobs import stamp_file
-from cortex.code.workspaces import work_file
+from cortex.code.work_file import WORK_FILE_NAME
 from cortex.code.workspaces.locating import TreeLocation, detect_type
-from cortex.code.workspaces.model import WorkspaceList, WorkspaceRecord, WorkspaceType
-from cortex.code.workspaces.work_file import WORK_FILE_NAME
 from cortex.db.connect import create_file
 from cortex.errors import Conflict, CortexError, Invalid, Unavailable
 

@@ -10,8 +10,8 @@ from cortex.code.index.tree_rows import TreeRow
 from cortex.code.storage import transaction
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.model import SeenChange, compare_files
+from cortex.code.trees.open_trees import OpenTrees
 from cortex.code.trees.tree import Tree
-from cortex.code.workspaces.open_trees import OpenTrees
 from cortex.db.connect import Tx
 from cortex.errors import Unavailable
 

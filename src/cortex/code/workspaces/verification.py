@@ -3,9 +3,9 @@
 import apsw
 
 from cortex.base.progress import Progress
+from cortex.code import work_file
 from cortex.code.index import blob_rows
 from cortex.code.index.index_file import DAMAGE
-from cortex.code.workspaces import work_file
 from cortex.db.connect import Tx
 from cortex.errors import Corrupt
 

@@ -10,28 +10,29 @@ from weakref import WeakSet
 
 from cortex.base.progress import Progress, silent
 from cortex.base.system import process_memory
-from cortex.code.flush import recovery
+from cortex.code import work_file
 from cortex.code.index import blob_rows, garbage, tree_rows
 from cortex.code.index.index_file import DAMAGE, IndexFile
 from cortex.code.index.indexer import BlobIndexer, make_key
 from cortex.code.index.parsers import PARSERS
 from cortex.code.index.view import IndexedTree
 from cortex.code.jobs import CodeSettings
+from cortex.code.journal import recovery
+from cortex.code.model import WorkspaceRecord, Worktree
+from cortex.code.residents import Resident
 from cortex.code.resolve.cache import PROCESS_CACHE
-from cortex.code.sessions.rows import find_session
 from cortex.code.storage import identify_file, unsynced_transaction
 from cortex.code.trees.comparison import compare_trees
 from cortex.code.trees.disk_tree import ChangedMeanwhile, DiskTree
 from cortex.code.trees.git_layout import find_git_folders
 from cortex.code.trees.model import FileEntry, PathChange, SeenChange
+from cortex.code.trees.open_trees import OpenTrees
 from cortex.code.trees.tree import Tree
 from cortex.code.units import Unit
 from cortex.code.versions import recording, rows
 from cortex.code.versions.store import TreeStore, VirtualTree
-from cortex.code.worker.residents import Resident
-from cortex.code.workspaces import background, work_file
-from cortex.code.workspaces.model import WorkspaceRecord, Worktree
-from cortex.code.workspaces.open_trees import OpenTrees
+from cortex.code.workspaces import background
+from cortex.code.workspaces.session_rows import find_session
 from cortex.code.workspaces.tree_state import refresh_tree
 from cortex.errors import NotFound
 

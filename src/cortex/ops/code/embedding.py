@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, TypeVar
 from msgspec.structs import replace
 
 from cortex.code.jobs import JobCaller
-from cortex.code.search import embedding
-from cortex.code.search.embedding import TreeEmbedder
 from cortex.code.search.jobs import ExchangeVectors, TextBatch, VectorSpace
+from cortex.code.worker import embedding
+from cortex.code.worker.embedding import TreeEmbedder
 from cortex.code.worker.files import WorkerFiles
 from cortex.errors import CortexError, Unavailable
 from cortex.memory.background.embedder_handle import EmbedderHandle

@@ -4,7 +4,6 @@ from functools import partial
 
 from msgspec.structs import asdict, replace
 
-from cortex.code.search.embedding import quantize_vector
 from cortex.code.search.jobs import (
     SYNTAX_MODES,
     CodeHits,
@@ -17,6 +16,7 @@ from cortex.code.search.jobs import (
     SearchSemantic,
 )
 from cortex.code.search.text import format_embedded, format_hits
+from cortex.code.worker.embedding import quantize_vector
 from cortex.errors import CortexError
 from cortex.memory.background.embedder_handle import EmbedderHandle
 from cortex.ops.code.embedding import embed_later, embed_now, find_space, get_embedder

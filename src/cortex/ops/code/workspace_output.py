@@ -3,14 +3,14 @@
 from collections.abc import Iterator
 
 from cortex.base.plurals import counted
-from cortex.code.trees.model import quote_path
-from cortex.code.workspaces.model import (
+from cortex.code.model import (
     IndexStatus,
     WorkspaceDeleted,
     WorkspaceDetails,
     WorkspaceList,
     WorkspaceVerification,
 )
+from cortex.code.trees.model import quote_path
 
 _LISTED_FILES_MAX = 10
 

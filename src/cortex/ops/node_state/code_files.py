@@ -39,9 +39,10 @@ def measure_workspaces(settings: Settings) -> list[WorkspaceFigures]:
     """The workspaces whose work files can be read."""
     if not count_workspaces(settings):
         return []
+    from cortex.code import work_file
     from cortex.code.index.index_file import INDEX_FILE_NAME  # only where there is a workspace
     from cortex.code.storage import measure_database
-    from cortex.code.workspaces import registry, work_file
+    from cortex.code.workspaces import registry
 
     return [
         WorkspaceFigures(

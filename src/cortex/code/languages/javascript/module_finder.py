@@ -14,7 +14,7 @@ from cortex.code.languages.javascript.configuration import (
     parse_configuration,
 )
 from cortex.code.languages.paths import count_shared_folders, join_path, list_ancestors
-from cortex.code.resolve.tree_view import TreeView
+from cortex.code.languages.tree_view import TreeView
 
 _CONFIGURATIONS_MAX = 16
 _PROJECT_FILES = ("tsconfig.json", "jsconfig.json")

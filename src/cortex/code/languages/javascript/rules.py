@@ -6,8 +6,8 @@ from cortex.code.form import keys
 from cortex.code.languages.javascript.bindings import DEFAULT_EXPORT, MODULE_EXPORTS
 from cortex.code.languages.javascript.module_finder import ModuleFinder
 from cortex.code.languages.library import index_results, split_names
-from cortex.code.resolve.rules import LanguageRules
-from cortex.code.resolve.tree_view import TreeView
+from cortex.code.languages.rules import LanguageRules
+from cortex.code.languages.tree_view import TreeView
 
 # The methods of arrays and promises that pass their items to a function.
 CALLBACK_METHODS = split_names("forEach map flatMap filter find findLast findIndex some every reduce sort then")

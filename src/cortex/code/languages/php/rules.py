@@ -2,7 +2,7 @@
 
 from cortex.code.languages.library import index_results, split_names
 from cortex.code.languages.paths import join_path, list_ancestors
-from cortex.code.resolve.rules import LanguageRules
+from cortex.code.languages.rules import LanguageRules
 
 # Methods that the language calls through its own interfaces.
 _STANDARD_METHODS = split_names(

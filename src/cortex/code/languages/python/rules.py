@@ -6,8 +6,8 @@ import sys
 from collections.abc import Sequence
 
 from cortex.code.form import keys
-from cortex.code.resolve.rules import LanguageRules, LibraryResult
-from cortex.code.resolve.tree_view import TreeView
+from cortex.code.languages.rules import LanguageRules, LibraryResult
+from cortex.code.languages.tree_view import TreeView
 
 _BUILTINS = frozenset(dir(builtins)) - {"_"} | {"exit", "quit", "help"}
 # A stub counts only where there is no source.

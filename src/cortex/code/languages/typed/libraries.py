@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from cortex.code.resolve.rules import LibraryResult, LibraryShape
+from cortex.code.languages.rules import LibraryResult, LibraryShape
 
 
 class StandardLibrary(NamedTuple):

@@ -9,11 +9,11 @@ from cortex.code.form.encoding import Form
 from cortex.code.form.expressions import ImportExpr
 from cortex.code.languages.library import index_results
 from cortex.code.languages.paths import count_shared_folders, join_path
+from cortex.code.languages.rules import LanguageRules
+from cortex.code.languages.tree_view import TreeView
 from cortex.code.languages.typed import libraries
 from cortex.code.languages.typed.libraries import StandardLibrary
 from cortex.code.languages.typed.lowering import CONSTRUCTOR
-from cortex.code.resolve.rules import LanguageRules
-from cortex.code.resolve.tree_view import TreeView
 
 INCLUDED_FILES_MAX = 500
 _INCLUDE_FOLDERS = ("", "include", "inc", "src", "lib")

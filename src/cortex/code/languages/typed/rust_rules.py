@@ -10,9 +10,9 @@ import msgspec
 
 from cortex.code.form import keys
 from cortex.code.languages.paths import join_path, list_ancestors
+from cortex.code.languages.tree_view import TreeView
 from cortex.code.languages.typed import libraries
 from cortex.code.languages.typed.rules import TypedRules, find_nearest
-from cortex.code.resolve.tree_view import TreeView
 
 _ROOT_FILES = ("lib.rs", "main.rs")
 # Each file directly in one of these folders of a package is a crate.

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from cortex.code.answers.changes import find_dangling_uses, list_unit_changes
 from cortex.code.answers.inquiry import Inquiry, file_unit
+from cortex.code.context import JobContext
 from cortex.code.index.view import IndexedTree
 from cortex.code.merge.results import Side
 from cortex.code.merge.versions import Three
@@ -21,7 +22,6 @@ from cortex.code.merge.worktree.trees import OTHER_SIDE, MergedTree, TrackedFile
 from cortex.code.resolve.edges import CodeEdge
 from cortex.code.trees.tree import Tree
 from cortex.code.units import MODULE_UNIT, UnitId
-from cortex.code.worker.context import JobContext
 from cortex.code.workspaces.access import OpenedTree
 from cortex.code.workspaces.workspace import Workspace
 

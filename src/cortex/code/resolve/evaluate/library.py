@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 from cortex.code.form import expressions as ex
 from cortex.code.form.access_paths import last_name
+from cortex.code.languages.rules import LibraryResult
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.containers import read_elements, read_items
 from cortex.code.resolve.evaluate.functions import find_result, read_bindings, run_protocol
@@ -12,7 +13,6 @@ from cortex.code.resolve.evaluate.members import find_members
 from cortex.code.resolve.evaluate.solver import Solver
 from cortex.code.resolve.evaluate.static.type_arguments import build_library_type
 from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, Values, collect, only, unite
-from cortex.code.resolve.rules import LibraryResult
 
 
 def find_library_result(

@@ -8,6 +8,7 @@ from cortex.code.form import expressions as ex
 from cortex.code.form import keys
 from cortex.code.form.access_paths import last_name
 from cortex.code.form.scopes import END_OF_FILE
+from cortex.code.languages.rules import LanguageRules
 from cortex.code.resolve.evaluate.bindings import assigned_expression, defined_flags, final_bindings
 from cortex.code.resolve.evaluate.solver import Site, Solver, structure_query, value_query
 from cortex.code.resolve.evaluate.values import (
@@ -20,7 +21,6 @@ from cortex.code.resolve.evaluate.values import (
     Values,
     only,
 )
-from cortex.code.resolve.rules import LanguageRules
 
 _FILES_READ_DIRECTLY_MAX = 3
 _ALIASES_MAX = 64

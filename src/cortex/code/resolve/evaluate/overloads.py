@@ -2,13 +2,13 @@
 
 from cortex.code.form import expressions as ex
 from cortex.code.form.keys import last_word
+from cortex.code.languages.rules import LanguageRules
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.arguments import count_bound_parameters, match_arguments
 from cortex.code.resolve.evaluate.classes import list_ancestors, list_types
 from cortex.code.resolve.evaluate.solver import Solver
 from cortex.code.resolve.evaluate.static.type_arguments import select_by_arity
 from cortex.code.resolve.evaluate.values import Values
-from cortex.code.resolve.rules import LanguageRules
 
 # Costs of passing an argument. The same type costs 0, and a base class its distance.
 _NESTED_MAX = 9

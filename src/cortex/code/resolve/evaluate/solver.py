@@ -9,6 +9,8 @@ from cortex.code.form.builder import FormBuilder
 from cortex.code.form.encoding import Form
 from cortex.code.form.expressions import OPAQUE, CallExpr, Expression
 from cortex.code.form.scopes import FormScope
+from cortex.code.languages.rules import LanguageRules
+from cortex.code.languages.tree_view import TreeView
 from cortex.code.resolve.cache import ResolverCache
 from cortex.code.resolve.evaluate.memo import QueryRunner
 from cortex.code.resolve.evaluate.values import (
@@ -21,8 +23,6 @@ from cortex.code.resolve.evaluate.values import (
     unite,
     widen,
 )
-from cortex.code.resolve.rules import LanguageRules
-from cortex.code.resolve.tree_view import TreeView
 from cortex.code.units import UnitId
 
 # A value is not followed under a name that more files mention. What it might reach stays possible.

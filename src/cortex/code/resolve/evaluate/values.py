@@ -5,7 +5,7 @@ from typing import Literal
 
 from msgspec import Struct
 
-from cortex.code.resolve.rules import LanguageRules
+from cortex.code.languages.rules import LanguageRules
 
 VALUES_MAX = 48
 TYPE_DEPTH_MAX = 5

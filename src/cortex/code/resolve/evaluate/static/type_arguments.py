@@ -2,11 +2,11 @@
 
 from cortex.code.form import expressions as ex
 from cortex.code.form.keys import last_word
+from cortex.code.languages.rules import LibraryShape
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.generics import instantiate, specialise
 from cortex.code.resolve.evaluate.solver import Solver
 from cortex.code.resolve.evaluate.values import UNKNOWN, Values, only, unite
-from cortex.code.resolve.rules import LibraryShape
 
 _ALIAS_PARAMETERS_MAX = 8
 

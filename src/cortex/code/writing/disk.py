@@ -4,8 +4,8 @@ import secrets
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
-from cortex.code.flush import recovery, targets
-from cortex.code.flush.staging import StagedWrite
+from cortex.code.journal import recovery, targets
+from cortex.code.journal.staging import StagedWrite
 from cortex.code.storage import transaction
 from cortex.code.trees import paths
 from cortex.code.trees.disk_tree import DiskTree

@@ -7,10 +7,8 @@ from typing import NamedTuple, TypeAlias
 from msgspec.structs import replace
 
 from cortex.base import times
-from cortex.code.flush import journal, targets
-from cortex.code.locks.fencing import check_locks
-from cortex.code.locks.moves import move_locks
-from cortex.code.sessions.guards import guard_write
+from cortex.code import work_file
+from cortex.code.journal import targets
 from cortex.code.storage import hold_lock, transaction
 from cortex.code.trees import paths
 from cortex.code.trees.blobs import CONTENT_BYTES_MAX, hash_blob
@@ -21,9 +19,12 @@ from cortex.code.versions import recording
 from cortex.code.versions.model import OMISSION_TEXTS, FileVersion, StoredTree
 from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.versions.store import VirtualTree
-from cortex.code.vfs.exposure import refuse_exposure
-from cortex.code.workspaces import work_file
+from cortex.code.workspaces.session_guards import guard_write
 from cortex.code.workspaces.workspace import Workspace
+from cortex.code.writing import disk
+from cortex.code.writing.exposure import refuse_exposure
+from cortex.code.writing.fencing import check_locks
+from cortex.code.writing.lock_moves import move_locks
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Forbidden, Sensitive, TooLarge, Unavailable, VersionConflict
 
@@ -179,7 +180,7 @@ def _write_to_rows(workspace: Workspace, tree: VirtualTree, batch: WriteBatch) -
 def _write_to_disk(workspace: Workspace, tree: DiskTree, batch: WriteBatch) -> list[FileVersion]:
     store, names = workspace.store, [file.path for file in batch.files]
     workspace.refresh(tree)
-    journal.check_destinations(workspace, tree.root, [PathChange(name, None, None) for name in names])
+    disk.check_destinations(workspace, tree.root, [PathChange(name, None, None) for name in names])
     row = recording.record_tree(store, tree)
     if batch.cause != "flush":  # a flush conflicts with an ignored file until a caller who may read it resolves that
         _refuse_ignored(workspace, tree, row, batch.files)
@@ -231,4 +232,4 @@ def _is_tracked(tree: DiskTree, path: str) -> bool:
 def _run_journal(workspace: Workspace, root: Path, steps: Sequence[_Step], record: Callable[[Tx], object]) -> None:
     contents = {step.new.blob: step.content for step in steps}
     permissions = {step.new.path: step.new.permissions for step in steps if step.new.permissions}
-    journal.write_files(workspace, root, [step.change for step in steps], contents.get, record, permissions)
+    disk.write_files(workspace, root, [step.change for step in steps], contents.get, record, permissions)

@@ -69,7 +69,7 @@ def start_embedder_process(settings: Settings, caller: JobCaller, job: ExchangeV
     files = WorkerFiles(settings.code_folder)
     if settings.code_worker == "off" or not is_worker_running(files):
         return False
-    command = build_python_command("-m", "cortex.code.search.embedder_process")
+    command = build_python_command("-m", "cortex.code.worker.embedder_process")
     pipe = spawn_detached(files, command, piped=True).stdin
     assert pipe is not None
     with pipe:  # not arguments, which other users can read: the settings may hold the key of an embedder

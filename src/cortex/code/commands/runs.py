@@ -14,15 +14,15 @@ from msgspec.structs import astuple, replace
 from cortex.base import times
 from cortex.base.sensitive import credentials
 from cortex.base.sensitive.match import redact
-from cortex.code.flush.isolation import isolate_command
+from cortex.code.commands.isolation import isolate_command
+from cortex.code.commands.scratch import make_scratch_folder
+from cortex.code.commands.shell import ShellResult, run_shell
+from cortex.code.context import JobContext
 from cortex.code.flush.model import CommandRun, WorkspaceCommand
-from cortex.code.flush.scratch import make_scratch_folder
-from cortex.code.flush.shell import ShellResult, run_shell
 from cortex.code.jobs import JobCaller
+from cortex.code.model import WorkspaceRecord
 from cortex.code.storage import transaction
-from cortex.code.worker.context import JobContext
 from cortex.code.workspaces.access import use_workspace
-from cortex.code.workspaces.model import WorkspaceRecord
 from cortex.db.connect import Tx
 from cortex.errors import Forbidden, NotFound, TooLarge, Unavailable
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from cortex.code.flush import targets
+from cortex.code.journal import targets
 from cortex.code.trees.git_layout import real_path
 from cortex.code.trees.model import EXECUTABLE, LINK, FileEntry
 from cortex.errors import TooLarge, Unavailable

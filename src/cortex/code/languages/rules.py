@@ -5,7 +5,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import ClassVar, Literal
 
 from cortex.code.form import keys
-from cortex.code.resolve.tree_view import TreeView
+from cortex.code.languages.tree_view import TreeView
 
 # What a library function returns. Its subject is the receiver of a method, or the first argument of a function.
 LibraryResult = Literal[

@@ -8,9 +8,9 @@ from functools import cache
 from cortex.base import limits
 from cortex.base.system import process_memory
 from cortex.code.jobs import JobCaller
-from cortex.code.search.embedding import TreeEmbedder, is_worker_running
 from cortex.code.search.jobs import ExchangeVectors, TextBatch
 from cortex.code.worker.client import CodeClient
+from cortex.code.worker.embedding import TreeEmbedder, is_worker_running
 from cortex.code.worker.files import WorkerFiles
 from cortex.errors import CortexError
 from cortex.retrieval.embed.choose import open_embedder, share_resident_model

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
-from cortex.code.search.terms import list_shape_terms, list_terms, split_words
+from cortex.code.index.terms import list_shape_terms, list_terms, split_words
 from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, TYPE_KINDS, Unit
 
 # How often a word counts. In the signature and the body it counts once.

@@ -9,9 +9,9 @@ import apsw
 import msgspec
 
 from cortex.code.compression import compress, decompress
+from cortex.code.model import WorkspaceRecord
 from cortex.code.storage import BUSY_TIMEOUT_MS, transaction
 from cortex.code.trees.blobs import hash_blob
-from cortex.code.workspaces.model import WorkspaceRecord
 from cortex.db.connect import Tx, connect, enable_wal, integer
 from cortex.db.sqlite_errors import translate
 from cortex.errors import Corrupt, Unavailable

@@ -3,7 +3,7 @@
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from cortex.code.search.documents import ORDINAL_BITS, UNIT_RECORD, BlobDocuments
+from cortex.code.index.documents import ORDINAL_BITS, UNIT_RECORD, BlobDocuments
 from cortex.db.connect import Tx, integer
 
 # The tokens `term` and `term!count`: no character of a term sorts before the quotation mark.

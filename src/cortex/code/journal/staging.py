@@ -12,8 +12,8 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from cortex.base.system.files import sync_folder
-from cortex.code.flush import targets
-from cortex.code.flush.targets import is_folder, list_missing_folders, read_status
+from cortex.code.journal import targets
+from cortex.code.journal.targets import is_folder, list_missing_folders, read_status
 from cortex.code.trees import paths
 from cortex.code.trees.model import EXECUTABLE, LINK, PathChange, name_some, quote_path
 from cortex.code.trees.tree import ReadBlob

@@ -7,6 +7,7 @@ from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
+from cortex.code.model import Worktree
 from cortex.code.trees import git_layout, paths
 from cortex.code.trees.blobs import stamp_file
 from cortex.code.trees.disk_tree import DiskTree
@@ -14,7 +15,6 @@ from cortex.code.trees.git import Git, GitHead
 from cortex.code.trees.git_layout import MAIN_TREE_ID, GitFolders, find_git_folders
 from cortex.code.trees.tree import ReadBlob, Tree
 from cortex.code.trees.walker import FolderWalker
-from cortex.code.workspaces.model import Worktree
 from cortex.errors import Invalid, NotFound, Unavailable
 
 OPEN_TREES_MAX = 24

@@ -10,9 +10,8 @@ from contextlib import suppress
 from pathlib import Path
 from string import Template
 
-from cortex.code.flush import import_redirect, interpreters
-from cortex.code.sessions import environments
-from cortex.code.sessions.environments import PathMap
+from cortex.code.commands import environments, import_redirect, interpreters
+from cortex.code.commands.environments import PathMap
 from cortex.code.trees.git_layout import real_path
 
 # Each makes a package manager install into an environment other than the folder's own.

@@ -7,15 +7,15 @@ from typing import TYPE_CHECKING
 
 from pathspec import GitIgnoreSpec
 
-from cortex.code.sessions import rows
 from cortex.code.sessions.results import CodeSession
 from cortex.code.storage import transaction
 from cortex.code.trees.tree import Tree
+from cortex.code.workspaces import session_rows
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, Invalid, OutOfScope, SessionExpired, VersionConflict
 
 if TYPE_CHECKING:  # that module lists the guard below
-    from cortex.code.vfs.writing import WriteBatch
+    from cortex.code.writing.files import WriteBatch
 
 # The cause of the versions by which a session takes in its target's changes. Globs and locks do not apply to them.
 FOLLOW_CAUSE = "follow"
@@ -63,11 +63,11 @@ def require_running(session: CodeSession) -> None:
 
 def guard_write(workspace: Workspace, tree: Tree, batch: "WriteBatch") -> None:
     """Refuse a write that a tree's session may not make."""
-    session = rows.find_by_tree(workspace.work_db, tree)
+    session = session_rows.find_by_tree(workspace.work_db, tree)
     if session is None:
         return
     require_running(session)
-    outdated = rows.list_reads(workspace.work_db, session)
+    outdated = session_rows.list_reads(workspace.work_db, session)
     for file in batch.files if batch.cause != FOLLOW_CAUSE else ():
         if not may_write(session, file.path):
             message = f"the session {session.name} may not write {file.path}"
@@ -78,7 +78,7 @@ def guard_write(workspace: Workspace, tree: Tree, batch: "WriteBatch") -> None:
 
 def guard_read(workspace: Workspace, tree: Tree, paths: Sequence[str]) -> None:
     """Refuse a read outside the globs of a tree's session, and add the others to its read set."""
-    session = rows.find_by_tree(workspace.work_db, tree)
+    session = session_rows.find_by_tree(workspace.work_db, tree)
     if session is None or session.ended_at:
         return
     for path in paths:
@@ -87,4 +87,4 @@ def guard_read(workspace: Workspace, tree: Tree, paths: Sequence[str]) -> None:
             raise OutOfScope(f"the session {session.name} may not read {path}", hint)
     if session.isolation != "snapshot":
         with transaction(workspace.work_db) as tx:
-            rows.save_reads(tx, session, paths, outdated=False)
+            session_rows.save_reads(tx, session, paths, outdated=False)

@@ -7,7 +7,7 @@ from typing import TypeVar
 
 from cortex.base.progress import Progress
 from cortex.code.jobs import CodeSettings, JobCaller
-from cortex.code.worker.residents import Report, Resident, ResidentPool, ResidentSlot
+from cortex.code.residents import Report, Resident, ResidentPool, ResidentSlot
 
 __all__ = ["JobCancelled", "JobContext", "Resident"]
 

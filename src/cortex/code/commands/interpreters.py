@@ -10,8 +10,8 @@ import shutil
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from cortex.code.flush.shell import run_shell
-from cortex.code.sessions import environments
+from cortex.code.commands import environments
+from cortex.code.commands.shell import run_shell
 from cortex.code.trees.git_layout import real_path
 from cortex.errors import Unavailable
 

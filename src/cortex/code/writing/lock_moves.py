@@ -13,7 +13,7 @@ from cortex.code.trees.tree import Tree
 from cortex.code.workspaces.workspace import Workspace
 
 if TYPE_CHECKING:  # that module calls this one
-    from cortex.code.vfs.writing import WriteBatch
+    from cortex.code.writing.files import WriteBatch
 
 
 def move_locks(workspace: Workspace, tree: Tree, batch: "WriteBatch") -> None:

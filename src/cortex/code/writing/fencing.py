@@ -4,15 +4,15 @@ from typing import TYPE_CHECKING
 
 from cortex.code.locks import leases
 from cortex.code.locks.leases import LockHolder, LockTarget
-from cortex.code.sessions.guards import FOLLOW_CAUSE
 from cortex.code.trees import paths
 from cortex.code.trees.blobs import hash_blob
 from cortex.code.trees.tree import Tree
 from cortex.code.units import Unit
+from cortex.code.workspaces.session_guards import FOLLOW_CAUSE
 from cortex.code.workspaces.workspace import Workspace
 
 if TYPE_CHECKING:
-    from cortex.code.vfs.writing import FileWrite, WriteBatch
+    from cortex.code.writing.files import FileWrite, WriteBatch
 
 
 def check_locks(workspace: Workspace, tree: Tree, batch: "WriteBatch") -> None:

@@ -7,15 +7,16 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from cortex.code.answers import calls, dependencies, edit_notes, graph, impact, listing, overview, unused
+from cortex.code.answers import calls, dependencies, graph, impact, listing, overview, unused
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.questions import CodeQuestion, DescribeEdit, ShowCode
 from cortex.code.answers.results import CodeAnswer
+from cortex.code.context import JobContext
 from cortex.code.locks.edit_warnings import describe_locks
+from cortex.code.queries import edit_notes
 from cortex.code.sessions.following import follow_target
 from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.vfs.authors import record_author
-from cortex.code.worker.context import JobContext
 from cortex.code.workspaces.access import OpenedTree, ask_tree
 from cortex.errors import Forbidden
 

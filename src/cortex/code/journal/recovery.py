@@ -13,9 +13,9 @@ import msgspec
 
 from cortex.base.progress import Progress, silent
 from cortex.base.system.files import sync_folder
-from cortex.code.flush.staging import StagedWrite
+from cortex.code.journal.staging import StagedWrite
 from cortex.code.storage import hold_lock
-from cortex.code.workspaces.work_file import read_content
+from cortex.code.work_file import read_content
 from cortex.db.connect import Tx
 from cortex.errors import Unavailable
 

@@ -1,0 +1,1 @@
+"""The handlers of queries about code, which update a tree before they answer from it."""
