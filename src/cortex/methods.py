@@ -103,15 +103,10 @@ if TYPE_CHECKING:  # code memory is imported when one of its methods is called
         UnitListing,
         UnusedReport,
     )
-    from cortex.code.flush.model import CommandRun, CommandRuns, FlushReport, ResolvedFlush, WorkspaceCommands
+    from cortex.code.commands.model import CommandRun, CommandRuns, WorkspaceCommands
+    from cortex.code.flush.model import FlushReport, ResolvedFlush
     from cortex.code.locks.jobs import LockList, ReleasedLocks, TakenLock
-    from cortex.code.model import (
-        IndexStatus,
-        WorkspaceDeleted,
-        WorkspaceDetails,
-        WorkspaceList,
-        WorkspaceVerification,
-    )
+    from cortex.code.model import IndexStatus, WorkspaceDeleted, WorkspaceDetails, WorkspaceList, WorkspaceVerification
     from cortex.code.search.jobs import CodeHits, EmbeddedTree
     from cortex.code.sessions.results import (
         SessionChanges,

@@ -1,12 +1,17 @@
-"""The values that describe workspaces. Clients import this module, so it imports nothing heavy."""
+"""The values that describe workspaces and sessions. Clients import this module, so it imports nothing heavy."""
 
 from typing import Literal, TypeAlias
 
 from msgspec import Struct
 
-from cortex.code.trees.model import SkippedPath, TreeInfo
+from cortex.code.trees.model import SkippedPath, TreeInfo, Worktree
 
 WorkspaceType: TypeAlias = Literal["python", "rust_cargo", "typescript", "go_modules", "mixed"]
+MergeStrategy: TypeAlias = Literal["auto", "ours", "theirs", "manual", "force"]
+ResolutionChoice: TypeAlias = Literal["ours", "theirs", "base", "proposal", "text", "accept"]
+SessionKind: TypeAlias = Literal["virtual", "folder", "adopted"]
+SessionState: TypeAlias = Literal["active", "merging", "merged", "abandoned", "expired"]
+Isolation: TypeAlias = Literal["snapshot", "read_committed", "serializable"]
 
 
 class WorkspaceRecord(Struct, frozen=True, kw_only=True):
@@ -22,15 +27,6 @@ class WorkspaceRecord(Struct, frozen=True, kw_only=True):
     created_at: str
     root_identity: str | None
     revision: int = 0
-
-
-class Worktree(Struct, frozen=True):
-    """A folder on disk that belongs to a workspace."""
-
-    id: str
-    name: str
-    root: str
-    branch: str | None = None
 
 
 class WorkspaceList(Struct, frozen=True):
@@ -88,3 +84,50 @@ class IndexStatus(Struct, frozen=True, kw_only=True):
     index_bytes: int
     in_worker: bool
     scan_reason: str | None
+
+
+class ConflictResolution(Struct, frozen=True):
+    """A decision on the conflict with the id `conflict`."""
+
+    conflict: str
+    path: str
+    choice: ResolutionChoice
+    author: str
+    text: str | None = None
+
+
+class CodeSession(Struct, frozen=True, kw_only=True):
+    """A session. `target` is the tree that it merges into: a folder, a virtual tree, or "." for the main checkout."""
+
+    id: int
+    name: str
+    agent: str
+    purpose: str
+    kind: SessionKind
+    state: SessionState
+    isolation: Isolation
+    write: list[str]
+    read: list[str]
+    target: str
+    target_branch: str | None
+    folder: str | None = None
+    branch: str | None = None
+    ttl_seconds: int
+    started_at: str
+    expires_at: str
+    ended_at: str | None = None
+
+
+class SessionMergeRecord(Struct, frozen=True, kw_only=True):
+    """A merge that took place. `overwritten` names the files in which `force` replaced changes of the target."""
+
+    at: str
+    author: str
+    strategy: MergeStrategy
+    target: str
+    revision_before: str
+    revision_after: str
+    files: int
+    checked_by: str | None = None
+    decisions: list[ConflictResolution] = []
+    overwritten: list[str] = []

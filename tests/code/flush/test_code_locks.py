@@ -12,7 +12,7 @@ from tests.repositories import Repository
 
 from cortex.code.answers.questions import DescribeEdit
 from cortex.code.jobs import JobCaller
-from cortex.code.locks import clock
+from cortex.code.locks import leases
 from cortex.code.worker.client import CodeClient
 from cortex.errors import Forbidden, Invalid, LockConflict, NotFound, TimedOut
 from cortex.ops.code_jobs import describe_caller, open_client
@@ -23,7 +23,7 @@ SetClock = Callable[[str, float, float], None]
 
 @pytest.fixture
 def set_clock(monkeypatch: pytest.MonkeyPatch) -> SetClock:
-    return lambda *reading: monkeypatch.setattr(clock, "read_clock", lambda: clock.ClockReading(*reading))
+    return lambda *reading: monkeypatch.setattr(leases, "read_clock", lambda: leases.ClockReading(*reading))
 
 
 def take(repository: Repository, target: str, actor: str = "ada", **options: object) -> int:

@@ -22,9 +22,10 @@ from cortex.code.answers.results import CodeMap
 from cortex.code.answers.testing import is_test_code
 from cortex.code.answers.text import escape_closing_tags, escape_line, join_some
 from cortex.code.form import keys
-from cortex.code.index import rankings
+from cortex.code.storage import transaction
 from cortex.code.trees import paths
 from cortex.code.units import MODULE_UNIT, TYPE_KINDS, Unit
+from cortex.db.connect import Tx
 
 # Up to this many files are all read. Of more, those that define the most mentioned names.
 _READ_FILES_MAX = 120
@@ -35,6 +36,7 @@ _NAMES_PER_FILE_MAX = 6
 _SUBFOLDERS_MAX = 14
 _NAME_CHARS_MAX = 80
 _SECONDARY_FOLDERS = {"vendor", "third_party", "node_modules", "examples", "docs", "migrations", "dist", "generated"}
+_RANKINGS_MAX = 8
 
 
 class _Landmark(NamedTuple):
@@ -69,13 +71,13 @@ def _load_ranking(inquiry: Inquiry, files: Sequence[str]) -> list[_Landmark]:
     view = inquiry.view
     # The count of parsed files tells apart the states of one revision: half indexed, or with another size limit.
     revision = f"{view.tree.revision}:{len(view.sources)}"
-    if stored := rankings.read_ranking(view.db, revision):
+    if stored := _read_ranking(view.db, revision):
         with suppress(msgspec.DecodeError):  # a damaged row is replaced below
             return msgspec.msgpack.decode(stored, type=list[_Landmark])
     with view.db:  # thousands of look-ups, each of which would otherwise lock the file
         landmarks = _rank_definitions(inquiry, files)
     if not inquiry.partial and not view.tree.unindexed:
-        rankings.store_ranking(view.db, revision, msgspec.msgpack.encode(landmarks))
+        _store_ranking(view.db, revision, msgspec.msgpack.encode(landmarks))
     return landmarks
 
 
@@ -164,3 +166,16 @@ def _describe_landmarks(landmarks: Sequence[_Landmark], room: int) -> list[str]:
     for folder, files in sorted(folders.items()):
         lines += [f"{folder}/", *(f" {file}: {', '.join(names)}" for file, names in files.items())]
     return lines
+
+
+def _read_ranking(db: Tx, revision: str) -> bytes | None:
+    """Return the ranking cached for this revision, which saves a new session from computing it again."""
+    ranking: bytes | None = db.execute("SELECT definitions FROM ranking WHERE revision = ?", (revision,)).get
+    return ranking
+
+
+def _store_ranking(db: Tx, revision: str, definitions: bytes) -> None:
+    """Store a ranking, and delete the oldest beyond the limit."""
+    with transaction(db) as tx:
+        tx.execute("INSERT OR REPLACE INTO ranking (revision, definitions) VALUES (?, ?)", (revision, definitions))
+        tx.execute("DELETE FROM ranking WHERE id <= last_insert_rowid() - ?", (_RANKINGS_MAX,))

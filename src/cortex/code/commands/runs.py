@@ -15,10 +15,10 @@ from cortex.base import times
 from cortex.base.sensitive import credentials
 from cortex.base.sensitive.match import redact
 from cortex.code.commands.isolation import isolate_command
+from cortex.code.commands.model import CommandRun, WorkspaceCommand
 from cortex.code.commands.scratch import make_scratch_folder
 from cortex.code.commands.shell import ShellResult, run_shell
 from cortex.code.context import JobContext
-from cortex.code.flush.model import CommandRun, WorkspaceCommand
 from cortex.code.jobs import JobCaller
 from cortex.code.model import WorkspaceRecord
 from cortex.code.storage import transaction

@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from cortex.code.flush.model import RunOutcome
+from cortex.code.commands.model import RunOutcome
 
 OUTPUT_BYTES_MAX = 256 << 20
 KEPT_START_BYTES = 16 << 10

@@ -27,8 +27,9 @@ from cortex.code.workspaces.access import expand_folder
 from cortex.code.workspaces.locating import locate_root
 from cortex.code.workspaces.workspace import Workspace
 from cortex.code.writing import disk
+from cortex.code.writing.batch import FileWrite, WriteBatch
 from cortex.code.writing.fencing import check_locks
-from cortex.code.writing.files import WRITE_GUARDS, FileWrite, WriteBatch, write_files
+from cortex.code.writing.files import check_write, write_files
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, OutOfScope, TooLarge
 
@@ -130,9 +131,7 @@ class WorktreeDestination(_Folder):
     def check(self, order: FlushOrder) -> None:
         super().check(order)
         self.source.check_reads(self.workspace, self.tree)
-        batch = self._make_batch(order)
-        for guard in WRITE_GUARDS:
-            guard(self.workspace, self.tree, batch)
+        check_write(self.workspace, self.tree, self._make_batch(order))
 
     def write(self, order: FlushOrder) -> None:
         def record(tx: Tx) -> None:

@@ -9,13 +9,14 @@ from msgspec.structs import replace
 
 from cortex.base.sensitive import credentials
 from cortex.base.sensitive.match import redact
-from cortex.code.commands import runs as commands
+from cortex.code.commands import runs
+from cortex.code.commands.model import CommandRun, CommandRuns, WorkspaceCommand, WorkspaceCommands
 from cortex.code.commands.runs import RunPlace
 from cortex.code.commands.scratch import export_files, make_scratch_folder
 from cortex.code.context import JobContext
 from cortex.code.flush import jobs
 from cortex.code.flush.destinations import FlushOrder
-from cortex.code.flush.model import CommandRun, CommandRuns, FlushReport, WorkspaceCommand, WorkspaceCommands
+from cortex.code.flush.model import FlushReport
 from cortex.code.flush.plans import FlushPlan, open_plan
 from cortex.code.flush.resolving import resolve_flush
 from cortex.code.sessions.local_files import fill_scratch_folder, find_local_files
@@ -52,21 +53,21 @@ def set_command(ctx: JobContext, job: jobs.SetCommand) -> WorkspaceCommands:
     search_path = job.search_path or os.defpath
     with open_workspace(ctx, job) as workspace:
         command = WorkspaceCommand(job.name, job.command, job.timeout_seconds, job.allow_remote, search_path)
-        commands.save_command(workspace.work_db, command)
-        return WorkspaceCommands(commands.list_commands(workspace.work_db))
+        runs.save_command(workspace.work_db, command)
+        return WorkspaceCommands(runs.list_commands(workspace.work_db))
 
 
 def unset_command(ctx: JobContext, job: jobs.UnsetCommand) -> WorkspaceCommands:
     _require_admin(ctx)
     with open_workspace(ctx, job) as workspace:
-        commands.delete_command(workspace.work_db, job.name)
-        return WorkspaceCommands(commands.list_commands(workspace.work_db))
+        runs.delete_command(workspace.work_db, job.name)
+        return WorkspaceCommands(runs.list_commands(workspace.work_db))
 
 
 def list_commands(ctx: JobContext, job: jobs.ListCommands) -> WorkspaceCommands:
     """Secrets in commands are masked for callers who may not read secrets files."""
     with open_workspace(ctx, job) as workspace:
-        stored = commands.list_commands(workspace.work_db)
+        stored = runs.list_commands(workspace.work_db)
     if not ctx.caller.may_read_secrets:
         stored = [replace(one, command=redact(one.command, credentials.find(one.command))) for one in stored]
     return WorkspaceCommands(stored)
@@ -76,22 +77,22 @@ def run_command(ctx: JobContext, job: jobs.RunCommand) -> CommandRun:
     place = find_target(ctx, job)
     with ExitStack() as stack:
         with use_workspace(ctx, place.record) as workspace:
-            command = commands.get_command(workspace.work_db, ctx.caller, job.name)
+            command = runs.get_command(workspace.work_db, ctx.caller, job.name)
             tree = workspace.tree(place.tree_name, place.root)
             workspace.retry(lambda: workspace.refresh(tree, ctx.progress))
             folder = tree.root or stack.enter_context(make_scratch_folder())
             left_out = [] if tree.root else _fill_scratch(workspace, folder, tree, tree.read)
             run_place = RunPlace(folder, place.tree_name or tree.name, tree.revision, left_out)
-        return commands.run_command(ctx, place.record, command, run_place)
+        return runs.run_command(ctx, place.record, command, run_place)
 
 
 def list_runs(ctx: JobContext, job: jobs.ListCommandRuns) -> CommandRuns:
     with open_workspace(ctx, job) as workspace:
-        kept = commands.list_runs(workspace.work_db)
-    runs = [run for run in kept if job.name in {None, run.name} and job.id in {None, run.id}]
-    if job.id and not runs:
-        raise NotFound(f"there is no run {job.id}", f"the last {commands.KEPT_RUNS_MAX} are kept")
-    return CommandRuns(runs[: job.limit])
+        kept = runs.list_runs(workspace.work_db)
+    matches = [run for run in kept if job.name in {None, run.name} and job.id in {None, run.id}]
+    if job.id and not matches:
+        raise NotFound(f"there is no run {job.id}", f"the last {runs.KEPT_RUNS_MAX} are kept")
+    return CommandRuns(matches[: job.limit])
 
 
 def _require_admin(ctx: JobContext) -> None:
@@ -124,17 +125,17 @@ def _approve(ctx: JobContext, plan: FlushPlan, job: jobs.RunFlush) -> FlushOrder
 
 def _run_checks(ctx: JobContext, place: JobTarget, job: jobs.RunFlush) -> list[CommandRun]:
     """Run the commands in order, in one copy of what the target would become, until one fails."""
-    runs = []
+    checks = []
     with make_scratch_folder() as folder:
         with open_plan(ctx, place, job) as plan:
-            chosen = [commands.get_command(plan.workspace.work_db, ctx.caller, name) for name in job.checks]
+            chosen = [runs.get_command(plan.workspace.work_db, ctx.caller, name) for name in job.checks]
             _approve(ctx, plan, job)
             run_place = _export_result(plan, folder)
         for command in chosen:
-            runs.append(commands.run_command(ctx, place.record, command, run_place))
-            if not runs[-1].ok:
+            checks.append(runs.run_command(ctx, place.record, command, run_place))
+            if not checks[-1].ok:
                 break
-    return runs
+    return checks
 
 
 def _build_result(plan: FlushPlan) -> Tree:

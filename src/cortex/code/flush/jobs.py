@@ -4,7 +4,8 @@ from typing import Annotated, ClassVar, Literal
 
 from msgspec import Meta
 
-from cortex.code.flush.model import CommandRun, CommandRuns, FlushReport, ResolvedFlush, WorkspaceCommands
+from cortex.code.commands.model import CommandRun, CommandRuns, WorkspaceCommands
+from cortex.code.flush.model import FlushReport, ResolvedFlush
 from cortex.code.jobs import R, TreeField, TreeJob, WorkspaceJob
 from cortex.code.locks.jobs import LockToken
 

@@ -12,10 +12,11 @@ from cortex.code.merge.worktree.merge_orders import MergeOrder
 from cortex.code.sessions.flush_marks import FlushMark
 from cortex.code.storage import transaction
 from cortex.code.trees.model import LINK, PathChange
+from cortex.code.trees.paths import is_at_or_below
 from cortex.code.versions.secret_files import is_secret_file
-from cortex.code.vfs.opening import is_at_or_below
 from cortex.code.workspaces.access import find_target
-from cortex.code.writing.files import FileWrite, WriteBatch, write_files
+from cortex.code.writing.batch import FileWrite, WriteBatch
+from cortex.code.writing.files import write_files
 from cortex.db.connect import Tx
 from cortex.errors import Forbidden, MergeFailed, NotFound, TooLarge
 

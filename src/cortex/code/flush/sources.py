@@ -7,9 +7,9 @@ from typing import NamedTuple
 from cortex.code.merge.versions import Three
 from cortex.code.merge.worktree.decisions import MergeDecisions
 from cortex.code.merge.worktree.drafts import DraftTree, read_shareable
-from cortex.code.sessions import flushed, sides
+from cortex.code.model import CodeSession
+from cortex.code.sessions import flush_marks, sides
 from cortex.code.sessions.planning import list_stale_reads
-from cortex.code.sessions.results import CodeSession
 from cortex.code.sessions.selection import select_changes
 from cortex.code.sessions.submodules import find_changed_submodules
 from cortex.code.sessions.tracking import list_untracked
@@ -23,6 +23,7 @@ from cortex.code.workspaces import session_guards
 from cortex.code.workspaces.access import JobTarget
 from cortex.code.workspaces.session_rows import find_by_tree, find_session, list_resolutions
 from cortex.code.workspaces.workspace import Workspace
+from cortex.code.writing.batch import FOLLOW_CAUSE
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Invalid, OutOfScope, VersionConflict
 
@@ -50,7 +51,7 @@ class FlushSource(NamedTuple):
         """The agents that wrote these files since they had these entries: first the one that wrote most of them."""
         pending, written = dict(ancestors), set()
         for version in rows.list_versions(db, self.row.id, ""):
-            if version.path not in pending or version.cause in {session_guards.FOLLOW_CAUSE, "resolve"}:
+            if version.path not in pending or version.cause in {FOLLOW_CAUSE, "resolve"}:
                 continue
             if version.entry == pending[version.path]:
                 del pending[version.path]
@@ -62,7 +63,7 @@ class FlushSource(NamedTuple):
         """Raise VersionConflict if this is a serializable session, and its origin changed a file that it read."""
         if self.session is None or self.session.isolation != "serializable" or str(target.root) != self.origin:
             return
-        base = flushed.advance_base(workspace, self.session, sides.SessionSides(self.base, self.tree, target))
+        base = flush_marks.advance_base(workspace, self.session, sides.SessionSides(self.base, self.tree, target))
         ours = sides.build_side(base, target, sides.list_changes(workspace, base, target))
         if stale := list_stale_reads(workspace, self.session, Three(base, ours, self.content)):
             message = f"the target changed {name_some(stale)}, which {self.name} read"

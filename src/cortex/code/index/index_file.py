@@ -2,13 +2,13 @@
 
 import hashlib
 import importlib.util
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager, suppress
 from functools import cache
 from pathlib import Path
 
 import apsw
 
-from cortex.code.index.vector_rescue import keep_vectors
 from cortex.code.storage import BUSY_TIMEOUT_MS, hold_lock, identify_file, transaction
 from cortex.db.connect import create_file, enable_wal, integer
 from cortex.errors import Corrupt
@@ -95,7 +95,7 @@ class IndexFile:
             self._connect()
             self._identity = identify_file(self.path)
             if self._read_generation() is None:
-                with keep_vectors(lambda: self.db, _hash_files(_TEXT_FILES)):
+                with _keep_vectors(lambda: self.db, _hash_files(_TEXT_FILES)):
                     self._create_tables()
             self.db.execute(_PRAGMAS).fetchall()
             self.generation = integer(self.db, "SELECT generation FROM state")
@@ -143,3 +143,24 @@ def _hash_files(patterns: tuple[str, ...]) -> str:
         for file in sorted(_PACKAGE.glob(pattern)):
             digest.update(file.read_bytes())
     return digest.hexdigest()
+
+
+@contextmanager
+def _keep_vectors(get_index: Callable[[], apsw.Connection], text_version: str) -> Iterator[None]:
+    """Restore the vectors after the block has emptied the index, if their texts were made by `text_version`.
+
+    Embedding them again would take far longer than parsing does.
+    """
+    with closing(apsw.Connection("")) as spare:  # a temporary file that SQLite deletes
+        spare.execute("CREATE TABLE text_vector (key INTEGER NOT NULL, model TEXT NOT NULL, vector BLOB NOT NULL)")
+        with suppress(apsw.Error, UnicodeDecodeError):  # a new or damaged index has nothing to keep
+            if get_index().execute("SELECT text_version FROM state").get == text_version:
+                _copy_vectors(get_index(), spare)
+        yield
+        _copy_vectors(spare, get_index())
+
+
+def _copy_vectors(source: apsw.Connection, target: apsw.Connection) -> None:
+    with transaction(target):
+        rows = source.execute("SELECT key, model, vector FROM text_vector")
+        target.executemany("INSERT OR IGNORE INTO text_vector (key, model, vector) VALUES (?, ?, ?)", rows)

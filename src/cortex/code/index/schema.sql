@@ -61,7 +61,7 @@ CREATE TABLE entry (
     PRIMARY KEY (tree, path)
 ) STRICT, WITHOUT ROWID;
 
--- See rankings.py.
+-- See answers/overview.py.
 CREATE TABLE ranking (
     id          INTEGER PRIMARY KEY,
     revision    TEXT NOT NULL UNIQUE,

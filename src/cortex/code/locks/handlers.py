@@ -13,7 +13,7 @@ from cortex.code.context import JobContext
 from cortex.code.locks import leases
 from cortex.code.locks.jobs import TTL_SECONDS_MAX, ListLocks, LockList, ReleasedLocks, ReleaseLock, TakeLock, TakenLock
 from cortex.code.locks.leases import Lease, LockHolder, LockTarget
-from cortex.code.sessions.results import CodeSession
+from cortex.code.model import CodeSession
 from cortex.code.storage import transaction
 from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import Tree

@@ -1,18 +1,47 @@
 """The leases of a workspace in its work file, and which of them exclude each other."""
 
 import math
+import time
 from collections.abc import Iterable
+from functools import cache
+from pathlib import Path
 from typing import Any, NamedTuple
 
 from cortex.base import times
-from cortex.code.locks import clock
-from cortex.code.locks.clock import ClockReading
 from cortex.code.locks.jobs import TTL_SECONDS_DEFAULT, HeldLock, LockMode, TakeLock
 from cortex.code.storage import transaction
 from cortex.db.connect import Tx, integer
 from cortex.errors import LockConflict, TooLarge
 
 LEASES_MAX = 5_000
+
+
+class ClockReading(NamedTuple):
+    """The seconds since the machine started and since the epoch. `boot` names that start, where the system does."""
+
+    boot: str
+    uptime: float
+    wall_time: float
+
+    def seconds_since(self, earlier: "ClockReading") -> float:
+        """The wall clock counts only across a restart, and then for no less than the uptime."""
+        if self.boot == earlier.boot and self.uptime >= earlier.uptime:
+            return self.uptime - earlier.uptime
+        return max(self.uptime, self.wall_time - earlier.wall_time)
+
+
+def read_clock() -> ClockReading:
+    """Now. Unlike `time.monotonic` on Linux and macOS, these clocks go on while the machine sleeps."""
+    clock = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
+    return ClockReading(_read_boot_id(), time.monotonic() if clock is None else time.clock_gettime(clock), time.time())
+
+
+@cache
+def _read_boot_id() -> str:
+    try:
+        return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
+    except OSError:
+        return ""
 
 
 class LockTarget(NamedTuple):
@@ -143,7 +172,7 @@ def release_tree(tx: Tx, tree_id: str) -> None:
 
 def _read_leases(db: Tx) -> list[Lease]:
     found = db.execute("SELECT * FROM lease ORDER BY token").fetchall()
-    now = clock.read_clock()  # after the rows: one from the future would look like one from before a restart
+    now = read_clock()  # after the rows: one from the future would look like one from before a restart
     return [_make_lease(row, now) for row in found]
 
 
@@ -155,10 +184,10 @@ def _make_lease(row: tuple[Any, ...], now: ClockReading) -> Lease:
 
 def _save_lease(tx: Tx, lease: Lease) -> None:
     row = (lease.token, *lease.target, lease.mode, *lease.holder, lease.tree_name, lease.reason, lease.ttl_seconds)
-    tx.execute("INSERT OR REPLACE INTO lease VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", (*row, *clock.read_clock()))
+    tx.execute("INSERT OR REPLACE INTO lease VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", (*row, *read_clock()))
 
 
 def _make_token(tx: Tx) -> int:
     """The counter keeps tokens rising if the clock goes back, and the clock does if a backup is restored."""
     last = integer(tx, "SELECT coalesce(max(seq), 0) FROM sqlite_sequence WHERE name = 'lease'")
-    return max(last + 1, int(clock.read_clock().wall_time * 1000))
+    return max(last + 1, int(read_clock().wall_time * 1000))

@@ -1,15 +1,12 @@
 """Warnings of changes that merge but may not fit. Calls are recognised by name, within the one file."""
 
-import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import accumulate, islice, product
 
-from tree_sitter import Node
-
 from cortex.code.merge.deadline import check_deadline
 from cortex.code.merge.diff import find_edits, split_lines
-from cortex.code.merge.gates.references import find_identifiers, is_binding
+from cortex.code.merge.gates.references import find_calls
 from cortex.code.merge.results import MergeWarning, Side
 from cortex.code.merge.tokens import measure_indentation
 from cortex.code.merge.tree.kinds import LANGUAGES_WITHOUT_BINDINGS
@@ -18,22 +15,6 @@ from cortex.code.merge.units import UnitFinder
 from cortex.code.merge.versions import Three
 
 _WARNINGS_MAX = 20
-_CONSTRUCTORS = ("__init__", "__new__", "__post_init__", "constructor", "initialize", "__construct")
-_ARGUMENTS = re.compile(rb"\s*\(")
-# Python's special methods, with the token that calls each and the kinds of node in which it does.
-_OPERATORS = {
-    f"__{method}__": (token.encode(), kinds)
-    for kinds, tokens in {
-        ("comparison_operator", "not in"): "contains:in eq:== ne:!= lt:< le:<= gt:> ge:>=",
-        ("binary_operator",): "add:+ sub:- mul:* truediv:/ floordiv:// mod:% pow:** matmul:@ and:& or:| xor:^",
-        ("augmented_assignment",): "iadd:+= isub:-= imul:*= ior:|=",
-        ("subscript",): "getitem:[ setitem:[ delitem:[",
-        ("for_statement", "for_in_clause"): "iter:for",
-        ("with_statement",): "enter:with exit:with aenter:with aexit:with",
-        ("call",): "len:len str:str repr:repr hash:hash bool:bool next:next",
-    }.items()
-    for method, token in (pair.split(":") for pair in tokens.split())
-}
 
 
 @dataclass(frozen=True)
@@ -120,23 +101,3 @@ def _list_tokens(function: MergeNode) -> Iterator[bytes]:
         if not node.is_comment and not (node.kind == "expression_statement" and node.find_child("string")):
             pending += node.children
             yield node.kind.encode() if node.children else node.text
-
-
-def find_calls(root: MergeNode, unit: str) -> Iterator[Node]:
-    *owners, name = re.split(r"\.|::", unit)
-    if name in _OPERATORS:
-        yield from _find_operators(root, *_OPERATORS[name])
-        return
-    for node in find_identifiers(root, (owners[-1] if owners and name in _CONSTRUCTORS else name).encode()):
-        before = root.source[max(node.start_byte - 5, 0) : node.start_byte]
-        has_arguments = _ARGUMENTS.match(root.source, node.end_byte) or root.language == "ruby"
-        if before.endswith((b"self.", b"this.")) or (has_arguments and (before.endswith(b".") or not is_binding(node))):
-            yield node
-
-
-def _find_operators(root: MergeNode, token: bytes, parent_kinds: tuple[str, ...]) -> Iterator[Node]:
-    for match in re.finditer(re.escape(token), root.source):
-        check_deadline()
-        node = root.raw.descendant_for_byte_range(*match.span())
-        if node and node.byte_range == match.span() and node.parent and node.parent.type in parent_kinds:
-            yield node

@@ -13,6 +13,7 @@ from cortex.code.answers.results import EditNotes
 from cortex.code.answers.steps import UnitStep
 from cortex.code.answers.testing import is_test_code
 from cortex.code.answers.text import escape_closing_tags, format_name, join_some
+from cortex.code.locks.leases import LockHolder, LockTarget, list_leases
 from cortex.code.sessions.collisions import CHANGE_VERBS, CollisionSearch, quote_name
 from cortex.code.sessions.peers import list_peers
 from cortex.code.trees.model import FileEntry
@@ -29,6 +30,7 @@ _PLACES_MAX = 3
 
 # The last described version of each file, so that a shell command does not bring up earlier edits again.
 _described: WeakKeyDictionary[Tree, dict[str, FileEntry | None]] = WeakKeyDictionary()
+_LOCK_WARNINGS_MAX = 3
 
 
 def describe_edit(inquiry: Inquiry, question: DescribeEdit) -> EditNotes:
@@ -122,3 +124,17 @@ def _join_clauses(clauses: Sequence[str]) -> str:
     clauses = list(dict.fromkeys(clauses))  # overloads give the same clause
     more = len(clauses) - _CLAUSES_MAX
     return "; ".join(clauses[:_CLAUSES_MAX]) + (f"; and {more:,} more such changes." if more > 0 else ".")
+
+
+def describe_locks(inquiry: Inquiry, agent: str, names: Sequence[str]) -> list[str]:
+    """A line for each of the first few locks in or above the edited files; without any, those that changed last."""
+    tree = inquiry.view.tree
+    edited = [] if names else [LockTarget(path) for path in list(tree.previous)[-_RECENT_FILES_MAX:]]
+    for name in names:
+        with suppress(Invalid):  # agents also edit files outside the tree
+            edited.append(LockTarget(tree.locate(name, inquiry.folder)))
+    others = (lease for lease in list_leases(inquiry.workspace.work_db) if lease.holder != LockHolder(agent, tree.id))
+    found = [lease for lease in others if any(map(lease.target.overlaps, edited))]
+    lines = [f"Locked: {lease.show().describe()}." for lease in found[:_LOCK_WARNINGS_MAX]]
+    more = len(found) - len(lines)
+    return [*lines, f"`cortex lock list` shows {more:,} more there."] if more else lines

@@ -2,7 +2,8 @@
 
 import time
 import typing
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Any
 
 from msgspec.structs import replace
@@ -12,13 +13,14 @@ from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.questions import CodeQuestion, DescribeEdit, ShowCode
 from cortex.code.answers.results import CodeAnswer
 from cortex.code.context import JobContext
-from cortex.code.locks.edit_warnings import describe_locks
+from cortex.code.jobs import TreeJob
 from cortex.code.queries import edit_notes
 from cortex.code.sessions.following import follow_target
+from cortex.code.versions import recording
 from cortex.code.versions.secret_files import is_secret_file
-from cortex.code.vfs.authors import record_author
+from cortex.code.vfs.opening import open_versions
 from cortex.code.workspaces.access import OpenedTree, ask_tree
-from cortex.errors import Forbidden
+from cortex.errors import Forbidden, Invalid
 
 
 def make_handler(answer: Callable[[Inquiry, Any], CodeAnswer]) -> Callable[[JobContext, Any], CodeAnswer]:
@@ -57,13 +59,25 @@ def show_code(ctx: JobContext, job: ShowCode) -> CodeAnswer:
 
 def describe_edit(ctx: JobContext, job: DescribeEdit) -> CodeAnswer:
     """What a hook asks after an edit. The author is recorded first, since indexing may take long."""
-    record_author(ctx, job, job.paths)
+    _record_author(ctx, job, job.paths)
 
     def answer(inquiry: Inquiry, question: DescribeEdit) -> CodeAnswer:
         notes = edit_notes.describe_edit(inquiry, question)
-        return replace(notes, lines=[*describe_locks(inquiry, ctx.caller.actor, question.paths), *notes.lines])
+        locks = edit_notes.describe_locks(inquiry, ctx.caller.actor, question.paths)
+        return replace(notes, lines=[*locks, *notes.lines])
 
     return make_handler(answer)(ctx, job)
+
+
+def _record_author(ctx: JobContext, job: TreeJob[Any], edited: Sequence[str]) -> None:
+    """Keep what the caller's tool changed, as the caller's work. No paths stand for a shell command."""
+    with open_versions(ctx, job) as opened:
+        paths = []
+        for name in edited:
+            with suppress(Invalid):  # agents also edit files outside the tree
+                paths.append(opened.locate(name, follow=True))
+        if opened.row and (paths or not edited):
+            recording.claim_changes(opened.store, opened.row, paths, ctx.caller.actor)
 
 
 HANDLERS = (

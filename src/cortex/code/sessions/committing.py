@@ -11,19 +11,20 @@ from cortex.base import times
 from cortex.code.commands import runs, scratch
 from cortex.code.context import JobContext
 from cortex.code.merge.worktree.decisions import MergeDecisions
-from cortex.code.merge.worktree.model import ConflictResolution
-from cortex.code.sessions import ending, flushed, following, opening, owners, planning, reports, scripts, sides
+from cortex.code.model import CodeSession, ConflictResolution, SessionMergeRecord
+from cortex.code.sessions import ending, flush_marks, following, opening, owners, planning, reports, scripts, sides
 from cortex.code.sessions.jobs import MergeJob, MergeSession
 from cortex.code.sessions.local_files import fill_scratch_folder, find_local_files
 from cortex.code.sessions.planning import MergePlan
-from cortex.code.sessions.results import CodeSession, MergeCheck, SessionCollision, SessionMerge, SessionMergeRecord
+from cortex.code.sessions.results import MergeCheck, SessionCollision, SessionMerge
 from cortex.code.sessions.tracking import track_ignored
 from cortex.code.trees.disk_tree import ChangedMeanwhile, DiskTree
 from cortex.code.trees.model import name_some
 from cortex.code.workspaces import session_guards, session_rows
 from cortex.code.workspaces.workspace import Workspace
+from cortex.code.writing.batch import WriteBatch
 from cortex.code.writing.fencing import check_locks
-from cortex.code.writing.files import WriteBatch, write_files
+from cortex.code.writing.files import write_files
 from cortex.db.connect import Tx
 from cortex.errors import LockConflict, SyncConflict, Unavailable, VersionConflict
 
@@ -179,7 +180,7 @@ def _record_merge(ctx: JobContext, workspace: Workspace, plan: MergePlan, job: M
         ending.end_session(workspace, session, plan.trees, "merged")
         return
     session_rows.clear_merge_state(tx, session)
-    flushed.clear_marks(workspace, session, plan.trees)
+    flush_marks.clear_marks(workspace, session, plan.trees)
     session_rows.update_session(tx, session, state="active")
     if sides.name_target(workspace, plan.target) == session.target:  # otherwise its own target still lacks the work
         sides.save_snapshot(workspace, session, "base", plan.offered)

@@ -10,11 +10,11 @@ from cortex.base.system.folder_users import find_folder_user
 from cortex.code.context import JobContext
 from cortex.code.jobs import JobCaller
 from cortex.code.locks import leases
-from cortex.code.model import WorkspaceRecord
+from cortex.code.model import CodeSession, WorkspaceRecord
 from cortex.code.sessions import folders, opening, owners, sides
 from cortex.code.sessions.jobs import AbandonSession, CleanSessions
 from cortex.code.sessions.relinking import relink_worktree
-from cortex.code.sessions.results import CodeSession, SessionCleanup, SessionDetails
+from cortex.code.sessions.results import SessionCleanup, SessionDetails
 from cortex.code.sessions.scripts import run_folder_script
 from cortex.code.storage import transaction
 from cortex.code.trees.disk_tree import DiskTree

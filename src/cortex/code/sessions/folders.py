@@ -10,8 +10,8 @@ from pathlib import Path
 
 from cortex.code.commands import scratch
 from cortex.code.commands.environments import is_environment, list_hand_edits
+from cortex.code.model import CodeSession
 from cortex.code.sessions import sides
-from cortex.code.sessions.results import CodeSession
 from cortex.code.sessions.unfinished import find_unfinished_command, list_unmerged
 from cortex.code.trees import paths
 from cortex.code.trees.disk_tree import DiskTree

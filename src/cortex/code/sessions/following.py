@@ -14,14 +14,15 @@ from cortex.code.merge.worktree.drafts import read_available, read_shareable
 from cortex.code.merge.worktree.file_merger import FileMerger
 from cortex.code.merge.worktree.references import check_merged_tree
 from cortex.code.merge.worktree.trees import MergedTree, TrackedFile, merge_trees
-from cortex.code.sessions import flushed, planning, sides
-from cortex.code.sessions.results import CodeSession
+from cortex.code.model import CodeSession
+from cortex.code.sessions import flush_marks, planning, sides
 from cortex.code.sessions.tracking import is_tracked
 from cortex.code.trees.model import compare_files, name_some
 from cortex.code.trees.tree import Tree
-from cortex.code.workspaces import session_guards, session_rows
+from cortex.code.workspaces import session_rows
 from cortex.code.workspaces.workspace import Workspace
-from cortex.code.writing.files import WriteBatch, write_files
+from cortex.code.writing.batch import FOLLOW_CAUSE, WriteBatch
+from cortex.code.writing.files import write_files
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
 
@@ -55,7 +56,7 @@ def update_following_folders(ctx: JobContext, workspace: Workspace, target: str)
 def update_from_target(ctx: JobContext, workspace: Workspace, session: CodeSession) -> list[str]:
     """Write what merges cleanly into the session, and move its base along for exactly those files."""
     opened = sides.open_sides(workspace, session)
-    base, tree = flushed.advance_base(workspace, session, opened), opened.tree
+    base, tree = flush_marks.advance_base(workspace, session, opened), opened.tree
     sides.require_current(session, tree, "update")
     target, changes = planning.require_target(session, opened.target), sides.list_changes(workspace, base, tree)
     ours = sides.build_side(base, target, sides.list_changes(workspace, base, target))
@@ -75,13 +76,13 @@ def update_from_target(ctx: JobContext, workspace: Workspace, session: CodeSessi
 
     def record(tx: Tx) -> None:
         sides.save_snapshot(workspace, session, "base", ours)
-        flushed.clear_marks(workspace, session, opened)
+        flush_marks.clear_marks(workspace, session, opened)
         read = session_rows.list_reads(tx, session).keys() & {change.path for change in incoming}
         session_rows.save_reads(tx, session, read, outdated=True)
 
     if ours.revision != base.revision:
         writes = planning.list_writes(merged.tree, incoming)
-        batch = WriteBatch(writes, ctx.caller.actor, session_guards.FOLLOW_CAUSE, tree.revision, record=record)
+        batch = WriteBatch(writes, ctx.caller.actor, FOLLOW_CAUSE, tree.revision, record=record)
         write_files(workspace, tree, batch)
     waiting = sorted(path for path in held if base.files.get(path) != target.files.get(path))
     return [f"Updated {counted(len(incoming), 'file')}."] + [f"Not updated: {name_some(waiting)}."] * bool(waiting)

@@ -7,7 +7,7 @@ from msgspec.structs import asdict, replace
 
 from cortex.base import times
 from cortex.code.context import JobContext
-from cortex.code.merge.worktree.model import ConflictResolution
+from cortex.code.model import CodeSession, ConflictResolution
 from cortex.code.sessions import committing, ending, following, jobs, opening, reports, results, sides, starting
 from cortex.code.sessions.local_files import warn_of_links
 from cortex.code.sessions.selection import is_copy_of_target
@@ -113,7 +113,7 @@ def resolve_conflict(ctx: JobContext, job: jobs.ResolveConflict) -> results.Sess
 
 
 def _describe_status(
-    ctx: JobContext, workspace: Workspace, session: results.CodeSession | None, root: Path | None, limit: int
+    ctx: JobContext, workspace: Workspace, session: CodeSession | None, root: Path | None, limit: int
 ) -> results.SessionChanges:
     trees = base, tree, _ = sides.open_sides(workspace, session) if session else _open_worktree(workspace, root)
     files = reports.describe_files(base, tree, _list_own_changes(workspace, trees))
@@ -147,7 +147,7 @@ def _list_own_changes(workspace: Workspace, trees: sides.SessionSides) -> list[P
 
 
 def _make_changes(
-    workspace: Workspace, session: results.CodeSession | None, files: list[results.SessionFile], total: int
+    workspace: Workspace, session: CodeSession | None, files: list[results.SessionFile], total: int
 ) -> results.SessionChanges:
     record = workspace.record
     return results.SessionChanges(

@@ -6,7 +6,7 @@ from msgspec import Meta, Struct
 
 from cortex.code.jobs import TreeJob, WorkspaceJob
 from cortex.code.locks.jobs import LockToken
-from cortex.code.merge.worktree.model import MergeStrategy, ResolutionChoice
+from cortex.code.model import Isolation, MergeStrategy, ResolutionChoice
 from cortex.code.sessions import results
 from cortex.errors import Invalid
 
@@ -65,7 +65,7 @@ class StartSession(TreeJob[results.SessionDetails], frozen=True, kw_only=True):
     folder: Annotated[_Line, Meta(description="Where to make its worktree.")] | None = None
     into: _Into | None = None
     isolation: Annotated[
-        results.Isolation,
+        Isolation,
         Meta(description="read_committed follows the target; serializable checks at the merge what was read."),
     ] = "snapshot"
     write: Annotated[_Globs, Meta(description="Globs that it may change; all unless given.")] = []

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cortex.code.commands import environments
-from cortex.code.sessions.results import CodeSession
+from cortex.code.model import CodeSession
 from cortex.code.trees.git import Git
 from cortex.code.trees.git_layout import find_git_folders, real_path
 from cortex.code.trees.model import name_some

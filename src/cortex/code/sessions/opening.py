@@ -6,10 +6,10 @@ from pathlib import Path
 from typing import Any
 
 from cortex.code.context import JobContext
-from cortex.code.model import WorkspaceRecord
+from cortex.code.model import CodeSession, WorkspaceRecord
 from cortex.code.sessions import sides
 from cortex.code.sessions.jobs import SessionJob
-from cortex.code.sessions.results import CodeSession, SessionDetails
+from cortex.code.sessions.results import SessionDetails
 from cortex.code.storage import hold_lock
 from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import Tree

@@ -1,7 +1,7 @@
 """Who may end a session or drop a named tree. The API key decides, since a caller can choose any agent name."""
 
 from cortex.code.jobs import JobCaller
-from cortex.code.sessions.results import CodeSession
+from cortex.code.model import CodeSession
 from cortex.code.versions.model import StoredTree
 from cortex.code.workspaces import session_rows
 from cortex.db.connect import Tx

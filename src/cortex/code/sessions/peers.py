@@ -8,8 +8,8 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from cortex.code.answers.changes import UnitChange, compare_units
+from cortex.code.model import CodeSession
 from cortex.code.sessions import sides
-from cortex.code.sessions.results import CodeSession
 from cortex.code.trees.model import PathChange, compare_files
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces import session_rows

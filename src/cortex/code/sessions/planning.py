@@ -13,8 +13,8 @@ from cortex.code.merge.worktree.file_merger import FileMerger
 from cortex.code.merge.worktree.references import check_merged_tree
 from cortex.code.merge.worktree.renames import find_renames
 from cortex.code.merge.worktree.trees import merge_trees, overwrite_tree
-from cortex.code.sessions import flushed, sides
-from cortex.code.sessions.results import CodeSession
+from cortex.code.model import CodeSession
+from cortex.code.sessions import flush_marks, sides
 from cortex.code.sessions.selection import SelectedChanges, select_changes
 from cortex.code.sessions.submodules import find_changed_submodules
 from cortex.code.sessions.tracking import list_untracked
@@ -23,7 +23,7 @@ from cortex.code.trees.model import PathChange, compare_files
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces import session_guards, session_rows
 from cortex.code.workspaces.workspace import Workspace
-from cortex.code.writing.files import FileWrite
+from cortex.code.writing.batch import FileWrite
 from cortex.errors import Conflict, Invalid, NotFound
 
 
@@ -48,7 +48,7 @@ def plan_merge(
 ) -> MergePlan:
     """The merge of a session into its target, or into another tree."""
     opened = sides.open_sides(workspace, session, into)
-    base, tree = flushed.advance_base(workspace, session, opened), opened.tree
+    base, tree = flush_marks.advance_base(workspace, session, opened), opened.tree
     target = into or require_target(session, opened.target)
     if target is tree:
         raise Invalid("a session cannot be merged into itself", "name another tree")

@@ -3,7 +3,7 @@
 from typing import NamedTuple
 
 from cortex.base import times
-from cortex.code.sessions.results import CodeSession
+from cortex.code.model import CodeSession
 from cortex.code.trees import git_layout
 from cortex.code.trees.git import Git, GitHead
 from cortex.code.trees.model import PathChange, compare_files

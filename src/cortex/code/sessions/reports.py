@@ -14,11 +14,11 @@ from cortex.code.sessions import peers, sides
 from cortex.code.sessions.collisions import CollisionSearch, UnitCollision, quote_name
 from cortex.code.sessions.planning import MergePlan
 from cortex.code.sessions.results import SessionCollision, SessionFile, SessionMerge
+from cortex.code.trees.blobs import decode_text
 from cortex.code.trees.model import PathChange
+from cortex.code.trees.paths import is_at_or_below
 from cortex.code.trees.tree import Tree
-from cortex.code.vfs.differences import DIFF_CHARACTERS_MAX, PatchSide, format_patch
-from cortex.code.vfs.opening import is_at_or_below
-from cortex.code.vfs.reading import decode_text
+from cortex.code.versions.patches import DIFF_CHARACTERS_MAX, PatchSide, format_patch
 from cortex.code.workspaces.access import OpenedTree
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import NotFound

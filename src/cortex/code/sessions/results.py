@@ -5,50 +5,16 @@ from typing import Literal, TypeAlias
 from msgspec import Struct
 
 from cortex.code.answers.results import ChangedUnit
-from cortex.code.merge.worktree.model import ConflictResolution, MergeStrategy, TreeConflict
+from cortex.code.merge.worktree.model import TreeConflict
+from cortex.code.model import (
+    CodeSession,
+    ConflictResolution,
+    MergeStrategy,
+    SessionMergeRecord,
+)
 
-SessionKind: TypeAlias = Literal["virtual", "folder", "adopted"]
-SessionState: TypeAlias = Literal["active", "merging", "merged", "abandoned", "expired"]
-Isolation: TypeAlias = Literal["snapshot", "read_committed", "serializable"]
 # In the order of their urgency. `calls`: our unit calls theirs. `called_by`: theirs uses ours.
 CollisionRelation: TypeAlias = Literal["same_unit", "calls", "called_by", "same_file"]
-
-
-class CodeSession(Struct, frozen=True, kw_only=True):
-    """A session. `target` is the tree that it merges into: a folder, a virtual tree, or "." for the main checkout."""
-
-    id: int
-    name: str
-    agent: str
-    purpose: str
-    kind: SessionKind
-    state: SessionState
-    isolation: Isolation
-    write: list[str]
-    read: list[str]
-    target: str
-    target_branch: str | None
-    folder: str | None = None
-    branch: str | None = None
-    ttl_seconds: int
-    started_at: str
-    expires_at: str
-    ended_at: str | None = None
-
-
-class SessionMergeRecord(Struct, frozen=True, kw_only=True):
-    """A merge that took place. `overwritten` names the files in which `force` replaced changes of the target."""
-
-    at: str
-    author: str
-    strategy: MergeStrategy
-    target: str
-    revision_before: str
-    revision_after: str
-    files: int
-    checked_by: str | None = None
-    decisions: list[ConflictResolution] = []
-    overwritten: list[str] = []
 
 
 class SessionDetails(Struct, frozen=True, kw_only=True):

@@ -6,8 +6,7 @@ from typing import Literal
 from cortex.base.quoting import quote
 from cortex.code.commands import runs
 from cortex.code.context import JobContext
-from cortex.code.model import WorkspaceRecord
-from cortex.code.sessions.results import CodeSession
+from cortex.code.model import CodeSession, WorkspaceRecord
 from cortex.code.workspaces.access import use_workspace
 from cortex.errors import Forbidden, NotFound, Unavailable
 

@@ -12,9 +12,9 @@ from cortex.code.merge.deadline import limit_time
 from cortex.code.merge.diff import merge_lines
 from cortex.code.merge.versions import Three
 from cortex.code.merge.worktree.drafts import DraftTree, read_available
+from cortex.code.model import CodeSession
 from cortex.code.sessions.relinking import relink_worktree
 from cortex.code.sessions.removed_folders import LastFiles, rebuild_last_files
-from cortex.code.sessions.results import CodeSession
 from cortex.code.storage import transaction
 from cortex.code.trees.git import Git, GitHead
 from cortex.code.trees.git_layout import find_git_folders

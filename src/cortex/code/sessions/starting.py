@@ -11,10 +11,11 @@ from msgspec.structs import replace
 
 from cortex.base import times
 from cortex.code.context import JobContext
+from cortex.code.model import CodeSession
 from cortex.code.sessions import folders, opening, owners, sides
 from cortex.code.sessions.jobs import StartSession
 from cortex.code.sessions.local_files import bring_local_files, find_local_files
-from cortex.code.sessions.results import CodeSession, SessionDetails
+from cortex.code.sessions.results import SessionDetails
 from cortex.code.sessions.scripts import run_folder_script
 from cortex.code.storage import transaction, unsynced_transaction
 from cortex.code.trees.disk_tree import DiskTree

@@ -5,6 +5,7 @@ import hashlib
 import os
 import stat
 import time
+from contextlib import suppress
 from pathlib import Path
 from typing import BinaryIO
 
@@ -114,3 +115,10 @@ def _open_handle(path: str) -> tuple[int, int]:
         os.close(handle)
         raise OSError(errno.EINVAL, "not a regular file", path)
     return handle, status.st_size
+
+
+def decode_text(content: bytes) -> str | None:
+    """The text of UTF-8 content without NUL; None for anything else."""
+    with suppress(UnicodeDecodeError):
+        return None if b"\0" in content else content.decode()
+    return None

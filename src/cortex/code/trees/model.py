@@ -95,3 +95,12 @@ def compare_files(old: Mapping[str, FileEntry], new: Mapping[str, FileEntry]) ->
     paths = [path for path, entry in new.items() if old.get(path) != entry]
     paths += old.keys() - new.keys()
     return [PathChange(path, old.get(path), new.get(path)) for path in sorted(paths)]
+
+
+class Worktree(Struct, frozen=True):
+    """A folder on disk that belongs to a workspace."""
+
+    id: str
+    name: str
+    root: str
+    branch: str | None = None

@@ -7,12 +7,12 @@ from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
-from cortex.code.model import Worktree
 from cortex.code.trees import git_layout, paths
 from cortex.code.trees.blobs import stamp_file
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.git import Git, GitHead
 from cortex.code.trees.git_layout import MAIN_TREE_ID, GitFolders, find_git_folders
+from cortex.code.trees.model import Worktree
 from cortex.code.trees.tree import ReadBlob, Tree
 from cortex.code.trees.walker import FolderWalker
 from cortex.errors import Invalid, NotFound, Unavailable

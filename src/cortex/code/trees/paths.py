@@ -29,6 +29,11 @@ def is_below(path: str, folders: Container[str]) -> bool:
     return any(folder in folders for folder in ancestors(path))
 
 
+def is_at_or_below(path: str, top: str) -> bool:
+    """Whether a path is `top` or lies in that folder."""
+    return top in {"", path} or path.startswith(f"{top}/")
+
+
 def printable(path: str) -> str:
     """The path with bytes that are not UTF-8 written as escapes. Valid paths are returned unchanged."""
     return path if path.isascii() else os.fsencode(path).decode("utf-8", "backslashreplace")

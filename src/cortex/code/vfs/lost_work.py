@@ -8,10 +8,11 @@ from typing import NamedTuple
 
 from cortex.base import times
 from cortex.code.trees.model import FileEntry
+from cortex.code.trees.paths import is_at_or_below
 from cortex.code.versions import rows
 from cortex.code.versions.model import FileVersion
 from cortex.code.vfs.checkouts import CheckoutHistory
-from cortex.code.vfs.opening import VersionedTree, is_at_or_below
+from cortex.code.vfs.opening import VersionedTree
 from cortex.errors import Unavailable
 
 # Losses this close to a folder's last one count as one act, such as `git reset --hard; git clean -fd`.

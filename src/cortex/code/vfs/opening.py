@@ -1,11 +1,11 @@
 """From a job to the files and versions of its tree. Nothing here waits for an index."""
 
 import os
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from functools import cached_property
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -16,6 +16,7 @@ from cortex.code.sessions.following import follow_target
 from cortex.code.trees import paths
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.model import TreeInfo
+from cortex.code.trees.paths import is_at_or_below
 from cortex.code.trees.tree import Tree
 from cortex.code.versions import recording, rows
 from cortex.code.versions.model import OMISSION_TEXTS, FileVersion
@@ -26,10 +27,6 @@ from cortex.code.workspaces import access, registry
 from cortex.code.workspaces.session_guards import guard_read
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Forbidden, Forgotten, Invalid, NotFound, TooLarge
-
-# Is given the paths whose content is about to be read, and refuses by raising.
-ReadGuard: TypeAlias = Callable[[Workspace, Tree, Sequence[str]], None]
-READ_GUARDS: tuple[ReadGuard, ...] = (guard_read,)
 
 # The causes of versions that were read from disk, not written through Cortex.
 _OBSERVED_CAUSES = {"found", "seen", "hook", "shell"}
@@ -128,9 +125,8 @@ class VersionedTree:
         return found[path]
 
     def check_reads(self, names: Sequence[str]) -> None:
-        """Run the guards for paths that are about to be read."""
-        for guard in READ_GUARDS:
-            guard(self.workspace, self.tree, names)
+        """Check that the tree's session may read the paths, and record the reads."""
+        guard_read(self.workspace, self.tree, names)
 
     def check_secret(self, path: str, content: bytes = b"") -> None:
         """Refuse a secrets file to a caller over the network, unless it may read any folder of this machine."""
@@ -189,11 +185,6 @@ class VersionedTree:
         if row:
             state.update((each.path, each) for each in rows.list_latest(self.store.db, row.id, path, at))
         return [state[name] for name in sorted(state)]
-
-
-def is_at_or_below(path: str, top: str) -> bool:
-    """Whether a path is `top` or lies in that folder."""
-    return top in {"", path} or path.startswith(f"{top}/")
 
 
 def rebase_path(path: str, old_top: str, new_top: str) -> str:

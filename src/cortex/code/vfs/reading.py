@@ -12,6 +12,7 @@ from cortex.code import work_file
 from cortex.code.context import JobContext
 from cortex.code.syntax.detection import detect_language
 from cortex.code.trees import blobs, paths
+from cortex.code.trees.blobs import decode_text
 from cortex.code.trees.model import LINK
 from cortex.code.versions import rows
 from cortex.code.versions.model import FileVersion, StoredTree
@@ -52,13 +53,6 @@ def read_file(ctx: JobContext, job: jobs.ReadFile) -> results.FileContent:
             offset=start,
             next_offset=end if end < size else None,
         )
-
-
-def decode_text(content: bytes) -> str | None:
-    """The text of UTF-8 content without NUL; None for anything else."""
-    with suppress(UnicodeDecodeError):
-        return None if b"\0" in content else content.decode()
-    return None
 
 
 def list_files(ctx: JobContext, job: jobs.ListFiles) -> results.FolderItems:

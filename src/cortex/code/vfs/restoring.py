@@ -13,7 +13,8 @@ from cortex.code.versions.moments import parse_moment
 from cortex.code.vfs import editing, jobs, lost_work, reading, results
 from cortex.code.vfs.opening import VersionedTree, open_versions, rebase_path
 from cortex.code.workspaces import access
-from cortex.code.writing.files import FileWrite, write_new_folder
+from cortex.code.writing.batch import FileWrite
+from cortex.code.writing.files import write_new_folder
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, TooLarge
 
 LISTED_VERSIONS_MAX = 20

@@ -178,3 +178,13 @@ def _suggest_name(root: Path) -> str:
 
 def _number(name: str) -> Iterator[str]:
     return chain([name], (f"{name}-{number}" for number in count(2)))
+
+
+def rename_project(folder: Path, old: str, new: str) -> None:
+    """Give the workspaces of the project `old` to `new`. The name decides which API keys see them."""
+    with change_registry(folder):
+        for record in list_workspaces(folder).workspaces:
+            if record.project == old:
+                path = folder / record.id / work_file.WORK_FILE_NAME
+                with closing(work_file.open_work_file(path)) as db, work_file.translate_errors(path):
+                    work_file.write_record(db, replace(record, project=new))

@@ -3,22 +3,15 @@
 import re
 from collections.abc import Sequence
 from functools import lru_cache
-from typing import TYPE_CHECKING
 
 from pathspec import GitIgnoreSpec
 
-from cortex.code.sessions.results import CodeSession
+from cortex.code.model import CodeSession
 from cortex.code.storage import transaction
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces import session_rows
 from cortex.code.workspaces.workspace import Workspace
-from cortex.errors import Conflict, Invalid, OutOfScope, SessionExpired, VersionConflict
-
-if TYPE_CHECKING:  # that module lists the guard below
-    from cortex.code.writing.files import WriteBatch
-
-# The cause of the versions by which a session takes in its target's changes. Globs and locks do not apply to them.
-FOLLOW_CAUSE = "follow"
+from cortex.errors import Conflict, Invalid, OutOfScope, SessionExpired
 
 # Globs become regular expressions, whose time grows with this power of a path's length.
 _WILDCARDS_MAX = 5
@@ -59,21 +52,6 @@ def require_running(session: CodeSession) -> None:
             f"the session {session.name} expired at {session.expires_at}",
             f"its work is kept: `cortex session extend {session.name}` makes it active again",
         )
-
-
-def guard_write(workspace: Workspace, tree: Tree, batch: "WriteBatch") -> None:
-    """Refuse a write that a tree's session may not make."""
-    session = session_rows.find_by_tree(workspace.work_db, tree)
-    if session is None:
-        return
-    require_running(session)
-    outdated = session_rows.list_reads(workspace.work_db, session)
-    for file in batch.files if batch.cause != FOLLOW_CAUSE else ():
-        if not may_write(session, file.path):
-            message = f"the session {session.name} may not write {file.path}"
-            raise OutOfScope(message, f"it may write {', '.join(session.write)}")
-        if outdated.get(file.path) and file.path in tree.files:
-            raise VersionConflict(f"{file.path} was updated from the target since it was read", "read it again")
 
 
 def guard_read(workspace: Workspace, tree: Tree, paths: Sequence[str]) -> None:

@@ -8,8 +8,7 @@ import msgspec
 from msgspec.structs import asdict, astuple, replace
 
 from cortex.base import times
-from cortex.code.merge.worktree.model import ConflictResolution
-from cortex.code.sessions.results import CodeSession, SessionMergeRecord
+from cortex.code.model import CodeSession, ConflictResolution, SessionMergeRecord
 from cortex.code.trees.tree import Tree
 from cortex.code.versions.store import VirtualTree
 from cortex.db.connect import Tx, integer

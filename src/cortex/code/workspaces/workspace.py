@@ -18,14 +18,14 @@ from cortex.code.index.parsers import PARSERS
 from cortex.code.index.view import IndexedTree
 from cortex.code.jobs import CodeSettings
 from cortex.code.journal import recovery
-from cortex.code.model import WorkspaceRecord, Worktree
+from cortex.code.model import WorkspaceRecord
 from cortex.code.residents import Resident
 from cortex.code.resolve.cache import PROCESS_CACHE
 from cortex.code.storage import identify_file, unsynced_transaction
 from cortex.code.trees.comparison import compare_trees
 from cortex.code.trees.disk_tree import ChangedMeanwhile, DiskTree
 from cortex.code.trees.git_layout import find_git_folders
-from cortex.code.trees.model import FileEntry, PathChange, SeenChange
+from cortex.code.trees.model import FileEntry, PathChange, SeenChange, Worktree
 from cortex.code.trees.open_trees import OpenTrees
 from cortex.code.trees.tree import Tree
 from cortex.code.units import Unit

@@ -1,21 +1,16 @@
 """Refusing the writes through Cortex that a lock forbids."""
 
-from typing import TYPE_CHECKING
-
 from cortex.code.locks import leases
 from cortex.code.locks.leases import LockHolder, LockTarget
 from cortex.code.trees import paths
 from cortex.code.trees.blobs import hash_blob
 from cortex.code.trees.tree import Tree
 from cortex.code.units import Unit
-from cortex.code.workspaces.session_guards import FOLLOW_CAUSE
 from cortex.code.workspaces.workspace import Workspace
-
-if TYPE_CHECKING:
-    from cortex.code.writing.files import FileWrite, WriteBatch
+from cortex.code.writing.batch import FOLLOW_CAUSE, FileWrite, WriteBatch
 
 
-def check_locks(workspace: Workspace, tree: Tree, batch: "WriteBatch") -> None:
+def check_locks(workspace: Workspace, tree: Tree, batch: WriteBatch) -> None:
     """Raise LockConflict unless the batch carries the token of each lock that it touches, and none that has ended.
 
     A flush or merge carries the tokens of the locks that were taken in its source.
@@ -38,7 +33,7 @@ def check_locks(workspace: Workspace, tree: Tree, batch: "WriteBatch") -> None:
             raise lease.make_conflict(hint)
 
 
-def _changes_unit(workspace: Workspace, tree: Tree, file: "FileWrite", target: LockTarget) -> bool:
+def _changes_unit(workspace: Workspace, tree: Tree, file: FileWrite, target: LockTarget) -> bool:
     """A version that cannot be parsed counts as changing all units."""
     old = new = None
     if entry := tree.files.get(file.path):

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -19,42 +19,20 @@ from cortex.code.versions import recording
 from cortex.code.versions.model import OMISSION_TEXTS, FileVersion, StoredTree
 from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.versions.store import VirtualTree
-from cortex.code.workspaces.session_guards import guard_write
+from cortex.code.workspaces import session_rows
+from cortex.code.workspaces.session_guards import may_write, require_running
 from cortex.code.workspaces.workspace import Workspace
 from cortex.code.writing import disk
+from cortex.code.writing.batch import FOLLOW_CAUSE, FileWrite, WriteBatch
 from cortex.code.writing.exposure import refuse_exposure
 from cortex.code.writing.fencing import check_locks
 from cortex.code.writing.lock_moves import move_locks
 from cortex.db.connect import Tx
-from cortex.errors import Conflict, Forbidden, Sensitive, TooLarge, Unavailable, VersionConflict
+from cortex.errors import Conflict, Forbidden, OutOfScope, Sensitive, TooLarge, Unavailable, VersionConflict
 
 # These merge a secrets file that git tracks like any other file, and stop if both sides changed it.
 _MERGING_CAUSES = {"merge", "flush", "follow"}
 _UNKEPT_HINT = "change it with an editor or the shell, or move it away first"
-
-
-class FileWrite(NamedTuple):
-    """A file's new content; None deletes it. Without a mode it keeps its own. Version 0 requires a new file."""
-
-    path: str
-    content: bytes | None
-    mode: int | None = None
-    expected_version: int | None = None
-    permissions: int | None = None
-
-
-class WriteBatch(NamedTuple):
-    """Files that change together or not at all. `cause` is the word that their history shows."""
-
-    files: Sequence[FileWrite]
-    author: str
-    cause: str = "write"
-    expected_revision: str | None = None
-    lock_tokens: Sequence[int] = ()
-    # The tree that is being flushed or merged.
-    source: Tree | None = None
-    # Writes the caller's own rows in the transaction that commits the files.
-    record: Callable[[Tx], object] = lambda _tx: None
 
 
 class _Step(NamedTuple):
@@ -65,11 +43,6 @@ class _Step(NamedTuple):
     @property
     def change(self) -> PathChange:
         return PathChange(self.new.path, self.old.entry, self.new.entry)
-
-
-# A guard refuses by raising. It runs in the committing transaction before anything changes, so it refreshes no tree.
-WriteGuard: TypeAlias = Callable[[Workspace, Tree, WriteBatch], None]
-WRITE_GUARDS: tuple[WriteGuard, ...] = (guard_write, check_locks)
 
 
 def write_files(workspace: Workspace, tree: Tree, batch: WriteBatch) -> list[FileVersion]:
@@ -96,6 +69,29 @@ def write_new_folder(workspace: Workspace, root: Path, files: Sequence[FileWrite
     _run_journal(workspace, root, _plan_steps(workspace, WriteBatch(files, ""), absent), lambda _tx: None)
 
 
+def check_write(workspace: Workspace, tree: Tree, batch: WriteBatch) -> None:
+    """Raise if the tree's session or a lock forbids the write.
+
+    This runs in the committing transaction, before anything changes, so it must not refresh a tree.
+    """
+    _check_session(workspace, tree, batch)
+    check_locks(workspace, tree, batch)
+
+
+def _check_session(workspace: Workspace, tree: Tree, batch: WriteBatch) -> None:
+    session = session_rows.find_by_tree(workspace.work_db, tree)
+    if session is None:
+        return
+    require_running(session)
+    outdated = session_rows.list_reads(workspace.work_db, session)
+    for file in batch.files if batch.cause != FOLLOW_CAUSE else ():
+        if not may_write(session, file.path):
+            message = f"the session {session.name} may not write {file.path}"
+            raise OutOfScope(message, f"it may write {', '.join(session.write)}")
+        if outdated.get(file.path) and file.path in tree.files:
+            raise VersionConflict(f"{file.path} was updated from the target since it was read", "read it again")
+
+
 def _check_file(file: FileWrite) -> None:
     targets.check_path(file.path)
     if len(file.content or b"") > CONTENT_BYTES_MAX:
@@ -104,8 +100,7 @@ def _check_file(file: FileWrite) -> None:
 
 def _check_batch(workspace: Workspace, tree: Tree, batch: WriteBatch, replaced: Sequence[FileVersion]) -> None:
     """Run the guards and compare what the writer expects."""
-    for guard in WRITE_GUARDS:
-        guard(workspace, tree, batch)
+    check_write(workspace, tree, batch)
     if batch.expected_revision not in {None, tree.revision}:
         raise VersionConflict(f"{tree.name} has changed since revision {batch.expected_revision}", "read it again")
     for file, latest in zip(batch.files, replaced, strict=True):

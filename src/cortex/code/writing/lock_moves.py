@@ -1,7 +1,6 @@
 """Moving locks along with the files and folders that a write through Cortex renames."""
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 from cortex.code.locks import leases
 from cortex.code.merge.worktree.drafts import DraftTree
@@ -11,12 +10,10 @@ from cortex.code.trees.blobs import hash_blob
 from cortex.code.trees.model import FileEntry, compare_files
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces.workspace import Workspace
-
-if TYPE_CHECKING:  # that module calls this one
-    from cortex.code.writing.files import WriteBatch
+from cortex.code.writing.batch import WriteBatch
 
 
-def move_locks(workspace: Workspace, tree: Tree, batch: "WriteBatch") -> None:
+def move_locks(workspace: Workspace, tree: Tree, batch: WriteBatch) -> None:
     """Call it in the transaction of a write, before the files change.
 
     Only the main checkout counts: until a rename arrives there, other agents know the file by its old path.
@@ -32,7 +29,7 @@ def move_locks(workspace: Workspace, tree: Tree, batch: "WriteBatch") -> None:
             leases.move_lease(workspace.work_db, lease, path)
 
 
-def _find_moves(tree: Tree, batch: "WriteBatch", algorithm: str) -> dict[str, str]:
+def _find_moves(tree: Tree, batch: WriteBatch, algorithm: str) -> dict[str, str]:
     result = DraftTree(tree)
     for file in batch.files:
         if file.content is None:

@@ -5,8 +5,8 @@ import os
 
 from msgspec.structs import replace
 
+from cortex.code.commands.model import WorkspaceCommands
 from cortex.code.flush import jobs
-from cortex.code.flush.model import WorkspaceCommands
 from cortex.code.locks.jobs import ListLocks, ReleaseLock, TakeLock
 from cortex.ops.code import flush_output as output
 from cortex.ops.code_jobs import HELP_GROUP, declare, run_job

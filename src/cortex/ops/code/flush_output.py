@@ -4,14 +4,8 @@ from collections.abc import Iterator
 
 from cortex.base.plurals import counted
 from cortex.base.quoting import flatten, label
-from cortex.code.flush.model import (
-    CommandRun,
-    CommandRuns,
-    FlushConflict,
-    FlushReport,
-    ResolvedFlush,
-    WorkspaceCommands,
-)
+from cortex.code.commands.model import CommandRun, CommandRuns, WorkspaceCommands
+from cortex.code.flush.model import FlushConflict, FlushReport, ResolvedFlush
 from cortex.code.locks.jobs import LockList, ReleasedLocks, TakenLock
 from cortex.code.trees.model import name_some, quote_path
 

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from cortex.base.plurals import counted
 from cortex.base.quoting import flatten, label, quote
 from cortex.code.merge.worktree.model import TreeConflict
+from cortex.code.model import CodeSession
 from cortex.code.sessions import results
 from cortex.code.trees.model import name_some, quote_path
 
@@ -143,7 +144,7 @@ def _cut_file(file: results.SessionFile, items: int, chars: int) -> results.Sess
     return replace(file, patch=patch, units=file.units[:items])
 
 
-def _format_heading(session: results.CodeSession) -> str:
+def _format_heading(session: CodeSession) -> str:
     purpose = f", {quote(session.purpose, _PURPOSE_CHARS_MAX)}" if session.purpose else ""
     return f"Session {session.name} of {label(session.agent)}: {session.state}{purpose}"
 

@@ -71,7 +71,7 @@ def describe_kept_code(settings: Settings, project: str) -> str:
 def move_workspaces(settings: Settings, old: str, new: str) -> None:
     """Let the workspaces of a project follow its new name."""
     if count_workspaces(settings):
-        from cortex.code.workspaces.projects import rename_project  # only where there is a workspace
+        from cortex.code.workspaces.registry import rename_project  # only where there is a workspace
 
         rename_project(settings.code_folder, old, new)
 

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from tree_sitter import Node
 
 from cortex.code.merge.gates.outline import Outline
-from cortex.code.merge.interference import find_calls
+from cortex.code.merge.gates.references import find_calls
 from cortex.code.merge.results import Side
 from cortex.code.merge.tokens import quote_code, strip_layout
 from cortex.code.merge.tree import kinds

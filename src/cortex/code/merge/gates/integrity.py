@@ -1,6 +1,10 @@
 """Gates against a damaged result: new syntax errors, lost or invented tokens, changed indentation."""
 
+import json
+import tomllib
+import warnings
 from collections import Counter
+from collections.abc import Callable
 
 from cortex.code.merge.deadline import check_deadline
 from cortex.code.merge.diff import find_edits, split_lines
@@ -9,7 +13,6 @@ from cortex.code.merge.gates.duplicates import check_duplicates
 from cortex.code.merge.gates.imports import map_imported_names
 from cortex.code.merge.gates.lines import check_moves, check_runs
 from cortex.code.merge.gates.nesting import check_nesting
-from cortex.code.merge.gates.validity import check_validity
 from cortex.code.merge.tokens import count_tokens, quote_code
 from cortex.code.merge.tree.kinds import IMPORTS
 from cortex.code.merge.tree.names import read_name
@@ -35,7 +38,7 @@ def check_syntax(roots: Three[MergeNode], text: bytes) -> None:
     check_nesting(roots, merged)
     check_runs(roots, merged)
     check_moves(roots.map(lambda root: root.source), text)
-    check_validity(roots, merged)
+    _check_validity(roots, merged)
 
 
 def check_indentation(roots: Three[MergeNode], text: bytes) -> None:
@@ -117,3 +120,27 @@ def _count_errors(root: MergeNode) -> int:
         if node.has_error:
             pending += node.children
     return count
+
+
+def _compile_python(text: str) -> None:
+    """Nothing is executed. Compiling finds more than parsing, such as a repeated parameter or a stray `await`."""
+    with warnings.catch_warnings(action="ignore"):
+        compile(text, "<merged>", "exec", dont_inherit=True)
+
+
+_PARSERS: dict[str, Callable[[str], object]] = {"python": _compile_python, "json": json.loads, "toml": tomllib.loads}
+
+
+def _check_validity(roots: Three[MergeNode], merged: MergeNode) -> None:
+    """Raise Unmergeable if a real parser accepts both sides but not the result. The grammars are too lenient."""
+    if (error := _find_error(merged)) and not (_find_error(roots.ours) or _find_error(roots.theirs)):
+        raise Unmergeable("broken", f"the merged file would be invalid: {error}")
+
+
+def _find_error(root: MergeNode) -> Exception | None:
+    try:
+        if parse := _PARSERS.get(root.language):
+            parse(root.source.decode())
+    except (SyntaxError, ValueError, RecursionError, MemoryError) as error:  # The last two are for deep nesting.
+        return error
+    return None

@@ -49,6 +49,22 @@ _PATTERNS = parse_kinds("""
 _QUALIFIED_NAMES = parse_kinds("scoped_identifier scoped_type_identifier qualified_name field_access")
 _IMPORT_PATHS = parse_kinds("scoped_identifier qualified_identifier qualified_name use_list scoped_use_list")
 _SIDE_PAIRS: tuple[tuple[Side, Side], ...] = (("ours", "theirs"), ("theirs", "ours"))
+_CONSTRUCTORS = ("__init__", "__new__", "__post_init__", "constructor", "initialize", "__construct")
+_ARGUMENTS = re.compile(rb"\s*\(")
+# Python's special methods, with the token that calls each and the kinds of node in which it does.
+_OPERATORS = {
+    f"__{method}__": (token.encode(), kinds)
+    for kinds, tokens in {
+        ("comparison_operator", "not in"): "contains:in eq:== ne:!= lt:< le:<= gt:> ge:>=",
+        ("binary_operator",): "add:+ sub:- mul:* truediv:/ floordiv:// mod:% pow:** matmul:@ and:& or:| xor:^",
+        ("augmented_assignment",): "iadd:+= isub:-= imul:*= ior:|=",
+        ("subscript",): "getitem:[ setitem:[ delitem:[",
+        ("for_statement", "for_in_clause"): "iter:for",
+        ("with_statement",): "enter:with exit:with aenter:with aexit:with",
+        ("call",): "len:len str:str repr:repr hash:hash bool:bool next:next",
+    }.items()
+    for method, token in (pair.split(":") for pair in tokens.split())
+}
 
 
 def find_broken_references(roots: Three[MergeNode], package_names: Container[str] = ()) -> Iterator[Unmergeable]:
@@ -222,3 +238,24 @@ def _creates_attribute(node: Node, language: str) -> bool:
     access = node.parent
     statement = access.parent if access and language in {"python", "javascript"} else None
     return bool(statement and statement.type.startswith("assignment") and statement.children[0] == access)
+
+
+def find_calls(root: MergeNode, unit: str) -> Iterator[Node]:
+    """Find the calls of a function or method in a file, by name."""
+    *owners, name = re.split(r"\.|::", unit)
+    if name in _OPERATORS:
+        yield from _find_operators(root, *_OPERATORS[name])
+        return
+    for node in find_identifiers(root, (owners[-1] if owners and name in _CONSTRUCTORS else name).encode()):
+        before = root.source[max(node.start_byte - 5, 0) : node.start_byte]
+        has_arguments = _ARGUMENTS.match(root.source, node.end_byte) or root.language == "ruby"
+        if before.endswith((b"self.", b"this.")) or (has_arguments and (before.endswith(b".") or not is_binding(node))):
+            yield node
+
+
+def _find_operators(root: MergeNode, token: bytes, parent_kinds: tuple[str, ...]) -> Iterator[Node]:
+    for match in re.finditer(re.escape(token), root.source):
+        check_deadline()
+        node = root.raw.descendant_for_byte_range(*match.span())
+        if node and node.byte_range == match.span() and node.parent and node.parent.type in parent_kinds:
+            yield node

@@ -7,7 +7,8 @@ from typing import Any
 from msgspec.structs import replace
 
 from cortex.code.merge.worktree.drafts import read_shareable
-from cortex.code.merge.worktree.model import ConflictResolution, MergeStrategy, TreeConflict
+from cortex.code.merge.worktree.model import TreeConflict
+from cortex.code.model import ConflictResolution, MergeStrategy
 from cortex.code.syntax.decoding import decode_source, is_binary
 from cortex.code.trees.tree import Tree
 

@@ -3,13 +3,10 @@
 As in git, `ours` is the tree that is merged into and `theirs` the one that is merged.
 """
 
-from typing import Literal, TypeAlias
-
 from msgspec import Struct
 from msgspec.structs import replace
 
-MergeStrategy: TypeAlias = Literal["auto", "ours", "theirs", "manual", "force"]
-ResolutionChoice: TypeAlias = Literal["ours", "theirs", "base", "proposal", "text", "accept"]
+from cortex.code.model import ResolutionChoice
 
 
 class TreeConflict(Struct, frozen=True, kw_only=True):
@@ -44,13 +41,3 @@ class TreeConflict(Struct, frozen=True, kw_only=True):
         """The conflict with each text cut to this length."""
         cut = {name: text[:chars] for name, text in self.texts.items() if len(text) > chars}
         return replace(self, abridged=True, **cut) if cut else self
-
-
-class ConflictResolution(Struct, frozen=True):
-    """A decision on the conflict with the id `conflict`."""
-
-    conflict: str
-    path: str
-    choice: ResolutionChoice
-    author: str
-    text: str | None = None

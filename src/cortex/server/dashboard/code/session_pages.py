@@ -5,9 +5,10 @@ from typing import cast
 from starlette.responses import Response
 
 from cortex.code.locks.jobs import ListLocks, ReleaseLock
-from cortex.code.merge.worktree.model import MergeStrategy, ResolutionChoice, TreeConflict
+from cortex.code.merge.worktree.model import TreeConflict
+from cortex.code.model import CodeSession, MergeStrategy, ResolutionChoice
 from cortex.code.sessions import jobs
-from cortex.code.sessions.results import CodeSession, SessionChanges, SessionMerge
+from cortex.code.sessions.results import SessionChanges, SessionMerge
 from cortex.errors import Conflict, CortexError, Invalid, NotFound
 from cortex.server.dashboard import rendering
 from cortex.server.dashboard.code.colouring import split_change

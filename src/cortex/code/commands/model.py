@@ -1,0 +1,52 @@
+"""Workspace commands and their runs. Clients import this module, so it imports nothing heavy."""
+
+from typing import Literal, TypeAlias
+
+from msgspec import Struct
+
+RunOutcome: TypeAlias = Literal["passed", "failed", "timeout", "too_much_output"]
+
+
+class WorkspaceCommand(Struct, frozen=True):
+    """A shell command that runs on request. `search_path` is the PATH that it runs with."""
+
+    name: str
+    command: str
+    timeout_seconds: int
+    allow_remote: bool
+    search_path: str
+
+
+class WorkspaceCommands(Struct, frozen=True):
+    """The commands of a workspace."""
+
+    commands: list[WorkspaceCommand]
+
+
+class CommandRun(Struct, frozen=True, kw_only=True):
+    """One run of a command on a tree at a revision. Of a long `output`, the start and the end are kept.
+
+    `left_out` are files over the size cap, which a scratch copy lacks.
+    """
+
+    id: int = 0
+    name: str
+    tree: str
+    revision: str
+    agent: str
+    started_at: str
+    seconds: float
+    outcome: RunOutcome
+    exit_code: int | None
+    output: str
+    left_out: list[str] = []
+
+    @property
+    def ok(self) -> bool:
+        return self.outcome == "passed"
+
+
+class CommandRuns(Struct, frozen=True):
+    """Kept runs, the newest first."""
+
+    runs: list[CommandRun]

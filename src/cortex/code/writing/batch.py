@@ -1,0 +1,34 @@
+"""A set of files to write atomically."""
+
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
+
+from cortex.code.trees.tree import Tree
+from cortex.db.connect import Tx
+
+# The cause of the versions by which a session takes in its target's changes. Globs and locks do not apply to them.
+FOLLOW_CAUSE = "follow"
+
+
+class FileWrite(NamedTuple):
+    """A file's new content; None deletes it. Without a mode it keeps its own. Version 0 requires a new file."""
+
+    path: str
+    content: bytes | None
+    mode: int | None = None
+    expected_version: int | None = None
+    permissions: int | None = None
+
+
+class WriteBatch(NamedTuple):
+    """Files that change together or not at all. `cause` is the word that their history shows."""
+
+    files: Sequence[FileWrite]
+    author: str
+    cause: str = "write"
+    expected_revision: str | None = None
+    lock_tokens: Sequence[int] = ()
+    # The tree that is being flushed or merged.
+    source: Tree | None = None
+    # Writes the caller's own rows in the transaction that commits the files.
+    record: Callable[[Tx], object] = lambda _tx: None
