@@ -46,6 +46,7 @@ ALIASES = {
     "code.merge.gates.validity": "code.merge.gates.integrity",
     "code.merge.worktree.model": "code.model",
     "code.merging": "code.merge.worktree",
+    "code.resolve.evaluate.static.type_arguments": "code.resolve.evaluate.type_arguments",
     "code.resolve.rules": "code.languages.rules",
     "code.resolve.tree_view": "code.languages.tree_view",
     "code.search.documents": "code.index.documents",

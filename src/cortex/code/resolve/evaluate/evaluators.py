@@ -15,7 +15,7 @@ from cortex.code.resolve.evaluate.names import NamedExpression, look_up
 from cortex.code.resolve.evaluate.parameters import evaluate_parameter
 from cortex.code.resolve.evaluate.solver import Evaluators, Solver
 from cortex.code.resolve.evaluate.static.extensions import find_stored_functions
-from cortex.code.resolve.evaluate.static.type_arguments import apply_type_arguments
+from cortex.code.resolve.evaluate.type_arguments import apply_type_arguments
 from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWNS, Values, only, unite
 
 

@@ -11,7 +11,7 @@ from cortex.code.resolve.evaluate.functions import find_result, read_bindings, r
 from cortex.code.resolve.evaluate.literals import list_keys
 from cortex.code.resolve.evaluate.members import find_members
 from cortex.code.resolve.evaluate.solver import Solver
-from cortex.code.resolve.evaluate.static.type_arguments import build_library_type
+from cortex.code.resolve.evaluate.type_arguments import build_library_type
 from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, Values, collect, only, unite
 
 

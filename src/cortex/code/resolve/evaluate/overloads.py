@@ -7,7 +7,7 @@ from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.arguments import count_bound_parameters, match_arguments
 from cortex.code.resolve.evaluate.classes import list_ancestors, list_types
 from cortex.code.resolve.evaluate.solver import Solver
-from cortex.code.resolve.evaluate.static.type_arguments import select_by_arity
+from cortex.code.resolve.evaluate.type_arguments import select_by_arity
 from cortex.code.resolve.evaluate.values import Values
 
 # Costs of passing an argument. The same type costs 0, and a base class its distance.
