@@ -17,6 +17,8 @@ from repositories import CodeHome, Repository
 
 ROOT = Path(__file__).parents[2]
 HELP_LINES = [[], ["--help"], ["-h"], ["help"]]
+# What `import cortex` loads.
+PACKAGE_MODULES = {"cortex", "cortex.base", "cortex.base.aliases"}
 
 # Each of these brings many others with it, and no everyday command needs it.
 SLOW_MODULES = {
@@ -125,7 +127,7 @@ def test_the_help_is_what_click_renders(
     printed, imported = run_command(*arguments)
 
     assert (0, printed) == (main(arguments), capsys.readouterr().out)
-    assert columns in {"60", "79"} or imported <= {"cortex", "cortex.__main__", "gc"}
+    assert columns in {"60", "79"} or imported <= {*PACKAGE_MODULES, "cortex.__main__", "gc"}
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs a pseudo-terminal")
@@ -152,7 +154,7 @@ def test_completion_does_not_print_the_help() -> None:
 def test_importing_the_package_imports_nothing_else() -> None:
     program = "import sys; before = set(sys.modules); import cortex; print(*set(sys.modules) - before)"
 
-    assert "cortex\n" == subprocess.check_output([sys.executable, "-c", program], text=True)
+    assert PACKAGE_MODULES == set(subprocess.check_output([sys.executable, "-c", program], text=True).split())
 
 
 def test_public_names_load_on_first_use() -> None:

@@ -34,9 +34,10 @@ def load_module_operations(module: str) -> tuple[Operation, ...]:
 def load_everyday_operations() -> tuple[Operation, ...]:
     """The operations that store, search and read facts."""
     from cortex.ops.facts import read, write  # a command needs only its own
-    from cortex.ops.search import operations as search
+    from cortex.ops.search import hook_facts, recall, search
 
-    return (write.store, *search.SEARCHING, read.show, read.list_facts, write.revise)
+    searching = (search.find, recall.brief, hook_facts.select_hook_facts)
+    return (write.store, *searching, read.show, read.list_facts, write.revise)
 
 
 def load_journal_commands() -> "tuple[type[Command[Any]], ...]":
