@@ -99,6 +99,20 @@ def test_what_is_for_this_machine_is_sent_to_no_proxy(monkeypatch: pytest.Monkey
         assert HttpReply(200, b"here") == post(url) == post(url.replace("127.0.0.1", "localhost"))
 
 
+def test_a_remote_host_is_reached_through_the_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(http_post, "is_here", lambda _: False)
+    monkeypatch.delenv("no_proxy", raising=False)
+    monkeypatch.delenv("NO_PROXY", raising=False)
+
+    with (
+        serving(replying(200, b"direct")) as url,
+        serving(lambda handler: replying(200, handler.path.encode())(handler)) as proxy,
+    ):
+        monkeypatch.setenv("http_proxy", proxy.removesuffix("/place"))
+
+        assert HttpReply(200, url.encode()) == post(url)
+
+
 def test_whoever_drips_is_left_at_the_deadline() -> None:
     done = threading.Event()
 

@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import secrets
-import ssl
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from dataclasses import replace
 from functools import partial
@@ -19,13 +18,14 @@ from msgspec import Struct, structs
 from cortex.app import App, open_private_app, without_file
 from cortex.base import limits
 from cortex.base.progress import Progress, silent
+from cortex.base.system.http_client import open_client, read_body
 from cortex.base.system.http_post import is_here
 from cortex.base.version import __version__
 from cortex.client import agent_keys, headers, resubmit
 from cortex.client.certificates import ssl_context
 from cortex.client.files import Emit, RequestFiles, ResponseFiles
 from cortex.client.imports import import_into_node
-from cortex.errors import CortexError, Invalid, Unauthenticated, Unavailable
+from cortex.errors import CortexError, Invalid, TooLarge, Unauthenticated, Unavailable
 from cortex.importers.sources.collect import SourceFile
 from cortex.ops import file_fields
 from cortex.ops.agents.agents import AddAgent
@@ -99,14 +99,11 @@ class Client:
         self.warning: str | None = None
         if settings.key is not None and not here and not secure:
             self.warning = f"the API key goes to {self._host} unencrypted: whoever is on the way can read it; use https"
-        self._http = httpx2.AsyncClient(
+        self._http = open_client(
+            ssl_context(settings.url_ca) if secure else None,
+            use_proxy=not here,
             headers=headers.headers(settings, self._project, for_model=face == "mcp")
             | (headers.folder_header(cwd) if same_machine else {}),
-            # Without HTTPS it is never used, and to read the system's certificates takes a while.
-            verify=ssl_context(settings.url_ca) if secure else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT),
-            # The key goes to this node alone, and what never leaves the machine through no proxy.
-            follow_redirects=False,
-            trust_env=not here,
             timeout=httpx2.Timeout(CLIENT_WAIT_SECONDS, connect=CLIENT_CONNECT_SECONDS),
             limits=httpx2.Limits(max_connections=CLIENT_CONNECTIONS_MAX),
         )
@@ -298,15 +295,11 @@ class Client:
                 raise self._unreachable(error) from None
 
     async def _body(self, response: httpx2.Response) -> bytes:
-        parts, size = [], 0
-        async for part in response.aiter_bytes():
-            parts.append(part)
-            size += len(part)
-            if size > limits.CLIENT_ANSWER_BYTES_MAX:
-                raise Unavailable(
-                    f"{self._host} answers with more than {limits.CLIENT_ANSWER_BYTES_MAX} bytes", "ask for less"
-                )
-        return b"".join(parts)
+        try:
+            return await read_body(response.aiter_bytes(), limits.CLIENT_ANSWER_BYTES_MAX, "the response")
+        except TooLarge:
+            problem = f"{self._host} answers with more than {limits.CLIENT_ANSWER_BYTES_MAX} bytes"
+            raise Unavailable(problem, "ask for less") from None
 
     def _unreachable(self, error: httpx2.HTTPError) -> Unavailable:
         if isinstance(error, _UNSENT):

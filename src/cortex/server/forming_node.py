@@ -12,6 +12,7 @@ from starlette.responses import JSONResponse, Response
 from starlette.types import Receive, Scope, Send
 
 from cortex.app import open_app
+from cortex.base.system.http_client import read_body
 from cortex.cluster.membership import addresses, certificates, discovery, forming, tables
 from cortex.cluster.membership.folder import MemberFolder
 from cortex.cluster.membership.messages import PATH_PREFIX
@@ -20,7 +21,7 @@ from cortex.cluster.membership.tokens import ParsedToken
 from cortex.errors import Conflict, CortexError, Unavailable
 from cortex.ops.context import Context
 from cortex.server import problems, server, tls
-from cortex.server.member_port import JOIN_BYTES_MAX, read_body, serve_in_background
+from cortex.server.member_port import JOIN_BYTES_MAX, serve_in_background
 from cortex.settings import Settings
 
 SURVEY_SECONDS = 0.5
@@ -90,7 +91,7 @@ class _FormingNode:
             await _refuse_client(scope, receive, send)
             return
         try:
-            question = await read_body(Request(scope, receive), JOIN_BYTES_MAX)
+            question = await read_body(Request(scope, receive).stream(), JOIN_BYTES_MAX, "the request")
             votes = await self._ctx.database.read(tables.count_vote_entries)
             response = Response(self._peers.answer_question(question, self._id, votes, None))
         except ClientDisconnect:

@@ -10,20 +10,20 @@ from contextlib import AsyncExitStack, aclosing, asynccontextmanager, contextman
 from functools import partial
 from typing import BinaryIO
 
-import uvicorn
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response, StreamingResponse
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from cortex.app import App
 from cortex.base import limits
+from cortex.base.system.http_client import read_body
 from cortex.cluster.membership import certificates, tables
 from cortex.cluster.membership.folder import REPAIR_HINT, MemberFolder
 from cortex.cluster.membership.member import ClusterMember
 from cortex.cluster.membership.messages import PATH_PREFIX
 from cortex.cluster.membership.peers import PeerDirectory
 from cortex.cluster.membership.routes import JOIN_TOPICS, MemberRoutes
-from cortex.errors import Conflict, CortexError, TooLarge, Unavailable
+from cortex.errors import Conflict, CortexError, Unavailable
 from cortex.ops.sync.answer import answer_encoded
 from cortex.server import problems, server
 from cortex.server.http1 import Connection
@@ -103,20 +103,13 @@ class _MemberConnection(Connection):
 
 class _MemberServer(server.BoundedServer):
     def __init__(self, site: ASGIApp, tls: ssl.SSLContext | None) -> None:
-        config = uvicorn.Config(
+        config = server.make_config(
             site,
-            interface="asgi3",
+            tls,
             http=Connection if tls is None else _MemberConnection,
             ws="none",
-            lifespan="off",
-            log_config=None,
-            access_log=False,
-            server_header=False,
-            proxy_headers=False,
             limit_concurrency=CONNECTIONS_MAX,
-            timeout_keep_alive=server.HTTP_IDLE_SECONDS,
             timeout_graceful_shutdown=STOP_SECONDS,
-            ssl_context_factory=None if tls is None else lambda _config, _usual: tls,
         )
         super().__init__(config)
 
@@ -153,22 +146,13 @@ class _MemberSite:
         if self._member.stopped:
             raise Unavailable(f"{peers.own.node} is stopping")
         if topic in JOIN_TOPICS:
-            return await self._routes.answer_joiner(topic, await read_body(request, JOIN_BYTES_MAX))
+            body = await read_body(request.stream(), JOIN_BYTES_MAX, "the request")
+            return await self._routes.answer_joiner(topic, body)
         # Checked for each request, so that a removal also ends connections that are open.
         caller = peers.authenticate(request.scope["state"][_MEMBER_ID])
         if peers.own.removed and caller != peers.own:
             raise Unavailable(f"{peers.own.node} was removed from the cluster")
-        body = await read_body(request, limits.HTTP_BODY_BYTES_MAX)
+        body = await read_body(request.stream(), limits.HTTP_BODY_BYTES_MAX, "the request")
         if topic == "/v1/sync":
             return await answer_encoded(self._member.context, body, member=True)
         return await self._routes.answer_member(caller, topic, body)
-
-
-async def read_body(request: Request, bytes_max: int) -> bytes:
-    """The body of a request. Raises TooLarge."""
-    body = bytearray()
-    async for part in request.stream():
-        body += part
-        if len(body) > bytes_max:
-            raise TooLarge(f"the request has more than {bytes_max} bytes")
-    return bytes(body)

@@ -3,12 +3,14 @@
 import errno
 import signal
 import socket
+import ssl
 import sys
 import threading
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from types import FrameType
+from typing import Any
 
 import uvicorn
 from starlette.types import ASGIApp
@@ -28,12 +30,12 @@ OTHER_FILES = 256
 _SIGNALS = (signal.SIGTERM, signal.SIGINT)
 
 
-def listen(host: str, port: int) -> socket.socket:
-    """A socket that listens. Raises Unavailable where the address cannot be had."""
+def listen(host: str, port: int, *, dual_stack: bool = False) -> socket.socket:
+    """Open a listening socket. With `dual_stack`, an IPv6 socket also accepts IPv4. Raises Unavailable."""
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    dual_stack = dual_stack and family == socket.AF_INET6 and socket.has_dualstack_ipv6()
     try:
-        return socket.create_server(
-            (host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET, backlog=limits.HTTP_BACKLOG
-        )
+        return socket.create_server((host, port), family=family, backlog=limits.HTTP_BACKLOG, dualstack_ipv6=dual_stack)
     except (OSError, OverflowError, UnicodeError) as error:
         if isinstance(error, OSError) and error.errno == errno.EADDRINUSE:
             raise Unavailable(
@@ -64,25 +66,35 @@ async def serve(
     """
     secure = tls.ssl_context(settings)
     _allow_files(settings.serve_connections + OTHER_FILES)
-    config = uvicorn.Config(
+    config = make_config(
         site,
+        secure,
         http=Connection,
         ws=Socket,
         # Little that is sent may become very much: nothing is unpacked for strangers.
         ws_per_message_deflate=False,
         ws_max_size=limits.MCP_LINE_BYTES_MAX,
+        date_header=False,
+        limit_concurrency=settings.serve_connections,
+        timeout_graceful_shutdown=limits.HTTP_STOP_SECONDS,
+    )
+    await MainServer(config, ready, ending).serve(sockets=[listening, *more])
+
+
+def make_config(site: ASGIApp, secure: ssl.SSLContext | None, **options: Any) -> uvicorn.Config:
+    """Add the uvicorn options that all of Cortex's servers share."""
+    return uvicorn.Config(
+        site,
+        interface="asgi3",
         lifespan="off",
         log_config=None,
         access_log=False,
         server_header=False,
-        date_header=False,
         proxy_headers=False,
-        limit_concurrency=settings.serve_connections,
         timeout_keep_alive=HTTP_IDLE_SECONDS,
-        timeout_graceful_shutdown=limits.HTTP_STOP_SECONDS,
         ssl_context_factory=None if secure is None else lambda _config, _usual: secure,
+        **options,
     )
-    await _Server(config, ready, ending).serve(sockets=[listening, *more])
 
 
 class BoundedServer(uvicorn.Server):
@@ -99,11 +111,11 @@ class BoundedServer(uvicorn.Server):
         return await super().on_tick(counter)
 
 
-class _Server(BoundedServer):
-    """The server of the client port: says when it answers, and ends at a signal."""
+class MainServer(BoundedServer):
+    """The main server of a process. It calls `ready` once it accepts connections, and stops on a signal."""
 
     def __init__(
-        self, config: uvicorn.Config, ready: Callable[[], None], ending: Callable[[], Awaitable[None]]
+        self, config: uvicorn.Config, ready: Callable[[], None], ending: Callable[[], Awaitable[None]] | None = None
     ) -> None:
         super().__init__(config)
         self._ready = ready
@@ -138,7 +150,8 @@ class _Server(BoundedServer):
         self.should_exit = True
 
     async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
-        await self._ending()
+        if self._ending is not None:
+            await self._ending()
         await super().shutdown(sockets)
 
 

@@ -1,4 +1,7 @@
-"""One HTTP POST to a place that someone named: bounded in bytes and in time, no redirects, the outcome as a value."""
+"""A blocking HTTP POST with a total deadline and a size limit. It follows no redirects and returns failures as values.
+
+Hooks and other synchronous code use this module, because httpx2 (see `http_client`) takes much longer to import.
+"""
 
 import functools
 import http.client
@@ -90,15 +93,15 @@ def post(
     ends = time.monotonic() + seconds
     if not _room.acquire(timeout=max(0.0, seconds)):
         return HttpFailure("slow")
-    line = _Line()
+    handler = _AbortableHandler(trust)
     sent = {"Content-Type": kind, "User-Agent": f"cortex/{__version__}", **(headers or {})}
     outcomes: list[HttpReply | HttpFailure] = []
 
     def ask() -> None:
         try:
-            outcomes.append(_outcome(_Request(url, body, sent, line, trust), most, ends))
+            outcomes.append(_send(handler, urllib.request.Request(url, body, sent), most, ends))  # noqa: S310 - HTTP only
         finally:
-            line.close()
+            handler.abort()
             _room.release()
 
     thread = threading.Thread(target=ask, name="cortex-post", daemon=True)
@@ -112,99 +115,73 @@ def post(
         # Before the cut: what the thread finds after it is our own doing.
         return outcomes[0] if outcomes else HttpFailure("slow")
     finally:
-        line.cut()
+        handler.abort()
 
 
-class _Line:
-    """The connection of one request, for another thread to cut."""
-
-    def __init__(self) -> None:
-        self._lock = threading.Lock()
-        self._held: socket.socket | None = None
-        self._cut = False
-
-    def hold(self, made: socket.socket) -> None:
-        """Take a new connection in. Raises TimeoutError where the time is over already."""
-        with self._lock:
-            if self._cut:
-                raise TimeoutError
-            if self._held is None:
-                # Of its own: TLS takes the socket over before a handshake, which may be what has to be cut.
-                self._held = made.dup()
-
-    def cut(self) -> None:
-        """Let whoever reads from the connection, or writes to it, find that it ended."""
-        with self._lock:
-            self._cut = True
-            if self._held is not None:
-                with suppress(OSError):  # it may have ended by itself
-                    self._held.shutdown(socket.SHUT_RDWR)
-
-    def close(self) -> None:
-        with self._lock:
-            self._cut = True
-            if self._held is not None:
-                self._held.close()
-                self._held = None
-
-
-class _Request(urllib.request.Request):
-    """A POST with the line that it goes over, and whose certificates it believes."""
-
-    def __init__(
-        self, url: str, body: bytes, headers: dict[str, str], line: _Line, trust: ssl.SSLContext | None
-    ) -> None:
-        # The scheme was checked, and the opener has no handlers for others.
-        super().__init__(url, body, headers, method="POST")
-        self.line = line
-        self.trust = trust
-
-
-class _Held(http.client.HTTPConnection):
-    """A connection of http.client that hands its socket to a line, before anything is said over it."""
-
-    def __init__(self, host: str, /, **named: Any) -> None:
-        self._line: _Line = named.pop("line")
-        super().__init__(host, **named)
-
-    @property
-    def sock(self) -> Any:
-        """The socket, None where there is none yet or no more."""
-        return self._sock
-
-    @sock.setter
-    def sock(self, made: Any) -> None:
-        self._sock = made
-        if made is not None:
-            self._line.hold(made)
-
-
-class _Secure(_Held, http.client.HTTPSConnection):
-    """HTTPS."""
-
-
-class _Connecting(urllib.request.AbstractHTTPHandler):
-    """Opens requests over connections that can be cut."""
+class _AbortableHandler(urllib.request.AbstractHTTPHandler):
+    """Opens the connection of one request, which another thread can abort."""
 
     http_request = https_request = urllib.request.AbstractHTTPHandler.do_request_
 
-    def http_open(self, request: _Request) -> http.client.HTTPResponse:
-        return self.do_open(_Held, request, line=request.line)
+    def __init__(self, tls: ssl.SSLContext | None) -> None:
+        super().__init__()
+        self._tls = tls
+        self._lock = threading.Lock()
+        self._socket: socket.socket | None = None
+        self._is_aborted = False
 
-    def https_open(self, request: _Request) -> http.client.HTTPResponse:
-        return self.do_open(_Secure, request, line=request.line, context=request.trust or _certificates())
+    def http_open(self, request: urllib.request.Request) -> http.client.HTTPResponse:
+        return self.do_open(_Connection, request, track=self._track)
+
+    def https_open(self, request: urllib.request.Request) -> http.client.HTTPResponse:
+        return self.do_open(_SecureConnection, request, track=self._track, context=self._tls or _certificates())
+
+    def abort(self) -> None:
+        """End the connection, which interrupts any read or write."""
+        with self._lock:
+            self._is_aborted = True
+            if self._socket is not None:
+                with suppress(OSError), self._socket:  # it may have ended already
+                    self._socket.shutdown(socket.SHUT_RDWR)
+
+    def _track(self, connected: socket.socket) -> None:
+        with self._lock:
+            if self._is_aborted:
+                raise TimeoutError
+            # A duplicate, because TLS detaches the socket before the handshake, which may have to be aborted too.
+            self._socket = self._socket or connected.dup()
 
 
-def _outcome(request: _Request, most: int, ends: float) -> HttpReply | HttpFailure:
-    opener = _opener(direct=is_here(request.full_url))
+class _Connection(http.client.HTTPConnection):
+    """Passes its socket to `track` before a proxy's tunnel or TLS is set up."""
+
+    def __init__(self, host: str, /, **options: Any) -> None:
+        self._track = options.pop("track")
+        super().__init__(host, **options)
+
+    def __setattr__(self, name: str, value: object) -> None:
+        super().__setattr__(name, value)
+        if name == "sock" and value is not None:
+            self._track(value)
+
+
+class _SecureConnection(_Connection, http.client.HTTPSConnection):
+    pass
+
+
+def _send(
+    handler: _AbortableHandler, request: urllib.request.Request, max_bytes: int, deadline: float
+) -> HttpReply | HttpFailure:
+    # Not `build_opener`, which adds redirects, files, FTP and exceptions for error statuses.
+    opener = urllib.request.OpenerDirector()
+    proxies = urllib.request.ProxyHandler({} if is_here(request.full_url) else None)
+    for each in (proxies, handler, urllib.request.UnknownHandler()):
+        opener.add_handler(each)
     try:
-        with opener.open(request, timeout=max(0.001, ends - time.monotonic())) as answer:
-            read = _read(answer, most, ends)
-            return (
-                HttpFailure("large")
-                if read is None
-                else HttpReply(answer.status, read, _read_retry_after(answer.headers))
-            )
+        with opener.open(request, timeout=max(0.001, deadline - time.monotonic())) as response:
+            if (body := _read(response, max_bytes, deadline)) is None:
+                return HttpFailure("large")
+            return HttpReply(response.status, body, _read_retry_after(response.headers))
     except TimeoutError:
         return HttpFailure("slow")
     except URLError as error:
@@ -245,22 +222,6 @@ def _read(answer: http.client.HTTPResponse, most: int, ends: float) -> bytes | N
     if answer.length:  # read1 does not notice that the connection ended before Content-Length
         raise http.client.IncompleteRead(b"".join(parts), answer.length)
     return b"".join(parts)
-
-
-@functools.cache
-def _opener(*, direct: bool) -> urllib.request.OpenerDirector:
-    """HTTP and HTTPS with the system's certificates and, unless `direct`, its proxies: no files, no FTP.
-
-    What follows redirects or raises for a status is left out.
-    """
-    opener = urllib.request.OpenerDirector()
-    for handler in (
-        urllib.request.ProxyHandler({} if direct else None),
-        _Connecting(),
-        urllib.request.UnknownHandler(),
-    ):
-        opener.add_handler(handler)
-    return opener
 
 
 @functools.cache

@@ -12,6 +12,7 @@ from typing import BinaryIO
 import httpx2
 import msgspec
 
+from cortex.base.system.http_client import open_client
 from cortex.cluster.membership import certificates
 from cortex.cluster.membership.folder import MemberFolder
 from cortex.cluster.membership.messages import PATH_PREFIX, JoinRequest, decode_error
@@ -29,7 +30,7 @@ class MemberClient:
     """Calls other members over mutual TLS. Their errors are raised as they raised them."""
 
     def __init__(self, folder: MemberFolder) -> None:
-        self._http = httpx2.AsyncClient(verify=folder.make_ssl_context(server=False), trust_env=False)
+        self._http = open_client(folder.make_ssl_context(server=False))
 
     async def aclose(self) -> None:
         """Close the connections."""
@@ -74,7 +75,10 @@ class MemberClient:
 
 
 def call_issuer(token: ParsedToken, topic: str, request: JoinRequest, answer: BinaryIO) -> None:
-    """Ask the member that issued a token. Nothing is sent until the server has proved to hold the pinned key."""
+    """Ask the member that issued a token. Nothing is sent until the server has proved to hold the pinned key.
+
+    This uses http.client, because httpx2 offers only a tracing hook between the handshake and the request.
+    """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE  # the pin below takes their place

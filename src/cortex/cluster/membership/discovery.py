@@ -13,11 +13,12 @@ import msgspec
 from msgspec import Struct
 
 from cortex.base.system import files, private_files
+from cortex.base.system.http_client import open_client, read_body
 from cortex.cluster.membership import addresses
 from cortex.cluster.membership.client import CONNECT_SECONDS
 from cortex.cluster.membership.messages import PATH_PREFIX, decode_error, decode_message
 from cortex.cluster.membership.roster import Roster, format_address
-from cortex.errors import Conflict, Invalid, TooLarge, Unauthenticated, Unavailable
+from cortex.errors import Conflict, Invalid, Unauthenticated, Unavailable
 from cortex.settings import Settings
 
 TOPIC = "discover"
@@ -131,18 +132,15 @@ def _read_secret(settings: Settings) -> bytes:
 async def _post_question(peer: ListedNode, question: bytes) -> bytes:
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE  # there is no common authority yet; answers are signed
-    address, answer = format_address(peer.host, peer.port), bytearray()
+    address = format_address(peer.host, peer.port)
     try:
         async with (
-            httpx2.AsyncClient(verify=tls, trust_env=False, timeout=CONNECT_SECONDS) as client,
+            open_client(tls, timeout=CONNECT_SECONDS) as client,
             client.stream("POST", f"https://{address}{PATH_PREFIX}{TOPIC}", content=question) as response,
         ):
-            async for part in response.aiter_raw():
-                answer += part
-                if len(answer) > REPORT_BYTES_MAX:
-                    raise TooLarge(f"{address} answers with more than {REPORT_BYTES_MAX} bytes")
+            answer = await read_body(response.aiter_raw(), REPORT_BYTES_MAX, f"the response of {address}")
     except (httpx2.HTTPError, OSError, UnicodeError) as error:
         raise Unavailable(f"{address} does not answer ({str(error) or type(error).__name__})") from None
     if response.status_code != HTTPStatus.OK:
-        raise decode_error(bytes(answer))
-    return bytes(answer)
+        raise decode_error(answer)
+    return answer

@@ -9,6 +9,7 @@ import msgspec
 from msgspec import Struct
 
 from cortex.base import limits, metrics
+from cortex.base.system.http_client import open_client, read_body
 from cortex.base.system.http_post import is_here
 from cortex.base.version import __version__
 from cortex.errors import Invalid, TooLarge, Unavailable
@@ -44,14 +45,9 @@ class PeerConnection:
         headers = {"user-agent": f"cortex/{__version__}", "accept-encoding": "deflate"}
         if peer.key is not None:
             headers["authorization"] = f"Bearer {peer.key}"
-        self._http = httpx2.AsyncClient(
-            base_url=peer.url,
-            headers=headers,
-            verify=peer.tls or ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT),
-            follow_redirects=False,
-            # Members reach each other directly; a device may need its network's proxy.
-            trust_env=peer.key is not None and not is_here(peer.url),
-        )
+        # Members reach each other directly; a device may need its network's proxy.
+        use_proxy = peer.key is not None and not is_here(peer.url)
+        self._http = open_client(peer.tls, use_proxy=use_proxy, base_url=peer.url, headers=headers)
 
     async def exchange(self, deflated: bytes) -> bytes:
         """Send a compressed sync message; returns the answer as JSON."""
@@ -123,11 +119,7 @@ class PeerConnection:
 
 async def _read_body(response: httpx2.Response) -> bytes:
     """Read the raw bytes, because the client's own decompression has no limit."""
-    body = bytearray()
-    async for part in response.aiter_raw():
-        body += part
-        if len(body) > limits.CLIENT_ANSWER_BYTES_MAX:
-            raise TooLarge(f"it has more than {limits.CLIENT_ANSWER_BYTES_MAX} bytes")
+    body = await read_body(response.aiter_raw(), limits.CLIENT_ANSWER_BYTES_MAX, "it")
     metrics.SYNC_BYTES.labels("received").inc(len(body))
     compressed = response.headers.get("content-encoding") in compression.CODINGS
-    return compression.inflate(bytes(body)) if compressed else bytes(body)
+    return compression.inflate(body) if compressed else body

@@ -1,0 +1,31 @@
+"""The asynchronous HTTP client, and reading a body up to a limit. Synchronous code uses `http_post`."""
+
+import ssl
+from collections.abc import AsyncIterable
+from typing import TYPE_CHECKING, Any
+
+from cortex.errors import TooLarge
+
+if TYPE_CHECKING:
+    import httpx2
+
+
+def open_client(tls: ssl.SSLContext | None, *, use_proxy: bool = False, **options: Any) -> "httpx2.AsyncClient":
+    """Create a client that follows no redirects, so that credentials go only to the server that they are meant for.
+
+    Without `tls` it trusts no certificate, which saves the time to load them. `options` are those of httpx2.
+    """
+    import httpx2  # slow to import, and servers need only `read_body`
+
+    tls = tls or ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    return httpx2.AsyncClient(verify=tls, trust_env=use_proxy, follow_redirects=False, **options)
+
+
+async def read_body(parts: AsyncIterable[bytes], bytes_max: int, name: str) -> bytes:
+    """Join the parts of a body. Raises TooLarge, with `name` as the subject, as soon as it exceeds the limit."""
+    body = bytearray()
+    async for part in parts:
+        body += part
+        if len(body) > bytes_max:
+            raise TooLarge(f"{name} has more than {bytes_max} bytes")
+    return bytes(body)
