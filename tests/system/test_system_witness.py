@@ -214,7 +214,9 @@ def test_a_junk_request_is_a_bad_request(junk_witness: WitnessTarget, body: byte
     [
         (b"junk\r\n\r\n", b"400"),
         (b"POST /add-checkpoint HTTP/1.1\r\n\r\n", b"411"),
-        (b"POST /add-checkpoint HTTP/1.1\r\nTransfer-Encoding: chunked\r\nContent-Length: 3\r\n\r\n", b"411"),
+        (b"POST /add-checkpoint HTTP/1.1\r\nTransfer-Encoding: chunked\r\nContent-Length: 3\r\n\r\n", b"400"),
+        (b"POST /add-checkpoint HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n", b"411"),
+        (b"POST /add-checkpoint HTTP/1.1\r\nContent-Length: " + b"0" * 5_000 + b"163841\r\n\r\n", b"413"),
         (b"POST /add-checkpoint HTTP/1.1\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\nxy", b"400"),
         (b"POST /add-checkpoint HTTP/1.1\r\nContent-Length: -1\r\n\r\n", b"400"),
         (b"POST /add-checkpoint HTTP/1.1\r\nContent-Length: \xd9\xa1\r\n\r\n", b"400"),
@@ -246,7 +248,7 @@ def junk_witness(tmp_path_factory: pytest.TempPathFactory) -> Iterator[WitnessTa
 
 
 def test_slow_and_idle_clients_are_hung_up_on_while_others_are_served(place: Place) -> None:
-    _, target = place.serving(WITNESS_CONNECTION_SECONDS=1, WITNESS_THREADS_MAX=4)
+    _, target = place.serving(WITNESS_CONNECTION_SECONDS=1, WITNESS_CONNECTIONS_MAX=4)
     host, port = target.place.removeprefix("http://").split(":")
     slow = [socket.create_connection((host, int(port)), timeout=60) for _ in range(3)]
     for connection in slow:
@@ -264,7 +266,7 @@ def test_slow_and_idle_clients_are_hung_up_on_while_others_are_served(place: Pla
     [b"P", b"POST /add-checkpoint HTTP/1.1\r\nX", b"POST /add-checkpoint HTTP/1.1\r\nContent-Length: 60000\r\n\r\n"],
 )
 def test_a_request_that_drips_is_hung_up_on_long_before_its_connection_would_be(place: Place, begun: bytes) -> None:
-    _, target = place.serving(WITNESS_REQUEST_SECONDS=1, WITNESS_CONNECTION_SECONDS=600, WITNESS_IDLE_SECONDS=600)
+    _, target = place.serving(WITNESS_REQUEST_SECONDS=1, WITNESS_CONNECTION_SECONDS=600)
     host, port = target.place.removeprefix("http://").split(":")
 
     with socket.create_connection((host, int(port)), timeout=0.05) as slow:
@@ -290,8 +292,8 @@ def received(connection: socket.socket) -> bytes:
         return b"nothing yet"
 
 
-def test_more_connections_than_there_are_threads_are_turned_away_for_the_moment(place: Place) -> None:
-    process, target = place.serving(WITNESS_THREADS_MAX=2, WITNESS_CONNECTION_SECONDS=600)
+def test_more_connections_than_the_limit_are_refused(place: Place) -> None:
+    process, target = place.serving(WITNESS_CONNECTIONS_MAX=2, WITNESS_CONNECTION_SECONDS=600)
     host, port = target.place.removeprefix("http://").split(":")
     holding = [HTTPConnection(host, int(port), timeout=60) for _ in range(2)]
     for connection in holding:
@@ -303,6 +305,18 @@ def test_more_connections_than_there_are_threads_are_turned_away_for_the_moment(
     assert (0, "") == stopped(process)
     for connection in holding:
         connection.close()
+
+
+def test_an_incomplete_request_does_not_delay_the_stop(place: Place) -> None:
+    process, target = place.serving(WITNESS_REQUEST_SECONDS=600, WITNESS_CONNECTION_SECONDS=600)
+    host, port = target.place.removeprefix("http://").split(":")
+
+    with socket.create_connection((host, int(port)), timeout=60) as slow:
+        slow.sendall(b"POST /add-checkpoint HTTP/1.1\r\nContent-Length: 9\r\nExpect: 100-continue\r\n\r\n")
+        assert b"100 Continue" in slow.recv(100)
+
+        # uvicorn would log an error if it had to cancel the request.
+        assert (0, "") == stopped(process)
 
 
 def test_the_trust_file_is_read_again_when_it_changes(place: Place) -> None:

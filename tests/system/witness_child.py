@@ -6,17 +6,17 @@ import sys
 from pathlib import Path
 
 from cortex.errors import CortexError
-from cortex.ledger.witness_server import http
 from cortex.ledger.witness_server import state as state_file
+from cortex.server import witness
 
 
 def live(state: Path, logs: Path, name: str, bounds: dict[str, int]) -> None:
     """Serve, or say why not. `bounds` are made small so that a test reaches them."""
     logging.basicConfig(stream=sys.stderr, format="%(message)s")
     for bound, number in bounds.items():
-        (owner,) = (module for module in (http, state_file) if hasattr(module, bound))
+        (owner,) = (module for module in (witness, state_file) if hasattr(module, bound))
         setattr(owner, bound, number)
     try:
-        http.serve(state, logs, name=name, ready=lambda told: os.write(1, told.encode() + b"\n"))
+        witness.serve(state, logs, name=name, ready=lambda told: os.write(1, told.encode() + b"\n"))
     except CortexError as error:
         sys.exit(f"{type(error).__name__}: {error}")

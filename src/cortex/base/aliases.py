@@ -180,6 +180,7 @@ ALIASES = {
     "transcripts": "importers.transcripts",
     "trust": "votes",
     "witness_server": "ledger.witness_server",
+    "witness_server.http": "server.witness",
 }
 # Old module -> the classes that had another name there.
 RENAMED_CLASSES = {

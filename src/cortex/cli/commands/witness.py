@@ -39,7 +39,7 @@ def serve(ctx: click.Context, host: str, port: int, state: Path | None, logs: Pa
 
     from cortex.base.system import private_files
     from cortex.cli import terminal
-    from cortex.ledger.witness_server import http
+    from cortex.server import witness
 
     given = globals_of(ctx)
     home = load(given).settings.home
@@ -54,5 +54,5 @@ def serve(ctx: click.Context, host: str, port: int, state: Path | None, logs: Pa
             terminal.say([target])
 
     logging.basicConfig(stream=sys.stderr, level=logging.WARNING, format="cortex witness: %(levelname)s: %(message)s")
-    http.serve(place, logs or home / "witness.logs", host=host, port=port, name=name, ready=ready)
+    witness.serve(place, logs or home / "witness.logs", host=host, port=port, name=name, ready=ready)
     return 0
