@@ -1,6 +1,7 @@
 """What was found by hand is told also where the program ends right after."""
 
 import os
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -55,15 +56,26 @@ def test_all_verifications_of_an_application_tell_in_one_place(opening: Opening)
     assert 2 == len(got)
 
 
-def test_a_webhook_that_never_answers_keeps_no_program_from_ending(
-    opening: Opening, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(alerts, "ALERT_SECONDS", 0.2)
-    memory = opening(alert_webhook="http://127.0.0.1:9/x")
-    spoil(memory)
-    memory.call(VerifyVotes())
+def test_close_does_not_wait_for_a_silent_webhook(opening: Opening, monkeypatch: pytest.MonkeyPatch) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        silent.settimeout(60)
+        monkeypatch.setattr(alerts, "ALERT_SECONDS", 120)
+        memory = opening(alert_webhook=f"http://127.0.0.1:{silent.getsockname()[1]}/x")
+        spoil(memory)
+        memory.call(VerifyVotes())
+        with silent.accept()[0] as connection, connection.makefile("rb") as request:
+            assert request.readline().startswith(b"POST /x ")
+            monkeypatch.setattr(alerts, "ALERT_SECONDS", 0.2)  # the request in progress keeps its long deadline
 
-    memory.close()
-    memory.close()
+            memory.close()
+            memory.close()
 
-    memory.app.context.alerts.settle(600)
+            # The client has not hung up, so `close` returned while the request was still waiting.
+            connection.settimeout(0)
+            with pytest.raises(BlockingIOError):
+                drain(connection)
+
+
+def drain(connection: socket.socket) -> None:
+    while connection.recv(1 << 16):
+        pass

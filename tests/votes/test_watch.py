@@ -231,13 +231,32 @@ def test_a_webhook_that_refuses_is_not_asked_again_and_its_url_is_not_logged(
     assert "s3cret" not in caplog.text
 
 
-def test_a_webhook_that_is_not_there_keeps_nobody_waiting(opening: Opening, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_reporting_does_not_wait_for_the_webhook(opening: Opening) -> None:
+    asked, answer = threading.Event(), threading.Event()
+    with webhook(200, asked=asked, answer=answer) as (url, got):
+        alerts = Alerts(opening(alert_webhook=url).app.context.settings.alert_webhook)
+
+        alerts.report_findings("verification", "votes", None, ["GAP"])
+
+        assert asked.wait(60)
+        assert [] == got
+        answer.set()
+        alerts.settle(60)
+
+    assert 1 == len(got)  # a caller that had waited would have timed out and tried again
+
+
+def test_an_unreachable_webhook_is_logged_once(
+    opening: Opening, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(runtime_alerts, "ALERT_PAUSE_SECONDS", 0.01)
-    alerts = Alerts(opening(alert_webhook="http://127.0.0.1:9/x").app.context.settings.alert_webhook)
+    with webhook(200) as (url, _):
+        alerts = Alerts(opening(alert_webhook=url).app.context.settings.alert_webhook)
 
     alerts.report_findings("verification", "votes", None, ["GAP"])
-    alerts.settle(10)
-    alerts.stop()
+    alerts.settle(60)
+
+    assert 1 == caplog.text.count("(unreachable)")
 
 
 def test_more_alerts_than_fit_are_dropped_and_told(

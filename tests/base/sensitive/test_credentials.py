@@ -2,6 +2,7 @@
 
 import pytest
 from credential_corpus import BASE64, HEX, LETTERS, SERVICES, Maker, leaks, messages, missed, sources
+from scan_time import assert_linear_time
 
 from cortex.base.sensitive import credentials
 from cortex.base.sensitive.match import describe_place, redact
@@ -122,7 +123,6 @@ def test_what_is_found_is_named_by_its_place_and_can_be_taken_out() -> None:
     assert "first line\nthe password is [password removed], ask Ana" == redact(text, (found,))
 
 
-# Milliseconds each; where the time grew with the square of the length, it would be hours.
 @pytest.mark.timeout(60)
 @pytest.mark.parametrize(
     "part",
@@ -143,12 +143,8 @@ def test_what_is_found_is_named_by_its_place_and_can_be_taken_out() -> None:
         ":a@tcp(",
     ],
 )
-def test_a_mebibyte_of_one_pattern_takes_no_longer_than_it_is_long(part: str) -> None:
-    text = (part * (1 << 20))[: 1 << 20]
-
-    credentials.find(text)
-
-    # Milliseconds each; where the time grew with the square of the length, it would be hours.
+def test_scan_time_is_linear(part: str) -> None:
+    assert_linear_time(credentials.find, part)
 
 
 @pytest.mark.parametrize("service", SERVICES)

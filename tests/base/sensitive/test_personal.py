@@ -1,6 +1,7 @@
 """What is taken for personal data in a text, and what is not."""
 
 import pytest
+from scan_time import assert_linear_time
 
 from cortex.base.sensitive import personal
 
@@ -35,10 +36,7 @@ def test_wrong_check_digits_times_addresses_and_versions_pass(text: str) -> None
     assert () == personal.find(text)
 
 
-# Milliseconds each; where the time grew with the square of the length, it would be hours.
 @pytest.mark.timeout(60)
 @pytest.mark.parametrize("part", ["+1 ", "a@", "a@a.", "0 ", "AB12 ", "1-", "a.", "00"])
-def test_a_mebibyte_of_one_pattern_takes_no_longer_than_it_is_long(part: str) -> None:
-    text = (part * (1 << 20))[: 1 << 20]
-
-    personal.find(text)
+def test_scan_time_is_linear(part: str) -> None:
+    assert_linear_time(personal.find, part)
