@@ -137,7 +137,7 @@ def made(model: LocalModel) -> ModelProto:
 
 def main() -> int:
     for model in model_files.MODELS.values():
-        target = Path(__file__).parent.parent / "src" / "cortex" / "embed" / model.graph.name
+        target = Path(__file__).parent.parent / "src" / "cortex" / "retrieval" / "embed" / model.graph.name
         content = made(model).SerializeToString(deterministic=True)
         target.write_bytes(content)
         print(f"{target}: {len(content)} bytes, SHA-256 {hashlib.sha256(content).hexdigest()}")

@@ -1,13 +1,12 @@
 """The commands there are: from the catalog, and the command line's own."""
 
 import json
-import re
 from typing import Any
 
 import pytest
 from argv import drive, run
 
-from cortex.cli.command_tree import GROUPS, MEANT, lines, root
+from cortex.cli.command_tree import MEANT, lines, root
 from cortex.cli.main import main
 from cortex.cli.operation_command import OperationCommand
 from cortex.cli.usage import parse_usage
@@ -36,30 +35,6 @@ def test_the_help_of_a_command_names_every_field(operation: Any, line: Any) -> N
 @pytest.mark.parametrize("words", [" ".join(line.words) for line in lines()])
 def test_help_and_the_option_say_the_same(words: str) -> None:
     assert drive([*words.split(), "--help"]) == drive(["help", *words.split()])
-
-
-def test_the_help_is_in_groups_and_their_order() -> None:
-    _, out, _ = drive(["--help"])
-
-    headings = [line[:-1] for line in out.decode().splitlines() if line.endswith(":") and not line.startswith(" ")]
-    assert headings[:-2] == [group for group in GROUPS if group in headings]
-    assert headings[-2:] == ["Options", "Options of every command"]
-
-
-def test_what_is_used_every_day_comes_first() -> None:
-    _, out, _ = drive(["--help"])
-
-    sections = {part.partition(":\n")[0]: part.partition(":\n")[2].split() for part in out.decode().split("\n\n")}
-    assert "Every day" == next(name for name in sections if name in GROUPS)
-    assert "quickstart" == sections["Every day"][0]
-    assert ["mcp", "start"] == sections["Node"][:2]
-
-
-def test_every_command_is_in_the_help() -> None:
-    _, out, _ = drive(["--help"])
-
-    text = re.sub(r"-\n +", "-", out.decode())
-    assert all(word in text for line in lines() for word in line.words)
 
 
 def test_global_options_stand_anywhere(tmp_path: Any) -> None:

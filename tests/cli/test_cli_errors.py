@@ -247,7 +247,7 @@ def test_every_operation_says_in_its_own_words_when_its_line_is_wrong() -> None:
 
 def test_no_arguments_print_the_help(capsys: pytest.CaptureFixture[str]) -> None:
     assert 0 == main([])
-    assert "Memory:" in capsys.readouterr().out
+    assert "Everyday commands:" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(

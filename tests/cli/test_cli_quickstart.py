@@ -1,10 +1,13 @@
-"""`cortex quickstart`, with a model, without one, and where one cannot be had."""
+"""`cortex quickstart`, with and without the model, and with a document."""
 
+import re
 from pathlib import Path
 
 import pytest
 from tests.cli import argv
 from tests.local_model import MODELS, needs_model
+
+from cortex import settings
 
 NOTES = (
     "# Deploying\n\nWe deploy on Tuesdays, since the team is complete then.\n\n## Why\n\nMondays are for planning.\n"
@@ -18,31 +21,54 @@ def notes(tmp_path: Path) -> str:
 
 
 @needs_model
-def test_with_a_model_it_searches_by_meaning_too(notes: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_story_with_the_model(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CORTEX_EMBEDDER_KIND", "local")
     monkeypatch.setenv("CORTEX_EMBEDDER_FOLDER", str(MODELS))
 
-    code, out, _ = argv.drive(["quickstart", notes])
+    result = argv.run(["--json", "quickstart"]).body
 
-    assert 0 == code
-    assert b"search goes by words and by meaning" in out
+    assert result["embedder"] is not None
+    assert "Thursdays" in result["found"]
 
 
-def test_without_an_embedder_it_goes_on_and_says_so(notes: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_story_without_an_embedder(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CORTEX_EMBEDDER_KIND", "none")
 
-    answer = argv.run(["--json", "quickstart", notes])
+    code, out, err = argv.drive(["quickstart"])
 
-    assert 0 == answer.exit_code
-    assert answer.body["embedder"] is None
-    assert answer.body["verified"]
+    stored, updated, answer, _, tampered = re.split(r"\n\d\. ", out.decode())[1:]
+    assert (0, b"") == (code, err)
+    assert "Tuesdays" in stored
+    assert "Thursdays" in updated
+    assert "Thursdays" in answer
+    assert "Tuesdays" not in answer
+    assert "FACT_CHANGED" in tampered
+    assert max(map(len, out.decode().splitlines())) <= 80
+    assert not settings.load().db.exists()
 
 
-def test_where_the_model_cannot_be_had_it_goes_on_and_says_so(notes: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_document_is_imported_and_searched(notes: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("CORTEX_EMBEDDER_KIND", "none")
+
+    result = argv.run(["--json", "quickstart", notes]).body
+
+    assert (notes, None, ["FACT_CHANGED"]) == (result["document"], result["embedder"], result["tampering_found"])
+    assert "the team is complete" in result["found"]
+    assert result["verified"]
+
+
+def test_empty_document_is_refused(notes: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("CORTEX_EMBEDDER_KIND", "none")
+    Path(notes).write_text("")
+
+    assert "invalid" == argv.run(["--json", "quickstart", notes]).error_kind
+
+
+def test_story_continues_if_the_download_fails(notes: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CORTEX_EMBEDDER_KIND", "local")
     monkeypatch.setenv("CORTEX_EMBEDDER_FOLDER", str(Path(notes) / "models"))
 
-    code, out, _ = argv.drive(["quickstart", notes])
+    code, out, _ = argv.drive(["quickstart"])
 
     assert 0 == code
-    assert b"none, so search goes by words alone: the model cannot be written to" in out
+    assert b"full-text search only.\nReason: the model cannot be written to" in out

@@ -138,7 +138,7 @@ def test_the_help_fits_a_narrow_terminal() -> None:
     termios.tcsetwinsize(terminal, (24, 60))
     environ = {name: value for name, value in os.environ.items() if name != "COLUMNS"}
     with subprocess.Popen([sys.executable, "-m", "cortex"], stdout=terminal, env=environ), open(screen, "rb") as shown:  # noqa: PTH123
-        widths = [len(line.rstrip()) for line in iter(shown.readline, b"Options of every command:\r\n")]
+        widths = [len(line.rstrip()) for line in iter(shown.readline, b"Options:\r\n")]
     os.close(terminal)
 
     assert 50 < max(widths) <= 60

@@ -13,7 +13,7 @@ _GIVEN = "cortex.globals"
 
 _GLOBAL_OPTIONS = {
     "db": ("--db", "PATH", "The database file."),
-    "url": ("--url", "URL", "A running node, instead of a file."),
+    "url": ("--url", "URL", "A Cortex server to use instead of a file."),
     "project": ("--project", "NAME", "The project to work in."),
     "json": ("--json", None, "Print the result as one JSON document."),
 }
@@ -127,6 +127,19 @@ class CommandLine(click.Command):
         if "url" in globals_of(ctx).flags and not self._remote:
             raise Invalid("this command works on this machine alone", "leave out --url, or run it where the node is")
         return super().invoke(ctx)
+
+    def format_help_text(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        from cortex.cli import help_texts  # only the help needs it
+
+        super().format_help_text(ctx, formatter)
+        name = ctx.command_path.removeprefix("cortex ")
+        if note := help_texts.NOTES.get(name):
+            formatter.write_paragraph()
+            with formatter.indentation():
+                formatter.write_text(note)
+        if examples := help_texts.list_examples(name):
+            with formatter.section("Examples"):
+                formatter.write("".join(f"  {example}\n" for example in examples))  # unwrapped, so they can be pasted
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         self.format_places(formatter)

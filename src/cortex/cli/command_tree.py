@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from cortex.base.version import __version__
-from cortex.cli.click_classes import warn_of_repeated_options, with_globals, write_options
+from cortex.cli.click_classes import warn_of_repeated_options, with_globals
 from cortex.cli.command_table import OPERATION_COMMANDS
 from cortex.cli.extra_commands import EXTRAS, ExtraCommand
 from cortex.cli.usage import parse_usage
@@ -16,9 +16,6 @@ from cortex.errors import Invalid
 
 if TYPE_CHECKING:
     from cortex.ops.operation import Cli, Operation
-
-# The headings of the help. What is used every day stands there alone, and in no other group.
-GROUPS = ("Every day", "Memory", "Trust", "Agents' clients", "Node", "Cluster", "Code")
 
 # What other programs call it. Of the commands behind a word, those are offered that the group has.
 MEANT = {
@@ -33,32 +30,28 @@ MEANT = {
 # Below this, what is alike about two words is chance.
 _LIKENESS = 0.7
 
-_ABOUT = "Memory that AI agents share and anyone can check: one SQLite file, no key, no network."
-
 
 @dataclass(frozen=True)
 class CommandSpec:
     """A command, made when it is needed."""
 
     words: tuple[str, ...]
-    group: str
     load: Callable[[], click.Command]
     about: Callable[[], str]
 
 
 @cache
 def lines() -> tuple[CommandSpec, ...]:
-    """Every command: operations in the order of the catalog, the extra ones before or after them. Imports none."""
-    generated = [_generated(tuple(words.split()), *place) for words, place in OPERATION_COMMANDS.items()]
-    before, after = ([_extra(extra) for extra in EXTRAS if extra.leads is leads] for leads in (True, False))
-    found = (*before, *generated, *after)
-    assert len({line.words for line in found}) == len(found), "a command line belongs to one command"
-    return found
+    """Return every command, the hidden ones included, without importing any."""
+    generated = [_generated(tuple(words.split()), module) for words, module in OPERATION_COMMANDS.items()]
+    specs = (*generated, *map(_extra, EXTRAS))
+    assert len({spec.words for spec in specs}) == len(specs), "a command line belongs to one command"
+    return specs
 
 
 def root() -> "Group":
     """The command `cortex`."""
-    group = Group("cortex", (), lines(), help=_ABOUT)
+    group = Group("cortex", (), lines())
     version = click.version_option(__version__, prog_name="cortex", message="%(prog)s %(version)s")
     return version(group)
 
@@ -78,16 +71,8 @@ def find(words: Iterable[str]) -> tuple[click.Context, click.Command]:
 class Group(click.Group):
     """A word that others follow; its commands are made when they are needed."""
 
-    def __init__(
-        self,
-        name: str,
-        prefix: tuple[str, ...],
-        found: tuple[CommandSpec, ...],
-        help: str | None = None,  # noqa: A002 - click's name
-    ) -> None:
-        super().__init__(
-            name, help=help, no_args_is_help=False, context_settings={"help_option_names": ["-h", "--help"]}
-        )
+    def __init__(self, name: str, prefix: tuple[str, ...], found: tuple[CommandSpec, ...]) -> None:
+        super().__init__(name, no_args_is_help=False, context_settings={"help_option_names": ["-h", "--help"]})
         with_globals(self)
         self._prefix = prefix
         self._lines = found
@@ -97,7 +82,9 @@ class Group(click.Group):
         return super().parse_args(ctx, args)
 
     def list_commands(self, ctx: click.Context) -> list[str]:
-        return list(dict.fromkeys(line.words[len(self._prefix)] for line in self._lines))
+        from cortex.cli.help import list_visible_commands  # running a command does not need the help
+
+        return list(dict.fromkeys(spec.words[len(self._prefix)] for spec in list_visible_commands(self._prefix)))
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         words = (*self._prefix, cmd_name)
@@ -107,7 +94,7 @@ class Group(click.Group):
         if below[0].words == words:
             assert len(below) == 1, f"{' '.join(words)!r} is a command and a group"
             return with_globals(below[0].load())
-        return Group(cmd_name, words, below, help=f"Commands: {_names(below, len(words))}.")
+        return Group(cmd_name, words, below)
 
     def find(self, ctx: click.Context, word: str) -> click.Command:
         """The command of that name. Raises Invalid with what was meant."""
@@ -115,9 +102,13 @@ class Group(click.Group):
         if command is None:
             import difflib  # only a mistyped command needs it
 
+            from cortex.cli.help_texts import AREAS
+
             near = self._meant(word) or difflib.get_close_matches(word, self.list_commands(ctx), 1, _LIKENESS)
             named = " or ".join(f"`{ctx.command_path} {name}`" for name in near)
             hint = f"did you mean {named}?" if near else f"see `{ctx.command_path} --help`"
+            if not self._prefix and word in AREAS:
+                hint = f"run `cortex help {word}` to list the commands of this area"
             raise Invalid(f"there is no command {word[:60]!r}", hint)
         return command
 
@@ -133,16 +124,16 @@ class Group(click.Group):
             return super().resolve_command(ctx, args)
         return args[0], self.find(ctx, args[0]), args[1:]
 
-    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        depth = len(self._prefix)
-        for heading in _headings(self._lines) if not self._prefix else ("Commands",):
-            within = [line for line in self._lines if self._prefix or line.group == heading]
-            with formatter.section(heading):
-                formatter.write_dl([_row(found, depth) for found in _families(within, depth)])
+    def format_help(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        from cortex.cli.help import write_group_help  # running a command does not need the help
 
-    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        self.format_commands(ctx, formatter)
-        write_options(self, ctx, formatter)
+        write_group_help(self._prefix, ctx, formatter)
+
+    def get_short_help_str(self, limit: int = 45) -> str:
+        """Return the description that zsh and fish show next to a completion."""
+        from cortex.cli.help_texts import GROUPS  # running a command does not need the help
+
+        return click.Command(self.name, help=GROUPS.get(" ".join(self._prefix))).get_short_help_str(limit)
 
 
 def _starting_with(words: tuple[str, ...], commands: tuple[CommandSpec, ...]) -> tuple[CommandSpec, ...]:
@@ -160,7 +151,7 @@ def _load_operation(words: tuple[str, ...], module: str) -> "tuple[Operation, Cl
     raise AssertionError(f"{module} does not declare {' '.join(words)!r}: run `make lists`")
 
 
-def _generated(words: tuple[str, ...], group: str, module: str) -> CommandSpec:
+def _generated(words: tuple[str, ...], module: str) -> CommandSpec:
     def load() -> click.Command:
         # Each command class is imported only when its command is used, to keep start-up short.
         from cortex.cli.operation_command import OperationCommand
@@ -190,37 +181,14 @@ def _generated(words: tuple[str, ...], group: str, module: str) -> CommandSpec:
             return (RemoveCommand if by_id else RemoveManyCommand)(operation, line)
         return OperationCommand(operation, line)
 
-    return CommandSpec(words, group, load, lambda: _summary(_load_operation(words, module)[0].about))
+    return CommandSpec(words, load, lambda: _summary(_load_operation(words, module)[0].about))
 
 
 def _extra(extra: ExtraCommand) -> CommandSpec:
-    return CommandSpec(tuple(extra.words.split()), extra.group, extra.load, lambda: _summary(extra.load().help or ""))
+    return CommandSpec(tuple(extra.words.split()), extra.load, lambda: _summary(extra.load().help or ""))
 
 
 def _summary(text: str) -> str:
     """The first sentence of a description."""
     first = " ".join(text.split("\n\n", maxsplit=1)[0].split())
     return first.partition(": ")[0].partition(". ")[0].removesuffix(".") if len(first) > 60 else first.removesuffix(".")
-
-
-def _headings(found: tuple[CommandSpec, ...]) -> tuple[str, ...]:
-    present = {line.group: None for line in found}
-    return tuple(group for group in GROUPS if group in present) + tuple(g for g in present if g not in GROUPS)
-
-
-def _families(found: list[CommandSpec], depth: int) -> list[list[CommandSpec]]:
-    """Commands that share their next word, together."""
-    families: dict[str, list[CommandSpec]] = {}
-    for line in found:
-        families.setdefault(line.words[depth], []).append(line)
-    return list(families.values())
-
-
-def _row(family: list[CommandSpec], depth: int) -> tuple[str, str]:
-    if len(family) == 1:
-        return " ".join(family[0].words[depth:]), family[0].about()
-    return family[0].words[depth], _names(tuple(family), depth + 1)
-
-
-def _names(family: tuple[CommandSpec, ...], depth: int) -> str:
-    return ", ".join(dict.fromkeys(line.words[depth] for line in family))

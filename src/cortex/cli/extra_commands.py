@@ -1,4 +1,4 @@
-"""The commands that are no operations: where each stands in the help, and the click command that it is."""
+"""The commands that are not operations, and the module that defines each one."""
 
 import importlib
 from dataclasses import dataclass
@@ -10,16 +10,13 @@ import click
 class ExtraCommand:
     """A command of the command line alone. `place` is `module:name`, imported when it is needed.
 
-    One that `leads` stands in the help before the operations of its group, any other after them.
     The command's docstring is its description. It returns its exit code, or None for 0. `click_classes.globals_of` and
     `load_settings.load` give it the settings, `run.print_result` prints a result. Heavy imports belong inside its
     function.
     """
 
     words: str
-    group: str
     place: str
-    leads: bool = False
     # The exit code of every error, for a command to which the usual codes mean something else.
     error_code: int | None = None
 
@@ -32,29 +29,29 @@ class ExtraCommand:
 
 
 EXTRAS: tuple[ExtraCommand, ...] = (
-    ExtraCommand("mcp start", "Node", "cortex.cli.commands.mcp:start", leads=True),
-    ExtraCommand("serve", "Node", "cortex.cli.commands.serve:serve", leads=True),
-    ExtraCommand("quickstart", "Every day", "cortex.cli.commands.quickstart:quickstart", leads=True),
-    ExtraCommand("install", "Every day", "cortex.cli.commands.install:install", leads=True),
-    ExtraCommand("ui", "Every day", "cortex.cli.commands.ui:ui"),
-    ExtraCommand("review", "Every day", "cortex.cli.commands.review:review"),
-    ExtraCommand("uninstall", "Agents' clients", "cortex.cli.commands.install:uninstall"),
-    ExtraCommand("hook", "Agents' clients", "cortex.cli.commands.hook:hook"),
-    ExtraCommand("merge-file", "Code", "cortex.cli.commands.merge_file:merge_files", error_code=255),
-    ExtraCommand("stop", "Node", "cortex.cli.commands.stop:stop"),
-    ExtraCommand("restore", "Node", "cortex.cli.commands.maintenance:restore"),
-    ExtraCommand("migrate", "Node", "cortex.cli.commands.maintenance:migrate"),
-    ExtraCommand("mirror sync", "Node", "cortex.cli.commands.mirror:sync"),
-    ExtraCommand("mirror follow", "Node", "cortex.cli.commands.mirror:follow"),
-    ExtraCommand("mirror status", "Node", "cortex.cli.commands.mirror:status"),
-    ExtraCommand("mirror query", "Node", "cortex.cli.commands.mirror:query"),
-    ExtraCommand("mirror rebuild", "Node", "cortex.cli.commands.mirror:rebuild"),
-    ExtraCommand("witness serve", "Trust", "cortex.cli.commands.witness:serve"),
-    ExtraCommand("benchmark", "Node", "cortex.bench.command:benchmark"),
-    ExtraCommand("config show", "Node", "cortex.cli.commands.config:show"),
-    ExtraCommand("config allow", "Node", "cortex.cli.commands.config:allow"),
-    ExtraCommand("completion", "Node", "cortex.cli.completion:completion"),
-    ExtraCommand("help", "Node", "cortex.cli.help:show"),
+    ExtraCommand("mcp start", "cortex.cli.commands.mcp:start"),
+    ExtraCommand("serve", "cortex.cli.commands.serve:serve"),
+    ExtraCommand("quickstart", "cortex.cli.commands.quickstart:quickstart"),
+    ExtraCommand("install", "cortex.cli.commands.install:install"),
+    ExtraCommand("ui", "cortex.cli.commands.ui:ui"),
+    ExtraCommand("review", "cortex.cli.commands.review:review"),
+    ExtraCommand("uninstall", "cortex.cli.commands.install:uninstall"),
+    ExtraCommand("hook", "cortex.cli.commands.hook:hook"),
+    ExtraCommand("merge-file", "cortex.cli.commands.merge_file:merge_files", error_code=255),
+    ExtraCommand("stop", "cortex.cli.commands.stop:stop"),
+    ExtraCommand("restore", "cortex.cli.commands.maintenance:restore"),
+    ExtraCommand("migrate", "cortex.cli.commands.maintenance:migrate"),
+    ExtraCommand("mirror sync", "cortex.cli.commands.mirror:sync"),
+    ExtraCommand("mirror follow", "cortex.cli.commands.mirror:follow"),
+    ExtraCommand("mirror status", "cortex.cli.commands.mirror:status"),
+    ExtraCommand("mirror query", "cortex.cli.commands.mirror:query"),
+    ExtraCommand("mirror rebuild", "cortex.cli.commands.mirror:rebuild"),
+    ExtraCommand("witness serve", "cortex.cli.commands.witness:serve"),
+    ExtraCommand("benchmark", "cortex.bench.command:benchmark"),
+    ExtraCommand("config show", "cortex.cli.commands.config:show"),
+    ExtraCommand("config allow", "cortex.cli.commands.config:allow"),
+    ExtraCommand("completion", "cortex.cli.completion:completion"),
+    ExtraCommand("help", "cortex.cli.help:show"),
 )
 
 

@@ -63,7 +63,7 @@ class OperationCommand(CommandLine):
     def format_places(self, formatter: click.HelpFormatter) -> None:
         records = [(place.shown, self._about_place(place)) for place in self.usage.positionals]
         if records:
-            with formatter.section("Values"):
+            with formatter.section("Arguments"):
                 formatter.write_dl(records)
 
     def read(self, ctx: click.Context) -> dict[str, object]:

@@ -1,6 +1,6 @@
-"""`cortex quickstart`: the main job on a throwaway file, with a real document: import, find, verify, prove, tamper.
+"""`cortex quickstart`: a short story on a throwaway database, in which two agents share a fact that changes.
 
-The local model is fetched first where it can be had within a minute. It stays, for every memory to come.
+Every step runs a real operation. The local model is downloaded first if that takes less than a minute.
 """
 
 import asyncio
@@ -11,21 +11,18 @@ import tempfile
 import textwrap
 import time
 from collections import Counter
-from collections.abc import Iterator
 from dataclasses import replace
-from importlib import metadata
 from pathlib import Path
 
 import apsw
 import click
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from cortex import settings as settings_module
 from cortex import verify as offline
 from cortex.app import App, open_app
 from cortex.base.ids import short
 from cortex.base.plurals import counted
-from cortex.base.system.invocation import current_folder
 from cortex.base.system.python_command import build_python_command
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, globals_of
@@ -33,29 +30,51 @@ from cortex.cli.load_settings import load
 from cortex.cli.progress import show_progress
 from cortex.cli.run import print_result
 from cortex.errors import Corrupt, CortexError, Invalid, NotFound
-from cortex.memory.model import Fact
+from cortex.memory.model import Fact, StoredFact
 from cortex.memory.search.search import Hit
+from cortex.ops.context import Context
 from cortex.ops.facts.read import ListFacts
+from cortex.ops.facts.write import StoreFact
 from cortex.ops.ledger.ledger import MakeCheckpoint, ProveFact, VerifyLedger
-from cortex.ops.ledger.verify_external import VerifyExternal
 from cortex.ops.search.model import PullModel
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
-from cortex.ops.transfer.import_files import FileImported, ImportFiles
+from cortex.ops.transfer.import_files import ImportFiles
 from cortex.retrieval.embed import choose
 from cortex.settings import Settings
 
 MODEL_QUICKSTART_SECONDS = 60
 
+_PROJECT = "webshop"
+_DOCUMENT_PROJECT = "document"
+_FACT_KEY = "deploy-day"
+_FIRST_DECISION = "We deploy to production on Tuesdays."
+_OTHER_FACTS = ("Prices are stored in cents, never as floats.", "The payment tests need a running Redis.")
+_NEW_DECISION = "We deploy to production on Thursdays, after the QA review."
+_FORGED_DECISION = "We deploy to production on Fridays, without a review."
+_QUESTION = "When do we deploy to production?"
+_BRIEFING_TOKENS = 300
+_BUG_HINT = "please report this as a bug in Cortex"
+_NEXT_STEPS = """
+The throwaway database has been deleted. To start with your own:
+  cortex install                          Connect your AI tools
+  cortex store "We deploy on Tuesdays"    Store a fact
+  cortex search "when do we deploy"       Find it again
+  cortex import --discover                Import the notes that you already have
+  cortex ui                               Open the dashboard"""
+
 _WORD = re.compile(r"[^\W\d_]{5,24}")
-_PROJECT = "quickstart"
-_QUESTION_WORDS = 4
+_QUERY_WORDS = 4
 _PROSE_CHARS = 600
-_SHOWN_CHARS = 150
+_SNIPPET_CHARS = 150
 
 
 class Quickstart(Struct, frozen=True, kw_only=True):
-    """What the quickstart did, each part with its figures."""
+    """The results of the quickstart.
+
+    With a document, the fields from `stored` to `search_ms` describe its import and the search in it. Without one,
+    `document` is empty and they describe the facts of the story.
+    """
 
     embedder: str | None
     document: str
@@ -77,60 +96,61 @@ class Quickstart(Struct, frozen=True, kw_only=True):
 @click.argument("document", required=False, type=click.Path(path_type=Path, exists=True, dir_okay=False))
 @click.pass_context
 def quickstart(ctx: click.Context, document: Path | None) -> int:
-    """Show the main job in a minute, on a throwaway file.
+    """See how Cortex works, on a throwaway database.
 
-    Imports a real document (yours, or the README at hand), finds something in it, verifies and proves it, and shows
-    that tampering is found. Your own memory is not touched. The model for search by meaning is fetched before, where
-    that takes less than a minute, and kept.
+    One agent stores a fact and later updates it. Another agent finds the current version, and Cortex detects an attempt
+    to tamper with it. If you pass a Markdown or text file as DOCUMENT, Cortex also imports and searches that file.
+
+    Your own memory is not changed. The model for semantic search is downloaded first if that takes less than a minute,
+    and is saved for later use. Without the model, the quickstart uses full-text search.
     """
-    given = globals_of(ctx)
-    own = load(given).settings
+    options = globals_of(ctx)
+    user_settings = load(options).settings
     with tempfile.TemporaryDirectory(prefix="cortex-quickstart-") as folder:
-        tour = _Tour(Path(folder), own, loud=not given.json)
-        result = tour.run(document or _document(Path(folder)))
-    if given.json:
+        settings = _build_settings(Path(folder), user_settings)
+        app = open_app(settings, face="cli")
+        try:
+            result = asyncio.run(_Story(app, settings, is_quiet=options.json).run(document))
+        finally:
+            app.close()
+    if options.json:
         return print_result(result, as_json=True)
-    terminal.say(_next_steps())
+    terminal.say(_NEXT_STEPS.splitlines())
     return 0
 
 
-class _Tour:
-    """The quickstart from its first step to its last, in a folder of its own."""
+def _build_settings(folder: Path, user_settings: Settings) -> Settings:
+    """Return settings for a database in `folder`. Only the embedder's settings are the user's."""
+    flags: dict[str, object] = {"db": folder / "memory.db", "project": _PROJECT, "agent": "quickstart"}
+    flags |= {name: getattr(user_settings, name) for name in Settings.__struct_fields__ if name.startswith("embedder_")}
+    return settings_module.load(flags=flags, environ={"CORTEX_HOME": str(folder / "home")}, cwd=folder)
 
-    def __init__(self, folder: Path, own: Settings, *, loud: bool) -> None:
-        self._loud = loud
-        self._folder = folder
-        flags: dict[str, object] = {"db": folder / "memory.db", "project": _PROJECT, "agent": "quickstart"}
-        # The embedder is the user's own, all else is of the throwaway file.
-        flags |= {name: getattr(own, name) for name in own.__struct_fields__ if name.startswith("embedder_")}
-        self._settings = settings_module.load(flags=flags, environ={"CORTEX_HOME": str(folder / "home")}, cwd=folder)
 
-    def run(self, document: Path) -> Quickstart:
-        app = open_app(self._settings, face="cli")
-        try:
-            done = asyncio.run(self._steps(app, document))
-        finally:
-            app.close()
-        return done
+class _Story:
+    """The steps of the quickstart. Each one prints what it did."""
 
-    async def _steps(self, app: App, document: Path) -> Quickstart:
-        embedder = await self._model(app)
-        imported, import_ms = await self._import(app, document)
-        query, hit, search_ms = await self._search(app)
-        briefing = await app.call(Recall(query=query, max_tokens=300))
-        self._say(
-            "Recalled", f"a briefing of {briefing.tokens} tokens, within a budget of 300: what an agent reads first"
-        )
-        entries = await self._verify(app)
-        await self._prove(app, hit.fact)
-        codes = await self._tamper(app, hit.fact)
-        return Quickstart(
+    def __init__(self, app: App, settings: Settings, *, is_quiet: bool) -> None:
+        self._app = app
+        self._settings = settings
+        self._is_quiet = is_quiet
+
+    async def run(self, document: Path | None) -> Quickstart:
+        self._print("Two agents work on a web shop. They share a throwaway Cortex database.")
+        embedder = await self._prepare_model()
+        started = time.perf_counter()
+        await self._store_facts()
+        decision = await self._update_decision()
+        store_ms = _measure_ms(started)
+        hit, search_ms = await self._find_decision(decision)
+        briefing = await self._app.call(Recall(query=_QUESTION, max_tokens=_BRIEFING_TOKENS))
+        entries = await self._verify_ledger(decision)
+        result = Quickstart(
             embedder=embedder,
-            document=str(document),
-            stored=imported.stored,
-            skipped=imported.skipped,
-            import_ms=import_ms,
-            query=query,
+            document="",
+            stored=len(_OTHER_FACTS) + 2,
+            skipped=0,
+            import_ms=store_ms,
+            query=_QUESTION,
             found=hit.snippet,
             found_id=hit.fact.id,
             search_ms=search_ms,
@@ -138,130 +158,154 @@ class _Tour:
             entries=entries,
             verified=True,
             proof_valid=True,
-            tampering_found=codes,
+            tampering_found=await self._detect_tampering(decision),
         )
+        return result if document is None else await self._search_document(document, result)
 
-    async def _model(self, app: App) -> str | None:
-        """Have the local model where that is chosen. Without it the tour goes on, and says so."""
+    async def _prepare_model(self) -> str | None:
+        """Download the local model if it is needed. Return the embedder's name, or None if there is no embedder."""
         try:
             if self._settings.embedder_kind == "local":
                 if choose.why_unavailable(self._settings) is not None:
-                    self._say("Model", "fetching the one that search by meaning needs, for a minute at most")
+                    self._print("Downloading the model for semantic search. This takes at most a minute.")
                 with show_progress() as progress:
-                    request = PullModel(seconds=MODEL_QUICKSTART_SECONDS)
-                    pulled = await app.call(request, context=replace(app.context, progress=progress))
-                self._say("Model", f"{pulled.name} ({pulled.origin}): search goes by words and by meaning")
-            why = choose.try_embedder(self._settings)
+                    context = replace(self._app.context, progress=progress)
+                    await self._app.call(PullModel(seconds=MODEL_QUICKSTART_SECONDS), context=context)
+            problem = choose.try_embedder(self._settings)
         except CortexError as error:
-            why = error.message
-        if why is not None:
-            self._say("Model", f"none, so search goes by words alone: {why}")
+            problem = error.message
+        if problem is not None:
+            self._print("Semantic search is not available, so this run uses full-text search only.")
+            self._print(f"Reason: {problem}")
             return None
         return choose.embedder_name(self._settings)
 
-    async def _import(self, app: App, document: Path) -> tuple[FileImported, float]:
-        began = time.perf_counter()
-        report = (await app.call(ImportFiles(paths=[str(document)]))).files[0]
-        took = (time.perf_counter() - began) * 1000
-        if report.error or not report.stored:
-            raise Invalid(f"nothing could be read from {document} ({report.error})", "give a Markdown or text file")
-        self._say("Imported", f"{document}: {counted(report.stored, 'fact')} in {took:.0f} ms")
-        return report, round(took, 2)
+    async def _store_facts(self) -> None:
+        self._print_step("1. Claude stores what it learns about the project.")
+        await self._store(StoreFact(content=_FIRST_DECISION, type="decision", key=_FACT_KEY))
+        for content in _OTHER_FACTS:
+            await self._store(StoreFact(content=content))
 
-    async def _search(self, app: App) -> tuple[str, Hit, float]:
-        facts = (await app.call(ListFacts(limit=1000))).facts
-        query = _question(facts)
-        began = time.perf_counter()
-        hits = (await app.call(SearchFacts(query=query, top_k=3))).hits
-        took = (time.perf_counter() - began) * 1000
-        if not hits:
-            raise NotFound(f"nothing was found for {query!r}", "give a document with more text")
-        self._say("Searched", f'"{query}": found in {took:.1f} ms')
-        self._say("", f"{short(hits[0].fact.id)}  {hits[0].snippet}")
-        return query, hits[0], round(took, 2)
+    async def _update_decision(self) -> StoredFact:
+        self._print_step("2. The team changes its release day, and Claude updates the fact.")
+        decision = await self._store(StoreFact(content=_NEW_DECISION, type="decision", key=_FACT_KEY))
+        if decision.replaces is None:
+            raise Corrupt("the new fact did not replace the old one", _BUG_HINT)
+        self._print(f"   This replaces {short(decision.replaces.id)}, which stays in the history.")
+        return decision
 
-    async def _verify(self, app: App) -> int:
-        report = await app.call(VerifyLedger())
+    async def _find_decision(self, decision: Fact) -> tuple[Hit, float]:
+        self._print_step(f'3. Codex, another agent, asks: "{_QUESTION}"')
+        hit, search_ms = await self._search(_QUESTION, _PROJECT)
+        if hit.fact.id != decision.id:
+            raise Corrupt(f"the search did not return the current fact: {hit.snippet!r}", _BUG_HINT)
+        self._print("   Codex gets the current fact, which Claude stored, and not the old one.")
+        return hit, search_ms
+
+    async def _verify_ledger(self, decision: Fact) -> int:
+        self._print_step("4. Cortex records every change in a signed ledger, and verifies it.")
+        report = await self._app.call(VerifyLedger())
         if not report.ok:
-            raise Corrupt(f"a fresh ledger does not verify: {report.findings}", "report this as a fault of Cortex")
-        entries = counted(report.entries, "ledger entry", "ledger entries")
-        told = f"{entries} and {counted(report.revisions, 'text')}, every one unchanged"
-        self._say("Verified", told)
+            raise Corrupt(f"the new ledger failed verification: {report.findings}", _BUG_HINT)
+        self._print(f"   All {report.entries} ledger entries are intact.")
+        await self._check_proof(decision)
+        self._print(f"   A standalone verifier accepts the proof that {short(decision.id)} was recorded.")
         return report.entries
 
-    async def _prove(self, app: App, fact: Fact) -> None:
-        """A proof, checked as an outsider would: another Python, one file, the log's key."""
-        head = await app.call(MakeCheckpoint())
-        proof, trust = self._folder / "proof.json", self._folder / "trust.txt"
-        await app.call(ProveFact(id=fact.id, output=str(proof)))
-        trust.write_text(f"log {head.vkey}\n", encoding="utf-8")
+    async def _check_proof(self, fact: Fact) -> None:
+        """Check a proof as an auditor would: in another process, with only verify.py and the ledger's public key."""
+        checkpoint = await self._app.call(MakeCheckpoint())
+        proof, trust = self._settings.db.with_name("proof.json"), self._settings.db.with_name("trust.txt")
+        await self._app.call(ProveFact(id=fact.id, output=str(proof)))
+        trust.write_text(f"log {checkpoint.vkey}\n", encoding="utf-8")
         command = build_python_command("-I", str(offline.__file__), str(proof), "--trust", str(trust), "--json")
-        checked = await asyncio.to_thread(subprocess.run, command, capture_output=True, check=False, timeout=60)
-        report = json.loads(checked.stdout or b"{}")
-        if checked.returncode != 0:
-            raise Corrupt(f"a fresh proof does not verify: {report}", "report this as a fault of Cortex")
-        own = await app.call(VerifyExternal(path=str(proof), trust=str(trust)))
-        assert own.status == "valid"
-        self._say("Proved", f"that fact to an outsider: verify.py, alone in another process, accepts {proof.name}")
+        process = await asyncio.to_thread(subprocess.run, command, capture_output=True, check=False, timeout=60)
+        if process.returncode != 0:
+            raise Corrupt(f"the new proof failed verification: {json.loads(process.stdout or b'{}')}", _BUG_HINT)
 
-    async def _tamper(self, app: App, fact: Fact) -> list[str]:
-        """Change the text behind the product's back, and look whether it is found."""
+    async def _detect_tampering(self, decision: Fact) -> list[str]:
+        self._print_step("5. Someone edits the database file with SQL, bypassing Cortex.")
         connection = apsw.Connection(str(self._settings.db))
         with connection:
-            connection.execute("UPDATE revision SET content = content || '.' WHERE fact_id = ?", (fact.id,))
+            connection.execute("UPDATE revision SET content = ? WHERE fact_id = ?", (_FORGED_DECISION, decision.id))
         connection.close()
-        report = await app.call(VerifyLedger())
-        codes = sorted({finding.code for finding in report.findings})
+        self._print_fact(decision.id, _FORGED_DECISION)
+        codes = sorted({finding.code for finding in (await self._app.call(VerifyLedger())).findings})
         if codes != ["FACT_CHANGED"]:
-            raise Corrupt(f"tampering was answered with {codes}", "report this as a fault of Cortex")
-        self._say("Tampered", f"one character added with plain SQL: verification says {codes[0]}, as it should")
+            raise Corrupt(f"verification reported {codes} instead of FACT_CHANGED", _BUG_HINT)
+        self._print(f"   `cortex ledger verify` detects the tampering and reports {codes[0]}.")
         return codes
 
-    def _say(self, step: str, text: str) -> None:
-        if self._loud:
-            terminal.say([f"{step:>9}  {textwrap.shorten(terminal.one_line(text), _SHOWN_CHARS, placeholder='…')}"])
+    async def _search_document(self, document: Path, result: Quickstart) -> Quickstart:
+        """Import the user's document and search it. Return `result` with the figures of this step."""
+        started = time.perf_counter()
+        report = (await self._app.call(ImportFiles(paths=[str(document)], project=_DOCUMENT_PROJECT))).files[0]
+        import_ms = _measure_ms(started)
+        if report.error or not report.stored:
+            reason = report.error or "it contains no facts"
+            raise Invalid(f"cannot import {document}: {reason}", "pass a Markdown or text file")
+        self._print_step(f"6. Cortex imports {counted(report.stored, 'fact')} from {document}.")
+        query = _choose_query((await self._app.call(ListFacts(project=_DOCUMENT_PROJECT, limit=1000))).facts)
+        self._print(f'   A search for "{query}" finds:')
+        hit, search_ms = await self._search(query, _DOCUMENT_PROJECT)
+        return structs.replace(
+            result,
+            document=str(document),
+            stored=report.stored,
+            skipped=report.skipped,
+            import_ms=import_ms,
+            query=query,
+            found=hit.snippet,
+            found_id=hit.fact.id,
+            search_ms=search_ms,
+        )
+
+    async def _store(self, request: StoreFact) -> StoredFact:
+        fact = await self._app.call(request, context=self._act_as("claude"))
+        self._print_fact(fact.id, fact.content)
+        return fact
+
+    async def _search(self, query: str, project: str) -> tuple[Hit, float]:
+        """Print the best hit. Return it with the search time in milliseconds."""
+        started = time.perf_counter()
+        request = SearchFacts(query=query, project=project, top_k=3)
+        hits = (await self._app.call(request, context=self._act_as("codex"))).hits
+        search_ms = _measure_ms(started)
+        if not hits:
+            raise NotFound(f"no results for {query!r}", "pass a document with more text")
+        self._print_fact(hits[0].fact.id, hits[0].snippet)
+        return hits[0], search_ms
+
+    def _act_as(self, agent: str) -> Context:
+        return replace(self._app.context, caller=replace(self._app.context.caller, actor=agent))
+
+    def _print_step(self, heading: str) -> None:
+        self._print("")
+        self._print(heading)
+
+    def _print_fact(self, fact_id: str, text: str) -> None:
+        self._print(f"     {short(fact_id)}  {textwrap.shorten(text, _SNIPPET_CHARS, placeholder='…')}")
+
+    def _print(self, line: str) -> None:
+        if not self._is_quiet:
+            terminal.say([terminal.printable(line)])
 
 
-def _document(folder: Path) -> Path:
-    """A real document at hand: the README or largest Markdown file here, else the one that came with the package."""
-    here = sorted(current_folder().glob("*.md"), key=lambda path: (path.name != "README.md", -path.stat().st_size))
-    for path in here:
-        if path.is_file() and path.stat().st_size:
-            return path
-    try:
-        described = metadata.distribution("cortex-memory").read_text("METADATA") or ""
-    except metadata.PackageNotFoundError:
-        described = ""
-    text = described.partition("\n\n")[2]
-    if not text.strip():
-        raise NotFound("there is no Markdown file here", "give one: `cortex quickstart FILE`")
-    written = folder / "README.md"
-    written.write_text(text, encoding="utf-8")
-    return written
+def _measure_ms(started: float) -> float:
+    return round((time.perf_counter() - started) * 1000, 2)
 
 
-def _question(facts: list[Fact]) -> str:
-    """A question that a reader might have: the heading of a section in plain prose, and its rarest words."""
-    spread = Counter(word for fact in facts for word in set(_words(fact.content)))
+def _choose_query(facts: list[Fact]) -> str:
+    """Build a plausible query from the heading and the rarest words of a section of prose."""
+    frequency = Counter(word for fact in facts for word in set(_split_words(fact.content)))
     prose = [fact for fact in facts if "|" not in fact.content and "```" not in fact.content] or facts
-    chosen = min(prose, key=lambda fact: (-min(len(fact.content), _PROSE_CHARS), fact.content))
-    path, _, body = chosen.content.partition(": ")
-    heading = _words(path.rpartition(" > ")[2])[:_QUESTION_WORDS]
-    rare = sorted(dict.fromkeys(_words(body)), key=lambda word: (spread[word], -len(word)))
-    words = [*heading, *(word for word in rare if word not in heading)][:_QUESTION_WORDS]
-    return " ".join(words) or chosen.content[:40]
+    section = min(prose, key=lambda fact: (-min(len(fact.content), _PROSE_CHARS), fact.content))
+    path, _, body = section.content.partition(": ")
+    heading = _split_words(path.rpartition(" > ")[2])[:_QUERY_WORDS]
+    rare = sorted(dict.fromkeys(_split_words(body)), key=lambda word: (frequency[word], -len(word)))
+    words = [*heading, *(word for word in rare if word not in heading)][:_QUERY_WORDS]
+    return " ".join(words) or section.content[:40]
 
 
-def _words(text: str) -> list[str]:
+def _split_words(text: str) -> list[str]:
     return [word.lower() for word in _WORD.findall(text)]
-
-
-def _next_steps() -> Iterator[str]:
-    yield ""
-    yield "That file is gone again. To begin with your own:"
-    yield '  cortex store "We deploy on Tuesdays" --type decision     keep a fact (in ~/.cortex/cortex.db)'
-    yield '  cortex search "when do we deploy"                        find it'
-    yield "  cortex import --discover                                 take in what agents and you wrote down"
-    yield "  cortex ledger verify                                     check that nothing was changed"
-    yield "  cortex install --client claude-code --hooks              give it to your agent (or cursor, codex, …)"
-    yield "  cortex init && cortex serve                              share it, and see it in a browser"

@@ -1,0 +1,157 @@
+"""The texts that organize the help: everyday commands, areas, groups, hidden commands and examples.
+
+A command's own description is the docstring of its operation or click command. After editing, run `make lists`.
+"""
+
+from typing import NamedTuple
+
+
+class Area(NamedTuple):
+    """A topic of `cortex help`. `commands` holds the first words of its commands, separated by spaces."""
+
+    summary: str
+    commands: str
+
+
+TAGLINE = "Shared, verifiable memory for AI agents, in one SQLite file."
+FOOTER = (
+    "Run `cortex help COMMAND` for options and examples, `cortex help AREA` for the commands of an area, or"
+    " `cortex help --all` for the complete list."
+)
+
+# `cortex --help` has room for one line per everyday command and per area, and no more than 40 lines in all.
+EVERYDAY = {
+    "quickstart": "See how Cortex works, on a throwaway database",
+    "install": "Connect Cortex to your AI tools",
+    "status": "Show connected clients, stored facts and recent activity",
+    "store": "Store a fact",
+    "search": "Search the facts",
+    "recall": "Print a briefing for a task, within a token budget",
+    "list": "List facts, most recently changed first",
+    "show": "Show one fact in full",
+    "revise": "Correct or update a fact",
+    "import": "Import facts from files and folders",
+    "review": "Review duplicate, outdated and low-value facts",
+    "ui": "Open the dashboard in a browser",
+}
+
+# Every command belongs to exactly one area. An area may share its name only with a group that is its sole member.
+AREAS = {
+    "facts": Area(
+        "Retract, erase, pin, export and organize facts",
+        "store search recall list show revise history retract forget pin unpin review audit activity hook-facts ui"
+        " store-batch import export document projects project retract-many forget-many forget-tagged",
+    ),
+    "knowledge": Area(
+        "Explore entities, relations and lessons from earlier work", "entities graph path relate episode pattern"
+    ),
+    "code": Area("Search code, and find callers, tests and dependencies", "code"),
+    "files": Area("Recover lost files, and manage workspaces", "vfs workspace flush"),
+    "sessions": Area("Let agents work in parallel and merge their changes", "session lock command merge-file"),
+    "trust": Area(
+        "Verify the ledger, vote on facts, and manage agents",
+        "ledger vote vote-batch votes resolve agent admin vote-ledger witness",
+    ),
+    "server": Area("Run a team server, and manage its API keys", "serve key mcp health edge mirror"),
+    "sync": Area("Sync devices, keep facts private, or run a cluster", "hub private cluster"),
+    "setup": Area(
+        "Configure, diagnose, back up, upgrade or uninstall Cortex",
+        "quickstart install uninstall status doctor config init backup restore migrate model embed reindex stop hook"
+        " benchmark completion help",
+    ),
+}
+
+# The purpose of each word that has subcommands.
+GROUPS = {
+    "document": "Manage imported documents. Cortex tracks which facts came from each document.",
+    "project": "Rename or delete a project. To list the projects, run `cortex projects`.",
+    "episode": "Record and list episodes. An episode describes a task, its outcome and the lessons learned.",
+    "pattern": "Derive and list patterns. A pattern is a lesson that several similar episodes support.",
+    "code": "Search and navigate source code. Run these commands inside a repository; Cortex indexes it on first use.",
+    "vfs": "Read, change and recover files. Cortex saves versions of a workspace's files, including uncommitted ones.",
+    "workspace": "Manage workspaces. A workspace is a repository or folder that Cortex indexes and saves versions of.",
+    "flush": "Write a virtual tree to a folder or git branch. A virtual tree is a copy that exists only in Cortex.",
+    "session": "Manage work sessions. Each session gives an agent an isolated copy of the code, to be merged later.",
+    "lock": "Lock files, folders or symbols, so that agents do not change the same code at the same time.",
+    "command": "Define and run a workspace's shell commands, such as its tests. A merge can require one to pass.",
+    "ledger": "Verify and export the ledger. The ledger is a tamper-evident log of every change to a fact.",
+    "agent": "Manage the agents that vote on facts, with their trust levels and signing keys.",
+    "admin": "Manage the admin key. It signs changes to trust levels and voting rules, and final verdicts on facts.",
+    "vote-ledger": "Verify and export the vote ledger, a tamper-evident log of all votes, and set the voting rules.",
+    "witness": "Run a witness. A witness cosigns ledger checkpoints, so that a rewritten history can be detected.",
+    "key": "Manage the API keys that clients use to access a Cortex server.",
+    "mcp": "Run the MCP server, through which AI tools use Cortex. `cortex install` sets this up for you.",
+    "edge": "Inspect resource usage and the query cache, for example on a small device.",
+    "mirror": "Copy facts and code to SurrealDB, and query that copy with SurrealQL.",
+    "hub": "Sync this device with a hub. A hub is a Cortex server that your devices share.",
+    "private": "Manage private facts. They are stored in a separate file that never syncs.",
+    "cluster": "Run several servers as a cluster that replicates facts and votes.",
+    "config": "Show the settings, or allow a repository to use the project named in its .cortex.toml.",
+    "model": "Download and check the local models that semantic search uses.",
+}
+
+# These commands work, but lists and shell completion omit them. The help of the visible command names each one.
+HIDDEN = {
+    "retract-many": "retract",
+    "forget-many": "forget",
+    "forget-tagged": "forget",
+    "ledger init": "ledger checkpoint",
+}
+
+# A paragraph that follows the description of a command.
+NOTES = {
+    "retract": "To retract several facts, pass several ids or a filter such as --tag."
+    " For scripts, `cortex retract-many` also takes --if-digest, which fails if the selection changed after a preview.",
+    "forget": "To erase several facts, pass several ids or a filter such as --tag. For scripts, `cortex forget-many`"
+    " and `cortex forget-tagged` also take --if-digest, which fails if the selection changed after a preview.",
+    "ledger checkpoint": "`cortex ledger init` is another name for this command.",
+}
+
+# The arguments of each example, after `cortex` and the command's words.
+EXAMPLES = {
+    "quickstart": ("", "README.md"),
+    "install": ("", "--client claude-code --hooks", "--client codex --dry-run"),
+    "uninstall": ("--client cursor",),
+    "store": (
+        '"We deploy on Tuesdays" --type decision --key deploy-day',
+        '"Invoices are sent on the 3rd" --project billing --tag dates',
+    ),
+    "search": ('"when do we deploy"', '"invoices" --all-projects --since 7d'),
+    "recall": ('"fix the invoice export" --max-tokens 500',),
+    "list": ("--type decision --since 7d", "--all-projects --json"),
+    "show": ("7f3a9c2e",),
+    "revise": ('7f3a9c2e "We deploy on Thursdays"',),
+    "history": ("7f3a9c2e",),
+    "retract": ("7f3a9c2e", "--agent codex --since 1d"),
+    "forget": ("7f3a9c2e", "--tag scratch --yes"),
+    "import": ("notes.md docs/", "--discover"),
+    "export": ("--all-projects --output memory.jsonl", "--format markdown --output notes/"),
+    "review": ("", "--all-projects"),
+    "project rename": ("biling billing --join",),
+    "code search": ('"retry a failed payment"', "'open($PATH, $$$)' --language python"),
+    "code show": ("charge_card",),
+    "code callers": ("charge_card --depth 2",),
+    "code impact": ("src/pay.py",),
+    "code tests": ("charge_card",),
+    "vfs history": ("src/pay.py",),
+    "vfs restore": ("src/pay.py", "src/pay.py --at 10m --dry-run"),
+    "session start": ('refunds --purpose "Add partial refunds"',),
+    "session status": ("refunds",),
+    "session preview": ("refunds",),
+    "session merge": ("refunds", "refunds --check test"),
+    "lock take": ('src/pay.py --reason "Renaming the payment functions"',),
+    "command set": ('test "pytest -q"',),
+    "ledger verify": ("", "--incremental"),
+    "vote": ('7f3a9c2e +1 --agent reviewer --reason "Matches the contract"',),
+    "serve": ("--port 8484",),
+    "key create": ("--name laptop --scopes write --expires 90d",),
+    "hub set": ("https://memory.example.org:8484",),
+    "backup": ("memory-copy.db", "backups/ --all --keep 7"),
+    "restore": ("memory-copy.db",),
+    "help": ("store", "session merge", "facts", "--all"),
+}
+
+
+def list_examples(command: str) -> list[str]:
+    """Return the example command lines of a command such as `code search`."""
+    return [f"cortex {command} {arguments}".rstrip() for arguments in EXAMPLES.get(command, ())]
