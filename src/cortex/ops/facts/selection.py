@@ -100,10 +100,10 @@ async def select_facts(ctx: Context, selector: FactSelector, *, believed_only: b
         raise Conflict("the facts have changed since the preview; nothing was done", "look at a new preview")
     if not selected.ids:
         return selected
-    return selected._replace(note=await _check_bulk_removal(ctx, confirmed=selector.yes))
+    return selected._replace(note=await check_bulk_removal(ctx, confirmed=selector.yes))
 
 
-async def _check_bulk_removal(ctx: Context, *, confirmed: bool) -> str:
+async def check_bulk_removal(ctx: Context, *, confirmed: bool) -> str:
     """Return a preview's note on the other copies. Raises Forbidden for a `confirmed` removal that the hub refuses."""
     if stat_or_none(ctx.settings.hub_file) is None:
         devices = await ctx.database.read(hub_state.list_devices)
