@@ -12,11 +12,23 @@ from msgspec import Struct, structs
 
 from cortex.base import limits, times
 from cortex.db.bulk_rows import insert_rows
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx
 from cortex.errors import Corrupt, Invalid, Unavailable
 from cortex.ledger import encoding, merkle
+from cortex.ledger.stored_log import LogLayout, StoredLog
 
 LOG = "transactions"
+LAYOUT = LogLayout(
+    name=LOG,
+    title="ledger",
+    command="ledger",
+    leaf_table="transactions",
+    position_column="idx",
+    first_position=0,
+    node_table="ledger_node",
+    checkpoint_table="ledger_checkpoint",
+    checkpoint_number_column="seq",
+)
 
 # The columns of a leaf in the order of its bytes.
 LEAF_COLUMNS = "actor, batch, batch_n, digest, idx, kind, parent, prev, project, rev, subject, ts, v"
@@ -304,25 +316,9 @@ def encode_row(row: tuple[object, ...]) -> bytes:
 _RESTORE = "restore a backup with `cortex restore FROM`"
 
 
-def nodes(tx: Tx, log: int) -> merkle.Get:
-    """Where proofs find the roots of complete subtrees: stored above NODE_LEVEL_MIN, computed from leaves below."""
-
-    def get(level: int, index: int) -> bytes:
-        if level >= limits.NODE_LEVEL_MIN:
-            stored = value(
-                tx, "SELECT hash FROM ledger_node WHERE log = ? AND level = ? AND idx = ?", (log, level, index)
-            )
-            if not isinstance(stored, bytes):
-                raise Corrupt(f"node {index} of level {level} of the ledger is missing", EDITED)
-            return stored
-        first = index << level
-        rows = tx.execute(
-            "SELECT hash FROM transactions WHERE log = ? AND idx >= ? AND idx < ? ORDER BY idx",
-            (log, first, first + (1 << level)),
-        )
-        return merkle.root(row[0] for row in rows)
-
-    return get
+def open_log(tx: Tx, log_id: int) -> StoredLog:
+    """Return the tree and the checkpoints of one of the file's transaction logs."""
+    return StoredLog(tx, LAYOUT, f"log = {log_id:d}")
 
 
 def _state(row: tuple[Any, ...]) -> LogState:

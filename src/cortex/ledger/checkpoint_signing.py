@@ -1,16 +1,15 @@
 """Signing checkpoints of our own log: every so many leaves, every so many seconds, and on demand."""
 
+from contextlib import suppress
 from datetime import timedelta
-from typing import Any
 
 from cortex.base import times
 from cortex.db.connect import Tx
 from cortex.errors import Corrupt
-from cortex.ledger import chain, merkle
+from cortex.ledger import chain
 from cortex.ledger.checkpoint import Checkpoint, parse, sign
 from cortex.ledger.node_key import NodeKey
-
-_MISSING = "`cortex ledger verify` says what is missing; `cortex restore FROM` puts a backup in its place"
+from cortex.ledger.stored_log import LogLayout, StoredLog
 
 
 def ensure_log(tx: Tx, key: NodeKey, *, at: str, actor: str) -> chain.LogState:
@@ -57,18 +56,8 @@ def seal(tx: Tx, state: chain.LogState, key: NodeKey) -> str:
 
     Raises Corrupt for a log that has lost entries, or has others: the node would contradict itself.
     """
-    if state.size < state.sealed_size:
-        told = f"the ledger has {state.size} entries, and its last checkpoint was signed over {state.sealed_size}"
-        raise Corrupt(told, _MISSING)
-    row: Any = tx.execute(
-        "SELECT note, tree_size, tree_root FROM ledger_checkpoint WHERE log = ? ORDER BY seq DESC LIMIT 1", (state.id,)
-    ).fetchone()
-    if row is not None:
-        note, size, signed = row
-        if _root_at(tx, state, size) != signed:
-            raise Corrupt(f"the ledger has another root than was signed over its first {size} entries", _MISSING)
-        if size == state.size:
-            return str(note)
+    if (note := find_current_note(chain.open_log(tx, state.id), state.size, state.sealed_size)) is not None:
+        return note
     head = Checkpoint(state.origin, state.size, state.root)
     note = sign(head, key.signer(state.origin))
     store_checkpoint(tx, state, head, note, state.ts)
@@ -87,11 +76,29 @@ def store_checkpoint(tx: Tx, state: chain.LogState, head: Checkpoint, note: str,
     )
 
 
-def _root_at(tx: Tx, state: chain.LogState, size: int) -> bytes | None:
-    try:
-        return merkle.root_at(chain.nodes(tx, state.id), size)
-    except Corrupt:
+def check_not_truncated(layout: LogLayout, size: int, sealed_size: int) -> None:
+    """Raise Corrupt if a log has lost entries of its last checkpoint. Appending to it would fork it."""
+    if size < sealed_size:
+        raise layout.build_corruption_error(
+            f"the {layout.title} has {size} entries, and its last checkpoint was signed over {sealed_size}"
+        )
+
+
+def find_current_note(log: StoredLog, size: int, sealed_size: int) -> str | None:
+    """Return the last checkpoint if it covers all `size` entries, or None if a new one must be signed.
+
+    Raises Corrupt if the log does not extend its last checkpoint: a new signature would contradict the old one.
+    """
+    check_not_truncated(log.layout, size, sealed_size)
+    if (last := log.find_last_checkpoint()) is None:
         return None
+    note, signed_size, signed_root = last
+    with suppress(Corrupt):
+        if log.compute_root(signed_size) == signed_root:
+            return note if signed_size == size else None
+    raise log.layout.build_corruption_error(
+        f"the {log.layout.title} has another root than was signed over its first {signed_size} entries"
+    )
 
 
 def size_of(note: str) -> int:

@@ -13,29 +13,17 @@ from typing import Any, BinaryIO, Literal
 from cortex.base import limits
 from cortex.base.progress import Progress
 from cortex.base.system import files
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx
 from cortex.errors import Invalid, Unavailable
 from cortex.ledger import chain
+from cortex.ledger.stored_log import StoredLog
 
 Format = Literal["directory", "zip", "json", "csv"]
 
 _BLOCK_BYTES = 1 << 20
 
-_COLUMNS = (
-    "idx",
-    "kind",
-    "subject",
-    "project",
-    "actor",
-    "ts",
-    "rev",
-    "parent",
-    "batch",
-    "batch_n",
-    "digest",
-    "prev",
-    "hash",
-)
+# The CSV columns of the facts ledger, after `idx`.
+_COLUMNS = "kind, subject, project, actor, ts, rev, parent, batch, batch_n, digest, prev, hash"
 
 _README = """This is a Cortex ledger: the entries of one log, and its signed checkpoints.
 
@@ -60,45 +48,37 @@ def format_of(target: Path) -> Format:
 
 @dataclass(frozen=True, slots=True)
 class Bundle:
-    """A log up to its last checkpoint, as it is exported. `columns` and `rows` are what people read in a table."""
+    """A log up to its last checkpoint, ready to export. Its rows are read while the export is written.
 
-    log: str
-    leaves: Iterable[bytes]
+    `encode_leaf` turns a row of `leaf_columns` into the hashed bytes. `csv_columns` follow the index of the entry.
+    """
+
+    log: StoredLog
     notes: list[str]
-    columns: tuple[str, ...]
-    rows: Iterable[tuple[Any, ...]]
+    leaf_columns: str
+    encode_leaf: Callable[[Any], bytes]
+    csv_columns: str
+    progress: Progress
+
+    def read_rows(self, columns: str) -> Iterable[Any]:
+        """Return these columns of every signed entry."""
+        log, layout = self.log, self.log.layout
+        query = f"SELECT {columns} FROM {layout.leaf_table} WHERE {log.scope} ORDER BY {layout.position_column} LIMIT ?"
+        return log.tx.execute(query, (log.count_signed_leaves(),))
+
+    def read_leaves(self) -> Iterator[bytes]:
+        """Yield the hashed bytes of every signed entry, and report progress."""
+        total = self.log.count_signed_leaves()
+        for done, row in enumerate(self.read_rows(self.leaf_columns), 1):
+            yield self.encode_leaf(row)
+            if done % limits.VERIFY_CHUNK_LEAVES == 0 or done == total:
+                self.progress(done, total, "entries")
 
 
-def bundle(tx: Tx, state: chain.LogState, progress: Progress) -> Bundle:
-    """A log of the transactions, read while it is written."""
-    signed = signed_size(tx, state)
-    found: Any = tx.execute("SELECT note FROM ledger_checkpoint WHERE log = ? ORDER BY seq", (state.id,))
-    query = "SELECT {} FROM transactions WHERE log = ? ORDER BY idx LIMIT ?"
-
-    def rows(columns: str) -> Iterator[Any]:
-        # From a generator, so that it begins when it is read: of leaves and table only one is.
-        yield from tx.execute(query.format(columns), (state.id, signed))
-
-    return Bundle(
-        log=chain.LOG,
-        leaves=with_progress((chain.encode_row(row) for row in rows(chain.LEAF_COLUMNS)), signed, progress),
-        notes=[row[0] for row in found],
-        columns=_COLUMNS,
-        rows=rows(", ".join(_COLUMNS)),
-    )
-
-
-def with_progress(leaves: Iterable[bytes], total: int, progress: Progress) -> Iterator[bytes]:
-    """The leaves, with word of how far they are."""
-    for done, leaf in enumerate(leaves, 1):
-        yield leaf
-        if done % limits.VERIFY_CHUNK_LEAVES == 0 or done == total:
-            progress(done, total, "entries")
-
-
-def signed_size(tx: Tx, state: chain.LogState) -> int:
-    """How many entries the last checkpoint covers: what comes after, nobody signed for yet."""
-    return integer(tx, "SELECT coalesce(max(tree_size), 0) FROM ledger_checkpoint WHERE log = ?", (state.id,))
+def build_bundle(tx: Tx, state: chain.LogState, progress: Progress) -> Bundle:
+    """Return the bundle of a transaction log."""
+    log = chain.open_log(tx, state.id)
+    return Bundle(log, log.list_notes(), chain.LEAF_COLUMNS, chain.encode_row, _COLUMNS, progress)
 
 
 def write(found: Bundle, target: Path, form: Format) -> None:
@@ -141,7 +121,7 @@ def _write_directory(target: Path, found: Bundle) -> None:
         with files.new_file(folder / "checkpoints.jsonl") as file:
             file.writelines(_note_lines(found.notes))
         with files.new_file(folder / "leaves.jsonl") as file:
-            file.writelines(leaf + b"\n" for leaf in found.leaves)
+            file.writelines(leaf + b"\n" for leaf in found.read_leaves())
 
 
 def _write_zip(file: BinaryIO, found: Bundle) -> None:
@@ -149,13 +129,13 @@ def _write_zip(file: BinaryIO, found: Bundle) -> None:
         archive.writestr("README.md", _README)
         archive.writestr("checkpoints.jsonl", b"".join(_note_lines(found.notes)))
         with archive.open("leaves.jsonl", "w", force_zip64=True) as entry:
-            for leaf in found.leaves:
+            for leaf in found.read_leaves():
                 entry.write(leaf + b"\n")
 
 
 def _write_json(file: BinaryIO, found: Bundle) -> None:
-    file.write(f'{{"format":"cortex-ledger/v1","log":"{found.log}","leaves":['.encode())
-    lines = (json.dumps(leaf.decode(), ensure_ascii=False).encode() for leaf in found.leaves)
+    file.write(f'{{"format":"cortex-ledger/v1","log":"{found.log.layout.name}","leaves":['.encode())
+    lines = (json.dumps(leaf.decode(), ensure_ascii=False).encode() for leaf in found.read_leaves())
     file.writelines((b",\n" if number else b"\n") + line for number, line in enumerate(lines))
     file.write(b'\n],"checkpoints":' + json.dumps(found.notes, ensure_ascii=False).encode() + b"}\n")
 
@@ -163,8 +143,9 @@ def _write_json(file: BinaryIO, found: Bundle) -> None:
 def _write_csv(file: BinaryIO, found: Bundle) -> None:
     text = io.TextIOWrapper(file, encoding="utf-8", newline="")
     writer = csv.writer(text)
-    writer.writerow(found.columns)
-    for row in found.rows:
+    writer.writerow(["idx", *found.csv_columns.split(", ")])
+    layout = found.log.layout
+    for row in found.read_rows(f"{layout.position_column} - {layout.first_position}, {found.csv_columns}"):
         writer.writerow([_cell(value) for value in row])
     text.flush()
     text.detach()

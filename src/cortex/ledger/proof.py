@@ -9,7 +9,9 @@ from cortex.errors import Corrupt
 from cortex.ledger import checkpoint as checkpoints
 from cortex.ledger import merkle
 from cortex.ledger.checkpoint import Checkpoint
+from cortex.ledger.stored_log import StoredLog
 
+FORMAT = "cortex-proof/v1"
 PROOF_EXTRA_BYTES_MAX = 4 << 10
 
 _HEADER = "c2sp.org/tlog-proof@v1\n"
@@ -35,6 +37,12 @@ def encode(proof: Proof) -> str:
     extra = f"extra {checkpoints.encode_base64(proof.extra)}\n" if proof.extra else ""
     hashes = "".join(f"{checkpoints.encode_base64(found)}\n" for found in proof.hashes)
     return f"{_HEADER}{extra}index {proof.index}\n{hashes}\n{proof.note}"
+
+
+def prove_inclusion(log: StoredLog, index: int, note: str) -> str:
+    """Return the proof that leaf `index` is covered by the checkpoint `note`."""
+    hashes = merkle.inclusion_proof(index, checkpoints.parse(note)[0].size, log.read_node)
+    return encode(Proof(index, tuple(hashes), note))
 
 
 def parse(text: str) -> Proof:

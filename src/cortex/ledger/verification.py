@@ -4,7 +4,6 @@ Bytes are encoded anew from the columns; links are compared with stored hashes, 
 """
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field
 from typing import Any
 
 from cortex.base import limits, times
@@ -15,25 +14,21 @@ from cortex.errors import Corrupt, CortexError, Invalid
 from cortex.ledger import chain, checkpoint, encoding, merkle
 from cortex.ledger.chain import LogState
 from cortex.ledger.findings import Findings, LogChecked
+from cortex.ledger.log_walk import LogWalk
 from cortex.ledger.verified_state import VerifiedLog
 
 
-@dataclass
-class _Walk:
-    """Where the pass stands in a log."""
+class _Walk(LogWalk):
+    """A pass over a transaction log, which also has batches and a logical clock."""
 
-    size: int
-    head: bytes
-    range: list[bytes]
-    ts: str
-    batch_end: int
-    # The index that the next entry should have: unlike `size` it is put right after a gap.
-    next: int
-    batch: tuple[int, int] = (0, 0)
-    # Roots to compare on the way: size of the tree -> what says so, the root, and the time that its row bears.
-    expected: dict[int, list[tuple[str, bytes, str | None]]] = field(default_factory=dict)
-    # How many entries before the last one bear its time; None as long as that is not known.
-    clock: int | None = None
+    def __init__(self, tx: Tx, state: LogState, findings: Findings, resume: VerifiedLog | None) -> None:
+        super().__init__(chain.open_log(tx, state.id), state.origin, findings, resume)
+        self.batch = (0, 0)
+        self.batch_end = self.size
+        # Roots to compare on the way: tree size -> the source of the root, the root, and the time in its row.
+        self.expected: dict[int, list[tuple[str, bytes, str | None]]] = {}
+        # How many entries before the last one have the same time. None until that is known.
+        self.clock: int | None = None
 
 
 def check(
@@ -56,40 +51,28 @@ def check(
     resume = remembered if incremental and remembered is not None and remembered.size <= count else None
     if resume is None:
         count = integer(tx, "SELECT count(*) FROM transactions WHERE log = ?", (state.id,))
-    walk = _begin(state, resume)
+    walk = _Walk(tx, state, findings, resume)
     start = walk.size
-    signed = _check_checkpoints(tx, state, state.vkey, count, walk, findings)
+    signed = _check_checkpoints(tx, state, count, walk)
     if remembered is not None:
-        _expect_remembered(remembered, count, walk, findings)
-    _walk(tx, state, walk, findings, progress)
+        _expect_remembered(remembered, count, walk)
+    _walk(tx, state, walk, progress)
     if resume is None and count != walk.size:
         told = f"{count} entries are held, {walk.size} of them have a place in the log"
-        findings.add("GAP", told, origin=state.origin)
-    _check_first(tx, state, findings)
-    _check_state(tx, state, walk, findings)
-    root = merkle.range_root(walk.range, walk.size)
+        walk.report("GAP", told)
+    _check_first(tx, state, walk)
+    _check_state(state, walk)
     checked = LogChecked(
         origin=state.origin,
         active=state.active,
         size=walk.size,
-        root=root.hex(),
+        root=walk.root.hex(),
         checked_from=start,
         checkpoints=signed,
         signatures=key_used(own_vkey, state.vkey),
-        memory=f"{counted(remembered.size, 'entry', 'entries')}, verified at {remembered.verified_at}"
-        if remembered
-        else "none",
+        memory=describe_remembered(remembered),
     )
-    kept = VerifiedLog(
-        origin=state.origin,
-        size=walk.size,
-        root=root.hex(),
-        range=merkle.range_encode(walk.range).hex(),
-        head=walk.head.hex(),
-        ts=walk.ts,
-        verified_at="",
-    )
-    return checked, kept
+    return checked, walk.save_position()
 
 
 def unread_log(state: LogState) -> LogChecked:
@@ -98,6 +81,11 @@ def unread_log(state: LogState) -> LogChecked:
         origin=state.origin, active=state.active, size=0, root="", checked_from=0, checkpoints=0, signatures="none",
         memory="none",
     )  # fmt: skip
+
+
+def describe_remembered(log: VerifiedLog | None) -> str:
+    """Describe the earlier verification that a log was compared with."""
+    return "none" if log is None else f"{counted(log.size, 'entry', 'entries')}, verified at {log.verified_at}"
 
 
 def key_used(own_vkey: str | None, vkey: str) -> str:
@@ -109,26 +97,18 @@ def key_used(own_vkey: str | None, vkey: str) -> str:
     return "the key that the log itself names, which is NOT this node's (origin not checked)"
 
 
-def _begin(state: LogState, resume: VerifiedLog | None) -> _Walk:
-    if resume is None:
-        return _Walk(0, bytes.fromhex(encoding.origin_link(state.origin)), [], "", 0, 0)
-    range_ = merkle.range_decode(bytes.fromhex(resume.range), resume.size)
-    return _Walk(resume.size, bytes.fromhex(resume.head), range_, resume.ts, resume.size, resume.size)
-
-
-def _expect_remembered(remembered: VerifiedLog, count: int, walk: _Walk, findings: Findings) -> None:
+def _expect_remembered(remembered: VerifiedLog, count: int, walk: _Walk) -> None:
     if remembered.size > count:
-        findings.add(
+        walk.report(
             "ROLLBACK",
             f"{count} entries are left of the {remembered.size} that were verified at {remembered.verified_at}",
-            origin=remembered.origin,
         )
     elif remembered.size > walk.size:
         told = f"remembered since {remembered.verified_at}"
         walk.expected.setdefault(remembered.size, []).append((told, bytes.fromhex(remembered.root), None))
 
 
-def _check_checkpoints(tx: Tx, state: LogState, vkey: str, count: int, walk: _Walk, findings: Findings) -> int:
+def _check_checkpoints(tx: Tx, state: LogState, count: int, walk: _Walk) -> int:
     """Those of more entries than the walk begins with. Returns how many there are in all."""
     seen, last_size, last_at = _covered(tx, state, walk.size)
     rows: Iterable[Any] = tx.execute(
@@ -140,27 +120,25 @@ def _check_checkpoints(tx: Tx, state: LogState, vkey: str, count: int, walk: _Wa
     for seq, size, root, note, created_at in rows:
         seen += 1
         if seq != seen or size <= last_size:
-            findings.add("CHECKPOINT_SEQ", f"checkpoint {seq} of size {size} is out of order", origin=state.origin)
+            walk.report("CHECKPOINT_SEQ", f"checkpoint {seq} of size {size} is out of order")
         last_size, last_at = size, created_at
         try:
-            head = checkpoint.verify(note, [vkey])
+            head = checkpoint.verify(note, [state.vkey])
         except CortexError as error:
-            findings.add("CHECKPOINT_SIG", f"checkpoint {seq}: {error.message}", origin=state.origin, entry=size)
+            walk.report("CHECKPOINT_SIG", f"checkpoint {seq}: {error.message}", size)
             continue
         at: str | None = created_at
         if (head.origin, head.size, head.root) != (state.origin, size, root):
             at = None
-            findings.add("CHECKPOINT_SIG", f"checkpoint {seq} says other than its row", origin=state.origin, entry=size)
+            walk.report("CHECKPOINT_SIG", f"checkpoint {seq} says other than its row", size)
         if head.size > count:
-            findings.add(
-                "TRUNCATED", f"checkpoint {seq} covers {head.size} entries, there are {count}", origin=state.origin
-            )
+            walk.report("TRUNCATED", f"checkpoint {seq} covers {head.size} entries, there are {count}")
         elif head.size > walk.size:
             walk.expected.setdefault(head.size, []).append((f"checkpoint {seq}", head.root, at))
     if (seen, last_size, last_at) != (state.checkpoints, state.sealed_size, state.sealed_at):
         found = f"{seen} checkpoints up to {last_size} entries, the last of {last_at}"
         told = f"{state.checkpoints} up to {state.sealed_size}, the last of {state.sealed_at}"
-        findings.add("CHECKPOINT_SEQ", f"there are {found}; the state row says {told}", origin=state.origin)
+        walk.report("CHECKPOINT_SEQ", f"there are {found}; the state row says {told}")
     return seen
 
 
@@ -174,16 +152,16 @@ def _covered(tx: Tx, state: LogState, size: int) -> tuple[int, int, str | None]:
     return (0, 0, None) if row is None or not size else tuple(row)
 
 
-def _walk(tx: Tx, state: LogState, walk: _Walk, findings: Findings, progress: Progress) -> None:
+def _walk(tx: Tx, state: LogState, walk: _Walk, progress: Progress) -> None:
     total = state.size - walk.size
     done = 0
     for rows in _chunks(tx, state.id, walk.size):
         for row in rows:
-            _check_entry(tx, state, walk, row, findings)
+            _check_entry(walk, row)
         done += len(rows)
         progress(done, total, "entries")
     if walk.next != walk.batch_end:
-        findings.add("GAP", "the last batch is torn", origin=state.origin, entry=walk.size)
+        walk.report("GAP", "the last batch is torn", walk.size)
 
 
 def _chunks(tx: Tx, log: int, start: int) -> Iterator[list[Any]]:
@@ -200,27 +178,25 @@ def _rows(tx: Tx, log: int, last: int) -> list[Any]:
     ).fetchall()
 
 
-def _check_entry(tx: Tx, state: LogState, walk: _Walk, row: tuple[Any, ...], findings: Findings) -> None:
+def _check_entry(walk: _Walk, row: tuple[Any, ...]) -> None:
     _, batch, batch_n, _, idx, kind, _, prev, _, _, _, ts, v, stored = row
     if idx != walk.next:
-        findings.add("GAP", f"entries {walk.next} to {idx - 1} are missing", origin=state.origin, entry=walk.next)
+        walk.report("GAP", f"entries {walk.next} to {idx - 1} are missing", walk.next)
     if not _is_known(v, kind, idx, ts):
-        findings.add("LEAF_FORM", f"version {v} of kind {kind!r} at {ts!r}", origin=state.origin, entry=idx)
+        walk.report("LEAF_FORM", f"version {v} of kind {kind!r} at {ts!r}", idx)
     try:
         hashed = merkle.leaf_hash(chain.encode_row(row[:-1]))
     except Corrupt as error:
-        findings.add("LEAF_FORM", error.message, origin=state.origin, entry=idx)
+        walk.report("LEAF_FORM", error.message, idx)
         hashed = bytes(merkle.HASH_BYTES)
     if hashed != stored:
-        findings.add("LEAF_HASH", "its columns do not give its hash", origin=state.origin, entry=idx)
-    if prev != walk.head:
-        findings.add("CHAIN_LINK", "it does not follow the entry before", origin=state.origin, entry=idx)
-    if ts < walk.ts:
-        findings.add("TIME_ORDER", f"{ts} comes after {walk.ts}", origin=state.origin, entry=idx)
-    _check_batch(state, walk, idx, (batch, batch_n), findings)
+        walk.report("LEAF_HASH", "its columns do not give its hash", idx)
     walk.clock = _clock(walk, ts)
-    walk.head, walk.ts, walk.next = stored, ts, idx + 1
-    _grow(tx, state, walk, hashed, findings)
+    walk.follow_link(idx, prev, stored, ts)
+    _check_batch(walk, idx, (batch, batch_n))
+    walk.add_leaf(hashed)
+    if walk.size in walk.expected:
+        _check_expected_roots(walk)
 
 
 def _is_known(v: int, kind: str, idx: int, ts: str) -> bool:
@@ -236,40 +212,29 @@ def _clock(walk: _Walk, ts: str) -> int | None:
     return None if walk.clock is None else walk.clock + 1
 
 
-def _check_batch(state: LogState, walk: _Walk, idx: int, batch: tuple[int, int], findings: Findings) -> None:
+def _check_batch(walk: _Walk, idx: int, batch: tuple[int, int]) -> None:
     first, count = batch
     if idx >= walk.batch_end:
         walk.batch, walk.batch_end = batch, first + count
         if first != idx:
-            findings.add("GAP", f"the batch of {count} from {first} is torn", origin=state.origin, entry=idx)
+            walk.report("GAP", f"the batch of {count} from {first} is torn", idx)
     elif batch != walk.batch:
-        findings.add("GAP", "the batch before is torn", origin=state.origin, entry=idx)
+        walk.report("GAP", "the batch before is torn", idx)
         walk.batch, walk.batch_end = batch, first + count
 
 
-def _grow(tx: Tx, state: LogState, walk: _Walk, hashed: bytes, findings: Findings) -> None:
-    nodes = merkle.range_append(walk.range, walk.size, hashed)
-    walk.size += 1
-    for level, index, node in nodes[limits.NODE_LEVEL_MIN :]:
-        stored = tx.execute(
-            "SELECT hash FROM ledger_node WHERE log = ? AND level = ? AND idx = ?", (state.id, level, index)
-        ).fetchone()
-        if stored is None or stored[0] != node:
-            findings.add("TREE_NODE", f"node {index} of level {level} differs", origin=state.origin, entry=walk.size)
-    if walk.size in walk.expected:
-        root = merkle.range_root(walk.range, walk.size)
-        for told, expected, at in walk.expected.pop(walk.size):
-            if root != expected:
-                findings.add("HISTORY_REWRITTEN", f"another root was {told}", origin=state.origin, entry=walk.size)
-            elif at is not None and at != walk.ts:
-                what = f"{told} is of {walk.ts}, its row says {at}"
-                findings.add("CHECKPOINT_SEQ", what, origin=state.origin, entry=walk.size)
+def _check_expected_roots(walk: _Walk) -> None:
+    for source, root, created_at in walk.expected.pop(walk.size):
+        if root != walk.root:
+            walk.report("HISTORY_REWRITTEN", f"another root was {source}", walk.size)
+        elif created_at is not None and created_at != walk.ts:
+            walk.report("CHECKPOINT_SEQ", f"{source} is of {walk.ts}, its row says {created_at}", walk.size)
 
 
-def _check_first(tx: Tx, state: LogState, findings: Findings) -> None:
+def _check_first(tx: Tx, state: LogState, walk: _Walk) -> None:
     row = tx.execute("SELECT kind, subject FROM transactions WHERE log = ? AND idx = 0", (state.id,)).fetchone()
     if row != ("origin", state.vkey) or not is_key_of(state.vkey, state.origin):
-        findings.add("ORIGIN", "the first entry does not name this log and its key", origin=state.origin, entry=0)
+        walk.report("ORIGIN", "the first entry does not name this log and its key", 0)
 
 
 def is_key_of(vkey: str, origin: str) -> bool:
@@ -280,18 +245,11 @@ def is_key_of(vkey: str, origin: str) -> bool:
         return False
 
 
-def _check_state(tx: Tx, state: LogState, walk: _Walk, findings: Findings) -> None:
-    if (state.size, state.head, state.range, state.ts) != (
-        walk.size,
-        walk.head,
-        merkle.range_encode(walk.range),
-        walk.ts,
-    ):
-        findings.add("TREE_STATE", f"the state row says {state.size} entries", origin=state.origin, entry=walk.size)
+def _check_state(state: LogState, walk: _Walk) -> None:
+    expected = (walk.size, walk.head, merkle.range_encode(walk.range), walk.ts)
+    if (state.size, state.head, state.range, state.ts) != expected:
+        walk.report("TREE_STATE", f"the state row says {state.size} entries", walk.size)
     elif walk.clock is not None and walk.clock != state.clock:
         told = f"the state row has the clock {state.clock}, the entries come to {walk.clock}"
-        findings.add("TREE_STATE", told, origin=state.origin, entry=walk.size)
-    nodes = integer(tx, "SELECT count(*) FROM ledger_node WHERE log = ?", (state.id,))
-    complete = sum(walk.size >> level for level in range(limits.NODE_LEVEL_MIN, walk.size.bit_length()))
-    if nodes != complete:
-        findings.add("TREE_NODE", f"{nodes} stored nodes where there should be {complete}", origin=state.origin)
+        walk.report("TREE_STATE", told, walk.size)
+    walk.check_node_count()

@@ -300,7 +300,7 @@ def check_log_is_ours(log: Log, last: CheckpointState, key: NodeKey, events: tup
 
     Else two copies could give one place in the log to different votes. Raises Corrupt for a log that lost entries.
     """
-    votes_signing.check_grown(log, last.size)
+    checkpoint_signing.check_not_truncated(votes_log.LAYOUT, log.size, last.size)
     if events and isinstance(events[0].event, LogRestored):
         return
     if last.restored:

@@ -6,14 +6,11 @@ from typing import Any
 from cortex.db.connect import Tx
 from cortex.errors import Corrupt, KeyNotValid
 from cortex.ledger.checkpoint import Checkpoint, sign
-from cortex.ledger.checkpoint_signing import is_due
+from cortex.ledger.checkpoint_signing import find_current_note, is_due
 from cortex.ledger.node_key import NodeKey
 from cortex.votes import batch_signatures
 from cortex.votes import log as logs
 from cortex.votes.log import Log
-
-_LAST = "SELECT note, tree_size, tree_root FROM vote_checkpoints ORDER BY id DESC LIMIT 1"
-_MISSING = "`cortex vote-ledger verify` says what is missing; `cortex restore FROM` puts a backup in its place"
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,23 +28,6 @@ def checkpoint_state(tx: Tx) -> CheckpointState:
     return CheckpointState(0, None, restored=False) if row is None else CheckpointState(row[0], row[1], bool(row[2]))
 
 
-def check_grown(log: Log, sealed_size: int) -> None:
-    """Raise Corrupt for a log that has lost entries of its last checkpoint: whoever went on with it would fork it."""
-    if log.size < sealed_size:
-        told = f"the votes log has {log.size} entries, and its last checkpoint was signed over {sealed_size}"
-        raise Corrupt(told, _MISSING)
-
-
-def _check_kept(tx: Tx, size: int, root: bytes) -> None:
-    """Raise Corrupt where the log does not go on from its last checkpoint."""
-    try:
-        kept = logs.root_at(tx, size) == root
-    except Corrupt:
-        kept = False
-    if not kept:
-        raise Corrupt(f"the votes log has another root than was signed over its first {size} entries", _MISSING)
-
-
 def seal_if_due(tx: Tx, log: Log, key: NodeKey, last: CheckpointState, *, leaves: int, seconds: int) -> None:
     """Sign a checkpoint when `leaves` were appended or `seconds` went by (ledger time) since the `last` one."""
     if is_due(log.ts, log.size, last.at, last.size, leaves=leaves, seconds=seconds):
@@ -62,13 +42,8 @@ def seal(tx: Tx, log: Log, key: NodeKey) -> str:
     Raises KeyNotValid where the node's key is not the one that the log names: nobody could check what it signs.
     Raises Corrupt for a log that has lost entries, or has others: the node would contradict itself.
     """
-    check_grown(log, checkpoint_state(tx).size)
-    row: Any = tx.execute(_LAST).fetchone()
-    if row is not None:
-        note, size, root = row
-        _check_kept(tx, size, root)
-        if size == log.size:
-            return str(note)
+    if (note := find_current_note(logs.open_log(tx), log.size, checkpoint_state(tx).size)) is not None:
+        return note
     if key.vkey(log.origin) != log.vkey:
         raise KeyNotValid(
             f"the node key {key.path} is not the one that the votes log names",
@@ -105,7 +80,6 @@ def shown_checkpoint(tx: Tx, log: Log, key: NodeKey) -> str:
     try:
         return seal(tx, log, key)
     except Corrupt:
-        row: Any = tx.execute(_LAST).fetchone()
-        if row is None:
+        if (last := logs.open_log(tx).find_last_checkpoint()) is None:
             raise
-        return str(row[0])
+        return last[0]

@@ -6,13 +6,25 @@ from json.encoder import encode_basestring
 from typing import Any
 
 from cortex.base import limits, times
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx
 from cortex.errors import ClockAhead, Corrupt, Invalid, NotFound
 from cortex.ledger import encoding, merkle
+from cortex.ledger.stored_log import LogLayout, StoredLog
 from cortex.votes import events, policy
 from cortex.votes.events import Ballot, Signed
 
 LOG = "votes"
+LAYOUT = LogLayout(
+    name=LOG,
+    title="votes log",
+    command="vote-ledger",
+    leaf_table="vote_ledger",
+    position_column="id",
+    first_position=1,
+    node_table="vote_tree",
+    checkpoint_table="vote_checkpoints",
+    checkpoint_number_column="id",
+)
 
 # The columns that the bytes of a leaf are encoded from, and then the stored hash.
 LEAF_COLUMNS = (
@@ -224,27 +236,9 @@ def leaf_at(tx: Tx, origin: str, idx: int) -> bytes:
     return encode_row(row, origin)
 
 
-def root_at(tx: Tx, size: int) -> bytes:
-    """The root over the first leaves, by the stored nodes and hashes. Raises Corrupt where one is not there."""
-    return merkle.root_at(nodes(tx), size)
-
-
-def nodes(tx: Tx) -> merkle.Get:
-    """Where proofs find the roots of complete subtrees: stored from NODE_LEVEL_MIN on, computed from leaves below."""
-
-    def get(level: int, index: int) -> bytes:
-        if level >= limits.NODE_LEVEL_MIN:
-            stored = value(tx, "SELECT hash FROM vote_tree WHERE level = ? AND idx = ?", (level, index))
-            if not isinstance(stored, bytes):
-                raise Corrupt(f"node {index} of level {level} of the votes log is missing", _RESTORE)
-            return stored
-        first = index << level
-        rows = tx.execute(
-            "SELECT hash FROM vote_ledger WHERE id > ? AND id <= ? ORDER BY id", (first, first + (1 << level))
-        )
-        return merkle.root(row[0] for row in rows)
-
-    return get
+def open_log(tx: Tx) -> StoredLog:
+    """Return the tree and the checkpoints of the votes log."""
+    return StoredLog(tx, LAYOUT)
 
 
 _STATE = "SELECT origin, vkey, admin, policy, size, head, range, ts, votes FROM vote_log"

@@ -12,6 +12,7 @@ from cortex.cluster.consensus.position import OrderPosition, read_position, writ
 from cortex.db.connect import Tx
 from cortex.db.sqlite_errors import caller_error
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, Unavailable
+from cortex.ledger.checkpoint_signing import check_not_truncated
 from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered
 from cortex.ops.votes import vote_checker
@@ -153,7 +154,7 @@ def _read_answer(tx: Tx, reader: AnswerReader, applied: list[Applied] | Exceptio
 
 def _seal_if_due(tx: Tx, ctx: Context, log: logs.Log) -> None:
     last, settings = checkpoint_signing.checkpoint_state(tx), ctx.settings
-    checkpoint_signing.check_grown(log, last.size)
+    check_not_truncated(logs.LAYOUT, log.size, last.size)
     checkpoint_signing.seal_if_due(
         tx, log, ctx.node_key, last, leaves=settings.checkpoint_leaves, seconds=settings.checkpoint_seconds
     )

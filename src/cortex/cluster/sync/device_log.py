@@ -7,7 +7,7 @@ from msgspec import structs
 from cortex.base.system import private_files
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
-from cortex.ledger import chain, checkpoint, checkpoint_signing, merkle
+from cortex.ledger import chain, checkpoint, checkpoint_signing
 from cortex.ledger.exchange.messages import SyncMessage
 from cortex.ops.context import Context
 from cortex.ops.node_state import hub_state
@@ -58,7 +58,7 @@ async def prepare_message(ctx: Context, message: SyncMessage) -> SyncMessage:
         for part in message.logs:
             log, end, note = logs[part.origin], part.start + len(part.leaves), part.note
             if ctx.node_key.vkey(log.origin) == log.vkey and (note is None or checkpoint_signing.size_of(note) != end):
-                root = merkle.root_at(chain.nodes(tx, log.id), end)
+                root = chain.open_log(tx, log.id).compute_root(end)
                 note = checkpoint.sign(checkpoint.Checkpoint(log.origin, end, root), ctx.node_key.signer(log.origin))
             if log.active:
                 private_files.replace(ctx.settings.hub_folder / _POSITION_FILE, json.dumps([log.origin, end]))

@@ -101,7 +101,7 @@ def check_continuation(tx: Tx, state: LogState, given: CheckedRange) -> None:
     if signed is None or signed.size > given.end:
         return
     if signed.size <= state.size:
-        root = merkle.root_at(chain.nodes(tx, state.id), signed.size)
+        root = chain.open_log(tx, state.id).compute_root(signed.size)
     else:
         compact = merkle.range_decode(state.range, state.size)
         for entry in new[: signed.size - state.size]:

@@ -1,18 +1,20 @@
-"""Holding the transactions logs against the last checkpoints that witnesses hold of them.
+"""Compare a log with the last checkpoints that witnesses hold of it.
 
 What witnesses hold is read first, and the logs on a later snapshot: a log only grows, so that what is missing then was
 there.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from functools import partial
 
 from msgspec import Struct
 
-from cortex.db.connect import Tx, value
+from cortex.db.connect import Tx
 from cortex.errors import Corrupt
-from cortex.ledger import chain, checkpoint, merkle
+from cortex.ledger import chain, checkpoint
 from cortex.ledger.chain import LogState
 from cortex.ledger.findings import PASSING, UNFORESEEN, Findings, unforeseen
+from cortex.ledger.stored_log import StoredLog
 
 
 class WitnessNote(Struct, frozen=True):
@@ -24,40 +26,49 @@ class WitnessNote(Struct, frozen=True):
 
 
 def compare(tx: Tx, states: Iterable[LogState], held: Iterable[WitnessNote], findings: Findings) -> None:
-    """Compare notes with the logs that they are of."""
+    """Compare notes with the transaction logs that they belong to."""
     known = {state.origin: state for state in states}
     for note in held:
-        if note.origin in known:  # of one that went meanwhile, what is remembered says so
+        if (state := known.get(note.origin)) is not None:  # the remembered state reports a log that has vanished
             with unforeseen(findings, f"what the witness {note.witness} holds", origin=note.origin):
-                _compare(tx, known[note.origin], note, findings)
+                compare_note(chain.open_log(tx, state.id), state.size, note, findings, partial(_explain_loss, state))
 
 
-def _compare(tx: Tx, state: LogState, held: WitnessNote, findings: Findings) -> None:
-    def fail(code: str, told: str, entry: int | None = None) -> None:
-        findings.add(code, f"the witness {held.witness} {told}", origin=state.origin, entry=entry)
+def _explain_loss(state: LogState, entry: int) -> str:
+    # A log ends when the file is restored from a backup, or is used without its signing key.
+    has_ended_before = not state.active and entry >= state.size
+    return "; the ledger goes on under another origin since then" if has_ended_before else ""
+
+
+def compare_note(
+    log: StoredLog, size: int, held: WitnessNote, findings: Findings, explain_loss: Callable[[int], str]
+) -> None:
+    """Compare one note with a log of `size` entries.
+
+    `explain_loss` returns the end of the message for an entry that is missing or changed, such as a known restore.
+    """
+
+    def fail(code: str, message: str, entry: int | None = None) -> None:
+        findings.add(code, f"the witness {held.witness} {message}", origin=held.origin, entry=entry)
 
     try:
         head, _ = checkpoint.parse(held.note)
     except Corrupt as error:
         fail("HISTORY_REWRITTEN", f"holds what is no checkpoint: {error.message}")
         return
-    if head.origin != state.origin:
+    if head.origin != held.origin:
         fail("SPLIT_VIEW", f"holds a checkpoint of {head.origin[:200]} in its place")
-    elif head.size > state.size:
-        # That log takes no more entries: the file was put back from a backup, or its key was not here.
-        ended = "" if state.active else "; the ledger goes on under another origin since then"
-        fail("ROLLBACK", f"has seen {head.size} entries, there are {state.size}{ended}")
-    elif _root_at(tx, state, head.size) != head.root:
-        other = "SELECT 1 FROM ledger_checkpoint WHERE log = ? AND tree_size = ? AND tree_root <> ?"
-        signed = value(tx, other, (state.id, head.size, head.root)) is not None
-        told = f"has seen another root over {head.size} entries"
-        fail("SPLIT_VIEW" if signed else "HISTORY_REWRITTEN", told, head.size)
+    elif head.size > size:
+        fail("ROLLBACK", f"has seen {head.size} entries, there are {size}{explain_loss(head.size - 1)}")
+    elif _find_root(log, head.size) != head.root:
+        code = "SPLIT_VIEW" if log.has_signed_other_root(head.size, head.root) else "HISTORY_REWRITTEN"
+        fail(code, f"has seen another root over {head.size} entries{explain_loss(head.size - 1)}", head.size)
 
 
-def _root_at(tx: Tx, state: LogState, size: int) -> bytes | None:
-    """The root that the log has over its first entries; None where it cannot be had, which other passes explain."""
+def _find_root(log: StoredLog, size: int) -> bytes | None:
+    """Return the root over the first entries, or None if the tree is damaged. The integrity pass reports that."""
     try:
-        return merkle.root_at(chain.nodes(tx, state.id), size)
+        return log.compute_root(size)
     except PASSING:
         raise
     except UNFORESEEN:

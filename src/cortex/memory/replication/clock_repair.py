@@ -7,7 +7,7 @@ from msgspec import structs
 
 from cortex.base import limits, times
 from cortex.db.connect import Tx, value
-from cortex.ledger import chain, checkpoint_signing, merkle
+from cortex.ledger import chain, checkpoint_signing
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.node_key import NodeKey
 from cortex.memory import lookup
@@ -82,7 +82,7 @@ def _begin_origin(tx: Tx, before: chain.LogState, key: NodeKey, size: int, *, at
     if key.vkey(before.origin) == before.vkey:
         checkpoint_signing.seal(tx, before, key)
     tx.execute("UPDATE ledger_log SET active = 0 WHERE id = ?", (before.id,))
-    origin, root = chain.new_origin(chain.node_name(before.origin)), merkle.root_at(chain.nodes(tx, before.id), size)
+    origin, root = chain.new_origin(chain.node_name(before.origin)), chain.open_log(tx, before.id).compute_root(size)
     log = chain.LogAppender(chain.create_log(tx, origin, key.vkey(origin), at=at, active=True))
     log.begin(at, actor)
     log.add("origin", subject=key.vkey(origin), parent=f"{before.origin} {size} {root.hex()}")

@@ -124,7 +124,7 @@ def truncate_log(tx: Tx, state: chain.LogState, size: int) -> None:
     same_time = integer(tx, "SELECT count(*) FROM transactions WHERE log = ? AND ts = ?", (state.id, ts))
     # The clock counts from 0 within a microsecond, but from 1 in a log's first.
     clock = same_time if same_time == size else same_time - 1
-    read_node = chain.nodes(tx, state.id)
+    read_node = chain.open_log(tx, state.id).read_node
     peaks = [read_node(level, (size >> level) - 1) for level in reversed(range(size.bit_length())) if size >> level & 1]
     after = structs.replace(state, size=size, head=head, range=merkle.range_encode(peaks), ts=ts, clock=clock)
     chain.write_entries(tx, after, [], [])

@@ -9,7 +9,7 @@ from msgspec import Meta, Struct, structs
 from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.errors import Corrupt, NotFound, Unavailable
-from cortex.ledger import chain, checkpoint_signing, export, merkle, proof
+from cortex.ledger import chain, checkpoint_signing, export, proof
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.findings import Verification
 from cortex.ledger.node_key import NodeKey
@@ -64,18 +64,8 @@ async def checkpoint(ctx: Context, request: MakeCheckpoint) -> LedgerHead:
     configured witnesses take the checkpoint too.
     """
     state, found = await _seal(ctx)
-    vouched = await witnesses.ask_witnesses(ctx, found, wanted=request.witness)
-    stamp = await witnesses.timestamp_checkpoint(ctx, found) if request.timestamp else None
-    last = await ctx.database.read(lambda tx: witnesses.get_checkpoint(tx, "transactions", state.id, found.size))
-    return LedgerHead(
-        origin=state.origin,
-        vkey=state.vkey,
-        size=state.size,
-        root=state.root.hex(),
-        note=last.note,
-        witnesses=vouched,
-        timestamp=stamp,
-    )
+    head = LedgerHead(origin=state.origin, vkey=state.vkey, size=state.size, root=state.root.hex(), note=found.note)
+    return await witnesses.attest_head(ctx, head, found, witness=request.witness, timestamped=request.timestamp)
 
 
 async def _seal(ctx: Context) -> tuple[chain.LogState, StoredCheckpoint]:
@@ -187,12 +177,10 @@ async def prove(ctx: Context, request: ProveFact) -> ProofOfFact:
         state = checkpoint_signing.ensure_log(tx, ctx.node_key, at=at, actor=ctx.caller.actor)
         row = _recorded(tx, fact_id, request.revision)
         note = _note_above(tx, state, row[0], row[1], ctx.node_key)
-        size = checkpoint_signing.size_of(note)
-        hashes = merkle.inclusion_proof(row[1], size, chain.nodes(tx, row[0]))
         return ProofOfFact(
-            format="cortex-proof/v1",
+            format=proof.FORMAT,
             leaf=chain.leaf_bytes(tx, row[0], row[1]).decode(),
-            proof=proof.encode(proof.Proof(row[1], tuple(hashes), note)),
+            proof=proof.prove_inclusion(chain.open_log(tx, row[0]), row[1], note),
             disclosure=_disclosure(row[2:]) if request.text else None,
         )
 
@@ -289,31 +277,29 @@ async def export_ledger(ctx: Context, request: ExportLedger) -> ExportedLedger:
     with suppress(Corrupt):
         await _seal(ctx)
 
-    def write(tx: Tx) -> tuple[chain.LogState, int, int, list[str], str, str]:
+    def write(tx: Tx) -> ExportedLedger:
         states = chain.logs(tx)
         known = [state.origin for state in states]
         if request.origin is not None and request.origin not in known:
             raise NotFound(f"there is no log {request.origin!r} here", f"there is {', '.join(known)}")
         state = next((state for state in states if state.origin == request.origin), states[-1])
-        found = export.bundle(tx, state, ctx.progress)
-        export.write(found, target, form)
-        others = [origin for origin in known if origin != state.origin]
-        digest = export.digest(target, form).hex()
-        return state, export.signed_size(tx, state), len(found.notes), others, str(target.absolute()), digest
+        bundle = export.build_bundle(tx, state, ctx.progress)
+        export.write(bundle, target, form)
+        signed = bundle.log.count_signed_leaves()
+        return ExportedLedger(
+            path=str(target.absolute()),
+            format=form,
+            entries=signed,
+            unsigned=state.size - signed,
+            checkpoints=len(bundle.notes),
+            origin=state.origin,
+            digest=export.digest(target, form).hex(),
+            others=[origin for origin in known if origin != state.origin],
+            trust=f"log {state.vkey}",
+            verifier=str(offline_verifier.PATH),
+        )
 
-    state, signed, checkpoints, others, path, digest = await ctx.database.read(write)
-    return ExportedLedger(
-        path=path,
-        format=form,
-        entries=signed,
-        unsigned=state.size - signed,
-        checkpoints=checkpoints,
-        origin=state.origin,
-        digest=digest,
-        others=others,
-        trust=f"log {state.vkey}",
-        verifier=str(offline_verifier.PATH),
-    )
+    return await ctx.database.read(write)
 
 
 class LedgerEntry(Struct, frozen=True, kw_only=True):

@@ -21,7 +21,7 @@ from cortex.db import index_check, migrate, schema_check
 from cortex.db.connect import Tx, connect, value
 from cortex.db.sqlite_errors import caller_error
 from cortex.errors import BY_KIND, CortexError, Internal, Invalid, Unavailable
-from cortex.ledger import attribution, chain, merkle, verification, verified_state
+from cortex.ledger import attribution, chain, verification, verified_state
 from cortex.ledger.findings import Finding, Findings, LogChecked, Verification, unforeseen
 from cortex.ledger.node_key import NodeKey
 from cortex.ledger.witnesses import compare
@@ -248,7 +248,7 @@ def _check_predecessor(tx: Tx, findings: Findings) -> None:
         return
     origin, size, root = str(named).split(" ")
     before = chain.find_log(tx, origin)
-    if before is None or before.size < int(size) or merkle.root_at(chain.nodes(tx, before.id), int(size)).hex() != root:
+    if before is None or before.size < int(size) or chain.open_log(tx, before.id).compute_root(int(size)).hex() != root:
         findings.add("HISTORY_REWRITTEN", f"it goes on from {named}, which is not held", origin=state.origin, entry=0)
 
 

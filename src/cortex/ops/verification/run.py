@@ -16,6 +16,7 @@ from cortex.errors import CortexError
 from cortex.ledger import chain
 from cortex.ledger.findings import Finding, Findings, Verification, unforeseen
 from cortex.ledger.verified_state import ReceiptsMark
+from cortex.ledger.witnesses.compare import WitnessNote
 from cortex.ops.context import Context
 from cortex.ops.verification import facts_log, receipts, run_history, votes_log, witness_notes
 from cortex.ops.verification.facts_log import VerificationRun, VerificationTask
@@ -24,7 +25,7 @@ from cortex.ops.verification.receipts import ReceiptsHeld
 from cortex.ops.verification.votes_log import VoteTask, VoteVerification
 from cortex.ops.verification.witness_notes import WitnessNotes
 from cortex.votes import log as logs
-from cortex.votes.receipts.comparison import HeldNote, OutsideEvidence, ReceiptsChecked
+from cortex.votes.receipts.comparison import OutsideEvidence, ReceiptsChecked
 from cortex.votes.receipts.receipt import AgentReceipt
 from cortex.votes.receipts.receipt_file import put_aside
 
@@ -217,7 +218,7 @@ async def _held_against(
     command = "cortex vote-ledger checkpoint"
     notes = await receipts.in_thread(task, lambda: witness_notes.read(ctx.settings, [origin], command))
     seen, told, unread = Findings(), notes.told, notes.unread
-    await ctx.database.read(lambda tx: _compare(tx, seen, [HeldNote(each.witness, each.note) for each in notes.held]))
+    await ctx.database.read(lambda tx: _compare(tx, seen, notes.held))
     held = await receipts.compare(ctx, task, report, given, known, wanted=set_aside)
     told += held.summary
     unread += held.unread
@@ -235,7 +236,7 @@ async def _held_against(
     return report, held
 
 
-def _compare(tx: Tx, seen: Findings, notes: list[HeldNote]) -> None:
+def _compare(tx: Tx, seen: Findings, notes: list[WitnessNote]) -> None:
     log = logs.state(tx)
     if log is not None:  # else it went just now, which the next run says
         with unforeseen(seen, "what witnesses hold", origin=log.origin):

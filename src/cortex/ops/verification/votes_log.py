@@ -12,7 +12,7 @@ from cortex.db.connect import Tx, integer, value
 from cortex.ledger import verified_state
 from cortex.ledger.findings import UNFORESEEN, Finding, Findings, unforeseen
 from cortex.ledger.node_key import NodeKey
-from cortex.ledger.verification import key_used
+from cortex.ledger.verification import describe_remembered, key_used
 from cortex.ledger.verified_state import VerifiedVotesLog
 from cortex.memory.checks import voted_texts
 from cortex.memory.checks.voted_texts import VotedTextsChecked
@@ -222,16 +222,12 @@ def examine(
         texts_absent=texts.absent,
         reasons=texts.held,
         reasons_given=texts.given,
-        memory=_describe_memory(before),
+        memory=describe_remembered(before),
         not_remembered=unsaved,
         reused=0 if known is None or task.incremental else min(known.signed_size, known.size),
         pass_ms={"integrity": passes.ms["integrity"]} | passes.ms,
     )
     return report, None if after is None else _remembered(task, before, after, resumed=known is not None)
-
-
-def _describe_memory(before: VerifiedVotesLog | None) -> str:
-    return "none" if before is None else f"{counted(before.size, 'entry', 'entries')}, verified at {before.verified_at}"
 
 
 def _find_reusable(

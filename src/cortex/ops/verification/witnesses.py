@@ -4,9 +4,9 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated, Any, Literal, Protocol, TypeVar
+from typing import Annotated, Literal, Protocol, TypeVar
 
-from msgspec import Meta, Struct
+from msgspec import Meta, Struct, structs
 
 from cortex.base import limits
 from cortex.base.plurals import counted
@@ -14,6 +14,7 @@ from cortex.base.system.files import read_start
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, CortexError, Invalid, Unavailable
 from cortex.ledger import chain, checkpoint, merkle
+from cortex.ledger.stored_log import StoredLog
 from cortex.ledger.witnesses import client, cosignature, timestamp
 from cortex.ledger.witnesses.client import WitnessTarget
 from cortex.ops.context import Context
@@ -21,6 +22,7 @@ from cortex.settings import Settings
 from cortex.votes import log as logs
 
 T = TypeVar("T")
+Head = TypeVar("Head", bound=Struct)
 
 LogName = Literal["transactions", "votes"]
 Code = Literal["ROLLBACK", "SPLIT_VIEW", "HISTORY_REWRITTEN"]
@@ -58,6 +60,9 @@ class StoredCheckpoint:
     size: int
     note: str
 
+    def open_log(self, tx: Tx) -> StoredLog:
+        return logs.open_log(tx) if self.log == "votes" else chain.open_log(tx, self.number)
+
 
 class InTransaction(Protocol):
     """Runs a function in a transaction and waits for its result."""
@@ -74,19 +79,18 @@ def last_checkpoints(tx: Tx) -> list[StoredCheckpoint]:
     """The newest checkpoint of each log that this file appends to."""
     state, found = chain.active_log(tx), []
     if state is not None and state.checkpoints:
-        found.append(get_checkpoint(tx, "transactions", state.id, state.sealed_size))
-    row: Any = tx.execute("SELECT tree_size, note FROM vote_checkpoints ORDER BY id DESC LIMIT 1").fetchone()
-    if row is not None:
-        found.append(StoredCheckpoint("votes", 0, row[0], row[1]))
+        note = _read_note(chain.open_log(tx, state.id), state.sealed_size)
+        found.append(StoredCheckpoint("transactions", state.id, state.sealed_size, note))
+    if (last := logs.open_log(tx).find_last_checkpoint()) is not None:
+        found.append(StoredCheckpoint("votes", 0, last[1], last[0]))
     return found
 
 
-def get_checkpoint(tx: Tx, log: LogName, number: int, size: int) -> StoredCheckpoint:
-    """The stored checkpoint of a size; `number` is that of the log among those of the transactions."""
-    row: Any = tx.execute(_NOTES[log], (number, size)).fetchone()
-    if row is None:
+def _read_note(log: StoredLog, size: int) -> str:
+    note: str | None = log.read_checkpoint_column(size, "note")
+    if note is None:
         raise Conflict(f"there is no checkpoint of {counted(size, 'entry', 'entries')} any more", "make one anew")
-    return StoredCheckpoint(log, number, size, row[0])
+    return note
 
 
 def is_missing_at(target: WitnessTarget, found: StoredCheckpoint) -> bool:
@@ -115,6 +119,16 @@ def submit_checkpoint(
     except CortexError as error:
         return WitnessResult(witness=shown, outcome="failed", told=error.message)
     return WitnessResult(witness=shown, outcome="cosigned" if taken.lines else "kept")
+
+
+async def attest_head(
+    ctx: Context, head: Head, stored: StoredCheckpoint, *, witness: bool | None, timestamped: bool
+) -> Head:
+    """Send a new checkpoint to the witnesses and the timestamp authority, and add the results to `head`."""
+    results = await ask_witnesses(ctx, stored, wanted=witness)
+    stamp = await timestamp_checkpoint(ctx, stored) if timestamped else None
+    note = await ctx.database.read(lambda tx: _read_note(stored.open_log(tx), stored.size))
+    return structs.replace(head, note=note, witnesses=results, timestamp=stamp)
 
 
 async def ask_witnesses(ctx: Context, found: StoredCheckpoint, *, wanted: bool | None) -> list[WitnessResult]:
@@ -159,26 +173,25 @@ def exit_code(found: list[WitnessResult]) -> int:
 
 
 def _consistency(tx: Tx, found: StoredCheckpoint, old: int) -> list[bytes]:
-    nodes = logs.nodes(tx) if found.log == "votes" else chain.nodes(tx, found.number)
-    return merkle.consistency_proof(old, found.size, nodes)
+    return merkle.consistency_proof(old, found.size, found.open_log(tx).read_node)
 
 
 def _add_lines(tx: Tx, found: StoredCheckpoint, lines: tuple[str, ...]) -> None:
     """Add to the note as it is now: others may have added theirs meanwhile."""
-    note = cosignature.add_lines(get_checkpoint(tx, found.log, found.number, found.size).note, lines)
-    tx.execute(_KEEP_NOTE[found.log], (found.number, found.size, note))
+    log = found.open_log(tx)
+    log.write_checkpoint_column(found.size, "note", cosignature.add_lines(_read_note(log, found.size), lines))
 
 
 def _token(tx: Tx, found: StoredCheckpoint) -> bytes | None:
-    row: Any = tx.execute(_TOKENS[found.log], (found.number, found.size)).fetchone()
-    return None if row is None else row[0]
+    token: bytes | None = found.open_log(tx).read_checkpoint_column(found.size, "external_proof")
+    return token
 
 
 def _keep_token(tx: Tx, found: StoredCheckpoint, token: bytes) -> bytes:
     """The token that is kept: the first one, whose time says more."""
     kept = _token(tx, found)
     if kept is None:
-        tx.execute(_KEEP_TOKEN[found.log], (found.number, found.size, token))
+        found.open_log(tx).write_checkpoint_column(found.size, "external_proof", token)
     return kept or token
 
 
@@ -187,16 +200,3 @@ def _roots(path: Path) -> bytes:
         return read_start(path, limits.TIMESTAMP_ROOTS_BYTES_MAX + 1)
     except OSError as error:
         raise Unavailable(f"{path} cannot be read ({error.strerror})", "see timestamp.roots") from None
-
-
-# ?1 is the log's number, which the votes log has none of, ?2 the size.
-_WHICH: dict[LogName, str] = {
-    "transactions": "ledger_checkpoint WHERE log = ?1 AND tree_size = ?2",
-    "votes": "vote_checkpoints WHERE ?1 = 0 AND tree_size = ?2",
-}
-_NOTES = {log: f"SELECT note FROM {which}" for log, which in _WHICH.items()}
-_TOKENS = {log: f"SELECT external_proof FROM {which}" for log, which in _WHICH.items()}
-_KEEP_NOTE = {log: f"UPDATE {which.replace(' WHERE', ' SET note = ?3 WHERE')}" for log, which in _WHICH.items()}
-_KEEP_TOKEN = {
-    log: f"UPDATE {which.replace(' WHERE', ' SET external_proof = ?3 WHERE')}" for log, which in _WHICH.items()
-}

@@ -90,7 +90,7 @@ async def export_votes(ctx: Context, request: ExportVotes) -> ExportedVotes:
 
     def write(tx: Tx) -> ExportedVotes:
         log = logs.require_log(tx)
-        found = export.bundle(tx, log, ctx.progress)
+        found = export.build_bundle(tx, log, ctx.progress)
         bundles.write(found, target, form)
         made.append(target)
         head, _ = checkpoint.parse(found.notes[-1])

@@ -10,7 +10,7 @@ from cortex.base import limits
 from cortex.base.system import files
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, Invalid, NotFound
-from cortex.ledger import checkpoint, merkle, proof
+from cortex.ledger import proof
 from cortex.memory import lookup
 from cortex.memory.project_access import ProjectAccess
 from cortex.ops import fields, write_json
@@ -182,12 +182,14 @@ async def prove(ctx: Context, request: ProveVote) -> ProofOfVote:
     def build(tx: Tx) -> tuple[ProofOfVote, str]:
         idx, event_id, agent = _vote(tx, request.vote, ctx.reach)
         log = logs.require_log(tx)
-        note = _note_above(tx, idx) or checkpoint_signing.seal(tx, log, ctx.node_key)
-        hashes = merkle.inclusion_proof(idx, checkpoint.parse(note)[0].size, logs.nodes(tx))
+        stored = logs.open_log(tx)
+        last = stored.find_last_checkpoint()
+        # Prefer the last checkpoint if it covers the entry, since witnesses may have cosigned it.
+        note = last[0] if last is not None and idx < last[1] else checkpoint_signing.seal(tx, log, ctx.node_key)
         made = ProofOfVote(
-            format="cortex-proof/v1",
+            format=proof.FORMAT,
             leaf=logs.leaf_at(tx, log.origin, idx).decode(),
-            proof=proof.encode(proof.Proof(idx, tuple(hashes), note)),
+            proof=proof.prove_inclusion(stored, idx, note),
             disclosure=_disclosure(tx, event_id) if request.text else None,
         )
         return made, agent
@@ -212,12 +214,6 @@ def _vote(tx: Tx, name: str, reach: ProjectAccess) -> tuple[int, str, str]:
         what = "is no vote" if row is not None else "is not in the votes log"
         raise NotFound(f"{name!r} {what}", "`cortex vote-ledger history FACT` lists the votes on a fact")
     return row[0] - 1, row[1], row[2]
-
-
-def _note_above(tx: Tx, idx: int) -> str | None:
-    """The newest checkpoint, if it covers an entry: witnesses may have cosigned it."""
-    row: Any = tx.execute("SELECT note, tree_size FROM vote_checkpoints ORDER BY id DESC LIMIT 1").fetchone()
-    return None if row is None or row[1] <= idx else str(row[0])
 
 
 def _disclosure(tx: Tx, event_id: str) -> dict[str, Any] | None:

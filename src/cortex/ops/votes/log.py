@@ -192,10 +192,7 @@ async def checkpoint(ctx: Context, request: MakeVoteCheckpoint) -> VoteLogHead:
     Keep the note elsewhere, or let witnesses: against them rewriting is found.
     """
     head, found = await _seal(ctx)
-    vouched = await witnesses.ask_witnesses(ctx, found, wanted=request.witness)
-    stamp = await witnesses.timestamp_checkpoint(ctx, found) if request.timestamp else None
-    last = await ctx.database.read(lambda tx: witnesses.get_checkpoint(tx, "votes", 0, found.size))
-    return structs.replace(head, note=last.note, witnesses=vouched, timestamp=stamp)
+    return await witnesses.attest_head(ctx, head, found, witness=request.witness, timestamped=request.timestamp)
 
 
 async def _seal(ctx: Context, *, restored: bool = False) -> tuple[VoteLogHead, StoredCheckpoint]:

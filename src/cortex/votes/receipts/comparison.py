@@ -13,8 +13,9 @@ from typing import Any, NamedTuple
 from cortex.base.system import files
 from cortex.db.connect import Tx
 from cortex.errors import Corrupt, CortexError, NotFound, Unavailable
-from cortex.ledger import checkpoint, merkle, proof
+from cortex.ledger import merkle, proof
 from cortex.ledger.findings import PASSING, UNFORESEEN, Findings, unforeseen
+from cortex.ledger.witnesses.compare import WitnessNote, compare_note
 from cortex.votes import checkpoint_signing, events
 from cortex.votes import log as logs
 from cortex.votes.events import Genesis, LogRestored
@@ -35,14 +36,6 @@ class HeldReceipt:
 
     path: Path
     receipt: AgentReceipt
-
-
-@dataclass(frozen=True, slots=True)
-class HeldNote:
-    """The last checkpoint that a witness holds of a log."""
-
-    witness: str
-    note: str
 
 
 class ReceiptPlace(NamedTuple):
@@ -160,11 +153,11 @@ class OutsideEvidence:
     def __init__(self, findings: Findings, own: set[Path], checked: ReceiptsChecked) -> None:
         self._findings, self._own, self._checked = findings, own, checked
 
-    def notes(self, tx: Tx, log: Log, held: Iterable[HeldNote]) -> None:
+    def notes(self, tx: Tx, log: Log, held: Iterable[WitnessNote]) -> None:
         """Compare notes with the log on a snapshot that is later than they are."""
         at = _Comparing(tx, log, self._findings, self._own, self._checked)
         for note in held:
-            at.note(note)
+            compare_note(logs.open_log(tx), log.size, note, self._findings, at.explain_loss)
 
     def doubtful(self, tx: Tx, log: Log, held: Iterable[AgentReceipt]) -> list[bool]:
         """For each receipt whether it is of this log and its entry is not there.
@@ -228,39 +221,12 @@ class _Comparing:
         else:
             self.checked.ahead += 1
 
-    def note(self, held: HeldNote) -> None:
-        """Compare the last checkpoint that a witness holds with the log."""
-        try:
-            head, _ = checkpoint.parse(held.note)
-        except Corrupt as error:
-            self._fail("HISTORY_REWRITTEN", f"what the witness {held.witness} holds is no checkpoint: {error.message}")
-            return
-        size, log = head.size, self._log
-        if head.origin != log.origin:
-            self._fail("SPLIT_VIEW", f"the witness {held.witness} holds a checkpoint of {head.origin[:200]}")
-        elif size > log.size:
-            told = f"the witness {held.witness} has seen {size} entries, there are {log.size}"
-            self._fail("ROLLBACK", f"{told}{self._cause(size - 1)}")
-        elif self._root_at(size) != head.root:
-            row: Any = self._tx.execute(
-                "SELECT 1 FROM vote_checkpoints WHERE tree_size = ? AND tree_root <> ?", (size, head.root)
-            ).fetchone()
-            code = "HISTORY_REWRITTEN" if row is None else "SPLIT_VIEW"
-            told = f"the witness {held.witness} has seen another root over {size} entries"
-            self._fail(code, f"{told}{self._cause(size - 1)}", size)
-
     def _leaf_hash(self, idx: int) -> bytes | None:
         try:
             return merkle.leaf_hash(logs.leaf_at(self._tx, self._log.origin, idx))
         except PASSING:
             raise
         except UNFORESEEN:
-            return None  # the integrity pass says what is wrong with it
-
-    def _root_at(self, size: int) -> bytes | None:
-        try:
-            return logs.root_at(self._tx, size)
-        except CortexError:
             return None  # the integrity pass says what is wrong with it
 
     def _promised(self, receipt: AgentReceipt, hashed: bytes) -> bool:
@@ -293,9 +259,9 @@ class _Comparing:
         if self.checked.wanted:
             self.checked.unfit.setdefault(doubtful.path, {})[place.ballot] = doubtful.last[place.ballot]
         named = f"the vote {doubtful.claims[place].vote[:64]} of which {doubtful.path.name} has a receipt"
-        self._fail(code, f"{named}: {told}{self._cause(place.idx)}", place.idx)
+        self._fail(code, f"{named}: {told}{self.explain_loss(place.idx)}", place.idx)
 
-    def _cause(self, entry: int) -> str:
+    def explain_loss(self, entry: int) -> str:
         """What the log itself says of why an entry that was there before is not: it was put back."""
         if self._turns is None:
             self._turns = restore_points(self._tx, self._log)

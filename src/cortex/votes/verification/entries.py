@@ -8,17 +8,20 @@ import hashlib
 import operator
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from itertools import islice
 from json.encoder import encode_basestring
 from typing import Any
+
+from msgspec import structs
 
 from cortex.base import limits
 from cortex.base.progress import Progress
 from cortex.db.connect import Tx, integer
 from cortex.errors import Corrupt, Invalid
-from cortex.ledger import encoding, merkle
+from cortex.ledger import merkle
 from cortex.ledger.findings import Findings
+from cortex.ledger.log_walk import BLOCK_LEAVES, LogWalk
 from cortex.ledger.verification import is_key_of
 from cortex.ledger.verified_state import VerifiedVotesLog
 from cortex.votes import batch_signatures, events, policy
@@ -31,9 +34,8 @@ from cortex.votes.vote_weights import UNIT
 # The columns of a leaf as `logs.encode_row` takes them, and the mirror of the weight.
 COLUMNS = f"{logs.LEAF_COLUMNS}, vote_weight"
 
-_BLOCK = 1 << limits.NODE_LEVEL_MIN
 # Rows that fit the processor's cache: chunks of 16,384 take a quarter longer.
-_CHUNK = 2 * _BLOCK
+_CHUNK = 2 * BLOCK_LEAVES
 _TIMES = re.compile(r"(?:[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{6}Z\n)*")
 
 _text = encode_basestring
@@ -53,24 +55,22 @@ class VotesChecked:
     checked_from: int
 
 
-@dataclass
-class _Walk:
-    """Where the pass stands."""
+class _Walk(LogWalk):
+    """A pass over the votes log, which also has batches of votes and keys that change."""
 
-    origin: str
-    size: int
-    head: bytes
-    range: list[bytes]
-    ts: str
-    votes: int
-    # The index that the next leaf should have: unlike `size` it is put right after a gap.
-    next: int
-    # Which keys sign checkpoints from which size on.
-    vkeys: list[tuple[int, str]]
-    admin: str
-    policy: str
-    # (row, hash, time) of the votes since the last complete batch.
-    batch: list[tuple[int, bytes, str]] = field(default_factory=list)
+    def __init__(self, tx: Tx, log: Log, findings: Findings, resume: VerifiedVotesLog | None) -> None:
+        super().__init__(logs.open_log(tx), log.origin, findings, resume)
+        self.votes = resume.votes if resume else 0
+        self.admin = resume.admin if resume else ""
+        self.policy = resume.policy if resume else ""
+        # The keys that sign checkpoints, each with the log size from which it does.
+        self.vkeys = [(resume.size, resume.vkey)] if resume else []
+        rows: list[Any] = tx.execute(
+            "SELECT id, hash, timestamp FROM vote_ledger WHERE kind = 'vote' AND id <= ? ORDER BY id DESC LIMIT ?",
+            (self.size, self.votes % limits.VOTE_BATCH_LEAVES),
+        ).fetchall()
+        # (row, hash, time) of the votes since the last complete batch.
+        self.batch: list[tuple[int, bytes, str]] = rows[::-1]
 
 
 def check(
@@ -88,70 +88,38 @@ def check(
     """
     held = integer(tx, "SELECT coalesce(max(id), 0) FROM vote_ledger")
     resume = remembered if incremental and remembered is not None and remembered.size <= held else None
-    walk = _begin(tx, log, resume)
+    walk = _Walk(tx, log, findings, resume)
     start = walk.size
-    _check_first(tx, log, findings)
+    _check_first(tx, log, walk)
     sealed = checkpoints.CheckpointChecker(tx, log.origin, start, findings, lambda size: _vkey_at(walk, size))
     if remembered is not None and start < remembered.size <= held:
         sealed.expect(remembered.size, f"remembered since {remembered.verified_at}", bytes.fromhex(remembered.root))
     done = 0
     for rows in _chunks(tx, None if resume is None else start):
-        _check_chunk(tx, walk, rows, sealed, findings)
+        _check_chunk(tx, walk, rows, sealed)
         done += len(rows)
         progress(done, log.size - start, "entries")
     sealed.end(walk.size)
     for number in batch_signatures.find_forged(tx, log.origin, start, lambda size: _vkey_at(walk, size)):
-        findings.add("BATCH_ROOT", f"batch {number} is not what the log's key signed", origin=log.origin)
+        walk.report("BATCH_ROOT", f"batch {number} is not what the log's key signed")
     if remembered is not None and remembered.size > walk.size:
         told = f"{walk.size} entries are left of the {remembered.size} that were verified at {remembered.verified_at}"
-        findings.add("ROLLBACK", told, origin=log.origin)
-    _check_state(tx, log, walk, findings)
-    root = merkle.range_root(walk.range, walk.size)
+        walk.report("ROLLBACK", told)
+    _check_state(tx, log, walk)
     checked = VotesChecked(
         size=walk.size,
-        root=root,
+        root=walk.root,
         votes=walk.votes,
         merkle_roots=walk.votes // limits.VOTE_BATCH_LEAVES,
         checkpoints=sealed.seen,
         checked_from=start,
     )
-    return checked, _remember(walk, root)
+    return checked, _remember(walk)
 
 
-def _begin(tx: Tx, log: Log, resume: VerifiedVotesLog | None) -> _Walk:
-    if resume is None:
-        first = bytes.fromhex(encoding.origin_link(log.origin))
-        return _Walk(log.origin, 0, first, [], "", 0, 0, [], "", "")
-    range_ = merkle.range_decode(bytes.fromhex(resume.range), resume.size)
-    begun = resume.votes % limits.VOTE_BATCH_LEAVES
-    rows: list[Any] = tx.execute(
-        "SELECT id, hash, timestamp FROM vote_ledger WHERE kind = 'vote' AND id <= ? ORDER BY id DESC LIMIT ?",
-        (resume.size, begun),
-    ).fetchall()
-    return _Walk(
-        log.origin,
-        resume.size,
-        bytes.fromhex(resume.head),
-        range_,
-        resume.ts,
-        resume.votes,
-        resume.size,
-        [(resume.size, resume.vkey)],
-        resume.admin,
-        resume.policy,
-        rows[::-1],
-    )
-
-
-def _remember(walk: _Walk, root: bytes) -> VerifiedVotesLog:
+def _remember(walk: _Walk) -> VerifiedVotesLog:
     return VerifiedVotesLog(
-        origin=walk.origin,
-        size=walk.size,
-        root=root.hex(),
-        range=merkle.range_encode(walk.range).hex(),
-        head=walk.head.hex(),
-        ts=walk.ts,
-        verified_at="",
+        **structs.asdict(walk.save_position()),
         votes=walk.votes,
         vkey=walk.vkeys[-1][1] if walk.vkeys else "",
         admin=walk.admin,
@@ -167,19 +135,17 @@ def _chunks(tx: Tx, after: int | None) -> Iterator[list[Row]]:
         yield chunk
 
 
-def _check_chunk(
-    tx: Tx, walk: _Walk, rows: list[Row], sealed: checkpoints.CheckpointChecker, findings: Findings
-) -> None:
+def _check_chunk(tx: Tx, walk: _Walk, rows: list[Row], sealed: checkpoints.CheckpointChecker) -> None:
     hashes = _hashed(rows, walk.origin)
     if hashes is None or not _plain(walk, rows, hashes):
-        hashes = [_check_row(walk, row, findings) for row in rows]
+        hashes = [_check_row(walk, row) for row in rows]
     else:
         walk.head, walk.ts, walk.next = hashes[-1], rows[-1][13], rows[-1][0]
     for row in rows:
         if row[12] is not None or row[1] != "vote":
-            _check_event(walk, row, findings)
-    _check_batches(tx, walk, rows, hashes, findings)
-    _grow(tx, walk, rows, hashes, sealed, findings)
+            _check_event(walk, row)
+    _check_batches(tx, walk, rows, hashes)
+    _grow(walk, rows, hashes, sealed)
 
 
 def _hashed(rows: list[Row], origin: str) -> list[bytes] | None:
@@ -226,30 +192,22 @@ def _plain(walk: _Walk, rows: list[Row], hashes: list[bytes]) -> bool:
     )
 
 
-def _check_row(walk: _Walk, row: Row, findings: Findings) -> bytes:
+def _check_row(walk: _Walk, row: Row) -> bytes:
     """Check one row by itself and against the one before. Returns the hash of its bytes."""
     number, ts, prev, stored = row[0], row[13], row[16], row[17]
     idx = number - 1
-
-    def add(code: str, what: str) -> None:
-        findings.add(code, what, origin=walk.origin, entry=idx)
-
     if idx != walk.next:
-        findings.add("GAP", f"entry {idx} stands where {walk.next} should", origin=walk.origin, entry=walk.next)
+        walk.report("GAP", f"entry {idx} stands where {walk.next} should", walk.next)
     hashed = bytes(merkle.HASH_BYTES)
     try:
         hashed = merkle.leaf_hash(logs.encode_row(row, walk.origin))
     except Corrupt as error:
-        add("LEAF_FORM", error.message)
+        walk.report("LEAF_FORM", error.message, idx)
     if hashed != stored:
-        add("LEAF_HASH", "its columns do not give its hash")
+        walk.report("LEAF_HASH", "its columns do not give its hash", idx)
     for code, what in _misfits(row):
-        add(code, what)
-    if prev != walk.head:
-        add("CHAIN_LINK", "it does not follow the entry before")
-    if ts < walk.ts:
-        add("TIME_ORDER", f"{ts} comes after {walk.ts}")
-    walk.head, walk.ts, walk.next = stored, ts, number
+        walk.report(code, what, idx)
+    walk.follow_link(idx, prev, stored, ts)
     return hashed
 
 
@@ -262,13 +220,13 @@ def _misfits(row: Row) -> Iterator[tuple[str, str]]:
         yield "WEIGHT_MIRROR", f"vote_weight is {mirror}, weight_e6 {weight}"
 
 
-def _check_event(walk: _Walk, row: Row, findings: Findings) -> None:
+def _check_event(walk: _Walk, row: Row) -> None:
     """Check a leaf that holds an event as JSON, and let it take effect on the keys and the policy."""
     number, kind, event_id, given, mirror = row[0], row[1], row[6], row[12], row[18]
     if given is None:
         return  # it cannot be encoded either, which was said
     if mirror is not None:
-        findings.add("WEIGHT_MIRROR", f"a {kind} event has a weight", origin=walk.origin, entry=number - 1)
+        walk.report("WEIGHT_MIRROR", f"a {kind} event has a weight", number - 1)
     try:
         event = events.decode(kind, given.encode())
         if kind == "vote" or (kind == "genesis") != (number == 1):
@@ -276,7 +234,7 @@ def _check_event(walk: _Walk, row: Row, findings: Findings) -> None:
         if (event.id, event.log) != (event_id, walk.origin):
             raise Invalid(f"the event {event.id} of {event.log} in the row of {event_id}")
     except Invalid as error:
-        findings.add("LEAF_FORM", error.message, origin=walk.origin, entry=number - 1)
+        walk.report("LEAF_FORM", error.message, number - 1)
         return
     _take(walk, event, number)
 
@@ -299,7 +257,7 @@ def _vkey_at(walk: _Walk, size: int) -> str | None:
     return next((vkey for since, vkey in reversed(walk.vkeys) if since <= size), None)
 
 
-def _check_batches(tx: Tx, walk: _Walk, rows: list[Row], hashes: list[bytes], findings: Findings) -> None:
+def _check_batches(tx: Tx, walk: _Walk, rows: list[Row], hashes: list[bytes]) -> None:
     """Compare the roots of the batches that a chunk completes."""
     batch = walk.batch
     before = len(batch)
@@ -317,46 +275,23 @@ def _check_batches(tx: Tx, walk: _Walk, rows: list[Row], hashes: list[bytes], fi
         ).fetchone()
         if stored != (root, of[0][0], of[-1][0], len(of), of[-1][2]):
             told = f"batch {number} is {'missing' if stored is None else 'not that of its votes'}"
-            findings.add("BATCH_ROOT", told, origin=walk.origin, entry=of[-1][0] - 1)
+            walk.report("BATCH_ROOT", told, of[-1][0] - 1)
     walk.batch = batch[whole:]
 
 
-def _grow(
-    tx: Tx, walk: _Walk, rows: list[Row], hashes: list[bytes], sealed: checkpoints.CheckpointChecker, findings: Findings
-) -> None:
+def _grow(walk: _Walk, rows: list[Row], hashes: list[bytes], sealed: checkpoints.CheckpointChecker) -> None:
     """Add the leaves of a chunk to the tree, stopping at each size of which something is expected."""
     at = 0
     while at < len(hashes):
         stop = sealed.next()
         end = len(hashes) if stop is None else min(len(hashes), at + stop - walk.size)
-        _add_leaves(tx, walk, hashes[at:end], findings)
+        walk.add_leaves(hashes[at:end])
         at = end
         if walk.size == stop:
-            sealed.check_size(walk.size, merkle.range_root(walk.range, walk.size), rows[at - 1][13])
+            sealed.check_size(walk.size, walk.root, rows[at - 1][13])
 
 
-def _add_leaves(tx: Tx, walk: _Walk, hashes: list[bytes], findings: Findings) -> None:
-    """Add leaves, whole subtrees of _BLOCK at once, and compare the nodes that are stored."""
-    at = 0
-    while at < len(hashes):
-        if walk.size % _BLOCK == 0 and at + _BLOCK <= len(hashes):
-            top = merkle.root(hashes[at : at + _BLOCK])
-            above = merkle.range_append(walk.range, walk.size >> limits.NODE_LEVEL_MIN, top)
-            nodes = [(level + limits.NODE_LEVEL_MIN, index, node) for level, index, node in above]
-            step = _BLOCK
-        else:
-            nodes = merkle.range_append(walk.range, walk.size, hashes[at])[limits.NODE_LEVEL_MIN :]
-            step = 1
-        at += step
-        walk.size += step
-        for level, index, node in nodes:
-            stored = tx.execute("SELECT hash FROM vote_tree WHERE level = ? AND idx = ?", (level, index)).fetchone()
-            if stored is None or stored[0] != node:
-                told = f"node {index} of level {level} differs"
-                findings.add("TREE_NODE", told, origin=walk.origin, entry=walk.size)
-
-
-def _check_first(tx: Tx, log: Log, findings: Findings) -> None:
+def _check_first(tx: Tx, log: Log, walk: _Walk) -> None:
     """Leaf 0 is the genesis of this log, and names a key under its name."""
     row: Any = tx.execute("SELECT kind, event FROM vote_ledger WHERE id = 1").fetchone()
     kind, given = row or (None, None)
@@ -365,10 +300,10 @@ def _check_first(tx: Tx, log: Log, findings: Findings) -> None:
     except Invalid:
         genesis = None
     if not isinstance(genesis, Genesis) or genesis.log != log.origin or not is_key_of(genesis.vkey, log.origin):
-        findings.add("ORIGIN", "the first entry is no genesis of this log", origin=log.origin, entry=0)
+        walk.report("ORIGIN", "the first entry is no genesis of this log", 0)
 
 
-def _check_state(tx: Tx, log: Log, walk: _Walk, findings: Findings) -> None:
+def _check_state(tx: Tx, log: Log, walk: _Walk) -> None:
     """The state row, and that there are no more nodes and batches than the leaves make."""
     walked: dict[str, object] = {
         "vkey": walk.vkeys[-1][1] if walk.vkeys else "", "admin": bytes.fromhex(walk.admin), "policy": walk.policy,
@@ -378,12 +313,9 @@ def _check_state(tx: Tx, log: Log, walk: _Walk, findings: Findings) -> None:
     other = [name for name, expected in walked.items() if getattr(log, name) != expected]
     if other:
         told = f"the state row has another {', '.join(other)} than the {walk.size} entries give"
-        findings.add("TREE_STATE", told, origin=log.origin, entry=walk.size)
-    nodes = integer(tx, "SELECT count(*) FROM vote_tree")
-    complete = sum(walk.size >> level for level in range(limits.NODE_LEVEL_MIN, walk.size.bit_length()))
-    if nodes != complete:
-        findings.add("TREE_NODE", f"{nodes} stored nodes where there should be {complete}", origin=log.origin)
+        walk.report("TREE_STATE", told, walk.size)
+    walk.check_node_count()
     batches = integer(tx, "SELECT count(*) FROM vote_merkle_roots")
     if batches != walk.votes // limits.VOTE_BATCH_LEAVES:
         told = f"{batches} batches where there should be {walk.votes // limits.VOTE_BATCH_LEAVES}"
-        findings.add("BATCH_ROOT", told, origin=log.origin)
+        walk.report("BATCH_ROOT", told)

@@ -126,7 +126,7 @@ def _is_beginning(copy: Tx, tx: Tx, origin: str, size: int, root: bytes) -> bool
     if state is None or state.origin != origin or not 0 < state.size <= size:
         return False
     try:
-        proof = merkle.consistency_proof(state.size, size, logs.nodes(tx))
+        proof = merkle.consistency_proof(state.size, size, logs.open_log(tx).read_node)
         merkle.verify_consistency(state.size, size, proof, state.root, root)
     except (Corrupt, Invalid):
         return False
