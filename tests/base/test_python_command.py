@@ -9,6 +9,7 @@ import pytest
 
 from cortex.bench import corpus, fixture
 from cortex.ops.verification import run
+from cortex.ops.verification.facts_log import VerificationTask
 
 PACKAGE = Path(__file__).parents[2] / "src" / "cortex"
 MAY_NAME_THE_INTERPRETER = {
@@ -52,7 +53,7 @@ def test_verification_ignores_modules_in_the_working_directory(tmp_path: Path, m
     monkeypatch.chdir(tmp_path)
     with fixture.open_throwaway(tmp_path / "node.db") as app:
         asyncio.run(fixture.store(app, corpus.facts(3)))
-        task = run.transactions_task(app.context, incremental=False, nice=10)
+        task = run.build_task(app.context, VerificationTask, incremental=False, nice=10)
 
         assert asyncio.run(run.verify_transactions(app.context, task)).ok
     assert not (tmp_path / "ran.txt").exists()

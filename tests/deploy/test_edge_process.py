@@ -17,7 +17,8 @@ from cortex.errors import CortexError
 from cortex.ops.node.api_keys import CreateKey, RevokeKey
 from cortex.ops.sync import hub_file
 from cortex.ops.sync.hub import apply_hub_settings
-from cortex.ops.verification import facts_log, run
+from cortex.ops.verification import run, runner
+from cortex.ops.verification.facts_log import VerificationTask
 from nodes import Node, running
 
 
@@ -63,10 +64,10 @@ def test_a_hub_in_the_settings_is_checked_only_when_it_changes(tmp_path: Path) -
 def test_a_device_verifies_in_the_background_without_a_second_process(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.delattr(facts_log, "in_worker")
+    monkeypatch.delattr(runner, "in_worker")
     with fixture.open_throwaway(tmp_path / "device.db", edge_mode="on") as app:
         asyncio.run(fixture.store(app, corpus.facts(3)))
-        task = run.transactions_task(app.context, incremental=False, nice=10)
+        task = run.build_task(app.context, VerificationTask, incremental=False, nice=10)
 
         assert asyncio.run(run.verify_transactions(app.context, task)).ok
 

@@ -19,8 +19,9 @@ from cortex.ledger.findings import Findings
 from cortex.ledger.verified_state import ReceiptsMark
 from cortex.ops.agents.agents import AddAgent
 from cortex.ops.facts.write import ForgetFact
-from cortex.ops.verification import receipts, votes_log
+from cortex.ops.verification import receipts, run
 from cortex.ops.verification.run import VotesReport
+from cortex.ops.verification.votes_log import VoteTask
 from cortex.ops.votes.ballots import CastVote, CountedVote
 from cortex.ops.votes.fact_votes import ReadVotes
 from cortex.ops.votes.log import AcceptVotes, InitVoteLog, VerifyVotes
@@ -342,7 +343,7 @@ def test_the_mark_stops_before_what_was_appended_after_the_verified_entries(begu
     size = place.stat().st_size
     vote(begun, two.id, vote_id=None)
     ctx = begun.app.context
-    task = votes_log.task_of(ctx, incremental=False, nice=0)
+    task = run.build_task(ctx, VoteTask, incremental=False, nice=0)
 
     held = begun._runner.run(receipts.compare(ctx, task, report, None, [], wanted=False))
     later = begun.call(VerifyVotes())

@@ -11,9 +11,10 @@ from tests.conftest import Opening
 from cortex.memory.model import StoredFact
 from cortex.ops.facts.projects import RenameProject
 from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
-from cortex.ops.verification import facts_log, run_history, votes_log
-from cortex.ops.verification.facts_log import VerificationRun, record_run
+from cortex.ops.verification import run, run_history, runner, votes_log
 from cortex.ops.verification.run import VotesReport
+from cortex.ops.verification.run_history import VerificationRun, record_run
+from cortex.ops.verification.votes_log import VoteTask
 from cortex.ops.votes.ballots import CastVote
 from cortex.ops.votes.log import VerifyVotes
 from cortex.ops.votes.resolve import ResolveFact
@@ -244,11 +245,11 @@ def test_each_run_is_written_down_with_what_it_found(memory: Memory) -> None:
 def test_a_worker_process_says_the_same(memory: Memory) -> None:
     vote(memory, memory.store("one"))
     here = told(memory)
-    task = votes_log.task_of(memory.app.context, incremental=False)
+    task = run.build_task(memory.app.context, VoteTask, incremental=False)
     seen: list[tuple[int, int, str]] = []
 
     there = memory._runner.run(
-        facts_log.in_worker(
+        runner.in_worker(
             "cortex.ops.verification.votes_log", task, votes_log.VotesExamined, lambda *at: seen.append(at)
         )
     ).report
@@ -274,13 +275,13 @@ def test_the_record_of_runs_keeps_the_newest(tmp_path: Path) -> None:
     tx.execute("INSERT INTO vote_integrity_checks VALUES (?, '', '', '', 1, 1, 1, 1, '', '')", (5,))
     tx.execute(
         "INSERT INTO vote_integrity_checks VALUES (?, '', '', '', 1, 1, 1, 1, '', '')",
-        (facts_log.INTEGRITY_CHECKS_MAX + 4,),
+        (run_history.INTEGRITY_CHECKS_MAX + 4,),
     )
 
     record_run(tx, run)
 
     ids = [number for (number,) in tx.execute("SELECT id FROM vote_integrity_checks ORDER BY id")]
-    assert [facts_log.INTEGRITY_CHECKS_MAX + 4, facts_log.INTEGRITY_CHECKS_MAX + 5] == ids
+    assert [run_history.INTEGRITY_CHECKS_MAX + 4, run_history.INTEGRITY_CHECKS_MAX + 5] == ids
 
 
 def test_a_run_with_the_greatest_number_there_is_does_not_stay_the_newest(tmp_path: Path) -> None:

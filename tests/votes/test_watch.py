@@ -345,10 +345,10 @@ def test_a_watch_ends_with_its_application_at_once(tmp_path: Path, opening: Open
 def test_a_process_ends_in_the_middle_of_a_verification(tmp_path: Path) -> None:
     code = (
         "import sys, threading\nfrom pathlib import Path\nimport cortex\n"
-        "from cortex.ops.verification import facts_log, schedule\nschedule.WATCH_LOOK_SECONDS = 0.01\n"
-        "begun, real = threading.Event(), facts_log.in_worker\n"
+        "from cortex.ops.verification import runner, schedule\nschedule.WATCH_LOOK_SECONDS = 0.01\n"
+        "begun, real = threading.Event(), runner.in_worker\n"
         "async def in_worker(*given):\n    begun.set()\n    return await real(*given)\n"
-        "facts_log.in_worker = in_worker\n"
+        "runner.in_worker = in_worker\n"
         "schedule.VerificationScheduler.__init__.__defaults__ = (0.01,)\n"
         "with cortex.open(sys.argv[1]) as memory:\n    memory.store('one'); assert begun.wait(60)\n"
         "print('ended')\n"

@@ -16,7 +16,7 @@ from cortex.ledger import verified_state as outside
 from cortex.ledger.checkpoint import Checkpoint
 from cortex.ops.ledger.ledger import VerifyLedger
 from cortex.ops.node.database_file import ReadStatus
-from cortex.ops.verification import facts_log, votes_log
+from cortex.ops.verification import facts_log, runner, votes_log
 from cortex.ops.verification.schedule import VerificationScheduler
 from cortex.ops.votes.ballots import CastVote
 from cortex.ops.votes.log import InitVoteLog, MakeVoteCheckpoint, VerifyVotes
@@ -139,7 +139,7 @@ def test_a_memory_that_cannot_be_read_is_written_down_and_told_once_a_pause(
 def test_what_a_worker_says_of_trying_again_is_passed_on(voted: Memory) -> None:
     passing = Unavailable("locked", "try again", 1_000)
 
-    again = facts_log.error_of(facts_log.error_line(passing))
+    again = runner.error_of(runner.error_line(passing))
 
     assert isinstance(again, Unavailable)
     assert 1_000 == again.retry_after_ms

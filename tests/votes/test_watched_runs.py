@@ -11,8 +11,9 @@ from cortex.base.progress import silent
 from cortex.errors import Internal
 from cortex.ledger import verified_state as outside
 from cortex.ops.node.database_file import ReadStatus
-from cortex.ops.verification import facts_log, votes_log
+from cortex.ops.verification import facts_log, run, runner, votes_log
 from cortex.ops.verification.run_history import LastRun
+from cortex.ops.verification.votes_log import VoteTask
 from cortex.ops.votes.ballots import CastVote
 from opened import Memory
 
@@ -81,7 +82,7 @@ def figure(log: str) -> float:
 
 
 def test_a_worker_without_a_result_is_an_error_of_ours(voted: Memory, tmp_path: Path) -> None:
-    task = votes_log.task_of(voted.app.context, incremental=False)
+    task = run.build_task(voted.app.context, VoteTask, incremental=False)
 
     with pytest.raises(Internal, match="without a result"):
-        asyncio.run(facts_log.in_worker("cortex.base.plurals", task, LastRun, silent))
+        asyncio.run(runner.in_worker("cortex.base.plurals", task, LastRun, silent))

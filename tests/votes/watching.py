@@ -17,7 +17,7 @@ import pytest
 from cortex.base.progress import Progress
 from cortex.db.connect import connect
 from cortex.errors import CortexError
-from cortex.ops.verification import facts_log
+from cortex.ops.verification import runner
 from cortex.ops.verification.schedule import VerificationScheduler
 from opened import Memory
 
@@ -39,7 +39,7 @@ def looks(memory: Memory, watch: VerificationScheduler, times: int, *, workers: 
     """
     with asyncio.Runner() as runner, pytest.MonkeyPatch.context() as changed:
         if not workers:
-            changed.setattr(facts_log, "in_worker", _in_thread)
+            changed.setattr(runner, "in_worker", _in_thread)
         for _ in range(times):
             watch.run_due(runner)
 
@@ -54,7 +54,7 @@ def _verify(module: str, task: Any, progress: Progress) -> Any:
             connection.execute("BEGIN")
             return sys.modules[module].verify(connection, task, progress)
     except (CortexError, apsw.Error, UnicodeError) as error:
-        raise facts_log.caller_error(error, task.database) from error
+        raise runner.caller_error(error, task.database) from error
 
 
 def runs(memory: Memory) -> list[tuple[Any, ...]]:

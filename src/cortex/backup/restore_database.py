@@ -31,7 +31,7 @@ from cortex.ops import journal
 from cortex.ops.node import restore_diff
 from cortex.ops.node.private_backups import unpack_private_file
 from cortex.ops.node.restore_diff import RestoreDiff, RevertedChange
-from cortex.ops.verification import facts_log, votes_log
+from cortex.ops.verification import facts_log, runner, votes_log
 from cortex.ops.votes import log
 from cortex.retrieval.index import hnsw
 from cortex.settings import Settings
@@ -263,14 +263,13 @@ def _examined(tx: Tx, settings: Settings, progress: Progress) -> tuple[Verificat
     The report is that of the transactions, with the findings of both.
     """
     key = NodeKey(settings.node_key_path)
-    report, logs = facts_log.examine(tx, key, facts_log.NOTHING, text=True, incremental=False, progress=progress)
+    report, logs = facts_log.examine(tx, key, runner.NOTHING, text=True, incremental=False, progress=progress)
     task = votes_log.VoteTask(
         database=str(settings.db),
         home=str(settings.home),
         key=str(key.path),
         busy_timeout_ms=settings.busy_timeout_ms,
         incremental=False,
-        text=True,
         accept=True,
     )
     votes, remembered = votes_log.examine(tx, task, None, None, progress)

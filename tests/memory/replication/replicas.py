@@ -21,7 +21,7 @@ from cortex.memory.model import RevisionContent
 from cortex.memory.replication import erasures, intake, outgoing, validation
 from cortex.ops.facts.commands import FactErased, FactRetracted, FactRevised, FactsStored, ProjectRenamed
 from cortex.ops.journal import LocalJournal
-from cortex.ops.verification import facts_log
+from cortex.ops.verification import facts_log, runner
 
 START = "2027-01-15T08:00:00.000000Z"
 YEAR = 365 * 86_400
@@ -137,9 +137,7 @@ class Replica:
         return gained + self.write(erasures.adopt_orphans)
 
     def verify(self) -> list[str]:
-        report, _ = facts_log.examine(
-            self.tx, self.key, facts_log.NOTHING, text=True, incremental=False, progress=silent
-        )
+        report, _ = facts_log.examine(self.tx, self.key, runner.NOTHING, text=True, incremental=False, progress=silent)
         return [f"{finding.code} {finding.what}" for finding in report.findings]
 
 

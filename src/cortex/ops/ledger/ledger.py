@@ -19,6 +19,7 @@ from cortex.ops.context import Context
 from cortex.ops.facts.authors import AuthorKey, find_author_key
 from cortex.ops.operation import Cli, Request, Tool, operation
 from cortex.ops.verification import offline_verifier, run, witnesses
+from cortex.ops.verification.facts_log import VerificationTask
 from cortex.ops.verification.witnesses import StampedNote, StoredCheckpoint, WitnessResult
 
 _GROUP = "Trust"
@@ -106,7 +107,7 @@ async def verify(ctx: Context, request: VerifyLedger) -> Verification:
     Also with what witnesses hold. What is found valid is remembered in your own folder for the next time. The
     report claims no more than was checked.
     """
-    task = run.transactions_task(ctx, incremental=request.incremental, text=request.text)
+    task = run.build_task(ctx, VerificationTask, incremental=request.incremental, text=request.text)
     return await run.verify_transactions(ctx, task)
 
 
@@ -128,7 +129,7 @@ async def accept(ctx: Context, request: AcceptLedger) -> Verification:
 
     Verifies everything that the file itself can show, and remembers that.
     """
-    task = run.transactions_task(ctx, incremental=False, accept=True)
+    task = run.build_task(ctx, VerificationTask, incremental=False, accept=True)
     return await run.verify_transactions(ctx, task)
 
 

@@ -2,15 +2,16 @@
 
 import asyncio
 import shlex
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from functools import partial
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any, TypeVar
 
-from msgspec import Meta, structs
+from msgspec import Meta, Struct, structs
 
 from cortex.base import limits, metrics, times
 from cortex.base.plurals import counted
+from cortex.base.progress import Progress
 from cortex.db.connect import Tx, integer
 from cortex.errors import CortexError
 from cortex.ledger import chain
@@ -18,11 +19,12 @@ from cortex.ledger.findings import Finding, Findings, Verification, unforeseen
 from cortex.ledger.verified_state import ReceiptsMark
 from cortex.ledger.witnesses.compare import WitnessNote
 from cortex.ops.context import Context
-from cortex.ops.verification import facts_log, receipts, run_history, votes_log, witness_notes
-from cortex.ops.verification.facts_log import VerificationRun, VerificationTask
-from cortex.ops.verification.pass_timer import PassTimer
+from cortex.ops.verification import facts_log, receipts, run_history, runner, votes_log, witness_notes
+from cortex.ops.verification.facts_log import VerificationTask
 from cortex.ops.verification.receipts import ReceiptsHeld
-from cortex.ops.verification.votes_log import VoteTask, VoteVerification
+from cortex.ops.verification.run_history import VerificationRun
+from cortex.ops.verification.runner import LedgerTask
+from cortex.ops.verification.votes_log import PassTimer, VotesExamined, VoteTask, VoteVerification
 from cortex.ops.verification.witness_notes import WitnessNotes
 from cortex.votes import log as logs
 from cortex.votes.receipts.comparison import OutsideEvidence, ReceiptsChecked
@@ -31,6 +33,9 @@ from cortex.votes.receipts.receipt_file import put_aside
 
 # How many of the transactions logs of a file are held against witnesses, the newest first.
 WITNESSED_LOGS_MAX = 100
+
+Task = TypeVar("Task", bound=LedgerTask)
+Result = TypeVar("Result", bound=Struct)
 
 
 class VotesReport(VoteVerification, frozen=True, kw_only=True):
@@ -47,20 +52,28 @@ class VotesReport(VoteVerification, frozen=True, kw_only=True):
         return 3 if self.origin is None or self.unchecked else 0
 
 
-def transactions_task(
-    ctx: Context, *, incremental: bool, text: bool = True, accept: bool = False, nice: int = 0
-) -> VerificationTask:
-    """What to verify of the transactions logs of a context's file."""
-    return VerificationTask(
+def build_task(ctx: Context, task_type: type[Task], **options: Any) -> Task:
+    """Return a task for the context's database. `options` are the other fields of `task_type`."""
+    return task_type(
         database=str(ctx.database.path),
         home=str(ctx.settings.home),
         key=str(ctx.node_key.path),
         busy_timeout_ms=ctx.settings.busy_timeout_ms,
-        incremental=incremental,
-        text=text,
-        accept=accept,
-        nice=nice,
+        **options,
     )
+
+
+async def _run_task(
+    ctx: Context, task: Task, size: int, verify: Callable[[Tx, Task, Progress], Result], result_type: type[Result]
+) -> Result:
+    """Verify a log of `size` entries, in a worker process if it would otherwise delay other callers."""
+    would_delay_others = bool(task.nice) or (not ctx.caller.alone and size > limits.VERIFY_INLINE_LEAVES)
+    # An edge device has no memory for a second process.
+    if not would_delay_others or ctx.settings.edge_mode == "on":
+        return await ctx.database.read(lambda tx: verify(tx, task, ctx.progress))
+    background_task = structs.replace(task, nice=limits.WATCH_NICENESS)
+    # The module that defines a task runs it when it is started as a program.
+    return await runner.in_worker(type(task).__module__, background_task, result_type, ctx.progress)
 
 
 async def verify_transactions(ctx: Context, task: VerificationTask) -> Verification:
@@ -68,25 +81,10 @@ async def verify_transactions(ctx: Context, task: VerificationTask) -> Verificat
     started_at = ctx.now()
     size, notes = await _before(ctx, task)
     task = structs.replace(task, notes=notes.held)
-    if not votes_log.needs_worker(ctx, task, size):
-        report = await ctx.database.read(lambda tx: facts_log.verify(tx, task, ctx.progress))
-    else:
-        # Whoever shares a core with it goes first.
-        behind = structs.replace(task, nice=limits.WATCH_NICENESS)
-        report = await facts_log.verify_in_worker(behind, ctx.progress)
+    report = await _run_task(ctx, task, size, facts_log.verify, Verification)
     unread = _storable(notes.unread)
     report = structs.replace(report, outside=[*_storable(notes.told), *unread], unchecked=unread)
-    run = VerificationRun(
-        log=chain.LOG,
-        started_at=started_at,
-        finished_at=ctx.now(),
-        incremental=task.incremental,
-        size=sum(log.size for log in report.logs),
-        votes=0,
-        ok=report.ok,
-        passes=report.passes,
-        findings=report.findings,
-    )
+    run = _build_run(ctx, chain.LOG, task, report, started_at, size=sum(log.size for log in report.logs))
     unwritten = await _finish(ctx, run, report.logs[-1].origin if report.logs else None, report.unchecked)
     return structs.replace(report, not_remembered=_all(report.not_remembered, unwritten))
 
@@ -134,7 +132,7 @@ def _name(origin: object) -> str | None:
 
 
 def _storable(lines: Iterable[str]) -> list[str]:
-    return [facts_log.storable(line) for line in lines]
+    return [runner.storable(line) for line in lines]
 
 
 async def verify_votes(
@@ -145,7 +143,8 @@ async def verify_votes(
     With `set_aside` own receipts that do not fit are put aside, if all else is valid: the file is taken as it is.
     """
     started_at = ctx.now()
-    examined = await votes_log.verify_here_or_apart(ctx, task)
+    size = await ctx.database.read(lambda tx: integer(tx, "SELECT coalesce(max(id), 0) FROM vote_ledger"))
+    examined = await _run_task(ctx, task, size, votes_log.verify, VotesExamined)
     report, remember = VotesReport(**structs.asdict(examined.report), outside=[], unchecked=[]), examined.remember
     if report.origin is not None:
         known = remember.receipts if remember is not None and (task.incremental or report.reused) else []
@@ -158,9 +157,32 @@ async def verify_votes(
     unsaved = None
     if report.ok and remember is not None:
         unsaved = await receipts.in_thread(task, partial(votes_log.remember, task, remember))
-    run = votes_log.to_run(report, task, started_at, ctx.now())
+    run = _build_run(ctx, logs.LOG, task, report, started_at, size=report.size, votes=report.votes)
     unwritten = await _finish(ctx, run, report.origin, report.unchecked)
     return structs.replace(report, not_remembered=_all(report.not_remembered, unsaved, unwritten))
+
+
+def _build_run(
+    ctx: Context,
+    log: str,
+    task: LedgerTask,
+    report: Verification | VotesReport,
+    started_at: str,
+    *,
+    size: int,
+    votes: int = 0,
+) -> VerificationRun:
+    return VerificationRun(
+        log=log,
+        started_at=started_at,
+        finished_at=ctx.now(),
+        incremental=task.incremental,
+        size=size,
+        votes=votes,
+        ok=report.ok,
+        passes=report.passes,
+        findings=report.findings,
+    )
 
 
 def _all(*told: str | None) -> str | None:
@@ -182,7 +204,7 @@ async def _finish(ctx: Context, run: VerificationRun, origin: str | None, unchec
     if not run.ok and run_history.is_whole(run.log, run.passes):
         unmarked = await asyncio.to_thread(run_history.remember_alarm, ctx.settings.home, ctx.database.path, run)
     try:
-        await ctx.database.write(lambda tx: facts_log.record_run(tx, run))
+        await ctx.database.write(lambda tx: run_history.record_run(tx, run))
     except CortexError as error:
         # What was found is told all the same: a file that may only be read, or that is not as it was, is verified too.
         return _all(unmarked, f"the run is not written down: {error.message}")
@@ -191,7 +213,7 @@ async def _finish(ctx: Context, run: VerificationRun, origin: str | None, unchec
 
 async def record_unfinished(ctx: Context, log: str, why: str, *, incremental: bool) -> None:
     """Write down and tell that a verification ended without a result: what is in a file may have brought that about."""
-    at, what = ctx.now(), facts_log.storable(why)
+    at, what = ctx.now(), runner.storable(why)
     said = Finding(code="UNFINISHED", origin=None, entry=None, what=what)
     run = VerificationRun(
         log=log, started_at=at, finished_at=at, incremental=incremental, size=0, votes=0, ok=False, passes=[],

@@ -18,13 +18,46 @@ from cortex.errors import CortexError
 from cortex.ledger import verified_state
 from cortex.ledger.findings import Finding
 from cortex.ops.verification import facts_log, votes_log
-from cortex.ops.verification.facts_log import VerificationRun
 
 # No finding in a log: something that others keep of it could not be read, and so was not compared.
 UNCHECKED = "UNCHECKED"
 
+INTEGRITY_CHECKS_MAX = 10_000
+
 # The logs and their passes, where none is left out.
 PASSES = {"transactions": facts_log.PASSES, "votes": votes_log.PASSES}
+
+
+class VerificationRun(Struct, frozen=True, kw_only=True):
+    """A verification that ran, for the record of them: `log` is transactions or votes, the times are the node's."""
+
+    log: str
+    started_at: str
+    finished_at: str
+    incremental: bool
+    size: int
+    votes: int
+    ok: bool
+    passes: list[str]
+    findings: list[Finding]
+
+
+def record_run(tx: Tx, run: VerificationRun) -> None:
+    """Write a run down. The newest INTEGRITY_CHECKS_MAX are kept."""
+    # Nobody counts that far. A row put there by hand would be the newest for ever, and no run fit beside it.
+    tx.execute("DELETE FROM vote_integrity_checks WHERE id > ?", (limits.SEQ_MAX,))
+    tx.execute(
+        "INSERT INTO vote_integrity_checks (log, started_at, finished_at, ok, incremental, size, votes, passes,"
+        " findings) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)",
+        (
+            run.log, run.started_at, run.finished_at, run.ok, run.incremental, run.size, run.votes,
+            msgspec.json.encode(run.passes).decode(), msgspec.json.encode(run.findings).decode(),
+        ),
+    )  # fmt: skip
+    tx.execute(
+        "DELETE FROM vote_integrity_checks WHERE id <= (SELECT max(id) FROM vote_integrity_checks) - ?",
+        (INTEGRITY_CHECKS_MAX,),
+    )
 
 
 class EndedRun(Struct, frozen=True, kw_only=True):

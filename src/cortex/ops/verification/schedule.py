@@ -20,11 +20,13 @@ from cortex.base.system import file_lock, private_files
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, Unavailable
 from cortex.ledger import chain, verified_state
-from cortex.ledger.findings import UNFORESEEN
+from cortex.ledger.findings import UNFORESEEN, Verification
 from cortex.ledger.verified_state import VerifiedLog
 from cortex.ledger.witnesses.client import WitnessTarget
 from cortex.ops.context import Context
-from cortex.ops.verification import run, run_history, votes_log, witnesses
+from cortex.ops.verification import run, run_history, witnesses
+from cortex.ops.verification.facts_log import VerificationTask
+from cortex.ops.verification.votes_log import VoteTask
 from cortex.ops.verification.witnesses import LogName, StoredCheckpoint
 from cortex.votes import log as logs
 
@@ -167,12 +169,14 @@ class VerificationScheduler:
     async def _run(self, found: DueVerification) -> str | None:
         """Verify. Returns why that is to be tried again, None where all was compared and remembered."""
         ctx, nice = self._context, limits.WATCH_NICENESS
+        report: Verification | run.VotesReport
         if found.log == "votes":
-            task = votes_log.task_of(ctx, incremental=found.incremental, nice=nice)
-            votes = await run.verify_votes(ctx, task)
-            return votes.not_remembered or "; ".join(votes.unchecked) or None
-        part = run.transactions_task(ctx, incremental=found.incremental, nice=nice)
-        report = await run.verify_transactions(ctx, part)
+            report = await run.verify_votes(
+                ctx, run.build_task(ctx, VoteTask, incremental=found.incremental, nice=nice)
+            )
+        else:
+            task = run.build_task(ctx, VerificationTask, incremental=found.incremental, nice=nice)
+            report = await run.verify_transactions(ctx, task)
         return report.not_remembered or "; ".join(report.unchecked) or None
 
     def _witness(self, runner: asyncio.Runner, target: WitnessTarget) -> None:

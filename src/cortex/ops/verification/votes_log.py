@@ -1,14 +1,15 @@
 """Verifying the votes log: all passes on one snapshot, here or in a worker process."""
 
+import time
 from pathlib import Path
 from typing import Annotated
 
 from msgspec import Meta, Struct, structs
 
-from cortex.base import limits, times
+from cortex.base import times
 from cortex.base.plurals import counted
 from cortex.base.progress import Progress
-from cortex.db.connect import Tx, integer, value
+from cortex.db.connect import Tx, value
 from cortex.ledger import verified_state
 from cortex.ledger.findings import UNFORESEEN, Finding, Findings, unforeseen
 from cortex.ledger.node_key import NodeKey
@@ -16,10 +17,8 @@ from cortex.ledger.verification import describe_remembered, key_used
 from cortex.ledger.verified_state import VerifiedVotesLog
 from cortex.memory.checks import voted_texts
 from cortex.memory.checks.voted_texts import VotedTextsChecked
-from cortex.ops.context import Context
-from cortex.ops.verification import facts_log
-from cortex.ops.verification.facts_log import LedgerTask, VerificationRun
-from cortex.ops.verification.pass_timer import PassTimer
+from cortex.ops.verification import runner
+from cortex.ops.verification.runner import LedgerTask
 from cortex.votes import log as logs
 from cortex.votes.log import Log
 from cortex.votes.verification import entries, key_validity, replay, replay_copy, signatures
@@ -96,63 +95,26 @@ _OF_A_LOG = (
 TABLES = ("vote_log", *_OF_A_LOG, "transactions", "revision")
 
 
-def task_of(
-    ctx: Context, *, incremental: bool, signed: bool = True, policy: bool = True, text: bool = True,
-    accept: bool = False, nice: int = 0, reuse: bool = False,
-) -> VoteTask:  # fmt: skip
-    """What to verify of the file of a context."""
-    return VoteTask(
-        database=str(ctx.database.path),
-        home=str(ctx.settings.home),
-        key=str(ctx.node_key.path),
-        busy_timeout_ms=ctx.settings.busy_timeout_ms,
-        incremental=incremental,
-        signatures=signed,
-        policy=policy,
-        text=text,
-        accept=accept,
-        nice=nice,
-        reuse=reuse,
-    )
+class PassTimer:
+    """Each pass lasts from the end of the one before."""
 
+    def __init__(self) -> None:
+        self.names: list[str] = []
+        self.ms: dict[str, float] = {}
+        self._since = time.perf_counter()
 
-def needs_worker(ctx: Context, task: facts_log.LedgerTask, size: int) -> bool:
-    """Whether a log of `size` entries is verified by a second process. A small device has no memory for one."""
-    if ctx.settings.edge_mode == "on":
-        return False
-    return bool(task.nice) or (not ctx.caller.alone and size > limits.VERIFY_INLINE_LEAVES)
-
-
-async def verify_here_or_apart(ctx: Context, task: VoteTask) -> VotesExamined:
-    """Verify here, or in a worker process where others wait for this one or the task stands back."""
-    size = await ctx.database.read(lambda tx: integer(tx, "SELECT coalesce(max(id), 0) FROM vote_ledger"))
-    if not needs_worker(ctx, task, size):
-        return await ctx.database.read(lambda tx: verify(tx, task, ctx.progress))
-    # Whoever shares a core with it goes first.
-    behind = structs.replace(task, nice=limits.WATCH_NICENESS)
-    return await facts_log.in_worker("cortex.ops.verification.votes_log", behind, VotesExamined, ctx.progress)
-
-
-def to_run(report: VoteVerification, task: VoteTask, started_at: str, finished_at: str) -> VerificationRun:
-    """A run for the record."""
-    return VerificationRun(
-        log=logs.LOG,
-        started_at=started_at,
-        finished_at=finished_at,
-        incremental=task.incremental,
-        size=report.size,
-        votes=report.votes,
-        ok=report.ok,
-        passes=report.passes,
-        findings=report.findings,
-    )
+    def finish(self, name: str, *included: str) -> None:
+        """A pass has ended, with others that were made in the same sweep."""
+        now = time.perf_counter()
+        self.names += [name, *included]
+        self.ms[name] = round((now - self._since) * 1000, 1)
+        self._since = now
 
 
 def verify(tx: Tx, task: VoteTask, progress: Progress) -> VotesExamined:
     """Every pass that is asked for, on the snapshot of `tx`, against what is remembered outside the file."""
-    home, database = Path(task.home), Path(task.database)
-    kept = facts_log.NOTHING if task.accept else verified_state.load(home, database)
-    report, after = examine(tx, task, kept.votes, replay_copy.copy_path(home, database), progress)
+    copy_file = replay_copy.copy_path(Path(task.home), Path(task.database))
+    report, after = examine(tx, task, runner.load_remembered(task).votes, copy_file, progress)
     return VotesExamined(report=report, remember=after if report.ok else None)
 
 
@@ -163,7 +125,7 @@ def remember(task: VoteTask, votes: VerifiedVotesLog) -> str | None:
         # Another verification may have remembered more meanwhile: what is remembered never shrinks by itself.
         return structs.replace(newer, votes=votes if task.accept else _longer(votes, newer.votes))
 
-    return verified_state.update(Path(task.home), Path(task.database), change, mend=task.accept)
+    return runner.update_remembered(task, change)
 
 
 def _longer(one: VerifiedVotesLog, other: VerifiedVotesLog | None) -> VerifiedVotesLog:
@@ -183,7 +145,7 @@ def examine(
     """
     findings, passes = Findings(), PassTimer()
     log, before = None, None
-    if facts_log.check_schema(tx, findings):
+    if runner.check_schema(tx, findings):
         with unforeseen(findings, "the state row", "TREE_STATE"):
             log = logs.state(tx)
             before = remembered if remembered is not None and log and remembered.origin == log.origin else None
@@ -192,7 +154,7 @@ def examine(
         return _report(findings, ["schema"], None), None
     passes.finish("schema")
     if not task.incremental:
-        facts_log.check_structure(tx, TABLES, findings)
+        runner.check_structure(tx, TABLES, findings)
         passes.finish("structure")
     checked, after, known = VotesChecked(log.size, b"", log.votes, 0, 0, 0), None, None
     with unforeseen(findings, "the log", origin=log.origin):
@@ -266,7 +228,7 @@ def _report(findings: Findings, passes: list[str], origin: str | None) -> VoteVe
 
 
 def _own(task: VoteTask, log: Log) -> str | None:
-    return facts_log.own_vkey(NodeKey(Path(task.key)), log.origin)
+    return runner.own_vkey(NodeKey(Path(task.key)), log.origin)
 
 
 def _check_gone(tx: Tx, log: Log | None, remembered: VerifiedVotesLog | None, findings: Findings) -> None:
@@ -323,4 +285,4 @@ def _keys(tx: Tx, copy: ReplayCopy, origin: str, start: int) -> KeyHistory:
 
 
 if __name__ == "__main__":
-    facts_log.run_worker(VoteTask, verify)
+    runner.run_worker(VoteTask, verify)

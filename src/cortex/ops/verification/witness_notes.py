@@ -7,7 +7,7 @@ from cortex.errors import CortexError
 from cortex.ledger.witnesses import client
 from cortex.ledger.witnesses.client import WitnessTarget
 from cortex.ledger.witnesses.compare import WitnessNote
-from cortex.ops.verification import facts_log, witnesses
+from cortex.ops.verification import runner, witnesses
 from cortex.settings import Settings
 
 
@@ -39,7 +39,7 @@ def read(settings: Settings, origins: Sequence[str], command: str) -> WitnessNot
 
 def _held(target: WitnessTarget, origins: Sequence[str]) -> list[WitnessNote]:
     notes = ((origin, client.last_note(target, origin)) for origin in origins)
-    named = facts_log.storable(str(target))
+    named = runner.storable(str(target))
     return [WitnessNote(named, origin, note) for origin, note in notes if note is not None]
 
 

@@ -15,8 +15,9 @@ from cortex.ops.agents import key_rotation, registration_notes, signing
 from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, Proposal
 from cortex.ops.operation import Cli, Request, Tool, operation
-from cortex.ops.verification import run, votes_log, witnesses
+from cortex.ops.verification import run, witnesses
 from cortex.ops.verification.run import VotesReport
+from cortex.ops.verification.votes_log import VoteTask
 from cortex.ops.verification.witnesses import StampedNote, StoredCheckpoint, WitnessResult
 from cortex.ops.votes import policies
 from cortex.settings import Settings
@@ -253,10 +254,11 @@ async def verify(ctx: Context, request: VerifyVotes) -> VotesReport:
     That is: what was remembered outside the file, the receipts of agents, the witnesses. The report claims no more
     than was checked. Each run is written down in the file.
     """
-    task = votes_log.task_of(
+    task = run.build_task(
         ctx,
+        VoteTask,
         incremental=request.incremental,
-        signed=request.signatures,
+        signatures=request.signatures,
         policy=request.policy,
         text=request.text,
         reuse=not request.full,
@@ -284,5 +286,5 @@ async def accept(ctx: Context, request: AcceptVotes) -> VotesReport:
     Run `cortex vote-ledger resubmit` before: it hands in again what agents have receipts of. Receipts that the log
     does not bear out are then put aside, if all else is valid. What witnesses have seen, they do not forget.
     """
-    task = votes_log.task_of(ctx, incremental=False, accept=True)
+    task = run.build_task(ctx, VoteTask, incremental=False, accept=True)
     return await run.verify_votes(ctx, task, set_aside=True)
