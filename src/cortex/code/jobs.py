@@ -10,8 +10,8 @@ from typing import Annotated, Any, ClassVar, TypeVar
 
 from msgspec import Meta, Struct
 
+from cortex.base.project_patterns import match_globs, to_glob
 from cortex.base.request_base import Request
-from cortex.base.system.wildcards import match_wildcards
 
 R = TypeVar("R", bound=Struct)
 
@@ -68,7 +68,7 @@ class JobCaller(Struct, frozen=True, kw_only=True):
 
     def reaches(self, project: str) -> bool:
         """Whether it may see the workspaces of a project."""
-        return self.projects is None or any(match_wildcards(pattern, project) for pattern in self.projects)
+        return self.projects is None or match_globs(map(to_glob, self.projects), project)
 
 
 class CodeSettings(Struct, frozen=True, kw_only=True):

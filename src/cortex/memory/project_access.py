@@ -1,10 +1,9 @@
 """Which projects a caller may see: all of them, or those whose names fit a pattern."""
 
-import re
 import unicodedata
 from typing import Any
 
-from cortex.base.system.wildcards import match_wildcards
+from cortex.base.project_patterns import match_globs, to_glob
 
 
 class ProjectAccess:
@@ -30,14 +29,13 @@ class ProjectAccess:
 
     def includes(self, project: str) -> bool:
         """Whether a project may be seen, whether or not there is one of that name."""
-        return self.patterns is None or any(match_wildcards(pattern, project) for pattern in self.patterns)
+        return self.patterns is None or match_globs(map(to_glob, self.patterns), project)
 
     def condition(self, column: str) -> tuple[str, dict[str, Any]]:
         """SQL that holds where `column` names a project that may be seen, and its bindings."""
         if self.patterns is None:
             return "1", {}
-        # GLOB knows more signs than ours; in brackets they stand for themselves.
-        globs = {f"reach_{n}": re.sub(r"[\[?]", r"[\g<0>]", pattern) for n, pattern in enumerate(self.patterns)}
+        globs = {f"reach_{n}": to_glob(pattern) for n, pattern in enumerate(self.patterns)}
         return "(" + " OR ".join([f"{column} GLOB :{name}" for name in globs] or ["0"]) + ")", globs
 
 

@@ -4,13 +4,13 @@ Each is one signed event. What an event may do is for apply to say; a node says 
 more projects than it has itself.
 """
 
-from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
 from msgspec import Meta, Struct
 
 from cortex.base import limits
+from cortex.base.project_patterns import match_globs
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Forbidden, KeyNotValid
 from cortex.ops import fields
@@ -134,7 +134,7 @@ def check_key(tx: Tx, log: Log, event: KeyChanged) -> None:
 def _within(glob: str, other: str) -> bool:
     """Whether all that one glob stands for is surely in the other."""
     literal = not set(glob) & set("*?[")
-    return other in ("*", glob) or (literal and fnmatchcase(glob, other))
+    return other in ("*", glob) or (literal and match_globs([other], glob))
 
 
 def propose(at: str, signed: Signed, change: Change, path: Path | None = None) -> Proposal[AgentChange]:

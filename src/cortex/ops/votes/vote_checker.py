@@ -3,13 +3,13 @@
 import asyncio
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from fnmatch import fnmatchcase
 from functools import partial
 from typing import Annotated, Any, Literal
 
 import msgspec
 from msgspec import Meta, Struct
 
+from cortex.base.project_patterns import match_globs
 from cortex.db.connect import Tx, value
 from cortex.errors import Conflict, CortexError, Forbidden, IdConflict, Invalid, NotFound
 from cortex.memory import vote_target
@@ -233,7 +233,7 @@ class VoteChecker:
         if row is None or row[0] is None or row[1] is not None:
             return  # a key that is new, the admin's, or has ended: apply says so
         globs = row[0].split("\n")
-        if not any(fnmatchcase(on.project, glob) for glob in globs):
+        if not match_globs(globs, on.project):
             raise Forbidden(
                 f"this key of agent {name} votes in {', '.join(globs)}, and fact {on.fact} is of another project",
                 "sign with a key for that project",
