@@ -80,8 +80,8 @@ def test_votes_are_a_few_lines_without_hashes(tmp_path: Path) -> None:
     short = fact["id"][-8:]
     assert voted["structuredContent"]["hash"]
     assert texts[0].startswith(f"auditor (untrusted, custody server) voted +1 on {short} r1, entry 2, vote_id ")
-    assert texts[1].startswith(f"Fact {short} r1: verdict none, score 1.00, sum +0.000\nStill missing: 3 more vouched ")
-    assert "- +1 by auditor (untrusted, custody server), weight 0, since nobody vouches" in texts[1]
+    assert texts[1].startswith(f"Fact {short} r1: score 1.00  verdict none  sum +0.000\nStill missing: 3 more vouched ")
+    assert "- +1 by auditor (untrusted, custody server), weight 0: nobody vouches" in texts[1]
     assert ': auditor voted +1 on r1, weight 0.000, custody server: "seen"' in texts[2]
     assert texts[3].startswith("- auditor (untrusted, custody server) reputation ")
     assert texts[3].endswith(", 1 vote, 1 key")
@@ -110,14 +110,14 @@ def test_a_batch_and_what_a_person_said_are_lines_too() -> None:
 
     assert [
         "Counted before: bob (standard) withdrew its vote on 00000000 r2, entry 4, vote_id v: counts no more",
-        "  verdict verified (resolved), score 2.00, sum +0.000",
+        "  score 2.00  verdict verified (resolved)  sum +0.000",
         '  Note: "n"',
     ] == batch
     assert [
-        "Fact 00000000 r2: verdict verified (resolved), score 2.00, sum +0.000",
+        "Fact 00000000 r2: score 2.00  verdict verified (resolved)  sum +0.000",
         'resolved as true by the admin key, whoever held it (entry 5, 0s): "so\\" it is"',
-        "Nobody has voted on this revision.",
-        "2 more: call again with a larger limit.",
+        "Nobody has voted on this revision",
+        "And 2 more: call again with a larger limit",
         "Votes on earlier revisions, which do not count: 1",
     ] == lines
 

@@ -11,9 +11,9 @@ from cortex.base import ids
 from cortex.errors import Forbidden, KeyNotValid, Locked, NotFound
 from cortex.integrations import clients
 from cortex.memory.project_access import ProjectAccess
-from cortex.ops.agents import client_names
 from cortex.ops.agents.admin_key import LockAdmin
 from cortex.ops.agents.agents import AddAgent, ListAgents
+from cortex.ops.agents.persons import is_client_agent
 from cortex.ops.agents.trust_level import RevokeAgent, TrustAgent
 from cortex.ops.context import Context
 from cortex.ops.permissions import Permissions
@@ -71,7 +71,7 @@ def test_who_is_a_person(memory: Memory, caller: dict[str, Any], expected: bool)
 
 
 def test_every_installable_client_is_known_by_name() -> None:
-    assert all(client_names.is_client_agent(clients.agent_name(name)) for name in clients.BY_NAME)
+    assert all(is_client_agent(clients.agent_name(name)) for name in clients.BY_NAME)
 
 
 def test_first_review_begins_the_log_and_trusts_the_person(memory: Memory) -> None:

@@ -21,7 +21,6 @@ from cortex.cli.output import (
     reports,
     review,
     votes,
-    votes_log,
 )
 from cortex.cli.terminal import Screen
 from cortex.ledger.findings import Verification
@@ -84,13 +83,13 @@ RENDERERS: dict[type[Struct], Callable[[Any, Screen], Iterable[str]]] = {
     ExportedLedger: ledger.exported,
     LedgerHistory: ledger.history,
     ExternalReport: ledger.external,
-    VotesReport: votes_log.verification,
-    VoteLogHead: votes_log.head,
-    ProofOfVote: votes_log.proof,
-    ExportedVotes: votes_log.exported,
-    VoteExports: votes_log.exports,
-    VoteHistory: votes_log.history,
-    Resubmitted: votes_log.resubmitted,
+    VotesReport: ledger.render_votes_verification,
+    VoteLogHead: ledger.head,
+    ProofOfVote: ledger.proof,
+    ExportedVotes: ledger.exported,
+    VoteExports: ledger.render_vote_exports,
+    VoteHistory: ledger.render_vote_history,
+    Resubmitted: ledger.resubmitted,
     CountedVote: votes.vote_result,
     CountedVotes: votes.counted_batch,
     FactVotes: votes.votes,

@@ -8,6 +8,7 @@ from cortex.base.ids import short
 from cortex.cli.output.plain import details
 from cortex.cli.terminal import Screen, cells, one_line
 from cortex.memory.recall.fact_lines import age
+from cortex.ops.votes import lines
 from cortex.ops.votes.last_resolution import WORDS, AdminResolution
 
 if TYPE_CHECKING:  # `show` prints votes, and should not import the operations on them
@@ -23,7 +24,6 @@ if TYPE_CHECKING:  # `show` prints votes, and should not import the operations o
 
 _HASH_CHARS = 16
 _SIGNS = {1: "+1", -1: "-1", 0: " 0"}
-_SERVER = "custody server"
 
 
 def vote_result(vote: "CountedVote", screen: Screen) -> Iterator[str]:
@@ -40,44 +40,22 @@ def counted_batch(votes: "CountedVotes", screen: Screen) -> Iterator[str]:
     for vote in votes.votes:
         yield _cast(vote)
         if not vote.queued:
-            yield f"  {_verdict(vote)}  {_entry(vote.entry, vote.hash)}"
+            yield f"  {lines.describe_verdict(vote)}  {_entry(vote.entry, vote.hash)}"
         yield from _noted(vote.notes, "  ")
 
 
 def _cast(vote: "CountedVote") -> str:
+    action = f"{lines.describe_vote(vote.vote)}  {short(vote.fact)}  by {one_line(vote.agent)}"
     if vote.queued:
-        return f"queued: {_word(vote.vote)}  {short(vote.fact)}  by {one_line(vote.agent)}  vote_id {vote.vote_id}"
+        return f"queued: {action}  vote_id {vote.vote_id}"
     repeated = "counted before: " if vote.repeated else ""
-    kept = f" ({_SERVER})" if vote.custody == "server" else ""
-    return f"{repeated}{_word(vote.vote)}  {short(vote.fact)}  by {one_line(vote.agent)}{kept}  {_weight(vote)}"
-
-
-def _word(vote: int) -> str:
-    return "withdrew its vote" if vote == 0 else f"voted {vote:+d}"
-
-
-def _weight(vote: "CountedVote | ShownVote") -> str:
-    """What a vote weighs and adds, or why it adds nothing."""
-    if vote.vote == 0:
-        return "counts no more"
-    if vote.why_zero is not None:
-        return f"weight 0: {one_line(vote.why_zero)}"
-    return f"weight {vote.weight:.3f} (contributes {vote.contribution:+.3f})"
-
-
-def _verdict(found: "Tally") -> str:
-    resolved = " (resolved)" if found.resolved else ""
-    # Under the linear rule weights add up to nothing that counts.
-    total = "" if found.rule == "linear" else f"  sum {found.sigma:+.3f}"
-    return f"score {found.consensus_score:.2f}  verdict {found.verdict}{resolved}{total}"
+    kept = " (custody server)" if vote.custody == "server" else ""
+    return f"{repeated}{action}{kept}  {one_line(lines.describe_weight(vote))}"
 
 
 def _standing(found: "Tally") -> Iterator[str]:
-    yield _verdict(found)
-    if found.missing:
-        yield f"still missing: {one_line('; '.join(found.missing))}"
-    if found.due is not None:
-        yield f"its voters are judged by that at {found.due}, if it stays so"
+    yield lines.describe_verdict(found)
+    yield from map(one_line, lines.list_pending(found.missing, found.due))
 
 
 def votes(found: "FactVotes", screen: Screen) -> Iterator[str]:
@@ -87,12 +65,7 @@ def votes(found: "FactVotes", screen: Screen) -> Iterator[str]:
     if found.resolution is not None:
         yield from resolution_line(found.resolution, screen)
     yield from vote_lines(found.votes, screen)
-    if not found.votes:
-        yield "  nobody has voted on this revision" if found.earlier else "  nobody has voted on it"
-    if found.more:
-        yield f"and {found.more:,} more: raise --limit"
-    if found.earlier:
-        yield f"votes on earlier revisions, which do not count: {found.earlier:,}"
+    yield from lines.list_omissions(found, "raise --limit")
 
 
 def resolution_line(said: AdminResolution, screen: Screen) -> Iterator[str]:
@@ -110,8 +83,8 @@ def vote_lines(votes: "list[ShownVote]", screen: Screen) -> Iterator[str]:
     for vote in votes:
         name = one_line(vote.agent)
         who = f"{name}{' ' * (width - cells(name))}  {vote.level:<{level}}"
-        told = f"entry {vote.entry}, {age(vote.at, screen.now)}" + (f", {_SERVER}" if vote.custody == "server" else "")
-        yield f"  {_SIGNS[vote.vote]}  {who}  {_weight(vote)}  ({told})"
+        told = f"entry {vote.entry}, {age(vote.at, screen.now)}" + lines.describe_custody(vote.custody)
+        yield f"  {_SIGNS[vote.vote]}  {who}  {one_line(lines.describe_weight(vote))}  ({told})"
         if vote.reason is not None:
             yield screen.line([(f"      {one_line(vote.reason)}", False)])
 
@@ -139,7 +112,7 @@ def agents(found: "AgentList", screen: Screen) -> Iterator[str]:
 def _agent(agent: "AgentSummary", width: int) -> str:
     name = one_line(agent.name)
     standing = f"reputation {agent.reputation:.3f}  weight {agent.weight:.3f}"
-    kept = {"server": f"  {_SERVER}", "both": "  custody agent and server"}.get(agent.custody or "", "")
+    kept = lines.describe_custody(agent.custody, "  ")
     return (
         f"{name}{' ' * (width - cells(name))}  {agent.level:<9}  {standing}  votes: {agent.votes}  keys: {agent.keys}"
         f"{kept}"

@@ -186,7 +186,7 @@ def _voted(fact: FactView, now: datetime) -> list[str]:
 
     resolved = " (resolved)" if fact.resolved else ""
     lines = [f"Votes: verdict {fact.verdict}{resolved}, score {fact.consensus_score:.2f}"]
-    lines += [*votes.missing_lines(fact.missing), *votes.word(fact.resolution, now)]
+    lines += [*votes.list_pending(fact.missing), *votes.word(fact.resolution, now)]
     return [*lines, *votes.cast(fact.votes, now)]
 
 

@@ -11,9 +11,9 @@ from cortex.base.plurals import counted
 from cortex.base.quoting import label, quote
 from cortex.memory.recall.fact_lines import age
 from cortex.ops.agents.agents import AgentList, AgentSummary
-from cortex.ops.verification import skipped_passes
+from cortex.ops.verification import lines as report_lines
 from cortex.ops.verification.run import VotesReport
-from cortex.ops.votes import last_resolution
+from cortex.ops.votes import last_resolution, lines
 from cortex.ops.votes.ballots import CountedVote, CountedVotes
 from cortex.ops.votes.fact_votes import FactVotes, ShownVote
 from cortex.ops.votes.history_and_proofs import VoteHistory, VoteLogEntry
@@ -46,54 +46,41 @@ def vote(done: CountedVote) -> list[str]:
 
 
 def batch(done: CountedVotes) -> list[str]:
-    return [line for each in done.votes for line in (_cast(each), f"  {_verdict(each)}", *_noted(each.notes, "  "))]
+    return [
+        line
+        for each in done.votes
+        for line in (_cast(each), f"  {lines.describe_verdict(each)}", *_noted(each.notes, "  "))
+    ]
 
 
 def _cast(done: CountedVote) -> str:
     before = "Counted before: " if done.repeated else ""
-    said = "withdrew its vote" if done.vote == 0 else f"voted {done.vote:+d}"
+    said = lines.describe_vote(done.vote)
     if done.queued:
         return f"Queued: {label(done.agent)} {said} on {short(done.fact)} r{done.revision}, vote_id {done.vote_id}"
-    kept = ", custody server" if done.custody == "server" else ""
     where = f"on {short(done.fact)} r{done.revision}, entry {done.entry}, vote_id {done.vote_id}"
-    return f"{before}{label(done.agent)} ({done.level}{kept}) {said} {where}: {_weight(done)}"
-
-
-def _weight(done: CountedVote | ShownVote) -> str:
-    """What a vote weighs and adds, or why it adds nothing."""
-    if done.vote == 0:
-        return "counts no more"
-    if done.why_zero is not None:
-        return f"weight 0, since {done.why_zero}"
-    return f"weight {done.weight:.3f}, adds {done.contribution:+.3f}"
-
-
-def _verdict(found: Tally) -> str:
-    resolved = " (resolved)" if found.resolved else ""
-    total = "" if found.rule == "linear" else f", sum {found.sigma:+.3f}"
-    return f"verdict {found.verdict}{resolved}, score {found.consensus_score:.2f}{total}"
+    who = f"{label(done.agent)} ({done.level}{lines.describe_custody(done.custody)})"
+    return f"{before}{who} {said} {where}: {lines.describe_weight(done)}"
 
 
 def verdict_lines(found: Tally) -> list[str]:
     """Where a fact stands, and what a verdict lacks."""
-    lines = [f"Fact {short(found.fact)} r{found.revision}: {_verdict(found)}", *missing_lines(found.missing)]
-    if found.due is not None:
-        lines.append(f"Its voters are judged by that at {found.due}, if it stays so.")
-    return lines
+    heading = f"Fact {short(found.fact)} r{found.revision}: {lines.describe_verdict(found)}"
+    return [heading, *list_pending(found.missing, found.due)]
 
 
-def missing_lines(missing: list[str]) -> list[str]:
-    """What a verdict still lacks."""
-    return [f"Still missing: {'; '.join(missing)}"] if missing else []
+def list_pending(missing: list[str], due: str | None = None) -> list[str]:
+    return [_capitalize(line) for line in lines.list_pending(missing, due)]
+
+
+def _capitalize(line: str) -> str:
+    return line[:1].upper() + line[1:]
 
 
 def votes(found: FactVotes, now: datetime) -> list[str]:
     """Where a fact stands, a person's word on it, and each vote."""
-    lines = [*verdict_lines(found), *word(found.resolution, now), *cast(found.votes, now)]
-    if not found.votes:
-        lines.append("Nobody has voted on this revision." if found.earlier else "Nobody has voted on it.")
-    lines += [f"{found.more:,} more: call again with a larger limit."] * bool(found.more)
-    return [*lines, *[f"Votes on earlier revisions, which do not count: {found.earlier:,}"] * bool(found.earlier)]
+    omissions = (_capitalize(line.strip()) for line in lines.list_omissions(found, "call again with a larger limit"))
+    return [*verdict_lines(found), *word(found.resolution, now), *cast(found.votes, now), *omissions]
 
 
 def word(said: AdminResolution | None, now: datetime) -> list[str]:
@@ -110,31 +97,30 @@ def cast(found: Iterable[ShownVote], now: datetime) -> list[str]:
 
 
 def _shown(each: ShownVote, now: datetime) -> str:
-    kept = ", custody server" if each.custody == "server" else ""
     why = "" if each.reason is None else f": {quote(each.reason)}"
-    who = f"{label(each.agent)} ({each.level}{kept})"
+    who = f"{label(each.agent)} ({each.level}{lines.describe_custody(each.custody)})"
     said = "withdrew" if each.vote == 0 else f"{each.vote:+d}"
-    return f"- {said} by {who}, {_weight(each)} (entry {each.entry}, {age(each.at, now)}){why}"
+    return f"- {said} by {who}, {lines.describe_weight(each)} (entry {each.entry}, {age(each.at, now)}){why}"
 
 
 def agents(found: AgentList) -> list[str]:
     """A line for each agent."""
-    lines = [_agent(each) for each in found.agents] or ["No agents."]
-    return [*lines, *[f"More: call again with cursor {quote(found.next or '')}."] * (found.next is not None)]
+    return _add_cursor([_agent(each) for each in found.agents] or ["No agents."], found.next)
+
+
+def _add_cursor(page: list[str], cursor: str | None) -> list[str]:
+    return page if cursor is None else [*page, f"More: call again with cursor {quote(cursor)}."]
 
 
 def _agent(each: AgentSummary) -> str:
-    kept = {"server": ", custody server", "both": ", custody agent and server"}.get(each.custody or "", "")
     sums = f"{counted(each.votes, 'vote')}, {counted(each.keys, 'key')}"
-    return (
-        f"- {label(each.name)} ({each.level}{kept}) reputation {each.reputation:.3f}, weight {each.weight:.3f}, {sums}"
-    )
+    who = f"{label(each.name)} ({each.level}{lines.describe_custody(each.custody)})"
+    return f"- {who} reputation {each.reputation:.3f}, weight {each.weight:.3f}, {sums}"
 
 
 def history(found: VoteHistory) -> list[str]:
     """A line for each entry of the votes log about a fact."""
-    lines = [_entry(each) for each in found.entries] or ["Nobody has voted on it."]
-    return [*lines, *[f"More: call again with cursor {quote(found.next or '')}."] * (found.next is not None)]
+    return _add_cursor([_entry(each) for each in found.entries] or ["Nobody has voted on it."], found.next)
 
 
 def _entry(each: VoteLogEntry) -> str:
@@ -144,51 +130,25 @@ def _entry(each: VoteLogEntry) -> str:
         return (
             f"- entry {each.entry}, {each.at}: {last_resolution.resolution_text(each.truth)} by the admin key{on}{why}"
         )
-    said = f"voted {each.vote:+d}" if each.vote else "withdrew its vote"
-    kept = ", custody server" if each.custody == "server" else ""
-    who = f"{label(each.agent or '')} {said}{on}"
+    who = f"{label(each.agent or '')} {lines.describe_vote(each.vote)}{on}"
     weighed = f", weight {each.weight or 0:.3f}" if each.vote else ""
-    return f"- entry {each.entry}, {each.at}: {who}{weighed}{kept}{why}"
+    return f"- entry {each.entry}, {each.at}: {who}{weighed}{lines.describe_custody(each.custody)}{why}"
 
 
 def verification(report: VotesReport) -> list[str]:
     """The verdict, what was checked, and each finding; never more than was checked."""
-    told = [_came(report)]
+    details = []
     if report.origin is not None:
-        part = f", from entry {report.checked_from:,} on" if report.checked_from else ""
-        told += [
-            f"- log {label(report.origin)}: {counted(report.size, 'entry', 'entries')}{part}",
-            f"- {counted(report.checkpoints, 'checkpoint')}, checked against {report.checkpoint_key}",
-            f"- passes: {', '.join(report.passes)}",
+        details += [
+            f"log {label(report.origin)}: {report_lines.describe_extent(report.size, report.checked_from)}",
+            f"{counted(report.checkpoints, 'checkpoint')}, checked against {report.checkpoint_key}",
+            f"passes: {', '.join(report.passes)}",
         ]
     if report.texts_absent:
-        told.append(f"- not compared: {counted(report.texts_absent, 'text')} voted on at another node and not held")
-    told.append(f"- remembered outside the file: {report.memory}")
-    told += [f"- {quote(each)}" for each in report.outside]
-    told += [f"- not remembered: {quote(each)}" for each in (report.not_remembered,) if each is not None]
-    return [*told, *_findings(report)]
-
-
-def _came(report: VotesReport) -> str:
-    if not report.ok:
-        return f"NOT valid: {counted(len(report.findings) + report.more_findings, 'finding')}."
-    if report.origin is None:
-        return "Nothing was checked: this file has no votes log yet."
-    left = skipped_passes.left_out(report.passes)
-    rest = f"; not checked: {', '.join(left)}" if left else ""
-    sums = f"{counted(report.votes, 'vote')}, {counted(report.merkle_roots, 'Merkle root')}{rest}"
-    if report.unchecked:
-        missing = "; ".join(map(quote, report.unchecked))
-        return f"Could not check everything: nothing wrong in what was read ({sums}), but {missing}."
-    return f"Nothing wrong in what is new ({sums})." if report.checked_from else f"Chain valid ({sums})."
-
-
-def _findings(report: VotesReport) -> Iterator[str]:
-    for finding in report.findings:
-        where = "" if finding.entry is None else f" entry {finding.entry}"
-        yield f"- FAIL {finding.code}{where}: {quote(finding.what)}"
-    if report.more_findings:
-        yield f"- and {counted(report.more_findings, 'more finding')}"
+        details.append(f"not compared: {counted(report.texts_absent, 'text')} voted on at another node and not held")
+    details.append(f"remembered outside the file: {report.memory}")
+    details += [*report_lines.list_outside_notes(report, quote), *report_lines.list_findings(report, quote)]
+    return [f"{_capitalize(report_lines.describe_votes_outcome(report, quote))}.", *(f"- {line}" for line in details)]
 
 
 def _noted(notes: Iterable[str], indent: str = "") -> Iterator[str]:

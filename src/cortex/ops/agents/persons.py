@@ -12,8 +12,8 @@ from typing import Any
 from cortex.base import ids, limits
 from cortex.db.connect import Tx, value
 from cortex.errors import Forbidden, Unavailable
+from cortex.memory.activity.client_names import KNOWN_CLIENTS
 from cortex.ops.agents import key_rotation
-from cortex.ops.agents.client_names import is_client_agent
 from cortex.ops.context import Context
 from cortex.votes import events
 from cortex.votes import log as logs
@@ -28,6 +28,12 @@ _LEVEL_HISTORY = (
     "SELECT event ->> '$.trust' FROM vote_ledger WHERE kind <> 'vote' AND kind IN ('agent', 'trust')"
     " AND event ->> '$.agent' = ? ORDER BY id"
 )
+
+
+def is_client_agent(name: str) -> bool:
+    """Whether a name is a client's with a machine after it. Without one it may be a user's, as `vscode` is."""
+    client, _, host = name.partition("@")
+    return client in KNOWN_CLIENTS and bool(host)
 
 
 def is_person(ctx: Context) -> bool:

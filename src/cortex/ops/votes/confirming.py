@@ -25,7 +25,7 @@ from cortex.memory.updates import repeats, wording
 from cortex.memory.updates.reading import WORDINGS_MAX, date_order
 from cortex.memory.updates.wording import Wording
 from cortex.ops.agents import persons
-from cortex.ops.agents.client_names import is_client_agent
+from cortex.ops.agents.persons import is_client_agent
 from cortex.ops.context import Context
 from cortex.ops.votes import ballots
 from cortex.ops.votes.ballots import CountedVote

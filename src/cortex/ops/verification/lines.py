@@ -1,0 +1,64 @@
+"""The text of a verification report that the command line and MCP share.
+
+`escape` makes text from the database or from a witness safe for the reader.
+"""
+
+from collections.abc import Callable, Iterator
+
+from cortex.base.plurals import counted
+from cortex.ledger.findings import Verification
+from cortex.ops.verification.run import VotesReport
+
+# The optional passes over the votes log, and what a report calls them.
+_OPTIONAL_PASSES = {"signatures": "signatures", "policy": "weights", "text": "texts"}
+
+
+def count_entries(count: int) -> str:
+    return counted(count, "entry", "entries")
+
+
+def describe_extent(size: int, checked_from: int) -> str:
+    """Describe the size of a log and the part that was read."""
+    return count_entries(size) + (f", from entry {checked_from:,} on" if checked_from else "")
+
+
+def describe_failure(report: Verification | VotesReport) -> str:
+    return f"NOT valid: {counted(len(report.findings) + report.more_findings, 'finding')}"
+
+
+def describe_unchecked(report: Verification | VotesReport, totals: str, escape: Callable[[str], str]) -> str:
+    """Describe a run that found nothing wrong but could not read a witness or a receipt."""
+    missing = "; ".join(map(escape, report.unchecked))
+    return f"could not check everything: nothing wrong in what was read ({totals}), but {missing}"
+
+
+def describe_votes_outcome(report: VotesReport, escape: Callable[[str], str]) -> str:
+    """Summarize a verification of the votes log, and name the passes that were skipped."""
+    if not report.ok:
+        return describe_failure(report)
+    if report.origin is None:
+        return "nothing was checked: this file has no votes log yet"
+    skipped = ", ".join(word for name, word in _OPTIONAL_PASSES.items() if name not in report.passes)
+    rest = f"; not checked: {skipped}" if skipped else ""
+    totals = f"{counted(report.votes, 'vote')}, {counted(report.merkle_roots, 'Merkle root')}{rest}"
+    if report.unchecked:
+        return describe_unchecked(report, totals, escape)
+    if report.checked_from:
+        new_entries = count_entries(report.size - report.checked_from)
+        return f"nothing wrong in what is new ({new_entries} of {report.size:,}{rest})"
+    return f"chain valid ({totals})"
+
+
+def list_outside_notes(report: Verification | VotesReport, escape: Callable[[str], str]) -> Iterator[str]:
+    """Yield the comparisons with witnesses and receipts, and why the result could not be remembered."""
+    yield from map(escape, report.outside)
+    if report.not_remembered is not None:
+        yield f"not remembered: {escape(report.not_remembered)}"
+
+
+def list_findings(report: Verification | VotesReport, escape: Callable[[str], str]) -> Iterator[str]:
+    for finding in report.findings:
+        where = "" if finding.entry is None else f" id={finding.entry}"
+        yield f"FAIL {finding.code}{where} {escape(finding.what)}"
+    if report.more_findings:
+        yield f"and {counted(report.more_findings, 'more finding')}"
