@@ -13,7 +13,7 @@ from cortex.ops.verification.facts_log import VerificationTask
 
 PACKAGE = Path(__file__).parents[2] / "src" / "cortex"
 MAY_NAME_THE_INTERPRETER = {
-    "system/python_command.py",
+    "base/system/python_command.py",
     "integrations/find_installed.py",  # compares an installed command with it
     "cli/commands/install.py",  # a placeholder for uninstalling, which is never run
     "cli/resident/installed_files.py",  # notices when it is upgraded

@@ -7,7 +7,6 @@ from msgspec import structs
 
 from cortex.base.ids import short
 from cortex.base.plurals import counted
-from cortex.cli.output import votes
 from cortex.cli.output.later_facts import later_lines
 from cortex.cli.output.plain import details
 from cortex.cli.terminal import Screen, Spans, block, cells, one_line, printable, wrap
@@ -216,6 +215,8 @@ def _votes(fact: "FactView", screen: Screen) -> Iterator[str]:
     """Where the fact stands by its votes, what is missing, and each vote with what it weighs."""
     if not fact.votes and fact.verdict == "none":
         return
+    from cortex.cli.output import votes  # only `show` prints votes, and the other commands start faster without
+
     settled = " (resolved)" if fact.resolved else ""
     yield f"votes: score {fact.consensus_score:.2f}, verdict {fact.verdict}{settled}"
     if fact.resolution is not None:
