@@ -1,7 +1,7 @@
 """The expressions of the intermediate form.
 
 An expression refers to its operands by their index in the file. Indexes grow in the order of execution, so they also
-serve as positions. The methods of `ExpressionBuilder` and `FormBuilder` say what each kind means.
+serve as positions. The methods of `FormBuilder` say what each kind means.
 """
 
 from typing import Literal

@@ -1,4 +1,4 @@
-"""Lowers the functions, classes, interfaces and variables of JavaScript and TypeScript to units."""
+"""Lowers the types, imports, exports and declarations of JavaScript and TypeScript."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -6,15 +6,29 @@ from contextlib import contextmanager
 
 from tree_sitter import Node
 
+from cortex.code.form import keys
 from cortex.code.form.expressions import OPAQUE
-from cortex.code.form.lowering import code_children
-from cortex.code.form.scopes import ScopeFlag
+from cortex.code.form.lowering import Lowering, code_children
+from cortex.code.form.scopes import ScopeFlag, Visibility
 from cortex.code.languages.comments import read_doc_comment
-from cortex.code.languages.doc_types import read_doc_types
-from cortex.code.languages.expression_lowering import find_children
-from cortex.code.languages.javascript.bindings import DEFAULT_EXPORT, JavaScriptBindingLowering
+from cortex.code.languages.doc_types import lower_doc_type, read_doc_types
+from cortex.code.languages.expression_lowering import ExpressionLowering, find_children
 from cortex.code.units import TYPE_KINDS, Unit
 
+SEQUENCE_TYPES = frozenset(
+    {"Array", "ReadonlyArray", "Set", "ReadonlySet", "Iterable", "IterableIterator", "AsyncIterable", "Generator",
+     "AsyncGenerator"}
+)  # fmt: skip
+MAPPING_TYPES = frozenset({"Map", "ReadonlyMap", "WeakMap", "Record"})
+# These have the members of their first argument. A promise stands for its value, as `await` does.
+_WRAPPER_TYPES = frozenset(
+    {"Promise", "PromiseLike", "Awaited", "Readonly", "Partial", "Required", "NonNullable", "Pick", "Omit", "Exclude"}
+)
+_PRIMITIVE_TYPES = frozenset({"string", "number", "boolean", "symbol", "bigint"})
+_EMPTY_TYPES = frozenset({"void", "never", "null", "undefined"})
+DEFAULT_EXPORT = "default"
+# The name under which a CommonJS module binds what `require` gives.
+MODULE_EXPORTS = keys.PRIVATE + "exports"
 FUNCTIONS = frozenset({"arrow_function", "function_expression", "generator_function"})
 # Library functions whose result stands for the function that they are given.
 WRAPPERS = frozenset({"memo", "forwardRef", "useCallback", "observer", "debounce", "throttle", "memoize"})
@@ -28,15 +42,276 @@ _PROTOTYPE_OWNER = re.compile(rb"(?<![\w$.])([\w$]++)\.prototype\b")
 _ASSIGNS_TO_THIS = re.compile(rb"\bthis\.\w+ ?=[^=]")
 
 
-class JavaScriptDeclarationLowering(JavaScriptBindingLowering):
-    """The handlers for declarations."""
+class JavaScriptDeclarationLowering(ExpressionLowering):
+    """The base of `JavaScriptLowering`, which adds expressions and statements."""
+
+    on_type_annotation = on_parenthesized_type = on_readonly_type = on_optional_type = Lowering.lower_last
+    on_constraint = on_literal_type = Lowering.lower_last
 
     def __init__(self, source: bytes) -> None:
         super().__init__(source)
+        # The top-level names that are exported as they are, and those that are exported under any name.
+        self._visible_names: set[str] = set()
+        self.exported_names: set[str] = set()
+        self.is_module = False
         # What `this` is: "instance", "class", the name of a hidden variable, or "" where it is unknown.
         self.this = ""
         owners = _PROTOTYPE_OWNER.findall(source) if b".prototype" in source else ()
         self.constructor_functions = {name.decode() for name in owners}
+
+    # Types from TypeScript and JSDoc. Each is lowered to a value of that type.
+
+    def on_type_query(self, node: Node) -> int:
+        return self.builder.call(self.lower_last(node), [], node, kind="type_of")
+
+    def on_type_identifier(self, node: Node) -> int:
+        return self._lower_named_type(self.text(node), node)
+
+    on_nested_type_identifier = on_type_identifier
+
+    def on_predefined_type(self, node: Node) -> int:
+        name = self.text(node)
+        return OPAQUE if name in ("any", "unknown", "object") else self._lower_named_type(name, node)
+
+    def on_this_type(self, node: Node) -> int:
+        return self.builder.receiver()
+
+    def on_generic_type(self, node: Node) -> int:
+        arguments = self.lower_each(node.child_by_field_name("type_arguments")) or [OPAQUE]
+        return self.apply_type(self.field_text(node, "name"), arguments, node)
+
+    def on_array_type(self, node: Node) -> int:
+        return self.builder.collection("Array", self.lower_last(node))
+
+    def on_tuple_type(self, node: Node) -> int:
+        items = [self.lower(item.child_by_field_name("type") or item) for item in code_children(node)]
+        return self.builder.sequence("Array", items)
+
+    def on_union_type(self, node: Node) -> int:
+        return self.builder.union(self.lower_each(node))
+
+    on_intersection_type = on_union_type
+
+    def on_lookup_type(self, node: Node) -> int:
+        owner, key = self.lower(node.named_child(0)), node.named_children[-1]
+        if key.type == "literal_type" and not self.text(key).isdigit():
+            member = self.builder.attribute(owner, self.string_value(key), node)
+            return self.builder.call(member, [], node, kind="type_of")
+        return self.builder.subscript(owner, self.lower(key))
+
+    def on_function_type(self, node: Node) -> int:
+        parameters = [self.lower_field(one, "type") for one in code_children(node.child_by_field_name("parameters"))]
+        return self.builder.function_type(parameters, self.lower_field(node, "return_type"))
+
+    on_call_signature = on_construct_signature = on_function_type
+
+    def on_object_type(self, node: Node) -> int:
+        pairs = []
+        for member in code_children(node):
+            is_method = member.child_by_field_name("parameters")
+            value = self.on_function_type(member) if is_method else self.lower_field(member, "type")
+            if member.type == "index_signature":
+                for clause in find_children(member, "mapped_type_clause"):
+                    self.lower_field(clause, "type")
+                    self.lower_field(clause, "alias")
+                return self.builder.collection("Record", value, OPAQUE)
+            pairs.append((self.builder.constant("string", self.field_text(member, "name")), value))
+        return self.builder.mapping("Object", pairs)
+
+    def on_type_parameters(self, node: Node) -> None:
+        for parameter in find_children(node, "type_parameter"):
+            self.lower_field(parameter, "value")
+            self.builder.type_parameter(self.field_text(parameter, "name"), self.lower_field(parameter, "constraint"))
+
+    def on_as_expression(self, node: Node) -> int:
+        value, *declared = self.lower_each(node)
+        return self.builder.declared(declared[0], value) if declared else value
+
+    def on_type_assertion(self, node: Node) -> int:
+        return self.builder.declared(self.lower_last(node.children[0]), self.lower(node.children[-1]))
+
+    def on_satisfies_expression(self, node: Node) -> int:
+        return self.lower_each(node)[0]
+
+    on_instantiation_expression = on_satisfies_expression
+
+    def apply_type(self, name: str, arguments: Sequence[int], node: Node) -> int:
+        """A value of the type `name<arguments>`."""
+        if name in _WRAPPER_TYPES:
+            return arguments[0]
+        if name in SEQUENCE_TYPES:
+            return self.builder.collection(name, arguments[0])
+        if name in MAPPING_TYPES:
+            return self.builder.collection(name, arguments[-1], arguments[0])
+        if name == "ReturnType":
+            return self.builder.call(arguments[0], [], node, kind="result")
+        if name == "InstanceType":
+            return self.builder.instance(arguments[0])
+        return self.builder.instance(self.lower_dotted_name(name, node, is_type=True), arguments)
+
+    def lower_annotation(self, node: Node, field: str, doc_type: str = "") -> tuple[int, str]:
+        """The value and the text of the type in a field, or else of the one from a doc comment."""
+        if annotation := node.child_by_field_name(field):
+            return self.lower(annotation), self.text(annotation).lstrip(": ")
+        return lower_doc_type(self.builder, doc_type, lambda name: self._lower_named_type(name, node)), doc_type
+
+    def _lower_named_type(self, name: str, node: Node) -> int:
+        if name in _PRIMITIVE_TYPES:
+            return self.builder.constant(name)
+        if name in _EMPTY_TYPES:
+            return self.lower_null(node)
+        return self.builder.instance(self.lower_dotted_name(name, node, is_type=True))
+
+    # Imports, exports and destructuring patterns
+
+    def on_program(self, node: Node) -> None:
+        if b"exports" in self.source:
+            self._bind_commonjs_exports(node)
+        self.lower_children(node)
+        if not self.is_module:
+            return
+        # A name may be exported below its declaration, so this is settled last.
+        for name, bindings in self.builder.scope.bindings.items():
+            if name not in self._visible_names:
+                for binding in bindings:
+                    binding.visibility = "file" if binding.visibility == "scope" else binding.visibility
+        for unit in self.builder.units[1:]:
+            unit.exported &= unit.qualified_name.partition(".")[0] in self.exported_names
+
+    def on_import_statement(self, node: Node) -> None:
+        self.is_module = True
+        clause = next(iter(find_children(node, "import_clause", "import_require_clause")), None)
+        if clause is not None and clause.type == "import_require_clause":
+            self.bind_pattern(clause.children[0], self._import_source(clause), "file")
+            return
+        if clause is None:
+            self._import_source(node)
+        for part in code_children(clause):
+            if part.type == "identifier":
+                self.bind_pattern(part, self._import_source(node, DEFAULT_EXPORT))
+            elif part.type == "namespace_import":
+                self.bind_pattern(part.children[-1], self._import_source(node))
+            for specifier in find_children(part, "import_specifier"):
+                name, alias = self._read_specifier(specifier)
+                self.builder.bind(alias, self._import_source(node, name, specifier))
+
+    def on_export_statement(self, node: Node) -> None:
+        self.is_module = True
+        declaration = node.child_by_field_name("declaration")
+        if find_children(node, "default"):
+            exported = declaration or node.child_by_field_name("value")
+            self.export(DEFAULT_EXPORT, self.lower_named(exported, DEFAULT_EXPORT, node), exported)
+        elif declaration is not None:
+            self._export_declaration(declaration)
+        elif find_children(node, "="):
+            self.export(MODULE_EXPORTS, self.lower_last(node), node.named_child(0))
+        elif find_children(node, "*"):
+            self.builder.import_all(self._import_source(node))
+        for clause in find_children(node, "namespace_export"):
+            self.export(self.string_value(clause.children[-1]), self._import_source(node))
+        for clause in find_children(node, "export_clause"):
+            self._export_clause(node, clause)
+
+    def export(self, name: str, value: int, node: Node | None = None) -> None:
+        """Export the value of `node` as `name`."""
+        self.builder.assign(name, value)
+        self._visible_names.add(name)
+        self.exported_names.add(name)
+        self.mark_exported(node)
+
+    def mark_exported(self, node: Node | None) -> None:
+        """Note the declarations that an exported expression names."""
+        self.is_module = True
+        if node is None:
+            return
+        for part in code_children(node) if node.type == "object" else [node]:
+            names = [part, *map(part.child_by_field_name, ("name", "key", "value"))]
+            self.exported_names.update(self.text(name) for name in names if name and name.type.endswith("identifier"))
+
+    def bind_pattern(self, node: Node | None, value: int, visibility: Visibility | None = "scope") -> None:
+        """Declare the names of a pattern; with the visibility None, assign to them."""
+        if node is None:
+            return
+        if node.type in ("identifier", "shorthand_property_identifier_pattern"):
+            self.bind_name(self.text(node), value, visibility)
+        elif node.type in ("assignment_pattern", "object_assignment_pattern"):
+            value = self.builder.union([value, self.lower_field(node, "right")])
+            self.bind_pattern(node.child_by_field_name("left"), value, visibility)
+        elif node.type in ("object_pattern", "array_pattern"):
+            self._destructure(node, value, visibility)
+        elif node.type == "member_expression":
+            self.builder.store(self.lower_field(node, "object"), self.field_text(node, "property"), value, node)
+        elif node.type == "subscript_expression":
+            self._store_item(node, value)
+        else:
+            self.lower(node)
+
+    def bind_name(self, name: str, value: int, visibility: Visibility | None) -> None:
+        if visibility is None:
+            self.builder.assign(name, value)
+        else:
+            self.builder.bind(name, value, visibility if self.builder.block_index else "scope")
+
+    def _store_item(self, target: Node, value: int) -> None:
+        owner, index = self.lower_field(target, "object"), target.child_by_field_name("index")
+        self.builder.store_item(owner, self.lower(index), value)
+        if index is not None and index.type == "string":
+            self.builder.store(owner, self.string_value(index), value, index)
+
+    def _destructure(self, pattern: Node, value: int, visibility: Visibility | None) -> None:
+        position = 0
+        for part in pattern.children:
+            position += part.type == ","
+            if not part.is_named or part.is_extra:
+                continue
+            if part.type == "rest_pattern":
+                self.bind_pattern(part.children[-1], value, visibility)
+            elif pattern.type == "array_pattern":
+                self.bind_pattern(part, self.builder.element(value, position), visibility)
+            else:
+                key = part.children[0] if part.child_count else part
+                member = self.builder.attribute(value, self.string_value(key), part)
+                self.bind_pattern(part.child_by_field_name("value") or part, member, visibility)
+
+    def _bind_commonjs_exports(self, program: Node) -> None:
+        if not find_children(program, "export_statement"):
+            self.builder.bind(MODULE_EXPORTS, self.builder.mapping("Object", []))
+            self._visible_names.add(MODULE_EXPORTS)
+
+    def _export_declaration(self, declaration: Node) -> None:
+        self.lower(declaration)
+        pending = [] if self.builder.scope_index else [declaration]
+        while pending:
+            node = pending.pop()
+            if "identifier" in node.type:
+                name = self.text(node).partition(".")[0]
+                self._visible_names.add(name)
+                self.exported_names.add(name)
+            else:
+                name_node = node.child_by_field_name("name")
+                pending += [name_node] if name_node else node.named_children
+
+    def _export_clause(self, statement: Node, clause: Node) -> None:
+        for specifier in find_children(clause, "export_specifier"):
+            name, alias = self._read_specifier(specifier)
+            if statement.child_by_field_name("source"):
+                self.export(alias, self._import_source(statement, name, specifier))
+            elif alias != name:
+                self.export(alias, self.builder.name(name, specifier), specifier)
+            else:
+                self._visible_names.add(name)
+                self.mark_exported(specifier)
+
+    def _read_specifier(self, specifier: Node) -> tuple[str, str]:
+        name = self.string_value(specifier.child_by_field_name("name"))
+        return name, self.string_value(specifier.child_by_field_name("alias")) or name
+
+    def _import_source(self, statement: Node, name: str = "", at: Node | None = None) -> int:
+        source = self.string_value(statement.child_by_field_name("source"))
+        types_only = bool(find_children(statement, "type") or find_children(at, "type"))
+        return self.builder.import_module(source, at or statement, name, types_only=types_only) if source else OPAQUE
+
+    # Functions, classes, interfaces and variables
 
     @contextmanager
     def using_this(self, this: str) -> Iterator[None]:

@@ -8,10 +8,15 @@ from cortex.code.form import keys
 from cortex.code.form.expressions import OPAQUE
 from cortex.code.form.lowering import Lowering, code_children
 from cortex.code.languages.expression_lowering import LOGICAL_OPERATORS, ExpressionLowering, find_children
-from cortex.code.languages.javascript.bindings import DEFAULT_EXPORT, MODULE_EXPORTS
-from cortex.code.languages.javascript.declarations import FUNCTIONS, JavaScriptDeclarationLowering
+from cortex.code.languages.javascript.declarations import (
+    DEFAULT_EXPORT,
+    FUNCTIONS,
+    MAPPING_TYPES,
+    MODULE_EXPORTS,
+    SEQUENCE_TYPES,
+    JavaScriptDeclarationLowering,
+)
 from cortex.code.languages.javascript.rules import CALLBACK_METHODS
-from cortex.code.languages.javascript.types import MAPPING_TYPES, SEQUENCE_TYPES
 
 _CALLEE_BYTES_MAX = 60
 _TEST_FUNCTION = re.compile(

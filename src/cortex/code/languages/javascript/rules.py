@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from cortex.code.form import keys
-from cortex.code.languages.javascript.bindings import DEFAULT_EXPORT, MODULE_EXPORTS
+from cortex.code.languages.javascript.declarations import DEFAULT_EXPORT, MODULE_EXPORTS
 from cortex.code.languages.javascript.module_finder import ModuleFinder
 from cortex.code.languages.library import index_results, split_names
 from cortex.code.languages.rules import LanguageRules

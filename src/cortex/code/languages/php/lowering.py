@@ -1,18 +1,23 @@
-"""Lowers PHP's expressions and statements."""
+"""Lowers PHP. Variables and properties keep the `$` in their names."""
 
 import re
+from contextlib import ExitStack
 
 from tree_sitter import Node
 
 from cortex.code.form.expressions import OPAQUE
+from cortex.code.form.keys import join_names
 from cortex.code.form.lowering import Lowering, code_children
+from cortex.code.form.scopes import ScopeFlag
 from cortex.code.languages.comments import read_doc_comment
-from cortex.code.languages.doc_types import read_doc_types
+from cortex.code.languages.doc_types import lower_doc_type, read_doc_types
 from cortex.code.languages.expression_lowering import ExpressionLowering, find_children
 from cortex.code.languages.library import split_names
-from cortex.code.languages.php.declarations import PhpDeclarationLowering
 from cortex.code.languages.php.rules import PhpRules
+from cortex.code.units import Unit
 
+_VAGUE_TYPES = split_names("mixed object callable array iterable string")
+_TYPES_WITHOUT_MEMBERS = split_names("int integer float bool boolean true false null void never resource")
 _STRINGS = ("string", "encapsed_string")
 _INCLUDED_PATH = re.compile(r"""['"]/?([\w./-]+)['"][\s)]*$""")
 # Functions that may be given the name of another function as a string.
@@ -22,9 +27,10 @@ _TAKE_NAMES = PhpRules.library_callers | split_names("""
 """)
 
 
-class PhpLowering(PhpDeclarationLowering):
+class PhpLowering(ExpressionLowering):
     """Lowers a file of PHP."""
 
+    on_optional_type = Lowering.lower_last
     branches = split_names("""
         if_statement else_if_clause for_statement foreach_statement while_statement do_statement case_statement
         catch_clause conditional_expression match_conditional_expression
@@ -40,6 +46,182 @@ class PhpLowering(PhpDeclarationLowering):
     on_null = on_boolean = ExpressionLowering.lower_null
     on_binary_expression = ExpressionLowering.lower_binary
     on_return_statement = ExpressionLowering.lower_return
+
+    def __init__(self, source: bytes) -> None:
+        super().__init__(source)
+        self._namespace = ""
+        self._imported: set[str] = set()
+
+    # Namespaces, types, classes and functions
+
+    def on_program(self, node: Node) -> None:
+        """The namespace of a file is not a unit, unless the file has several."""
+        has_several = len(find_children(node, "namespace_definition")) > 1
+        self.builder.share_scope()
+        with ExitStack() as stack:
+            for child in node.named_children:
+                if child.type != "namespace_definition":
+                    self.lower(child)
+                    continue
+                stack.close()
+                self._namespace, body = _to_dotted(self.field_text(child, "name")), child.child_by_field_name("body")
+                if has_several and self._namespace:
+                    stack.enter_context(self.builder.namespace(self._namespace, child, body, shared=True))
+                else:
+                    self.builder.share_scope(self._namespace)
+                self.lower_children(body)
+
+    def on_namespace_use_declaration(self, node: Node) -> None:
+        prefix = _to_dotted("".join(map(self.text, find_children(node, "namespace_name"))))
+        for clause in find_children(node.child_by_field_name("body") or node, "namespace_use_clause"):
+            full_name = join_names(prefix, _to_dotted(self.text(clause.named_child(0))))
+            namespace, _, name = full_name.rpartition(".")
+            alias = self.field_text(clause, "alias") or name
+            self._imported.add(alias)
+            self.builder.bind(alias, self.builder.import_module(namespace, clause, name))
+
+    def on_name(self, node: Node) -> int:
+        return self._lower_name(self.text(node), node)
+
+    on_qualified_name = on_relative_name = on_relative_scope = on_name
+
+    def on_named_type(self, node: Node) -> int:
+        return self._lower_type(self.text(node), node)
+
+    on_primitive_type = on_named_type
+
+    def on_union_type(self, node: Node) -> int:
+        return self.builder.union(self.lower_each(node))
+
+    on_intersection_type = on_type_list = on_disjunctive_normal_form_type = on_union_type
+
+    def on_class_declaration(self, node: Node) -> None:
+        name = self.field_text(node, "name")
+        self.builder.bind(name, self._lower_class(node, node.type.partition("_")[0], name))
+
+    on_interface_declaration = on_trait_declaration = on_enum_declaration = on_class_declaration
+
+    def on_anonymous_class(self, node: Node) -> int:
+        return self._lower_class(node, "class", "<class>")
+
+    def on_use_declaration(self, node: Node) -> None:
+        """The traits of a class."""
+        for trait in find_children(node, "name", "qualified_name"):
+            self.builder.add_base(self.lower(trait))
+        for clause in find_children(node.children[-1], "use_as_clause"):
+            trait_name, _, method = self.text(clause.children[0]).rpartition("::")
+            if clause.children[-1].type == "name":
+                owner = self._lower_name(trait_name or "parent", clause)
+                self.builder.bind(self.text(clause.children[-1]), self.builder.attribute(owner, method, clause))
+
+    def on_property_declaration(self, node: Node) -> None:
+        doc_type = read_doc_types(read_doc_comment(self.source, node)).get("", "")
+        declared = self._lower_declared(node, "type", doc_type)
+        for element in find_children(node, "property_element"):
+            value = self.builder.declared(declared, self.lower_field(element, "default_value"))
+            self._declare_unit("field", element.children[0], value or self.lower_null(node), node)
+        self.lower_alternatives(find_children(node, "property_hook_list"))
+
+    def on_const_declaration(self, node: Node) -> None:
+        for element in find_children(node, "const_element"):
+            self._declare_unit("constant", element.children[0], self.lower(element.children[-1]), node)
+
+    def on_enum_case(self, node: Node) -> None:
+        self._declare_unit("constant", node.child_by_field_name("name") or node, self.builder.receiver(), node)
+
+    def on_function_definition(self, node: Node) -> None:
+        name = self.field_text(node, "name")
+        kind = "function" if node.type == "function_definition" else "method"
+        self.builder.bind(name, self._lower_function(node, "constructor" if name == "__construct" else kind, name))
+
+    on_method_declaration = on_function_definition
+
+    def on_anonymous_function(self, node: Node) -> int:
+        return self._lower_function(node, "lambda", "")
+
+    on_arrow_function = on_anonymous_function
+
+    def lower_documented_type(self, text: str, node: Node) -> int:
+        return lower_doc_type(self.builder, text, lambda name: self._lower_type(name, node))
+
+    def _lower_class(self, node: Node, kind: str, name: str) -> int:
+        builder, body = self.builder, node.child_by_field_name("body")
+        clauses = find_children(node, "base_clause", "class_interface_clause")
+        bases = [base for clause in clauses for base in self.lower_each(clause)]
+        with builder.type_definition(kind, name, node, node.child_by_field_name("name"), body) as value:
+            self._describe(builder.unit, node)
+            if kind == "enum":
+                builder.bind("from", builder.function_type([], builder.receiver()))
+                builder.bind("tryFrom", builder.function_type([], builder.receiver()))
+            self.lower_children(body)
+            # After the body, since the methods of its traits come before inherited ones.
+            for base in bases:
+                builder.add_base(base)
+        return value
+
+    def _lower_function(self, node: Node, kind: str, name: str) -> int:
+        builder, body = self.builder, node.child_by_field_name("body")
+        flags: list[ScopeFlag] = ["class_method"] if name and find_children(node, "static_modifier") else []
+        with builder.function(kind, name, node, node.child_by_field_name("name"), body, flags) as value:
+            self._describe(builder.unit, node)
+            doc_types = read_doc_types(builder.unit.docstring)
+            for parameter in code_children(node.child_by_field_name("parameters")):
+                self._lower_parameter(parameter, doc_types)
+            declared = self._lower_declared(node, "return_type", doc_types.get("", ""))
+            builder.declare_result(declared, self.field_text(node, "return_type"))
+            if node.type == "arrow_function":
+                builder.add_return(self.lower(body))
+            else:
+                self.lower_children(body)
+        return value
+
+    def _lower_parameter(self, node: Node, doc_types: dict[str, str]) -> None:
+        builder, name, default = self.builder, self.field_text(node, "name"), node.child_by_field_name("default_value")
+        builder.parameter(
+            name,
+            "rest" if node.type == "variadic_parameter" else "positional",
+            declared=self._lower_declared(node, "type", doc_types.get(name, "")),
+            default=self.lower(default) if default else None,
+            type_text=self.field_text(node, "type"),
+            default_text=self.text(default),
+        )
+        if node.type == "property_promotion_parameter":
+            builder.store(builder.receiver(), name, builder.name(name, node), node)
+
+    def _lower_declared(self, node: Node, field: str, doc_type: str) -> int:
+        return self.lower_field(node, field) or self.lower_documented_type(doc_type, node)
+
+    def _lower_type(self, name: str, node: Node) -> int:
+        if name in ("self", "static", "$this"):
+            return self.builder.receiver()
+        if name in _TYPES_WITHOUT_MEMBERS:
+            return self.lower_null(node)
+        # In a doc comment, `T` and `TValue` are type parameters by convention.
+        is_template = node.type != "named_type" and name[:1] == "T" and not name[1:2].islower()
+        return OPAQUE if is_template or name in _VAGUE_TYPES else self.builder.instance(self._lower_name(name, node))
+
+    def _lower_name(self, name: str, node: Node) -> int:
+        """A class, function or constant."""
+        if name in ("self", "static", "parent"):
+            return self.builder.receiver("super" if name == "parent" else "class")
+        first, separator, _ = name.partition("\\")
+        if not separator or first in self._imported:
+            return self.lower_dotted_name(_to_dotted(name), node)
+        relative = _to_dotted(name.removeprefix("namespace\\"))
+        namespace, _, last = join_names(self._namespace if first else "", relative).rpartition(".")
+        return self.builder.attribute(self.builder.shared_namespace(namespace), last, node)
+
+    def _declare_unit(self, kind: str, name: Node, value: int, node: Node) -> None:
+        self._describe(self.builder.variable(kind, self.text(name), value, node, name), node)
+
+    def _describe(self, unit: Unit, node: Node) -> None:
+        attributes = node.child_by_field_name("attributes")
+        self.lower(attributes)
+        unit.decorators = tuple(self.text(one) for group in code_children(attributes) for one in code_children(group))
+        unit.docstring = read_doc_comment(self.source, node)
+        unit.exported = "private" not in map(self.text, find_children(node, "visibility_modifier"))
+
+    # Expressions and statements
 
     def on_variable_name(self, node: Node) -> int:
         return self.builder.receiver() if self.text(node) == "$this" else self.lower_name(node)
@@ -194,3 +376,7 @@ class PhpLowering(PhpDeclarationLowering):
                 key = self.lower(part)
             elif part.is_named:
                 self._assign(part, self.builder.subscript(value, key or self.builder.constant("number", position)))
+
+
+def _to_dotted(name: str) -> str:
+    return name.strip("\\").replace("\\", ".")

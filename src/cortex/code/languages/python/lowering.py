@@ -1,20 +1,24 @@
-"""Lowers a Python file: its functions and classes here, the rest in the modules beside this one."""
+"""Lowers Python's statements, functions and classes."""
 
 import inspect
 import re
 from collections.abc import Sequence
+from itertools import pairwise
 from typing import NamedTuple
 
 from tree_sitter import Node
 
+from cortex.code.form import expressions as ex
 from cortex.code.form.access_paths import last_name
 from cortex.code.form.builder import DOCSTRING_LENGTH_MAX, SIGNATURE_LENGTH_MAX
 from cortex.code.form.expressions import OPAQUE
-from cortex.code.form.lowering import code_children
+from cortex.code.form.lowering import Lowering, code_children
 from cortex.code.form.scopes import ParameterKind, ScopeFlag
-from cortex.code.languages.python.annotations import AnnotationLowering
-from cortex.code.languages.python.statements import PythonStatements, is_public
+from cortex.code.languages.python.annotations import TYPE_CONSTRUCTORS, AnnotationLowering
+from cortex.code.languages.python.expressions import PythonExpressions
 
+_EXITS = frozenset({"return_statement", "raise_statement", "continue_statement", "break_statement"})
+_SPACE = re.compile(r"[\s\\]")
 _DECORATOR_FLAGS: dict[str, ScopeFlag] = {
     "staticmethod": "static",
     "classmethod": "class_method",
@@ -40,9 +44,12 @@ class _Decorator(NamedTuple):
         return "property" if self.name.endswith("property") else _DECORATOR_FLAGS.get(self.name)
 
 
-class PythonLowering(PythonStatements):
+class PythonLowering(PythonExpressions):
     """Any version of Python 3, and stubs."""
 
+    on_else_clause = on_except_clause = Lowering.lower_block
+    on_assert_statement = PythonExpressions.on_if_clause
+    on_future_import_statement = Lowering.skip
     branches = frozenset(
         {
             "if_statement",
@@ -56,6 +63,274 @@ class PythonLowering(PythonStatements):
             "if_clause",
         }
     )
+
+    def __init__(self, source: bytes) -> None:
+        super().__init__(source)
+        # The file's `TypeVar`s with their bounds.
+        self.type_variables: dict[str, int] = {}
+        self._types_only_until_byte = 0
+
+    # Assignments, imports and control flow
+
+    def on_assignment(self, node: Node) -> None:
+        targets, right = [node.child_by_field_name("left")], node.child_by_field_name("right")
+        while right is not None and right.type == "assignment":
+            targets.append(right.child_by_field_name("left"))
+            right = right.child_by_field_name("right")
+        annotation, value = node.child_by_field_name("type"), self.lower(right)
+        if annotation is None and self.builder.scope.kind == "function":
+            for target in targets:
+                self.assign_target(target, value)
+            return
+        if (
+            self.builder.scope.kind == "module"
+            and right is not None
+            and (alias := self._lower_alias(node, right, value))
+        ):
+            self._declare("type", targets[0], alias, node)
+            return
+        declared = self.lower_annotation(annotation)
+        if self.builder.scope.bases and right is not None and self._is_enum_member(self.text(targets[0])):
+            value = self.builder.receiver()
+        for target in targets:
+            self._declare(
+                "field" if self.builder.scope.kind == "class" else "variable",
+                target,
+                self.builder.declared(declared, value),
+                node,
+            )
+            if declared:
+                self.declared_types[self.builder.scope_index, self.text(target)] = declared
+
+    def _is_enum_member(self, name: str) -> bool:
+        bases = [last_name(self.builder.expressions.__getitem__, base) for base in self.builder.scope.bases]
+        return not name.startswith("_") and any(base.endswith(("Enum", "Flag")) for base in bases)
+
+    def _lower_alias(self, assignment: Node, right: Node, value: int) -> int:
+        """The type that a top-level assignment defines; OPAQUE if it is an ordinary one."""
+        builder = self.builder
+        head = last_name(builder.expressions.__getitem__, value)
+        if self.field_text(assignment, "type").endswith("TypeAlias") or (
+            right.type == "subscript" and head in TYPE_CONSTRUCTORS
+        ):
+            return builder.type_of(AnnotationLowering(builder, right).lower_text(self.text(right)))
+        if head != "TypeVar":
+            return OPAQUE
+        arguments = code_children(right.child_by_field_name("arguments"))
+        bounds = [one.child_by_field_name("value") for one in arguments if self.field_text(one, "name") == "bound"]
+        self.type_variables[self.field_text(assignment, "left")] = self.lower_annotation(bounds[0] if bounds else None)
+        return value
+
+    def _declare(self, kind: str, target: Node | None, value: int, statement: Node) -> None:
+        """Assign a target. The first assignment to a name outside functions is a unit."""
+        scope = self.builder.scope
+        if (
+            scope.kind == "function"
+            or target is None
+            or target.type != "identifier"
+            or self.text(target) in scope.bindings
+        ):
+            self.assign_target(target, value)
+            return
+        name = self.text(target)
+        unit = self.builder.variable(
+            "constant" if kind != "type" and name.isupper() else kind, name, value, statement, target
+        )
+        unit.exported, unit.return_type = is_public(name), self.field_text(statement, "type")
+
+    def on_augmented_assignment(self, node: Node) -> None:
+        left = node.child_by_field_name("left")
+        current, added = self.lower(left), self.lower_field(node, "right")
+        if isinstance(self.builder.expressions[added], ex.SequenceExpr):
+            self.builder.store_item(current, OPAQUE, self.builder.element(added))
+        elif left is not None and left.type == "identifier":
+            # A counter is no longer the constant that it started as, and a list gains the other's items.
+            is_constant = isinstance(self.builder.expressions[added], ex.ConstantExpr)
+            with self.builder.block():
+                self.assign_target(left, OPAQUE if is_constant else added)
+
+    def on_type_alias_statement(self, node: Node) -> None:
+        name = node.child_by_field_name("left")
+        while name is not None and name.type in ("type", "generic_type"):
+            name = name.named_child(0)
+        if name is not None and name.type == "identifier":
+            self._declare(
+                "type", name, self.builder.type_of(self.lower_annotation(node.child_by_field_name("right"))), node
+            )
+        else:
+            # The grammar also takes `type(x).y = 1` for an alias.
+            self.lower_children(node)
+
+    def on_return_statement(self, node: Node) -> None:
+        if node.named_child_count:
+            self.builder.add_return(self.lower_last(node))
+
+    def on_raise_statement(self, node: Node) -> None:
+        for value in self.lower_each(node):
+            if not isinstance(self.builder.expressions[value], ex.CallExpr):
+                self.builder.call(value, (), node, kind="raise")
+
+    def on_global_statement(self, node: Node) -> None:
+        if self.builder.scope_index:
+            self.outer_scopes.update({(self.builder.scope_index, self.text(name)): 0 for name in code_children(node)})
+
+    def on_nonlocal_statement(self, node: Node) -> None:
+        builder = self.builder
+        for name in map(self.text, code_children(node)):
+            outer = builder.scope.parent
+            while outer and name not in builder.scopes[outer].bindings:
+                outer = builder.scopes[outer].parent
+            self.outer_scopes[builder.scope_index, name] = outer or builder.scope.parent or 0
+
+    def on_if_statement(self, node: Node) -> None:
+        condition, body = node.child_by_field_name("condition"), node.child_by_field_name("consequence")
+        if body is not None and self.text(condition).rpartition(".")[2] == "TYPE_CHECKING":
+            self._types_only_until_byte = body.end_byte
+        for child in node.named_children:
+            if child != body:
+                self.lower(child)
+                continue
+            with self.builder.block():
+                self.narrow(condition)
+                self.lower_children(body)
+        if (
+            condition is not None
+            and condition.type == "not_operator"
+            and any(one.type in _EXITS for one in code_children(body))
+        ):
+            self.narrow(condition.child_by_field_name("argument"))
+
+    def on_elif_clause(self, node: Node) -> None:
+        with self.builder.block():
+            self.on_if_statement(node)
+
+    def on_while_statement(self, node: Node) -> None:
+        self.lower_loop(node)
+
+    def on_for_statement(self, node: Node) -> None:
+        element = self.lower_iteration(node)
+        with self.builder.block(loop=True):
+            self.assign_target(node.child_by_field_name("left"), element)
+            self.lower_field(node, "body")
+        self.lower_field(node, "alternative")
+
+    def on_try_statement(self, node: Node) -> None:
+        for child in node.named_children:
+            if child.type == "block":
+                self.lower_block(child)
+            else:
+                self.lower(child)
+
+    def on_as_pattern(self, node: Node) -> int:
+        """`except Error as name`; `with` and `case` bind their own."""
+        caught = self.lower(node.named_child(0))
+        if node.parent is not None and node.parent.type == "conditional_expression":
+            return caught
+        several = self.builder.expressions[caught]
+        classes = self.builder.union(several.items) if isinstance(several, ex.SequenceExpr) else caught
+        self.assign_target(node.child_by_field_name("alias"), self.builder.instance(classes))
+        return OPAQUE
+
+    def on_with_item(self, node: Node) -> None:
+        item = node.child_by_field_name("value") or node
+        if item.type == "parenthesized_expression":
+            item = next(iter(code_children(item)), item)
+        context = self.lower(item.named_child(0) if item.type == "as_pattern" else item) if item != node else OPAQUE
+        # The grammar reads `a if b else c as x` as `a if b else (c as x)`.
+        while item.type == "conditional_expression":
+            item = code_children(item)[-1]
+        self.assign_target(item.child_by_field_name("alias"), self.builder.call(context, (), node, kind="enter"))
+
+    def on_match_statement(self, node: Node) -> None:
+        subjects = [self.lower(one) for one in node.children_by_field_name("subject")]
+        subject = subjects[0] if len(subjects) == 1 else self.builder.sequence("tuple", subjects)
+        for clause in code_children(node.child_by_field_name("body")):
+            self.builder.count_branch()
+            with self.builder.block():
+                if (matched := self._lower_pattern(clause, subject)) != subject and subject:
+                    self._narrow_subject(subject, matched)
+                for child in clause.named_children:
+                    if child.type != "case_pattern":
+                        self.lower(child)
+
+    def _narrow_subject(self, subject: int, matched: int) -> None:
+        variable = self.builder.expressions[subject]
+        if isinstance(variable, ex.NameExpr):
+            self.builder.bind(variable.name, matched, "block")
+
+    def _lower_pattern(self, pattern: Node, subject: int) -> int:
+        """Bind what a pattern captures, and return what the subject is known to be once it matches."""
+        builder, children = self.builder, code_children(pattern)
+        match pattern.type, children:
+            case ("dotted_name" | "splat_pattern", [name]):
+                self.assign_target(name, subject if pattern.type == "dotted_name" else OPAQUE)
+            case ("dotted_name", _):
+                self.lower_annotation(pattern)
+            case ("case_pattern" | "union_pattern", [_, *_]):
+                return builder.union([self._lower_pattern(child, subject) for child in children])
+            case ("as_pattern", [inner, name]):
+                subject = self._lower_pattern(inner, subject)
+                self.assign_target(name, subject)
+            case ("class_pattern", [name, *fields]):
+                return self._lower_class_pattern(name, fields)
+            case ("case_clause" | "tuple_pattern" | "list_pattern", _):
+                return self._lower_sequence_pattern(pattern, subject)
+            case ("dict_pattern", _):
+                self._lower_mapping_pattern(pattern, subject)
+        return subject
+
+    def _lower_mapping_pattern(self, pattern: Node, subject: int) -> None:
+        for before, child in pairwise([pattern, *code_children(pattern)]):
+            key = self.lower(before) if before.type == "string" else OPAQUE
+            self._lower_pattern(child, self.builder.subscript(subject, key))
+
+    def _lower_sequence_pattern(self, pattern: Node, subject: int) -> int:
+        items = [child for child in pattern.named_children if child.type == "case_pattern"]
+        if len(items) == 1 and not any(child.type in (",", "[") for child in pattern.children):
+            return self._lower_pattern(items[0], subject)
+        offset = 0
+        for position, item in enumerate(items):
+            if self.source.startswith(b"*", item.start_byte):
+                offset = len(items)
+            self._lower_pattern(item, self.builder.element(subject, position - offset))
+        return subject
+
+    def _lower_class_pattern(self, name: Node, fields: list[Node]) -> int:
+        instance = self.lower_annotation(name)
+        for field in (inner for outer in fields for inner in code_children(outer)):
+            if field.type != "keyword_pattern":
+                self._lower_pattern(field, OPAQUE)
+                continue
+            attribute = self.builder.attribute(instance, self.text(field.named_child(0)), field)
+            for pattern in code_children(field)[1:]:
+                self._lower_pattern(pattern, attribute)
+        return instance
+
+    def on_import_statement(self, node: Node) -> None:
+        for item in node.children_by_field_name("name"):
+            specifier, alias = self._read_import(item)
+            module = self._import(specifier, item)
+            package = specifier.partition(".")[0]
+            self.assign_name(alias or package, module if alias or package == specifier else self._import(package, item))
+
+    def on_import_from_statement(self, node: Node) -> None:
+        specifier = _SPACE.sub("", self.field_text(node, "module_name"))
+        items = node.children_by_field_name("name")
+        for item in items:
+            name, alias = self._read_import(item)
+            self.assign_name(alias or name, self._import(specifier, item, name))
+        if not items:
+            self.builder.import_all(self._import(specifier, node))
+
+    def _read_import(self, item: Node) -> tuple[str, str]:
+        return self.text(item.child_by_field_name("name") or item), self.field_text(item, "alias")
+
+    def _import(self, specifier: str, node: Node, name: str = "") -> int:
+        return self.builder.import_module(
+            specifier, node, name, types_only=node.start_byte < self._types_only_until_byte
+        )
+
+    # Functions and classes
 
     def on_module(self, node: Node) -> None:
         self.builder.unit.docstring = self._read_docstring(node)
@@ -217,6 +492,11 @@ class PythonLowering(PythonStatements):
                 type_text=self.text(annotation),
                 default_text=self.field_text(node, "value"),
             )
+
+
+def is_public(name: str) -> bool:
+    """Whether a name is meant for use outside its module or class."""
+    return not name.startswith("_") or (name.startswith("__") and name.endswith("__"))
 
 
 def _find_colon(definition: Node) -> Node | None:
