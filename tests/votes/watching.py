@@ -37,11 +37,11 @@ def looks(memory: Memory, watch: VerificationScheduler, times: int, *, workers: 
 
     Unless there are to be `workers`, a thread verifies what a process of its own would: to start one takes longer.
     """
-    with asyncio.Runner() as runner, pytest.MonkeyPatch.context() as changed:
+    with asyncio.Runner() as loop, pytest.MonkeyPatch.context() as changed:
         if not workers:
             changed.setattr(runner, "in_worker", _in_thread)
         for _ in range(times):
-            watch.run_due(runner)
+            watch.run_due(loop)
 
 
 async def _in_thread(module: str, task: Any, result: type[Any], progress: Progress) -> Any:
