@@ -15,7 +15,7 @@ TIMEOUT_SECONDS = 20
 
 
 def create_secret(account: Path) -> None:
-    """Ask the API server as the service account whose token, authority and namespace are in the folder `account`."""
+    """Create the Secret as the service account whose token, CA and namespace are in the folder `account`."""
     secret = {
         "apiVersion": "v1",
         "kind": "Secret",
@@ -25,12 +25,12 @@ def create_secret(account: Path) -> None:
     token, namespace = ((account / name).read_text().strip() for name in ("token", "namespace"))
     headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
     tls = ssl.create_default_context(cafile=account / "ca.crt")
-    tls.verify_flags &= ~ssl.VERIFY_X509_STRICT  # older clusters' authorities lack extensions that Python 3.13 asks for
+    tls.verify_flags &= ~ssl.VERIFY_X509_STRICT  # The CAs of older clusters lack extensions that Python 3.13 requires.
     host, port = os.environ["KUBERNETES_SERVICE_HOST"], int(os.environ["KUBERNETES_SERVICE_PORT"])
     with closing(http.client.HTTPSConnection(host, port, timeout=TIMEOUT_SECONDS, context=tls)) as connection:
         connection.request("POST", f"/api/v1/namespaces/{namespace}/secrets", json.dumps(secret), headers)
         response = connection.getresponse()
-        # A conflict means that another pod was first.
+        # A conflict means that another pod created the Secret first.
         if response.status not in {HTTPStatus.CREATED, HTTPStatus.CONFLICT}:
             raise OSError(f"{response.status} {response.read().decode()}")
 

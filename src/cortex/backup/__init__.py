@@ -1,4 +1,4 @@
-"""What is done to the file as a whole, also where it cannot be opened: back up with keys, restore, migrate."""
+"""Backup, restore and migration of a whole database, including one that cannot be opened normally."""
 
 from cortex.backup.full_restore import restore_all
 from cortex.backup.migration import Migrated, migrate_file

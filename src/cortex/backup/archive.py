@@ -1,8 +1,9 @@
-"""Named files in one stream, encrypted with a passphrase (Argon2id and libsodium's secretstream).
+"""The archive format: named files in one stream, encrypted with a passphrase (Argon2id and libsodium's secretstream).
 
-The header has the magic line, the costs and salt of Argon2id, a check value of the passphrase and the stream's header,
-followed by its SHA-256; that distinguishes a wrong passphrase from damage. Frames follow, each after its length: a PUSH
-frame names a file, MESSAGE frames hold its content, and the FINAL frame shows that nothing was cut off.
+The header holds the magic line, the Argon2id costs and salt, a check value for the passphrase, and the secretstream
+header. The header's SHA-256 follows, so that a wrong passphrase can be distinguished from damage. Then come
+length-prefixed frames: a PUSH frame names a file, MESSAGE frames hold its content, and the FINAL frame proves that the
+archive is not truncated.
 """
 
 import hashlib
@@ -28,9 +29,9 @@ from cortex.errors import Corrupt, Invalid, Unauthenticated, Unavailable
 from cortex.votes.keys.admin_key import PASSPHRASE_MEMORY_BYTES_MAX, PASSPHRASE_OPS_MAX
 
 CHUNK_BYTES = 1 << 20
-# 64 MiB fit a small device; more passes than libsodium's "moderate" make up for some of the memory.
+# 64 MiB fits a small device. Using more passes than libsodium's "moderate" preset partly offsets the lower memory.
 KDF_PASSES, KDF_MEMORY_BYTES = 8, 64 << 20
-# For a device of 128 MB on which a node is running too.
+# These costs fit a 128 MB device that is also running a server.
 EDGE_KDF_PASSES, EDGE_KDF_MEMORY_BYTES = 16, 16 << 20
 
 _FAMILY = b"cortex-backup/"
@@ -44,7 +45,7 @@ _HINT = "copy it again, or use another backup; nothing was changed"
 
 
 def is_archive(path: Path) -> bool:
-    """Whether a file begins as an archive does."""
+    """Check whether a file starts with the archive's magic bytes."""
     try:
         return read_start(path, len(_FAMILY)) == _FAMILY
     except (OSError, ValueError):
@@ -54,7 +55,7 @@ def is_archive(path: Path) -> bool:
 def encrypt_files(
     files: Iterable[tuple[str, Path | BinaryIO]], passphrase: str, progress: Progress, *, low_memory: bool = False
 ) -> Iterator[bytes]:
-    """The archive of each file under its name, a chunk at a time."""
+    """Yield the chunks of an encrypted archive that holds the named files."""
     salt = os.urandom(argon2id.SALTBYTES)
     costs = (EDGE_KDF_PASSES, EDGE_KDF_MEMORY_BYTES) if low_memory else (KDF_PASSES, KDF_MEMORY_BYTES)
     key, check = _derive_key(passphrase, salt, *costs)
@@ -63,26 +64,27 @@ def encrypt_files(
     header = _HEADER.pack(_MAGIC, *costs, salt, check, start)
     yield header + hashlib.sha256(header).digest()
 
-    def seal(data: bytes, tag: int) -> bytes:
+    def encrypt_frame(data: bytes, tag: int) -> bytes:
         frame = sodium.crypto_secretstream_xchacha20poly1305_push(state, data, None, tag)
         return len(frame).to_bytes(4, "big") + frame
 
     done = 0
     for name, file in files:
-        yield seal(os.fsencode(name), _NAME)
+        yield encrypt_frame(os.fsencode(name), _NAME)
         for chunk in read_chunks(file) if isinstance(file, Path) else iter(partial(file.read, CHUNK_BYTES), b""):
-            yield seal(chunk, _CONTENT)
+            yield encrypt_frame(chunk, _CONTENT)
             done += len(chunk)
             progress(done >> 20, 0, "MiB encrypted")
-    yield seal(b"", _END)
+    yield encrypt_frame(b"", _END)
 
 
 def decrypt_files(
     chunks: Generator[bytes], source: str, passphrase: str, place_entry: Callable[[str], Path], progress: Progress
 ) -> None:
-    """Write each file of an archive where `place_entry` says. They can be trusted only when this returns.
+    """Write each file of an archive to the path that `place_entry` returns for its name.
 
-    Raises Unauthenticated for a wrong passphrase, Corrupt for an archive that is damaged or cut off, and OSError.
+    Do not trust the files until this function returns. Raises Unauthenticated for a wrong passphrase, Corrupt for a
+    damaged or truncated archive, and OSError.
     """
     archive, current = ChunkReader(chunks, source), None
     with closing(chunks):
@@ -110,50 +112,62 @@ def _read_frames(file: ChunkReader, passphrase: str) -> Iterator[tuple[int, byte
         if tag != _END:
             yield tag, data
     if file.read(1):
-        raise Corrupt(f"{file.name} is damaged: there are bytes after its end", _HINT)
+        raise Corrupt(f"{file.name} is damaged: it has extra bytes after the end of the archive", _HINT)
 
 
 def _read_header(file: ChunkReader, passphrase: str) -> sodium.crypto_secretstream_xchacha20poly1305_state:
     if _read_exactly(file, len(_FAMILY)) != _FAMILY:
-        raise Corrupt(f"{file.name} is not an encrypted backup or export", "a plain one is read by its local path")
+        raise Corrupt(
+            f"{file.name} is not an encrypted backup or export", "to read an unencrypted file, pass its local path"
+        )
     header = _FAMILY + _read_exactly(file, _HEADER.size - len(_FAMILY))
     magic, passes, memory, salt, check, start = _HEADER.unpack(header)
     if magic != _MAGIC:
-        raise Unavailable(f"{file.name} is a backup of a newer Cortex, or damaged", "upgrade cortex-memory")
+        raise Unavailable(f"{file.name} is damaged, or was written by a newer Cortex", "upgrade cortex-memory")
     bounded = 1 <= passes <= PASSPHRASE_OPS_MAX and argon2id.MEMLIMIT_MIN <= memory <= PASSPHRASE_MEMORY_BYTES_MAX
     if _read_exactly(file, 32) != hashlib.sha256(header).digest() or not bounded:
-        raise Corrupt(f"{file.name} is damaged in its header", _HINT)
+        raise Corrupt(f"{file.name} has a damaged header", _HINT)
     key, expected = _derive_key(passphrase, salt, passes, memory)
     if not hmac.compare_digest(check, expected):
-        raise Unauthenticated(f"wrong passphrase for {file.name}", "give the one that the backup was made with")
+        raise Unauthenticated(
+            f"wrong passphrase for {file.name}", "use the passphrase that the backup was created with"
+        )
     state = sodium.crypto_secretstream_xchacha20poly1305_state()
     sodium.crypto_secretstream_xchacha20poly1305_init_pull(state, start, key)
     return state
 
 
 def _derive_key(passphrase: str, salt: bytes, passes: int, memory: int) -> tuple[bytes, bytes]:
-    """The key and the check value. Keyboards of different systems compose accents differently, hence NFC."""
+    """Return the encryption key and the passphrase's check value.
+
+    The passphrase is normalized to NFC, because operating systems encode typed accents differently.
+    """
     if not 0 < len(passphrase) <= limits.PASSPHRASE_CHARS_MAX:
-        raise Invalid(f"a passphrase of {len(passphrase)} characters", f"give 1 to {limits.PASSPHRASE_CHARS_MAX}")
+        raise Invalid(
+            f"invalid passphrase length: {len(passphrase)} characters",
+            f"use 1 to {limits.PASSPHRASE_CHARS_MAX} characters",
+        )
     secret = unicodedata.normalize("NFC", passphrase).encode("utf-8", "surrogateescape")
     try:
         derived = argon2id.kdf(64, secret, salt, passes, memory)
     except CryptoError:
-        raise Unavailable(f"the passphrase needs {memory >> 20} MiB of memory", "free some") from None
+        raise Unavailable(
+            f"out of memory: key derivation needs {memory >> 20} MiB", "free some memory, then try again"
+        ) from None
     return derived[:32], derived[32:]
 
 
 def _read_exactly(file: ChunkReader, size: int) -> bytes:
     data = file.read(size)
     if len(data) < size:
-        raise Corrupt(f"{file.name} is cut off: it ends after {file.position} bytes", _HINT)
+        raise Corrupt(f"{file.name} is truncated: it ends after {file.position} bytes", _HINT)
     return data
 
 
 def read_chunks(path: Path) -> Iterator[bytes]:
-    """The content of a file. Raises Unavailable where it cannot be read."""
+    """Yield a file's content in chunks. Raises Unavailable if the file cannot be read."""
     try:
         with path.open("rb") as file:
             yield from iter(lambda: file.read(CHUNK_BYTES), b"")
     except OSError as error:
-        raise Unavailable(f"{path} cannot be read ({error.strerror})", "check who owns it") from None
+        raise Unavailable(f"cannot read {path}: {error.strerror}", "check its owner and permissions") from None

@@ -1,4 +1,4 @@
-"""The backups that a node makes by itself, every `backup.every_seconds`."""
+"""Scheduled backups, which a server runs every `backup.every_seconds`."""
 
 import logging
 import threading
@@ -19,7 +19,7 @@ logger = logging.getLogger("cortex.backup")
 
 @contextmanager
 def schedule_backups(settings: Settings) -> Iterator[None]:
-    """Back up in a thread while the block runs. Raises Invalid at once if a setting for it is missing."""
+    """Run backups in a thread while the block runs. Raises Invalid immediately if a required setting is missing."""
     if settings.backup_target is None or settings.backup_passphrase is None:
         raise Invalid(
             "backup.every_seconds needs a target and a passphrase",
@@ -27,7 +27,8 @@ def schedule_backups(settings: Settings) -> Iterator[None]:
         )
     stop = threading.Event()
     arguments = (settings, settings.backup_target, settings.backup_passphrase, stop)
-    # A daemon, so that a hanging server or mount cannot hold up the exit. An abandoned backup never gets its name.
+    # A daemon thread, so that a hung server or mount cannot delay the exit. An abandoned backup never gets its final
+    # file name.
     thread = threading.Thread(target=_repeat_backups, args=arguments, name="cortex-backup", daemon=True)
     thread.start()
     try:
@@ -40,7 +41,7 @@ def schedule_backups(settings: Settings) -> Iterator[None]:
 def _repeat_backups(settings: Settings, target: str, passphrase: str, stop: threading.Event) -> None:
     def abort_if_stopped(_done: int, _total: int, _label: str) -> None:
         if stop.is_set():
-            raise Unavailable("the node was stopped during the backup")
+            raise Unavailable("the server was stopped during the backup")
 
     interval = settings.backup_every_seconds
     status = read_backup_status(settings)
@@ -57,5 +58,5 @@ def _repeat_backups(settings: Settings, target: str, passphrase: str, stop: thre
             delay = interval
         except CortexError as error:
             logger.warning("the backup failed: %s", error)
-        except Exception:  # logged with its traceback; one unforeseen failure must not end all later backups
+        except Exception:  # One unexpected failure must not stop all later backups.
             logger.exception("the backup failed")

@@ -1,7 +1,7 @@
-"""Repeating in a backup what was revoked, retracted or forgotten since, before the backup replaces the database.
+"""The restore step that reapplies to a backup the revocations, retractions and erasures made after it was taken.
 
-The backup is `main` and the replaced file is attached as `replaced`. Each step succeeds or fails by itself, so that a
-partly damaged file still contributes what can be read.
+The backup is the schema `main`, and the database that it replaces is attached as `replaced`. Each step succeeds or
+fails independently, so that the readable parts of a damaged database are still used.
 """
 
 from collections.abc import Callable, Iterator
@@ -39,18 +39,18 @@ from cortex.votes.keys.keyring import sign
 
 
 class CarriedChange(Struct, frozen=True):
-    """A revocation, retraction or erasure of the replaced file that also holds after the restore."""
+    """A revocation, retraction or erasure from the replaced database that still applies after the restore."""
 
     kind: Annotated[str, Meta(description="api_key, trust, key, forget, retract, end or hub.")]
     subject: str
     what: str
 
 
-HUB_UNSET = CarriedChange("hub", "hub", "the backup's hub stays unset; `cortex hub set URL` connects it again")
+HUB_UNSET = CarriedChange("hub", "hub", "the backup's hub stays unset; run `cortex hub set URL` to reconnect")
 
 
 class Dropped(Struct, frozen=True, kw_only=True):
-    """What the replaced file had and the backup lacks."""
+    """Counts of the data that the replaced database had and the backup lacks."""
 
     facts: int = 0
     revisions: Annotated[int, Meta(description="Newer revisions of facts that the backup has.")] = 0
@@ -59,21 +59,21 @@ class Dropped(Struct, frozen=True, kw_only=True):
 
 
 class CarryOver:
-    """Carries one file's decisions into a backup's copy, and collects the report."""
+    """The step that applies the replaced database's changes to a copy of the backup, and its report."""
 
     def __init__(self, settings: Settings, *, restore_forgotten: bool, shared: Path | None = None) -> None:
-        """For a private file, `shared` is the shared file of the same backup."""
+        """When restoring a private database, pass the shared database of the same backup as `shared`."""
         self._shared = shared
         self._settings, self.restore_forgotten = settings, restore_forgotten
         self.changes: list[CarriedChange] = []
         self.dropped: Dropped | None = Dropped()
-        # Why something that was revoked or forgotten is, or may be, back.
+        # Each warning explains why revoked or forgotten data is, or may be, back.
         self.warnings: list[str] = []
         self.problems: list[str] = []
         self.votes_origin: str | None = None
 
     def apply(self, tx: Tx, replaced: Path) -> None:
-        """Change the copy `tx`. The file `replaced` is only read."""
+        """Apply the changes to the backup's copy `tx`. The database `replaced` is only read."""
         self.changes, self.warnings, self.problems, self.dropped = [], [], [], None
         self.votes_origin = log.origin if (log := logs.state(tx)) else None
         steps: dict[str, Callable[[Tx], Iterator[CarriedChange]]] = {"revoked API keys": _revoke_api_keys}
@@ -87,22 +87,22 @@ class CarryOver:
             self._warn_of_api_keys(tx)
             return
         moved: dict[str, list[Fact]] = {}
-        self._attempt(tx, "facts that became private", lambda: moved.update(self._repeat_moves(tx)))
-        self._attempt(tx, "the count of newer facts", partial(self._count_dropped, tx, moved))
+        self._try_step(tx, "facts that became private", lambda: moved.update(self._repeat_moves(tx)))
+        self._try_step(tx, "the count of newer facts", partial(self._count_dropped, tx, moved))
         for name, step in steps.items():
-            if not self._attempt(tx, name, partial(self._collect, step, tx)) and step is _revoke_api_keys:
+            if not self._try_step(tx, name, partial(self._collect_changes, step, tx)) and step is _revoke_api_keys:
                 self._warn_of_api_keys(tx)
         tx.execute("COMMIT")
 
-    def _collect(self, step: Callable[[Tx], Iterator[CarriedChange]], tx: Tx) -> None:
+    def _collect_changes(self, step: Callable[[Tx], Iterator[CarriedChange]], tx: Tx) -> None:
         self.changes += list(step(tx))
 
-    def _attempt(self, tx: Tx, name: str, step: Callable[[], None]) -> bool:
+    def _try_step(self, tx: Tx, name: str, step: Callable[[], None]) -> bool:
         try:
             with tx:
                 step()
         except (apsw.CorruptError, apsw.NotADBError, apsw.SQLError, UnicodeDecodeError, CortexError) as error:
-            self.problems.append(f"{name} could not be taken from the replaced file: {error}")
+            self.problems.append(f"cannot carry over {name} from the replaced database: {error}")
             return False
         return True
 
@@ -114,18 +114,22 @@ class CarryOver:
             )
 
     def _repeat_moves(self, tx: Tx) -> dict[str, list[Fact]]:
-        """Copy the facts that moved into the private file since the backup, because the shared file erases them."""
+        """Copy the facts that became private after the backup into the private database.
+
+        The restore erases them from the shared database, so they would otherwise be lost.
+        """
         if self._shared is None:
             return {}
         newer = tx.execute("SELECT id FROM replaced.fact EXCEPT SELECT id FROM main.fact").fetchall()
         with closing(connect(self._shared, busy_timeout_ms=self._settings.busy_timeout_ms)) as shared:
             histories = {str(one): history for (one,) in newer if (history := lookup.history(shared, str(one)))}
         if steps := moving.list_steps(histories, actor_of(self._settings), random_bytes.random_block):
-            self._record(tx, moving.FactsCopied(actor=steps[0].actor, at=steps[0].at, steps=steps).apply)
+            self._record_change(tx, moving.FactsCopied(actor=steps[0].actor, at=steps[0].at, steps=steps).apply)
         return histories
 
     def _count_dropped(self, tx: Tx, moved: dict[str, list[Fact]]) -> None:
-        from cortex.ledger.exchange.heads import parse_size  # only a restore over a file needs it
+        # Imported here because only a restore over an existing database needs it.
+        from cortex.ledger.exchange.heads import parse_size
 
         info: Any = value(tx, "SELECT value ->> '$.have' FROM replaced.hub_state WHERE name = 'info'")
         heads: Any = tx.execute("SELECT key, value FROM json_each(?)", (info or "{}",)).fetchall()
@@ -153,7 +157,10 @@ class CarryOver:
         )
 
     def _revoke_agents(self, tx: Tx) -> Iterator[CarriedChange]:
-        """Needs the admin key. A member of a cluster gets these events from the other members instead."""
+        """Reapply agent revocations, if the admin key is available.
+
+        A cluster member skips this step, because it receives these events from the other members.
+        """
         log = logs.state(tx)
         if log is None or journal.read_ordering(tx) != "local" or votes_signing.checkpoint_state(tx).restored:
             return
@@ -171,7 +178,7 @@ class CarryOver:
                 )  # fmt: skip
                 yield CarriedChange("key", old.agent, f"the key {public[:16]}… of agent {old.agent} stays revoked")
             else:
-                assert isinstance(old, TrustSet), "only a level is lowered without a key"
+                assert isinstance(old, TrustSet), "only a trust change has no public key"
                 event = structs.replace(old, key=admin.public, **common)
                 yield CarriedChange("trust", old.agent, f"agent {old.agent} stays {old.trust}")
             journal.EventsOrdered(at=at, events=(sign(event, admin),)).apply(tx, log)
@@ -192,7 +199,7 @@ class CarryOver:
         erased += _add_forgotten_ids(tx)
         bulk_erase.drop_segments(tx, erased)
         for fact_id in erased:
-            self._record(tx, partial(facts.erase, fact_id=fact_id))
+            self._record_change(tx, partial(facts.erase, fact_id=fact_id))
             yield CarriedChange("forget", fact_id, f"fact {fact_id} stays forgotten")
         if erased:
             hub_state.drop_forgotten(tx)
@@ -200,7 +207,7 @@ class CarryOver:
             erasure.mark_scrubbed(tx, erased, times.now())
 
     def _retract_facts(self, tx: Tx) -> Iterator[CarriedChange]:
-        """Also ends the facts that have ended since, such as the sections of a deleted document."""
+        """Reapply retractions, and end the facts that ended after the backup, such as a deleted document's sections."""
         rows: Any = tx.execute(
             "SELECT n.fact_id, o.retired_at, o.valid_until FROM main.revision AS n CROSS JOIN replaced.revision AS o"
             " ON o.fact_id = n.fact_id"
@@ -211,17 +218,17 @@ class CarryOver:
         ).fetchall()
         for fact_id, retired_at, valid_until in rows:
             if retired_at is not None:
-                self._record(tx, partial(facts.retract, fact_id=fact_id, if_revision=None))
+                self._record_change(tx, partial(facts.retract, fact_id=fact_id, if_revision=None))
                 yield CarriedChange("retract", fact_id, f"fact {fact_id} stays retracted")
                 continue
             fact = structs.replace(lookup.current(tx, fact_id), valid_until=valid_until)
             new = RevisionContent(
                 id=fact_id, project=fact.project, **fields.as_stored(fact), salt=random_bytes.random_block(), dated=True
             )
-            self._record(tx, partial(facts.revise, new=new, if_revision=None))
+            self._record_change(tx, partial(facts.revise, new=new, if_revision=None))
             yield CarriedChange("end", fact_id, f"fact {fact_id} stays ended")
 
-    def _record(self, tx: Tx, change: Callable[[Tx, chain.LogAppender], object]) -> None:
+    def _record_change(self, tx: Tx, change: Callable[[Tx, chain.LogAppender], object]) -> None:
         at, actor = times.now(), actor_of(self._settings)
         key = NodeKey(self._settings.node_key_path)
         log = chain.LogAppender(checkpoint_signing.ensure_log(tx, key, at=at, actor=actor))
@@ -231,13 +238,17 @@ class CarryOver:
         change_versions.mark_changed(tx, {entry.project for entry in log.entries if entry.project})
         state = log.flush(tx)
         if change_order.is_merged(tx):
-            from cortex.memory.replication.settle import settle_own_entries  # a single node never needs it
+            # Imported here because a standalone database never needs it.
+            from cortex.memory.replication.settle import settle_own_entries
 
             settle_own_entries(tx, state.id, log.opened.size)
 
 
 def _add_forgotten_ids(tx: Tx) -> list[str]:
-    """Add the ids of forgotten facts that the backup lacks. Once erased, no newer backup or peer can fill them."""
+    """Add the ids of forgotten facts that the backup lacks.
+
+    Once these ids are marked as erased, neither a newer backup nor a peer can bring the facts back.
+    """
     rows: Any = tx.execute(
         "SELECT o.id, p.name FROM replaced.fact AS o JOIN replaced.project AS p ON p.id = o.project_id"
         " WHERE o.erased_at IS NOT NULL AND o.id NOT IN (SELECT id FROM main.fact) ORDER BY o.id"
@@ -248,7 +259,10 @@ def _add_forgotten_ids(tx: Tx) -> list[str]:
 
 
 def _revoke_api_keys(tx: Tx) -> Iterator[CarriedChange]:
-    """Revoked keys that the backup lacks are copied too, so that restoring a newer backup cannot revive them."""
+    """Reapply API key revocations.
+
+    Revoked keys that the backup lacks are copied too, so that restoring a newer backup cannot reactivate them.
+    """
     columns = "id, name, hash, scope, projects, agent, per_minute, created_at, created_by, revoked_at"
     revoked: Any = tx.execute(
         "UPDATE main.api_key AS n SET revoked_at = o.revoked_at FROM replaced.api_key AS o"

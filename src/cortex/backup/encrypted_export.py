@@ -14,13 +14,13 @@ from cortex.base.progress import Progress
 from cortex.errors import Invalid, Unavailable
 from cortex.settings import Settings
 
-# An archive holds one of the two files, or the files of the folder.
+# An archive holds one of the two files or, for Markdown, the files of the folder.
 EXPORT_NAMES = {"jsonl": "export.jsonl", "csv": "export.csv", "markdown": "export"}
 _ENTRY = re.compile(r"export(\.jsonl|\.csv|/[^/\\:\0]+\.md)")
 
 
 def choose_destination(settings: Settings, target: str) -> tuple[Storage, str]:
-    """The storage and name of a new export. A random part keeps simultaneous exports apart."""
+    """Return the storage and name for a new export. A random suffix keeps concurrent exports from colliding."""
     storage, name = open_location(settings, target)
     return storage, name or series.choose_next_name(storage, "export", secrets.token_hex(4))
 
@@ -28,7 +28,7 @@ def choose_destination(settings: Settings, target: str) -> tuple[Storage, str]:
 def store_export(
     settings: Settings, export: Path, storage: Storage, name: str, passphrase: str, progress: Progress
 ) -> None:
-    """Encrypt the file or folder `export`, which has one of EXPORT_NAMES."""
+    """Encrypt and store the file or folder `export`, whose name must be one of EXPORT_NAMES."""
     paths = sorted(export.iterdir()) if export.is_dir() else [export]
     entries = [(path.relative_to(export.parent).as_posix(), path) for path in paths]
     write_verified(storage, name, encrypt_files(entries, passphrase, progress, low_memory=settings.edge_mode == "on"))
@@ -36,7 +36,7 @@ def store_export(
 
 @contextmanager
 def fetch_export(settings: Settings, source: str, passphrase: str, progress: Progress) -> Iterator[tuple[Path, str]]:
-    """Decrypt a whole export into a private temporary folder. Yields its file or folder, and where it came from."""
+    """Decrypt an export into a private temporary folder. Yield its file or folder, and its source location."""
     storage, name = open_location(settings, source)
     name = name or series.find_newest(storage, "export")
     location = storage.locate(name)
@@ -44,12 +44,12 @@ def fetch_export(settings: Settings, source: str, passphrase: str, progress: Pro
 
         def place_entry(entry: str) -> Path:
             if not _ENTRY.fullmatch(entry):
-                raise Invalid(f"{location} is not an export", "a backup is read by `cortex restore`")
+                raise Invalid(f"{location} is not an export", "if it is a backup, use `cortex restore`")
             return folder / entry
 
         try:
             (folder / EXPORT_NAMES["markdown"]).mkdir()
             decrypt_files(storage.read(name), location, passphrase, place_entry, progress)
         except OSError as error:
-            raise Unavailable(f"{folder.parent} cannot be written ({error.strerror})", "nothing was imported") from None
+            raise Unavailable(f"cannot write to {folder.parent}: {error.strerror}", "nothing was imported") from None
         yield next(folder / entry for entry in EXPORT_NAMES.values() if (folder / entry).exists()), location

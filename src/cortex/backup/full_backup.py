@@ -1,7 +1,8 @@
-"""A backup of the database with keys and settings: which files belong to it, and under which names.
+"""The contents of a full backup: the database, keys and settings, and their names in the archive.
 
-Names say what a file is, not where it was: `database`, `setting/NAME` for a file that a setting names, `home/PATH`, and
-`beside/PATH` for `<db>.PATH`. So it can be restored under another home or database name.
+An entry is named for its role instead of its path: `database`, `setting/NAME` for a file that a setting points to,
+`home/PATH`, and `beside/PATH` for `<db>.PATH`. A backup can therefore be restored under another home folder or database
+name.
 """
 
 from collections.abc import Callable, Generator, Iterator
@@ -24,18 +25,19 @@ from cortex.settings import CONFIG_FILE, SETTINGS, Settings, value_types
 DATABASE = "database"
 RECEIPTS = ".receipts"
 IN_HOME = (CONFIG_FILE, "admin", "agents", "custody")
-# Not `<db>.cluster`: a member's identity and etcd's data must never go back in time. A restored member joins again.
+# `<db>.cluster` is excluded, because a member's identity and etcd's data must never be rolled back. A restored member
+# joins the cluster again.
 BESIDE_DATABASE = ("folders", "hub/hub.json", "hub/ca.pem")
-# The keys that members of a cluster share lie beside the node key.
+# The keys that cluster members share are stored next to the node key.
 MEMBER_KEYS = ("node_key.votes", "node_key.cluster")
 PATH_SETTINGS = tuple(one for one in SETTINGS if one.kind is value_types.PATH and one.name != "home")
-# Keys and certificates. Models, programs and a mounted secret are provided on each machine.
+# Only keys and certificates are backed up. Each machine provides its own models, programs and mounted secrets.
 _LOCAL_SETTINGS = {"db", "embedder_folder", "etcd_bin", "cluster_secret_file"}
 CARRIED_SETTINGS = tuple(one.name for one in PATH_SETTINGS if one.name not in _LOCAL_SETTINGS)
 
 
 class BackupContent:
-    """The entries of one backup. Reading them counts the `files` beside the database, and notes those `missing`."""
+    """The entries of one backup. Reading them sets `files` (a count that excludes the database) and `missing`."""
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
@@ -50,7 +52,10 @@ class BackupContent:
         self.private_error = pack_private_file(settings.private_db, copy, settings.busy_timeout_ms)
 
     def read_entries(self) -> Generator[tuple[str, Path | BinaryIO]]:
-        """Receipts before the database and keys after it: every receipt has its vote, and every agent its key."""
+        """Yield the receipts, then the database, then the keys.
+
+        This order ensures that the backup has the vote for every receipt and the key for every agent.
+        """
         settings = self._settings
         receipts = [entry for entry in _list_files(settings) if entry[0].endswith(RECEIPTS)]
         yield from receipts
@@ -66,7 +71,7 @@ class BackupContent:
 
 @contextmanager
 def open_database(settings: Settings) -> Iterator[Tx]:
-    """A connection to the database as it is. Refuses a missing file and another program's."""
+    """Open the database without migrating it. Fail if the file is missing or belongs to another program."""
     try:
         with closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as source:
             migrate.pending_migrations(source, str(settings.db), migrate.load_migrations())
@@ -85,7 +90,7 @@ def _copy_database(settings: Settings, extend: Callable[[Tx], None]) -> Iterator
 
 
 def setting_path(settings: Settings, name: str) -> Path | None:
-    """The file that a setting names."""
+    """Return the path that a setting points to."""
     if name in MEMBER_KEYS:
         return Path(f"{settings.node_key_path}{Path(name).suffix}")
     return settings.node_key_path if name == "node_key" else getattr(settings, name)
@@ -93,23 +98,25 @@ def setting_path(settings: Settings, name: str) -> Path | None:
 
 def _list_files(settings: Settings) -> Iterator[tuple[str, Path]]:
     for name in IN_HOME:
-        yield from _walk(f"home/{name}", settings.home / name)
+        yield from _walk_files(f"home/{name}", settings.home / name)
     for name in MEMBER_KEYS:
-        yield from _walk(f"setting/{name}", Path(str(setting_path(settings, name))))
+        yield from _walk_files(f"setting/{name}", Path(str(setting_path(settings, name))))
     for name in BESIDE_DATABASE:
-        yield from _walk(f"beside/{name}", Path(f"{settings.db}.{name}"))
+        yield from _walk_files(f"beside/{name}", Path(f"{settings.db}.{name}"))
 
 
-def _walk(name: str, path: Path) -> Iterator[tuple[str, Path]]:
+def _walk_files(name: str, path: Path) -> Iterator[tuple[str, Path]]:
     if name.endswith((".lock", ".bak")) or UNFINISHED in path.name:
         return
     try:
         if path.is_dir():
             for child in sorted(path.iterdir()):
-                yield from _walk(f"{name}/{child.name}", child)
+                yield from _walk_files(f"{name}/{child.name}", child)
         elif path.is_file():
             if ":" in name or "\\" in name:
-                raise Unavailable(f"{path} has a name that `restore` would refuse", "rename it or move it away")
+                raise Unavailable(
+                    f"cannot back up {path}: its name has a colon or backslash", "rename or move the file"
+                )
             yield name, path
     except OSError as error:
-        raise Unavailable(f"{path} cannot be read ({error.strerror})", "no backup was written") from None
+        raise Unavailable(f"cannot read {path}: {error.strerror}", "no backup was written") from None

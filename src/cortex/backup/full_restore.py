@@ -1,4 +1,4 @@
-"""Restoring a backup that holds keys and settings: each file to its place here, and a copy of whatever it replaces."""
+"""Restore of a full backup, which installs its keys and settings and saves a copy of every file that it replaces."""
 
 import json
 from contextlib import ExitStack, closing, suppress
@@ -36,10 +36,10 @@ _ROOTS = (
 def restore_all(
     settings: Settings, source: Path | str, passphrase: str, progress: Progress, *, restore_forgotten: bool = False
 ) -> Restored:
-    """Decrypt the whole backup, put keys and settings in place, then restore the database as `restore` does.
+    """Decrypt a full backup, install its keys and settings, then restore the database as `restore` does.
 
-    `source` is a file or an object, or a folder or prefix whose newest backup is meant.
-    If the restore fails, keys and settings are put back as they were. After a crash it can be run again.
+    `source` is a file or S3 object, or a folder or prefix, in which case the newest backup in it is used. If the
+    restore fails, the keys and settings are rolled back. It is safe to run again after a crash.
     """
     _refuse_foreign_file(settings)
     storage, archive = open_location(settings, str(source))
@@ -56,19 +56,22 @@ def restore_all(
             unset = [name for name in carried if full_backup.setting_path(settings, name) is None]
             settings = structs.replace(settings, **{name: settings.home / "keys" / name for name in unset})
             count, changes = len(staged), _adapt_config(settings, staged, unset, folder)
-            kept = [_install(path, _find_place(settings, name), undo) for name, path in staged.items()]
+            saved_copies = [_install(path, _find_target_path(settings, name), undo) for name, path in staged.items()]
             restored = restore(settings, database, progress, restore_forgotten=restore_forgotten)
             undo.pop_all()
     except OSError as error:
-        raise Unavailable(f"{error.filename or source}: {error.strerror}", "mend that, then restore again") from None
+        raise Unavailable(f"{error.filename or source}: {error.strerror}", "fix that, then restore again") from None
     if keeps_unset and HUB_UNSET not in restored.carried_over:
         restored = structs.replace(restored, carried_over=[HUB_UNSET, *restored.carried_over])
-    replaced = [str(path) for path in kept if path is not None] + restored.files_before
+    replaced = [str(path) for path in saved_copies if path is not None] + restored.files_before
     return structs.replace(restored, source=str(source), files=count, files_before=replaced, settings_changed=changes)
 
 
 def _was_hub_unset(settings: Settings, staged: dict[str, Path]) -> bool:
-    """Whether the backup has a hub that this same memory has left since. `hub unset` leaves the hub's folder."""
+    """Check whether the backup has a hub that this database has since disconnected from.
+
+    The hub's folder shows that there was one, because `hub unset` leaves it in place.
+    """
     if f"{_HUB}hub.json" not in staged or settings.hub_file.exists():
         return False
     if not (settings.hub_folder.exists() and settings.db.exists()):
@@ -79,7 +82,10 @@ def _was_hub_unset(settings: Settings, staged: dict[str, Path]) -> bool:
 
 
 def _refuse_foreign_file(settings: Settings) -> None:
-    """Raise Invalid for another program's file, which `restore` would take for a damaged one once a key lies by it."""
+    """Raise Invalid if the database file belongs to another program.
+
+    Once a signing key is installed next to such a file, `restore` would mistake it for a damaged database.
+    """
     if settings.db.exists() and not settings.node_key_path.exists():
         with (
             suppress(Corrupt, apsw.Error),
@@ -89,25 +95,25 @@ def _refuse_foreign_file(settings: Settings) -> None:
 
 
 def unpack_archive(storage: Storage, name: str, passphrase: str, folder: Path, progress: Progress) -> dict[str, Path]:
-    """Decrypt a backup into `folder`. Returns its files by their names in the backup."""
+    """Decrypt a backup into `folder`, and return its files by entry name."""
     staged: dict[str, Path] = {}
     source = storage.locate(name)
 
     def place_entry(entry: str) -> Path:
         if entry.partition("/")[0] in EXPORT_NAMES.values():
-            raise Invalid(f"{source} is an export", "read it with `cortex import`")
-        if entry in staged or not _is_known(entry):
-            raise Corrupt(f"{source} holds {entry[:200]!r}, which has no place here", "nothing was changed")
+            raise Invalid(f"{source} is an export, not a backup", "read it with `cortex import`")
+        if entry in staged or not _is_known_entry(entry):
+            raise Corrupt(f"{source} contains an unexpected entry: {entry[:200]!r}", "nothing was changed")
         staged[entry] = folder / f"{len(staged)}-{PurePosixPath(entry).name}"
         return staged[entry]
 
     decrypt_files(storage.read(name), source, passphrase, place_entry, progress)
     if full_backup.DATABASE not in staged:
-        raise Corrupt(f"{source} holds no database", "use another backup")
+        raise Corrupt(f"{source} contains no database", "use another backup")
     return staged
 
 
-def _is_known(name: str) -> bool:
+def _is_known_entry(name: str) -> bool:
     if name in {
         full_backup.DATABASE,
         *(f"setting/{one}" for one in full_backup.CARRIED_SETTINGS + full_backup.MEMBER_KEYS),
@@ -117,7 +123,7 @@ def _is_known(name: str) -> bool:
     return plain and any(PurePosixPath(name).is_relative_to(root) for root in _ROOTS)
 
 
-def _find_place(settings: Settings, name: str) -> Path:
+def _find_target_path(settings: Settings, name: str) -> Path:
     kind, _, rest = name.partition("/")
     if kind == "setting":
         return Path(str(full_backup.setting_path(settings, rest)))
@@ -125,7 +131,7 @@ def _find_place(settings: Settings, name: str) -> Path:
 
 
 def _adapt_config(settings: Settings, staged: dict[str, Path], unset: list[str], folder: Path) -> list[str]:
-    """Give the staged settings this machine's paths instead of the old machine's. Returns what was changed."""
+    """Replace the old machine's paths in the staged settings with this machine's, and return the changes."""
     local = _read_config(settings.home / CONFIG_FILE)
     saved = _read_config(staged[_CONFIG]) if _CONFIG in staged else local
     adapted, changes = dict(saved), []
@@ -136,7 +142,7 @@ def _adapt_config(settings: Settings, staged: dict[str, Path], unset: list[str],
             changes.append(f"{setting.key}: {path or 'not set'} (was {saved.get(setting.key, 'not set')})")
     if changes:
         if _CONFIG in staged:
-            staged[f"{_CONFIG}.from-backup"] = staged[_CONFIG]  # with its comments
+            staged[f"{_CONFIG}.from-backup"] = staged[_CONFIG]  # Preserve the original file with its comments.
         lines = [f"{key} = {json.dumps(one, ensure_ascii=False)}\n" for key, one in adapted.items() if one is not None]
         staged[_CONFIG] = folder / CONFIG_FILE
         staged[_CONFIG].write_text("".join(lines), encoding="utf-8")
@@ -149,22 +155,23 @@ def _read_config(path: Path) -> dict[str, object]:
 
 
 def _install(staged: Path, target: Path, undo: ExitStack) -> Path | None:
-    """Put a file in place with mode 0600. Returns where the different one is kept that was there."""
-    target, kept = target.resolve(), None
+    """Install a file with mode 0600. If it replaces a different file, return the path of the saved copy."""
+    target, saved_copy = target.resolve(), None
     private_files.make_folder(target.parent)
     if target.exists():
-        # Receipts that grew since the backup stay: `vote-ledger resubmit` needs them.
+        # A receipts file that has grown since the backup is not replaced, because `vote-ledger resubmit` needs the
+        # newer receipts.
         may_grow = target.name.endswith(full_backup.RECEIPTS)
         if (may_grow or target.stat().st_size == staged.stat().st_size) and _begins_with(target, staged):
             return None
         stamp = "".join(filter(str.isdigit, times.now()))
-        kept = target.with_name(f"{target.name}.before-restore-{stamp}.bak")
-        _copy_file(target, kept)
-        undo.callback(kept.replace, target)
+        saved_copy = target.with_name(f"{target.name}.before-restore-{stamp}.bak")
+        _copy_file(target, saved_copy)
+        undo.callback(saved_copy.replace, target)
     else:
         undo.callback(target.unlink, missing_ok=True)
     _copy_file(staged, target)
-    return kept
+    return saved_copy
 
 
 def _begins_with(path: Path, start: Path) -> bool:

@@ -1,4 +1,4 @@
-"""Putting a backup of the database in the place of the current file, also where that cannot be opened."""
+"""Restore of a database from a backup, even if the current database cannot be opened."""
 
 import os
 import shutil
@@ -37,58 +37,71 @@ from cortex.retrieval.index import hnsw
 from cortex.settings import Settings
 from cortex.votes.receipts.comparison import drop_reasons
 
-# Where a replaced work file is kept, and a note on its workspace.
+# The path of the replaced workspace database's saved copy, and a note about the workspace.
 _Installed = tuple[Path | None, str | None]
 
 
 class Restored(Struct, frozen=True, kw_only=True):
-    """A restored file. `before` is where the file that was there went; `origin` is the new log that it goes on with."""
+    """The result of a restore. `before` is the saved copy of the replaced database, and `origin` names the new log."""
 
     path: str
     source: str
     before: str | None
     origin: str
     entries: int
-    facts: Annotated[int, Meta(description="Facts that are believed, as `cortex status` counts them.")]
+    facts: Annotated[int, Meta(description="The number of current facts, as in `cortex status`.")]
     forgotten: Annotated[
         int | None,
-        Meta(description="Facts there again that the replaced file had forgotten; null where that is unknown."),
+        Meta(description="The number of forgotten facts that the restore brought back; null if unknown."),
     ]
-    forgotten_ids: Annotated[list[str], Meta(description="The first of them: `cortex forget ID` erases each again.")]
+    forgotten_ids: Annotated[
+        list[str], Meta(description="The first ids of those facts. `cortex forget ID` erases one again.")
+    ]
     undone: Annotated[
-        list[RevertedChange], Meta(description="What was said of agents, keys, facts, rules since the backup.")
+        list[RevertedChange], Meta(description="Changes to agents, keys, facts and rules that the restore undid.")
     ]
-    undone_more: Annotated[int, Meta(description="How much of that is not shown.")]
-    untold: Annotated[list[str], Meta(description="What could not be checked in the replaced file, and why.")]
-    note: Annotated[str | None, Meta(description="What could not be done, and what that means.")] = None
-    votes_note: Annotated[str | None, Meta(description="How the votes log goes on, where there is one.")] = None
-    files: Annotated[int | None, Meta(description="Files of keys and settings in a backup with --all.")] = None
-    files_before: Annotated[list[str], Meta(description="Copies of the different files that they replaced.")] = []
-    settings_changed: Annotated[list[str], Meta(description="Paths in the settings that were adapted.")] = []
-    workspaces: Annotated[int, Meta(description="Workspaces of code memory whose work files were restored.")] = 0
-    workspace_errors: Annotated[list[str], Meta(description="Why other work files could not be put in place.")] = []
-    private: Annotated["Restored | None", Meta(description="The same report for the private file.")] = None
+    undone_more: Annotated[int, Meta(description="The number of undone changes not listed.")]
+    untold: Annotated[list[str], Meta(description="Checks of the replaced database that failed, with reasons.")]
+    note: Annotated[str | None, Meta(description="A step that failed, and its consequence.")] = None
+    votes_note: Annotated[
+        str | None, Meta(description="The state of the votes log after the restore, if one exists.")
+    ] = None
+    files: Annotated[int | None, Meta(description="The number of key and settings files in an --all backup.")] = None
+    files_before: Annotated[list[str], Meta(description="Saved copies of the files that the restore replaced.")] = []
+    settings_changed: Annotated[
+        list[str], Meta(description="Paths in the settings that were changed for this machine.")
+    ] = []
+    workspaces: Annotated[int, Meta(description="The number of code workspaces that were restored.")] = 0
+    workspace_errors: Annotated[
+        list[str], Meta(description="Errors for the workspaces that could not be restored.")
+    ] = []
+    private: Annotated["Restored | None", Meta(description="The same report for the private database.")] = None
 
-    workspace_notes: Annotated[list[str], Meta(description="What became of forgotten versions.")] = []
-    carried_over: Annotated[list[CarriedChange], Meta(description="What stays revoked, retracted or forgotten.")] = []
-    carried_over_more: Annotated[int, Meta(description="How much of that is not shown.")] = 0
-    dropped: Annotated[Dropped | None, Meta(description="What the backup lacks; null where that is unknown.")] = None
-    warnings: Annotated[list[str], Meta(description="What was revoked or forgotten and is, or may be, back.")] = []
+    workspace_notes: Annotated[list[str], Meta(description="Notes on forgotten file versions in the workspaces.")] = []
+    carried_over: Annotated[
+        list[CarriedChange], Meta(description="Revocations, retractions and erasures that were reapplied.")
+    ] = []
+    carried_over_more: Annotated[int, Meta(description="The number of reapplied changes not listed.")] = 0
+    dropped: Annotated[
+        Dropped | None, Meta(description="Counts of newer data that the backup lacks; null if unknown.")
+    ] = None
+    warnings: Annotated[list[str], Meta(description="Warnings about revoked or forgotten data that may be back.")] = []
 
     @property
     def exit_code(self) -> int:
-        """1 when the memory was restored but a workspace was not, or something revoked may be back."""
+        """1 if a workspace was not restored or if revoked or forgotten data may be back, otherwise 0."""
         return 1 if self.warnings or self.workspace_errors or (self.private and self.private.exit_code) else 0
 
 
 def restore(settings: Settings, source: Path, progress: Progress, *, restore_forgotten: bool = False) -> Restored:
-    """Put a backup in the place of the current file, after verifying it, and verify what is there then.
+    """Replace the database with a backup, verifying the ledgers before and after.
 
-    Everything is made ready in a copy: the present schema, the new origin (so that no entry of the old one is ever used
-    twice), the verification. Then the copy's content replaces the file's in one transaction, and what it replaces is
-    kept beside it: other processes may go on using the file, and nothing that they committed is lost.
-    Revocations are carried over, and so are erasures and retractions unless `restore_forgotten`.
-    Raises Corrupt for a backup that is damaged or was tampered with; then nothing is changed.
+    The backup is prepared in a temporary copy, which is migrated, verified and given a new log origin, so that no index
+    of the old origin is ever used twice. The copy's content then replaces the database's in one transaction, and the
+    old content is saved next to it. Other processes can keep using the database, and none of their commits is lost.
+
+    Revocations are carried over. So are erasures and retractions, unless `restore_forgotten` is set. Raises Corrupt,
+    without changing anything, if the backup is damaged or was tampered with.
     """
     return _restore(settings, source, progress, CarryOver(settings, restore_forgotten=restore_forgotten))
 
@@ -98,37 +111,39 @@ def _restore(settings: Settings, source: Path, progress: Progress, carry: CarryO
     restore_forgotten = carry.restore_forgotten
     try:
         with ExitStack() as stack:
-            copy, votes_note = _copied(stack, settings, source, progress)
+            copy, votes_note = _prepare_copy(stack, settings, source, progress)
             private = _restore_private_file(settings, copy, progress, restore_forgotten=restore_forgotten)
             installers = _unpack_work_files(settings, copy, progress, restore_forgotten=restore_forgotten)
-            kept, sound = _put(settings, copy, carry)
+            saved_copy, was_intact = _install_database(settings, copy, carry)
             installed, failures = _install_work_files(installers)
-        hnsw.delete(settings.db)  # of what was there before; nothing uses it any more
+        hnsw.delete(settings.db)  # The vector index belongs to the replaced database.
         with closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as restored:
             restored.execute("BEGIN")
-            report, after = _examined(restored, settings, progress)
-            facts, is_member = counts.count(restored).facts, _name_member(restored) is not None
+            report, new_state = _verify_logs(restored, settings, progress)
+            facts, is_member = counts.count(restored).facts, _describe_member(restored) is not None
     except apsw.Error as error:
         raise translate(error, str(settings.db)) from error
     _refuse_tampered(report, settings.db)
-    # Restoring is the owner's own rollback: what is remembered starts again from here.
-    unsaved = verified_state.update(settings.home, settings.db, lambda _: after, mend=True)
-    known = _compared(settings, kept, sound=sound)
-    if is_member:  # no change of agents, keys or rules is undone: the cluster still has them
-        known = RestoreDiff(forgotten=known.forgotten, forgotten_ids=known.forgotten_ids, untold=known.untold)
+    # The owner chose this rollback, so reset the saved verification state to the restored database.
+    save_error = verified_state.update(settings.home, settings.db, lambda _: new_state, mend=True)
+    diff = _compare_with_replaced(settings, saved_copy, was_intact=was_intact)
+    if is_member:  # The cluster still has all changes to agents, keys and rules, so none of them is undone.
+        diff = RestoreDiff(forgotten=diff.forgotten, forgotten_ids=diff.forgotten_ids, untold=diff.untold)
     result = Restored(
         path=str(settings.db),
         source=str(source),
-        before=None if kept is None else str(kept),
+        before=None if saved_copy is None else str(saved_copy),
         origin=report.logs[-1].origin,
         entries=sum(log.size for log in report.logs),
         facts=facts,
-        forgotten=known.forgotten,
-        forgotten_ids=known.forgotten_ids,
-        undone=known.undone,
-        undone_more=known.undone_more,
-        untold=[*carry.problems, *known.untold],
-        note=f"{unsaved}: `cortex ledger verify` may take the restored file for a rollback" if unsaved else None,
+        forgotten=diff.forgotten,
+        forgotten_ids=diff.forgotten_ids,
+        undone=diff.undone,
+        undone_more=diff.undone_more,
+        untold=[*carry.problems, *diff.untold],
+        note=f"{save_error}: `cortex ledger verify` may report the restored database as a rollback"
+        if save_error
+        else None,
         votes_note=votes_note,
         workspaces=len(installed),
         workspace_errors=failures,
@@ -136,32 +151,35 @@ def _restore(settings: Settings, source: Path, progress: Progress, carry: CarryO
         files_before=[str(path) for path, _ in installed if path is not None],
         workspace_notes=[note for _, note in installed if note is not None],
     )
-    return _report_carried(settings, result, carry, known, restore_forgotten=restore_forgotten)
+    return _report_carried(settings, result, carry, diff, restore_forgotten=restore_forgotten)
 
 
 def _check_source(settings: Settings, source: Path) -> None:
-    at = stat_or_none(source)
-    if at is None:
-        raise Unavailable(f"there is no file {source}", "give the path of a backup that `cortex backup` made")
-    current = stat_or_none(settings.db)
-    if current is not None and os.path.samestat(at, current):
-        raise Conflict(f"{source} is the file that would be replaced", "give the path of a backup")
+    source_stat = stat_or_none(source)
+    if source_stat is None:
+        raise Unavailable(f"backup file not found: {source}", "pass the path of a file created by `cortex backup`")
+    database_stat = stat_or_none(settings.db)
+    if database_stat is not None and os.path.samestat(source_stat, database_stat):
+        raise Conflict(f"cannot restore {source} over itself", "pass the path of a backup")
 
 
 def _report_carried(
-    settings: Settings, restored: Restored, carry: CarryOver, known: RestoreDiff, *, restore_forgotten: bool
+    settings: Settings, restored: Restored, carry: CarryOver, diff: RestoreDiff, *, restore_forgotten: bool
 ) -> Restored:
-    """Complete the report. Receipts from a backup may quote erased facts, so their reasons are dropped here."""
+    """Add the carried-over changes to the report.
+
+    Also remove the reasons from vote receipts for erased facts, because restored receipts may quote those facts.
+    """
     warnings = list(carry.warnings)
     erased = [change.subject for change in carry.changes if change.kind == "forget"]
     if erased and carry.votes_origin:
         warnings += drop_reasons(settings.home, carry.votes_origin, *erased)
-    if known.revived:
+    if diff.revived:
         warnings.append(
-            f"{counted(known.revived, 'revocation or rotation', 'revocations or rotations')} must be repeated"
+            f"{counted(diff.revived, 'revocation or rotation', 'revocations or rotations')} must be repeated"
         )
-    if known.forgotten and not restore_forgotten:
-        warnings.append("forgotten facts are back")
+    if diff.forgotten and not restore_forgotten:
+        warnings.append("the restore brought back forgotten facts")
     shown = carry.changes[: restore_diff.RESTORE_TOLD_MAX]
     return structs.replace(
         restored,
@@ -175,7 +193,7 @@ def _report_carried(
 def _restore_private_file(
     settings: Settings, copy: Path, progress: Progress, *, restore_forgotten: bool
 ) -> Restored | None:
-    """Restore the private file that a backup holds. If it holds none, the current one stays."""
+    """Restore the private database in a backup. If the backup has none, leave the current one unchanged."""
     unpacked = unpack_private_file(settings, copy)
     if unpacked is None:
         return None
@@ -186,49 +204,53 @@ def _restore_private_file(
 def _unpack_work_files(
     settings: Settings, copy: Path, progress: Progress, *, restore_forgotten: bool
 ) -> list[Callable[[], _Installed]]:
-    """Take the work files of code memory out of the copy and check them. Returns what installs each."""
+    """Extract and check the workspace databases in the copy, and return a function that installs each one."""
     with closing(connect(copy, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
         if not tx.table_exists("main", "packed_work_file"):
             return []
-        from cortex.code.workspaces.backup import install_work_file, unpack_work_files  # only for such a backup
+        # Imported here because only backups with workspaces need it.
+        from cortex.code.workspaces.backup import install_work_file, unpack_work_files
 
         try:
             unpacked = unpack_work_files(tx, copy.with_name("code"), progress)
             tx.execute("DROP TABLE packed_work_file")
         except OSError as error:
-            raise Unavailable(f"{copy.parent} cannot be written ({error.strerror})", "nothing was changed") from None
+            raise Unavailable(f"cannot write to {copy.parent}: {error.strerror}", "nothing was changed") from None
     return [
         partial(install_work_file, settings.code_folder, path, restore_forgotten=restore_forgotten) for path in unpacked
     ]
 
 
 def _install_work_files(installers: list[Callable[[], _Installed]]) -> tuple[list[_Installed], list[str]]:
-    """The kept copies, and the errors. The database is already replaced, so a failure must not stop the restore."""
-    kept, failures = [], []
+    """Run the installers, and return their results and errors.
+
+    The database has already been replaced, so a failure must not stop the restore.
+    """
+    installed, failures = [], []
     for install in installers:
         try:
-            kept.append(install())
+            installed.append(install())
         except (CortexError, OSError, apsw.Error) as error:
             failures.append(str(error))
-    return kept, failures
+    return installed, failures
 
 
-def _copied(stack: ExitStack, settings: Settings, source: Path, progress: Progress) -> tuple[Path, str | None]:
-    """A verified copy of the backup with the present schema and a new origin, beside the file; `stack` removes it.
+def _prepare_copy(stack: ExitStack, settings: Settings, source: Path, progress: Progress) -> tuple[Path, str | None]:
+    """Create a migrated, verified copy of the backup with a new origin, next to the database.
 
-    And how its votes log goes on.
+    Return its path and a note on the state of its votes log. `stack` deletes the copy on exit.
     """
     path = stack.enter_context(make_work_folder(settings.db)) / "restored.db"
     with closing(connect(source, busy_timeout_ms=settings.busy_timeout_ms)) as origin:
-        older = migrate.pending_migrations(origin, str(source), migrate.load_migrations())
-        if older and not migrate.version(origin):
-            raise Invalid(f"{source} is empty", "give the path of a backup that `cortex backup` made")
+        migrations = migrate.pending_migrations(origin, str(source), migrate.load_migrations())
+        if migrations and not migrate.version(origin):
+            raise Invalid(f"{source} is empty", "pass the path of a file created by `cortex backup`")
         backup.check_integrity(origin, str(source))
         backup.copy_to(origin, path)
     with closing(connect(path, busy_timeout_ms=settings.busy_timeout_ms)) as copy:
         copy.execute("BEGIN IMMEDIATE")
-        migrate.apply(copy, older)
-        report, _ = _examined(copy, settings, progress)
+        migrate.apply(copy, migrations)
+        report, _ = _verify_logs(copy, settings, progress)
         _refuse_tampered(report, source)
         key = NodeKey(settings.node_key_path)
         checkpoint_signing.begin_origin(copy, chain.active_log(copy), key, at=times.now(), actor=actor_of(settings))
@@ -238,29 +260,30 @@ def _copied(stack: ExitStack, settings: Settings, source: Path, progress: Progre
 
 
 def _prepare_member(stack: ExitStack, settings: Settings, copy: Tx) -> str | None:
-    """How the votes log goes on if the file or its backup belongs to a cluster, else None."""
+    """Return a note on the votes log if the database or its backup belongs to a cluster, otherwise None."""
     try:
         with closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
-            current = _name_member(tx)
+            current = _describe_member(tx)
     except (apsw.Error, CortexError):
-        current = None  # missing, damaged, or older than clusters
-    if current is None and _name_member(copy) is None:
+        current = None  # The database is missing or damaged, or predates clusters.
+    if current is None and _describe_member(copy) is None:
         return None
-    from cortex.cluster.consensus.restore import prepare_member_restore  # a single node imports nothing of clusters
+    # Imported here so that a standalone database never loads cluster code.
+    from cortex.cluster.consensus.restore import prepare_member_restore
 
-    return prepare_member_restore(stack, settings.db, current, _name_member(copy))
+    return prepare_member_restore(stack, settings.db, current, _describe_member(copy))
 
 
-def _name_member(tx: Tx) -> str | None:
+def _describe_member(tx: Tx) -> str | None:
     if journal.read_ordering(tx) == "local":
         return None
     return str(value(tx, "SELECT 'member ' || node || ' of cluster ' || cluster FROM member"))
 
 
-def _examined(tx: Tx, settings: Settings, progress: Progress) -> tuple[Verification, verified_state.VerifiedState]:
-    """Every pass over both logs, compared with nothing but each other; what is to be remembered of them.
+def _verify_logs(tx: Tx, settings: Settings, progress: Progress) -> tuple[Verification, verified_state.VerifiedState]:
+    """Verify both logs in full, ignoring any saved verification state.
 
-    The report is that of the transactions, with the findings of both.
+    Return the transaction log's report with the findings of both logs, and the verification state to save.
     """
     key = NodeKey(settings.node_key_path)
     report, logs = facts_log.examine(tx, key, runner.NOTHING, text=True, incremental=False, progress=progress)
@@ -279,85 +302,89 @@ def _examined(tx: Tx, settings: Settings, progress: Progress) -> tuple[Verificat
 
 def _refuse_tampered(report: Verification, path: Path) -> None:
     if not report.ok:
-        told = "; ".join(f"{finding.code} {finding.what}" for finding in report.findings[:3])
-        raise Corrupt(f"{path} does not verify: {told}", "restore another backup")
+        summary = "; ".join(f"{finding.code} {finding.what}" for finding in report.findings[:3])
+        raise Corrupt(f"{path} failed verification: {summary}", "restore another backup")
 
 
-def _compared(settings: Settings, kept: Path | None, *, sound: bool) -> RestoreDiff:
-    """What the file knew that was replaced, by the copy of it. The restored file stands: nothing here is a failure."""
-    if kept is None:
+def _compare_with_replaced(settings: Settings, saved_copy: Path | None, *, was_intact: bool) -> RestoreDiff:
+    """Compare the restored database with the saved copy of the replaced one.
+
+    The restore has already succeeded, so errors are reported in the result instead of raised.
+    """
+    if saved_copy is None:
         return RestoreDiff(forgotten=0)
-    if not sound:
-        # Opening it could change it, and a damaged file must stay as it was found.
-        told = f"{kept} is damaged or not as Cortex made it: what was forgotten and revoked in it could not be told"
-        return RestoreDiff(forgotten=None, untold=[told])
+    if not was_intact:
+        # Opening a damaged database could modify it, so leave it untouched.
+        message = f"cannot check {saved_copy} for forgotten facts and revocations: it is damaged or was modified outside Cortex"
+        return RestoreDiff(forgotten=None, untold=[message])
     try:
         with closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as restored:
-            return restore_diff.compare(restored, kept)
+            return restore_diff.compare(restored, saved_copy)
     except (apsw.Error, CortexError) as error:
-        return RestoreDiff(forgotten=None, untold=[f"{kept} could not be compared: {error}"])
+        return RestoreDiff(forgotten=None, untold=[f"cannot compare with {saved_copy}: {error}"])
 
 
-def _put(settings: Settings, copy: Path, carry: CarryOver) -> tuple[Path | None, bool]:
-    """Let the file hold what `copy` holds. Returns where is kept what it held before, and whether that was sound.
+def _install_database(settings: Settings, copy: Path, carry: CarryOver) -> tuple[Path | None, bool]:
+    """Replace the database's content with that of `copy`.
 
-    None where there was nothing.
+    Return the path where the old content was saved (None if there was no database), and whether it was intact.
     """
     stamp = "".join(char for char in times.now() if char.isdigit())
     if stat_or_none(settings.db) is None:
-        _fill(settings, copy)
+        _create_from_copy(settings, copy)
         return None, True
-    kept = settings.db.with_name(f"{settings.db.name}.before-restore-{stamp}.bak")
+    saved_copy = settings.db.with_name(f"{settings.db.name}.before-restore-{stamp}.bak")
     try:
-        _exchange(settings, copy, kept, carry)
-        return kept, True
+        _replace_content(settings, copy, saved_copy, carry)
+        return saved_copy, True
     except (Corrupt, Invalid, apsw.CorruptError) as error:
-        # A file without its signing key beside it may be anything: only what was Cortex's is put aside.
+        # An unrecognized file with no signing key next to it may belong to another program, so do not move it.
         if isinstance(error, Invalid) and stat_or_none(settings.node_key_path) is None:
             raise
-        kept = settings.db.with_name(f"{settings.db.name}.damaged-{stamp}")
+        saved_copy = settings.db.with_name(f"{settings.db.name}.damaged-{stamp}")
         _carry_from_damaged(settings, copy, carry)
         for ending in ("", "-wal", "-shm"):
             part = Path(f"{settings.db}{ending}")
             if stat_or_none(part) is not None:
-                part.rename(f"{kept}{ending}")
-        _fill(settings, copy)
-    return kept, False
+                part.rename(f"{saved_copy}{ending}")
+        _create_from_copy(settings, copy)
+    return saved_copy, False
 
 
-def _carry(settings: Settings, copy: Path, replaced: Path, carry: CarryOver) -> None:
+def _carry_over_changes(settings: Settings, copy: Path, replaced: Path, carry: CarryOver) -> None:
     with closing(connect(copy, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
         carry.apply(tx, replaced)
 
 
 def _carry_from_damaged(settings: Settings, copy: Path, carry: CarryOver) -> None:
-    """Read a copy of the damaged file, which itself must stay as it was found."""
+    """Carry over changes from a copy of the damaged database, so that the original stays untouched."""
     readable = copy.with_name("damaged.db")
-    with suppress(OSError):  # then nothing can be read, which `carry` reports
+    with suppress(OSError):  # If copying fails, `carry` reports that the database is unreadable.
         for ending in ("", "-wal"):
             shutil.copyfile(f"{settings.db}{ending}", f"{readable}{ending}")
-    _carry(settings, copy, readable, carry)
+    _carry_over_changes(settings, copy, readable, carry)
 
 
-def _exchange(settings: Settings, copy: Path, kept: Path, carry: CarryOver) -> None:
-    """Replace the content of a sound file, which is copied to `kept` while nobody can write to it."""
-    open_app(settings, face="cli", create=False).close()  # brings it to the present schema
+def _replace_content(settings: Settings, copy: Path, saved_copy: Path, carry: CarryOver) -> None:
+    """Replace the content of an intact database, saving the old content to `saved_copy` under the write lock."""
+    open_app(settings, face="cli", create=False).close()  # Opening migrates it to the current schema.
     with (
         closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as target,
         closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as reader,
     ):
         if changed := schema_check.differences(target, migrate.load_migrations()):
-            raise Corrupt(f"{settings.db} is not as Cortex made it: {'; '.join(changed[:3])}", "it is put aside")
+            raise Corrupt(
+                f"{settings.db} has a modified schema: {'; '.join(changed[:3])}", "the file will be moved aside"
+            )
 
-        def keep() -> None:  # under the write lock, so that no revocation is missed
-            backup.copy_to(reader, kept)
-            _carry(settings, copy, kept, carry)
+        def save_old_content() -> None:  # Runs under the write lock, so that no revocation is missed.
+            backup.copy_to(reader, saved_copy)
+            _carry_over_changes(settings, copy, saved_copy, carry)
 
-        replace(target, copy, keep)
+        replace(target, copy, save_old_content)
 
 
-def _fill(settings: Settings, copy: Path) -> None:
-    """Make the file with the content of `copy`."""
+def _create_from_copy(settings: Settings, copy: Path) -> None:
     create_file(settings.db)
     with (
         closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as target,

@@ -1,4 +1,4 @@
-"""Writing an encrypted backup to a file, folder or bucket, and deleting those that are no longer kept."""
+"""Writing an encrypted backup to a file, folder or bucket, and pruning old backups."""
 
 import hashlib
 import os
@@ -24,9 +24,10 @@ from cortex.settings import Settings
 
 
 class FullBackup(Struct, frozen=True, kw_only=True):
-    """An encrypted backup, how many `files` of keys and settings it holds, and those `missing` that settings name.
+    """The result of an encrypted backup.
 
-    `deleted` are the older backups that `backup.keep` removed.
+    `files` counts its key and settings files. `missing` lists files that the settings point to but that do not exist.
+    `deleted` lists the older backups that were removed because of `backup.keep`.
     """
 
     path: str
@@ -38,12 +39,12 @@ class FullBackup(Struct, frozen=True, kw_only=True):
     private_error: str | None = None
 
     def list_errors(self) -> list[str]:
-        """Why parts were left out."""
+        """Return the errors for the parts that the backup omits."""
         return [*self.workspace_errors, *filter(None, [self.private_error])]
 
     @property
     def exit_code(self) -> int:
-        """1 when a workspace or the private file was left out."""
+        """1 if the backup omits a workspace or the private database, otherwise 0."""
         return 1 if self.list_errors() else 0
 
 
@@ -55,20 +56,20 @@ class ListedFile(Struct, frozen=True):
 
 
 class StorageListing(Struct, frozen=True):
-    """The files by name, which puts numbered ones oldest first."""
+    """The files in a storage location, sorted by name, so numbered backups come oldest first."""
 
     files: list[ListedFile]
 
 
 def back_up_all(settings: Settings, target: Path | str, passphrase: str, progress: Progress) -> FullBackup:
-    """Write the new file or object `target`, or the next numbered backup if it is a folder or prefix.
+    """Write a backup to the new file or object `target`, or as the next numbered backup in a folder or prefix.
 
-    The database may be in use. Its plain copy never lies at the target.
+    The database may be in use. Its unencrypted copy is never written to the target.
     """
     if has_only_code(settings):
         open_app(settings, face="cli", create=True).close()
     if stat_or_none(settings.db) is None:
-        raise Unavailable(f"there is no file {settings.db}", "check --db; `cortex init` makes a new one")
+        raise Unavailable(f"database not found: {settings.db}", "check --db, or run `cortex init` to create one")
     target = str(target)
     if not is_url(target) and not names_folder(target):
         return _write_backup(settings, *open_location(settings, target), passphrase, progress)
@@ -84,7 +85,7 @@ def back_up_all(settings: Settings, target: Path | str, passphrase: str, progres
 
 
 def list_storage(settings: Settings, location: str) -> StorageListing:
-    """The files in a folder or under a prefix, without hidden ones."""
+    """List the files in a folder or under a prefix, except hidden ones."""
     storage, _ = open_location(settings, f"{location.removesuffix('/')}/")
     files = sorted(storage.list_files().items())
     return StorageListing([ListedFile(storage.locate(name), size) for name, size in files if not name.startswith(".")])
@@ -103,7 +104,7 @@ def _write_backup(
         chunks = encrypt_files(entries, passphrase, progress, low_memory=settings.edge_mode == "on")
         size = write_verified(storage, name, chunks)
     path = storage.locate(name)
-    # Only older backups have a sound copy of a part that was left out.
+    # If this backup is incomplete, keep all older ones: only they have an intact copy of the missing part.
     keep = 0 if content.workspace_errors or content.private_error else settings.backup_keep
     try:
         deleted = series.delete_old_backups(storage, writer, keep) if writer else []
@@ -121,18 +122,22 @@ def _write_backup(
 
 
 def _identify_node(settings: Settings) -> str:
-    """A restored node continues its series. A new empty database does not, even beside the old key."""
-    with open_database(settings) as tx:  # a missing key is made here, but never beside another program's file
+    """Return the writer id for backup names.
+
+    A restored database keeps its id and continues its series. A new database gets a new id, even with the old key.
+    """
+    # Open the database first, so that a missing key is never created next to another program's file.
+    with open_database(settings) as tx:
         identity = NodeKey(settings.node_key_path).vkey("cortex/backup") + read_memory_id(tx)
     return hashlib.sha256(identity.encode()).hexdigest()[:8]
 
 
 def _require_mounted(settings: Settings, folder: FolderStorage, mount_points: dict[str, str]) -> str:
-    """The folder's mount point. Refuses the bare folder that is left where a disk was unmounted."""
+    """Return the folder's mount point. Fail if the folder is only the empty mount point of an unmounted disk."""
     earlier = mount_points.get(folder.locate())
     if not series.list_series(folder, "backup") and earlier is not None and not os.path.ismount(earlier):
         raise Unavailable(
-            f"{earlier} is not mounted, as it was for the last backup",
-            f"mount it; if that is intended, delete {backup_status.locate_record(settings)}",
+            f"{earlier} is not mounted, but it was during the last backup",
+            f"mount it, or delete {backup_status.locate_record(settings)} if it should stay unmounted",
         )
     return folder.find_mount_point()

@@ -1,4 +1,4 @@
-"""Private temporary folders beside the database. One that a killed process left is removed by the next."""
+"""Private temporary folders next to the database. Creating one also removes any that a killed process left."""
 
 import shutil
 import tempfile
@@ -14,7 +14,7 @@ _LOCK = "work.lock"
 
 @contextmanager
 def make_work_folder(database: Path) -> Iterator[Path]:
-    """A folder for its owner only, locked while it is in use."""
+    """Yield a folder that only its owner can access, locked while it is in use."""
     place, prefix = database.parent, f".{database.name}."
     with ExitStack() as stack:
         try:
@@ -25,9 +25,9 @@ def make_work_folder(database: Path) -> Iterator[Path]:
             folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix=prefix, dir=place)))
             lock = stack.enter_context((folder / _LOCK).open("wb"))
             stack.enter_context(file_lock.locked(lock.fileno(), folder))
-            lock.truncate(1)  # an empty file means that its owner has yet to lock it
+            lock.truncate(1)  # An empty lock file means that its owner has not locked it yet.
         except OSError as error:
-            raise Unavailable(f"{place} cannot be written ({error.strerror})", "give another --db") from None
+            raise Unavailable(f"cannot write to {place}: {error.strerror}", "pass another --db") from None
         yield folder
 
 

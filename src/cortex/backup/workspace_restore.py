@@ -1,4 +1,4 @@
-"""Restoring one workspace of code memory, and nothing else, from any kind of backup."""
+"""Restore of a single code workspace from any kind of backup."""
 
 from contextlib import closing
 from pathlib import Path
@@ -20,7 +20,7 @@ from cortex.settings import Settings
 
 
 class RestoredWorkspace(Struct, frozen=True, kw_only=True):
-    """A restored workspace. Its replaced work file is kept as `before`."""
+    """A restored workspace. `before` is the saved copy of the workspace database that it replaced."""
 
     workspace: str
     source: str
@@ -31,16 +31,18 @@ class RestoredWorkspace(Struct, frozen=True, kw_only=True):
 def restore_workspace(
     settings: Settings, source: str, workspace: str, passphrase: str | None, progress: Progress
 ) -> RestoredWorkspace:
-    """Restore the workspace with this name or id. Of a folder or prefix, the newest backup that has it is used."""
+    """Restore a workspace by name or id. For a folder or prefix, use the newest backup that contains it."""
     try:
         if passphrase is None:
-            restored = _install(settings, Path(source), source, workspace, progress)
+            restored = _install_workspace(settings, Path(source), source, workspace, progress)
         else:
             restored = _search_archives(settings, source, workspace, passphrase, progress)
     except apsw.Error as error:
         raise translate(error, source) from error
     except OSError as error:
-        raise Unavailable(f"cannot restore: {error.filename or source}: {error.strerror}", "fix that first") from None
+        raise Unavailable(
+            f"cannot restore: {error.filename or source}: {error.strerror}", "fix that, then try again"
+        ) from None
     if restored is None:
         raise NotFound(f"{source} has no workspace {workspace!r}", "check the name, or use another backup")
     return restored
@@ -51,16 +53,16 @@ def _search_archives(
 ) -> RestoredWorkspace | None:
     storage, archive = open_location(settings, source)
     if archive is None:
-        series.find_newest(storage, "backup")  # refuses a series of several nodes
+        series.find_newest(storage, "backup")  # Raises if the backups come from several servers.
     for name in [archive] if archive else [file.name for file in reversed(series.list_series(storage, "backup"))]:
         with make_work_folder(settings.db) as folder:
             database = unpack_archive(storage, name, passphrase, folder, progress)[full_backup.DATABASE]
-            if restored := _install(settings, database, storage.locate(name), workspace, progress):
+            if restored := _install_workspace(settings, database, storage.locate(name), workspace, progress):
                 return restored
     return None
 
 
-def _install(
+def _install_workspace(
     settings: Settings, database: Path, source: str, workspace: str, progress: Progress
 ) -> RestoredWorkspace | None:
     with (

@@ -1,1 +1,1 @@
-"""Measuring Cortex where it runs: figures from a throwaway folder, with the machine named beside them."""
+"""Benchmarks that run Cortex in a temporary folder and report the results with a description of the machine."""

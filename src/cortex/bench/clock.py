@@ -1,4 +1,4 @@
-"""Reading the clocks of this process and the memory of any."""
+"""Measurement of the wall time, CPU time and memory of processes."""
 
 import os
 import sys
@@ -10,7 +10,7 @@ _KIB_PER_MIB = 1024
 
 
 class Lap:
-    """From `with` to its end: wall and CPU milliseconds of this process, all its threads."""
+    """A context manager that measures wall and CPU milliseconds, across all threads of this process."""
 
     def __init__(self) -> None:
         self.wall_ms = self.cpu_ms = self._wall = self._cpu = 0.0
@@ -25,23 +25,24 @@ class Lap:
 
 
 def resident_mib(pid: int | None = None) -> float | None:
-    """The resident memory of a process, this one by default; None where the system does not tell."""
-    return _status(pid, "VmRSS:")
+    """Return the resident memory of a process (by default this one), or None if the system does not report it."""
+    return _read_status_mib(pid, "VmRSS:")
 
 
 def cpu_ms(pid: int) -> float | None:
-    """What a process has used of the processor so far, all its threads; None where the system does not tell."""
+    """Return a process's CPU time so far across all threads, or None if the system does not report it."""
     try:
-        told = Path(f"/proc/{pid}/stat").read_text()
+        stat = Path(f"/proc/{pid}/stat").read_text()
     except OSError:
         return None
-    # The name of the program is in brackets and may hold anything; the twelfth and thirteenth after it are meant.
-    used = told.rpartition(")")[2].split()[11:13]
+    # The program name is in parentheses and may contain any character. The 12th and 13th fields after it are the user
+    # and system time.
+    used = stat.rpartition(")")[2].split()[11:13]
     return sum(map(int, used)) * 1e3 / os.sysconf("SC_CLK_TCK")
 
 
 def read_children_cpu_ms() -> float | None:
-    """The processor time of all child processes that were waited for. None on Windows, which does not report it."""
+    """Return the CPU time of all reaped child processes, or None on Windows, which does not report it."""
     if sys.platform == "win32":
         return None
     import resource  # Windows has no such module
@@ -51,11 +52,11 @@ def read_children_cpu_ms() -> float | None:
 
 
 def peak_mib() -> float | None:
-    """The most that was resident in this process. Not getrusage: that begins with what the parent had."""
-    return _status(None, "VmHWM:")
+    """Return this process's peak resident memory. `getrusage` is not used because it inherits the parent's peak."""
+    return _read_status_mib(None, "VmHWM:")
 
 
-def _status(pid: int | None, name: str) -> float | None:
+def _read_status_mib(pid: int | None, name: str) -> float | None:
     try:
         lines = Path(f"/proc/{pid or 'self'}/status").read_text().splitlines()
     except OSError:

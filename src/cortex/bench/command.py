@@ -1,4 +1,4 @@
-"""`cortex benchmark`: measure this machine."""
+"""The `cortex benchmark` command."""
 
 import importlib
 from typing import Any
@@ -12,7 +12,7 @@ from cortex.cli.progress import show_progress
 
 
 class _Sizes(click.ParamType[tuple[int, ...]]):
-    """Whole numbers, separated by commas."""
+    """A comma-separated list of integers."""
 
     name = "sizes"
 
@@ -22,7 +22,7 @@ class _Sizes(click.ParamType[tuple[int, ...]]):
         try:
             return tuple(int(part.replace("_", "")) for part in value.split(",") if part.strip())
         except ValueError:
-            self.fail(f"{value!r} is not whole numbers separated by commas", param, ctx)
+            self.fail(f"{value!r} is not a comma-separated list of integers", param, ctx)
 
 
 @click.command(cls=CommandLine)
@@ -30,40 +30,43 @@ class _Sizes(click.ParamType[tuple[int, ...]]):
     "--suite",
     default="memory",
     metavar="NAME",
-    help="What to measure: memory, commands, vectors, retrieval, month, trust, ledger, edge, cluster, code.",
+    help="Suite to run: memory, commands, vectors, retrieval, month, trust, ledger, edge, cluster, code.",
 )
 @click.option(
     "--against",
     default="",
     metavar="LIST",
-    help="Also measure, where installed: chromadb, lancedb, sqlite-vec, usearch.",
+    help="Products to compare with, if installed: chromadb, lancedb, sqlite-vec, usearch.",
 )
-@click.option("--facts", type=_Sizes(), default=(), metavar="LIST", help="How many facts to search: 10000,100000.")
+@click.option("--facts", type=_Sizes(), default=(), metavar="LIST", help="Numbers of facts to search: 10000,100000.")
 @click.option("--entries", type=_Sizes(), default=(), metavar="LIST", help="Ledger sizes to verify: 10000,100000.")
-@click.option("--files", type=_Sizes(), default=(), metavar="LIST", help="Sizes of the projects of code: 1500,15000.")
-@click.option("--repository", default="", metavar="PATH", help="Measure code on a clone of this git repository.")
+@click.option(
+    "--files", type=_Sizes(), default=(), metavar="LIST", help="Project sizes for the code suite: 1500,15000."
+)
+@click.option("--repository", default="", metavar="PATH", help="Run the code suite on a clone of this repository.")
 @click.option(
     "--data",
     default="",
     metavar="PATH",
-    help="Questions for retrieval: LoCoMo, LongMemEval, JSONL, or a folder of BEIR. For month: a story.",
+    help="Dataset for the retrieval suite (LoCoMo, LongMemEval, JSONL or a BEIR folder), or a story for month.",
 )
 @click.option(
-    "--results", default="", metavar="FILE", help="Write the details of each question (retrieval, month) to a new file."
+    "--results", default="", metavar="FILE", help="Write per-question details to a new file (retrieval, month)."
 )
-@click.option("--agent", default="", metavar="KIND", help="Play month with one agent only: noisy, tidy or silent.")
-@click.option("--plot", default="", metavar="FILE", help="Draw the runs of trust to a new file, .svg or .png.")
-@click.option("--quick", is_flag=True, help="Seconds instead of minutes: shows that it works, measures little.")
+@click.option("--agent", default="", metavar="KIND", help="Run the month suite with one agent: noisy, tidy or silent.")
+@click.option("--plot", default="", metavar="FILE", help="Plot the trust suite to a new .svg or .png file.")
+@click.option("--quick", is_flag=True, help="Run a smoke test that takes seconds and measures little.")
 @click.pass_context
-def benchmark(ctx: click.Context, /, **given: Any) -> int:
-    """Measure Cortex on this machine, on a throwaway folder.
+def benchmark(ctx: click.Context, /, **flags: Any) -> int:
+    """Measure Cortex's performance on this machine.
 
-    Your own files and settings are not touched. TMPDIR chooses the disk. Figures hold for this machine and this moment.
+    It runs in a temporary folder and leaves your files and settings alone. Set TMPDIR to choose the disk. Results
+    depend on the machine and its current load.
     """
     bench = importlib.import_module("cortex.bench.suites")
     table = importlib.import_module("cortex.bench.table")
-    names = tuple(name.strip() for name in given.pop("against").split(",") if name.strip())
-    options = bench.Options(against=names, **given)
+    names = tuple(name.strip() for name in flags.pop("against").split(",") if name.strip())
+    options = bench.Options(against=names, **flags)
     with show_progress() as progress:
         result = bench.run(options, progress)
     if globals_of(ctx).json:

@@ -1,4 +1,4 @@
-"""The suite `commands`: whole commands as multiples of a bare Python start, with and without the resident process."""
+"""The `commands` suite: command times relative to a bare Python start, with and without the resident process."""
 
 import asyncio
 import json
@@ -38,7 +38,7 @@ _START_SECONDS_MAX = 60
 _COMMAND_SECONDS_MAX = 300
 _MCP_MB_MAX, _RESIDENT_MB_MAX = 110, 160
 _MB_PER_MIB = 1.048576
-# A client that imports one of these has done the work itself.
+# A command that imports one of these modules ran locally instead of in the resident process.
 _LOCAL_IMPORT = re.compile(rb"\| +(apsw|click)$", re.MULTILINE)
 _MERGED_FILES = {
     "ours.py": "import os\nimport re\n\n\ndef total():\n    return 1\n",
@@ -49,11 +49,11 @@ _MERGED_FILES = {
 
 @dataclass(frozen=True)
 class _Row:
-    """A command to measure. Its words and input depend on the number of the run, so that no cache answers it."""
+    """A command to measure. Its arguments and input vary with the run number, to avoid cache hits."""
 
     name: str
     build_words: Callable[[int], Sequence[str]]
-    # The most bare starts that it may cost, with and without the resident process.
+    # The maximum cost as a multiple of a bare Python start, with and without the resident process.
     targets: tuple[float, float] | None = None
     is_forwarded: bool = True
     needs_model: bool = False
@@ -72,14 +72,14 @@ class _User:
 
     @property
     def environ(self) -> dict[str, str]:
-        # An editor or git hook that runs the benchmark sets variables that would lead to its own repository.
+        # If an editor or git hook runs the benchmark, its variables would point to its own repository.
         inherited = {name: value for name, value in os.environ.items() if not name.startswith(("GIT_", "CLAUDE_"))}
         return inherited | {"CORTEX_HOME": str(self.home), "CORTEX_RESIDENT": "on" if self.has_resident else "off"}
 
     def run(self, words: Sequence[str], data: bytes = b"", **variables: str) -> subprocess.CompletedProcess[bytes]:
-        """Raises Unavailable if the command fails."""
+        """Run a command. Raises Unavailable if it fails."""
         try:
-            done = subprocess.run(  # noqa: S603 - our own words
+            done = subprocess.run(  # noqa: S603  # fixed commands
                 words, input=data, cwd=self.root, env=self.environ | variables, capture_output=True, check=False,
                 timeout=_COMMAND_SECONDS_MAX,
             )  # fmt: skip
@@ -117,7 +117,10 @@ def probe(task: Task) -> list[Figure]:
 
 
 def _fill_memory(user: _User, size: int) -> str | None:
-    """Store and embed facts, a tenth of them in the repository's project. Returns why there is no model, or None."""
+    """Store and embed facts, a tenth of them in the repository's project.
+
+    Return the reason why the embedding model is unavailable, or None if it is available.
+    """
     user.run([*CORTEX, "init"])
     status = user.read_json("status")
     path, projects = Path(status["path"]), {corpus.project(0): status["project"]}
@@ -139,7 +142,7 @@ def _fill_memory(user: _User, size: int) -> str | None:
 
 @contextmanager
 def _copy_user(template: _User, home: Path, *, has_resident: bool) -> Iterator[_User]:
-    """A user with a copy of the memory. Its background processes are stopped afterwards."""
+    """Yield a user with a copy of the template's home, and stop its background processes afterwards."""
     shutil.copytree(template.home, home)
     user = _User(template.root, home, has_resident)
     try:
@@ -149,7 +152,7 @@ def _copy_user(template: _User, home: Path, *, has_resident: bool) -> Iterator[_
 
 
 def _list_rows(size: int, count: int, root: Path, functions: list[SampledFunction], folder: Path) -> list[_Row]:
-    """The commands, each with `count` different arguments."""
+    """Return the commands to measure, each with `count` different arguments."""
     script = shutil.which("cortex", path=sysconfig.get_path("scripts"))
     cortex = [script] if script else CORTEX
     known = [text.content for text in corpus.facts(size) if text.project == corpus.project(0)] or ["deploy"]
@@ -157,7 +160,7 @@ def _list_rows(size: int, count: int, root: Path, functions: list[SampledFunctio
     text, recall, hybrid, prompts = (
         corpus.queries(count, known, label=label) for label in ("text", "recall", "hybrid", "prompts")
     )
-    prompts[0] = known[0]  # the hook shows only close matches
+    prompts[0] = known[0]  # The hook shows only close matches.
 
     def pick_function(number: int) -> SampledFunction:
         return functions[number % len(functions)]
@@ -167,7 +170,7 @@ def _list_rows(size: int, count: int, root: Path, functions: list[SampledFunctio
             session = {"session_id": f"{event}-{number}", "cwd": str(root), "transcript_path": ""}
             return json.dumps(session | {"prompt": prompts[number]}).encode()
 
-        words = [*CORTEX, "hook", "claude-code", event]  # as `cortex install` writes it
+        words = [*CORTEX, "hook", "claude-code", event]  # The command that `cortex install` writes.
         return _Row(name, lambda _: words, (4.5, 8), expected=b"Recalled facts", build_input=build_input)
 
     merge = [*cortex, "merge-file", "-p", *(str(folder / name) for name in _MERGED_FILES)]
@@ -195,7 +198,7 @@ def _list_rows(size: int, count: int, root: Path, functions: list[SampledFunctio
 
 
 def _measure_user(user: _User, rows: list[_Row], label: str, rounds: int, no_model: str | None) -> list[Figure]:
-    """Measure all rows, then memory. A failure costs only the figures that depend on it."""
+    """Measure all commands, then memory use. A failure skips only the measurements that depend on it."""
     try:
         resident = _start_resident(user) if user.has_resident else None
     except Unavailable as error:
@@ -213,7 +216,7 @@ def _measure_user(user: _User, rows: list[_Row], label: str, rounds: int, no_mod
     try:
         _require_hybrid_search(user, no_model)
         target = figures.at_most(_MCP_MB_MAX) if resident else None
-        results.append(figures.measured(name, "MB", [asyncio.run(_weigh_mcp_server(user))], target))
+        results.append(figures.measured(name, "MB", [asyncio.run(_measure_mcp_server_mb(user))], target))
         if resident:
             name, target = f"resident process, {label}: memory", figures.at_most(_RESIDENT_MB_MAX)
             results.append(figures.measured(name, "MB", [_read_memory_mb(resident)], target))
@@ -223,7 +226,7 @@ def _measure_user(user: _User, rows: list[_Row], label: str, rounds: int, no_mod
 
 
 def _start_resident(user: _User) -> int:
-    """Return the id of the resident process once it is ready. The first command starts it."""
+    """Wait until the resident process is ready, and return its pid. The first command starts it."""
     deadline = time.monotonic() + _START_SECONDS_MAX
     while (pid := user.read_json("status")["resident_pid"]) is None:
         if time.monotonic() > deadline:
@@ -233,7 +236,7 @@ def _start_resident(user: _User) -> int:
 
 
 def _require_hybrid_search(user: _User, no_model: str | None) -> None:
-    """A search silently falls back to full text, which would flatter the figure."""
+    """Fail unless hybrid search works. Its silent fallback to full-text search would look misleadingly fast."""
     if no_model:
         raise Unavailable(no_model)
     result = user.read_json("search", "is the model loaded")
@@ -242,7 +245,7 @@ def _require_hybrid_search(user: _User, no_model: str | None) -> None:
 
 
 def _measure_row(user: _User, row: _Row, name: str, rounds: int, resident: int | None) -> list[Figure]:
-    """Run the command in turns with a bare Python, between two runs that are checked but not measured."""
+    """Alternate the command with a bare Python start. An untimed run before and after checks that it works."""
     if row.expected not in _run_checked(user, row, 0, resident):
         raise Unavailable(f"the output lacks {row.expected.decode()!r}")
 
@@ -258,7 +261,7 @@ def _measure_row(user: _User, row: _Row, name: str, rounds: int, resident: int |
         cpu_ms, wall_ms = _time_command(user, row.build_words(number), row.build_input(number))
         client_ms.append(cpu_ms)
         walls_ms.append(wall_ms)
-    # The mean, because a background process may put work off and then do it for several commands at once.
+    # Use the mean, because a background process may defer work and then do it for several commands at once.
     background_ms = (read_background_ms() - background_before_ms) / rounds
     _run_checked(user, row, rounds + 1, resident)
     multiples = [(client + background_ms) / bare for client, bare in zip(client_ms, bare_ms, strict=True)]
@@ -270,28 +273,30 @@ def _measure_row(user: _User, row: _Row, name: str, rounds: int, resident: int |
 
 
 def _run_checked(user: _User, row: _Row, number: int, resident: int | None) -> bytes:
-    """Return the command's output. Raises Unavailable unless the process that the figure names has answered."""
+    """Run the command and return its output. Raises Unavailable if the wrong process handled it."""
     done = user.run(row.build_words(number), row.build_input(number), PYTHONPROFILEIMPORTTIME="1")
-    if trouble := error_log.read_lines(user.home):  # hooks fail silently
+    if errors := error_log.read_lines(user.home):  # hooks fail silently
         error_log.log_path(user.home).unlink()
-        raise Unavailable(f"the hook failed: {trouble[-1]}")
+        raise Unavailable(f"the hook failed: {errors[-1]}")
     if row.is_forwarded and bool(_LOCAL_IMPORT.search(done.stderr)) == user.has_resident:
-        raise Unavailable(f"the resident process {'did not answer' if user.has_resident else 'answered'}")
+        raise Unavailable(
+            f"the resident process {'did not handle' if user.has_resident else 'unexpectedly handled'} the command"
+        )
     if resident and row.is_forwarded and user.read_json("status")["resident_pid"] != resident:
-        raise Unavailable("the resident process has ended")
+        raise Unavailable("the resident process has exited")
     return done.stdout
 
 
 def _time_command(user: _User, words: Sequence[str], data: bytes) -> tuple[float, float]:
-    """The processor time and the wall time in ms, including the children that the command waits for."""
+    """Return a command's CPU time and wall time in ms, including the children that it waits for."""
     before_ms = clock.read_children_cpu_ms() or 0.0
     with Lap() as lap:
         user.run(words, data)
     return (clock.read_children_cpu_ms() or 0.0) - before_ms, lap.wall_ms
 
 
-async def _weigh_mcp_server(user: _User) -> float:
-    """The memory in MB of an MCP server that has answered a hybrid search."""
+async def _measure_mcp_server_mb(user: _User) -> float:
+    """Return the memory use of an MCP server after one hybrid search."""
     server = await asyncio.create_subprocess_exec(
         *CORTEX, "mcp", "start", cwd=user.root, env=user.environ, limit=LINE_BYTES_MAX,
         stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
@@ -309,7 +314,7 @@ async def _weigh_mcp_server(user: _User) -> float:
             raise Unavailable("the MCP server loaded the model instead of using the resident process")
         return _read_memory_mb(server.pid)
     except TimeoutError:
-        raise Unavailable(f"the MCP server did not answer within {_START_SECONDS_MAX} s") from None
+        raise Unavailable(f"the MCP server did not respond within {_START_SECONDS_MAX} s") from None
     finally:
         if server.returncode is None:
             server.kill()
@@ -322,5 +327,5 @@ def _has_loaded_model(pid: int) -> bool:
 
 def _read_memory_mb(pid: int) -> float:
     if (mib := clock.resident_mib(pid)) is None:
-        raise Unavailable("the process has ended")
+        raise Unavailable("the process has exited")
     return mib * _MB_PER_MIB

@@ -1,4 +1,4 @@
-"""What a benchmark says: figures with their spread and what is expected of them, and the machine they hold for."""
+"""Benchmark results. A figure is one named measurement, with its range and an optional target."""
 
 import statistics
 from collections.abc import Sequence
@@ -10,13 +10,12 @@ Verdict = Literal["met", "missed", "not measured", ""]
 
 
 class Target(Struct, frozen=True, kw_only=True):
-    """What is expected of a figure."""
+    """A bound that a measurement is expected to meet."""
 
     bound: Literal["at most", "below", "at least"]
     value: float
 
     def holds(self, value: float) -> bool:
-        """Whether `value` meets it."""
         match self.bound:
             case "at most":
                 return value <= self.value
@@ -27,24 +26,24 @@ class Target(Struct, frozen=True, kw_only=True):
 
 
 class Figure(Struct, frozen=True, kw_only=True):
-    """One measured figure, or why it was not measured."""
+    """One measurement, or the reason why it was skipped."""
 
     name: str
     unit: str
-    value: Annotated[float | None, Meta(description="The median of the samples; in the suite trust their mean.")]
+    value: Annotated[float | None, Meta(description="The median of the samples (the mean in the trust suite).")]
     low: float | None
     high: float | None
     samples: int
     target: Target | None = None
-    verdict: Annotated[Verdict, Meta(description="Whether the target is met; empty where there is none.")] = ""
+    verdict: Annotated[Verdict, Meta(description="Whether the target is met; empty if there is no target.")] = ""
     note: str = ""
 
 
 class Machine(Struct, frozen=True, kw_only=True):
-    """Where it was measured. `sync` is one 4 KiB write made durable on the disk that was used.
+    """The machine that ran the benchmark.
 
-    `loop` is the time of a plain Python loop: by it figures of two hours or two machines can be compared. A virtual
-    machine may be half as fast in one hour as in another.
+    `sync` is the time of one durable 4 KiB write to the benchmark's disk. `loop` is the time of a plain Python loop,
+    for comparing runs: the speed of a virtual machine can halve from one hour to the next.
     """
 
     cortex: str
@@ -57,21 +56,22 @@ class Machine(Struct, frozen=True, kw_only=True):
 
 
 class PeerProduct(Struct, frozen=True, kw_only=True):
-    """Another product, on the same work in the same run. `ratios` are its figures divided by those of Cortex."""
+    """Another product's results for the same work in the same run. `ratios` divides them by Cortex's results."""
 
     name: str
-    version: Annotated[str | None, Meta(description="None: not installed.")]
+    version: Annotated[str | None, Meta(description="The product's version; null if it is not installed.")]
     figures: list[Figure]
     ratios: list[Figure]
     note: str = ""
 
 
 class AttackRow(Struct, frozen=True, kw_only=True):
-    """What is said of one attack on a votes ledger at one level, by those with one memory.
+    """The findings for one attack on a votes ledger, at one level and with one kind of saved evidence (`memory`).
 
-    `row` is that of the table of attacks in the design. `owner` are the codes of `cortex vote-ledger verify`, `facts`
-    those of `cortex ledger verify`, `outsider` those of `verify.py` with a trust file on what the owner hands out. "-":
-    nothing can be handed out, or no log is left to check; null: who only remembers has no bundle.
+    `row` is the attack's row in the design's table of attacks. `owner` holds the finding codes of `cortex vote-ledger
+    verify`, `facts` those of `cortex ledger verify`, and `outsider` those of `verify.py`, run on the exported bundle
+    with a trust file. "-" means that nothing could be exported or that no log was left to check. `outsider` is null for
+    saved verification state, which only the owner has.
     """
 
     row: str
@@ -96,37 +96,36 @@ class Benchmark(Struct, frozen=True, kw_only=True):
 
 
 def at_most(value: float) -> Target:
-    """A target that `value` still meets."""
     return Target(bound="at most", value=value)
 
 
 def below(value: float) -> Target:
-    """A target that `value` no longer meets."""
     return Target(bound="below", value=value)
 
 
 def at_least(value: float) -> Target:
-    """A target from `value` on."""
     return Target(bound="at least", value=value)
 
 
 def measured(name: str, unit: str, samples: Sequence[float], target: Target | None = None, note: str = "") -> Figure:
-    """The figure of some samples: their median."""
-    return _figure(name, unit, statistics.median(samples), samples, target, note)
+    """Return a figure whose value is the median of the samples."""
+    return _build_figure(name, unit, statistics.median(samples), samples, target, note)
 
 
 def averaged(name: str, unit: str, samples: Sequence[float], target: Target | None = None, note: str = "") -> Figure:
-    """The figure of some samples: their mean."""
-    return _figure(name, unit, statistics.fmean(samples), samples, target, note)
+    """Return a figure whose value is the mean of the samples."""
+    return _build_figure(name, unit, statistics.fmean(samples), samples, target, note)
 
 
-def _figure(name: str, unit: str, value: float, samples: Sequence[float], target: Target | None, note: str) -> Figure:
+def _build_figure(
+    name: str, unit: str, value: float, samples: Sequence[float], target: Target | None, note: str
+) -> Figure:
     return Figure(
         name=name,
         unit=unit,
-        value=_short(value),
-        low=_short(min(samples)),
-        high=_short(max(samples)),
+        value=_round_value(value),
+        low=_round_value(min(samples)),
+        high=_round_value(max(samples)),
         samples=len(samples),
         target=target,
         verdict="" if target is None else "met" if target.holds(value) else "missed",
@@ -135,7 +134,7 @@ def _figure(name: str, unit: str, value: float, samples: Sequence[float], target
 
 
 def not_measured(name: str, unit: str, why: str, target: Target | None = None) -> Figure:
-    """A figure that there is none of, and why."""
+    """Return a placeholder for a figure that was not measured, with the reason."""
     return Figure(
         name=name,
         unit=unit,
@@ -150,11 +149,11 @@ def not_measured(name: str, unit: str, why: str, target: Target | None = None) -
 
 
 def percentile(samples: Sequence[float], percent: int) -> float:
-    """The nearest-rank percentile."""
+    """Return the nearest-rank percentile."""
     ordered = sorted(samples)
     return ordered[max(0, -(-len(ordered) * percent // 100) - 1)]
 
 
-def _short(value: float) -> float:
-    """Four significant digits: more would claim what is not known."""
+def _round_value(value: float) -> float:
+    """Round to four significant digits, because more would overstate the precision."""
     return float(f"{value:.4g}")

@@ -1,4 +1,4 @@
-"""Opening Cortex on a throwaway file the way a program does, and filling it with facts."""
+"""Functions that open Cortex on a temporary database and fill it with facts."""
 
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable, Iterator
@@ -19,13 +19,13 @@ T = TypeVar("T")
 
 
 def facts_file(folder: Path, count: int) -> Path:
-    """The file that holds `count` facts, shared by the probes of a run."""
+    """Return the path of the database with `count` facts, which the probes of a run share."""
     return folder / f"facts-{count}.db"
 
 
 @contextmanager
 def open_throwaway(path: Path, **flags: object) -> Iterator[App]:
-    """Cortex on `path`, without an embedder; settings of the user, of a repository and of the environment stay out."""
+    """Open Cortex on `path` without an embedder, ignoring user, repository and environment settings."""
     app = open_app(chosen(path, {"embedder_kind": "none", **flags}), face="cli", cwd=path.parent)
     try:
         yield app
@@ -35,7 +35,7 @@ def open_throwaway(path: Path, **flags: object) -> Iterator[App]:
 
 @contextmanager
 def meant(path: Path, embedder: Any = None) -> Iterator[App]:
-    """Cortex on `path` with the embedder that the environment chooses, or the one given."""
+    """Open Cortex on `path` with `embedder`, or by default the embedder that the environment selects."""
     app = open_app(chosen(path, {}), face="cli", cwd=path.parent, embedder=embedder)
     try:
         yield app
@@ -44,30 +44,29 @@ def meant(path: Path, embedder: Any = None) -> Iterator[App]:
 
 
 def chosen(path: Path, flags: dict[str, object]) -> Settings:
-    """The settings for a throwaway file: only what the environment says of the embedder is taken from outside."""
+    """Load the settings for a temporary database. Only the embedder settings come from the environment."""
     own: dict[str, object] = {"db": path, "project": "project-0", "agent": "benchmark", "home": path.parent / "home"}
     outside = {"HOME": str(path.parent), "USERPROFILE": str(path.parent), **probe_process.NO_RESIDENT}
     return settings.load(flags=own | flags, environ=outside | probe_process.embedder(), cwd=path.parent)
 
 
 def run(path: Path, work: Callable[[App], Coroutine[Any, Any, T]], **flags: object) -> T:
-    """Open `path`, do the work in an event loop, close."""
+    """Open the database at `path`, run `work` in an event loop, and close the database."""
     with open_throwaway(path, **flags) as app:
         return go(app, work)
 
 
 def go(app: App, work: Callable[[App], Coroutine[Any, Any, T]]) -> T:
-    """Do the work in an event loop of its own."""
+    """Run `work` in a new event loop."""
     return asyncio.run(work(app))
 
 
 async def store(app: App, texts: Iterable[Text]) -> None:
-    """Store texts in the largest batches there are."""
+    """Store texts in batches of the maximum size."""
     source = iter(texts)
     while batch := list(islice(source, limits.BATCH_FACTS_MAX)):
         await app.call(StoreFacts(facts=new_facts(batch)))
 
 
 def new_facts(texts: Iterable[Text]) -> list[NewFact]:
-    """Texts as facts to be stored."""
     return [NewFact(content=text.content, project=text.project) for text in texts]

@@ -1,4 +1,4 @@
-"""The machine that figures hold for, how fast it is now, and how fast its disk makes a write durable."""
+"""A description of the benchmark machine, including its current CPU speed and disk sync time."""
 
 import os
 import platform
@@ -18,20 +18,19 @@ _TURNS = 1_000_000
 
 
 def describe(folder: Path, *, quick: bool) -> Machine:
-    """The machine, with the disk that `folder` is on."""
+    """Describe this machine and the disk that holds `folder`."""
     return Machine(
         cortex=__version__,
         python=platform.python_version(),
         sqlite=apsw.sqlite_lib_version(),
         system=f"{platform.system()} {platform.machine()}",
         cpus=machine.cores(),
-        sync=_sync(folder / "sync", 10 if quick else 200),
-        loop=_loop(2 if quick else 10),
+        sync=_time_disk_sync(folder / "sync", 10 if quick else 200),
+        loop=_time_python_loop(2 if quick else 10),
     )
 
 
-def _loop(count: int) -> Figure:
-    """What the processor does for plain Python now."""
+def _time_python_loop(count: int) -> Figure:
     walls = []
     for _ in range(count):
         started = time.perf_counter()
@@ -40,9 +39,9 @@ def _loop(count: int) -> Figure:
     return figures.measured("a million turns of a Python loop", "ms", walls)
 
 
-def _sync(path: Path, count: int) -> Figure:
-    """Overwriting a block of a file and syncing it: what SQLite's log does in its second round."""
-    # Where there is no fdatasync (macOS, Windows), SQLite calls what fsync is there.
+def _time_disk_sync(path: Path, count: int) -> Figure:
+    """Time overwriting and syncing one block of a file, as SQLite does when it reuses its WAL."""
+    # macOS and Windows have no fdatasync, so SQLite uses fsync there.
     sync = getattr(os, "fdatasync", os.fsync)
     walls = []
     with path.open("w+b", buffering=0) as file:

@@ -1,4 +1,4 @@
-"""Just enough of an MCP client to drive a server over its standard input and output."""
+"""A minimal MCP client that talks to a server over stdio."""
 
 import json
 from asyncio.subprocess import Process
@@ -20,14 +20,14 @@ def send_message(process: Process, message: dict[str, Any]) -> None:
 
 
 async def send_request(process: Process, method: str, params: dict[str, Any]) -> Any:
-    """Return the result. Raises Unavailable for an error."""
+    """Send a request and return its result. Raises Unavailable for an error response."""
     assert process.stdout is not None
     send_message(process, {"id": method, "method": method, "params": params})
     while line := await process.stdout.readline():
-        answer = json.loads(line)
-        if answer.get("id") != method or "method" in answer:
+        response = json.loads(line)
+        if response.get("id") != method or "method" in response:
             continue
-        if "error" in answer or answer["result"].get("isError"):
-            raise Unavailable(f"the MCP server refused {method}: {line.decode()[:200]}")
-        return answer["result"]
-    raise Unavailable("the MCP server ended before it answered")
+        if "error" in response or response["result"].get("isError"):
+            raise Unavailable(f"the MCP server returned an error for {method}: {line.decode()[:200]}")
+        return response["result"]
+    raise Unavailable("the MCP server exited before it responded")

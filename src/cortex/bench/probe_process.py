@@ -1,4 +1,4 @@
-"""Starting a probe in a process of its own, and getting its figures or the reason why there are none."""
+"""The launcher for probes. A probe is a function that takes measurements in a separate worker process."""
 
 import contextlib
 import os
@@ -14,24 +14,24 @@ from cortex import settings
 from cortex.base.system.python_command import build_python_command
 from cortex.bench.task import Answer, Task
 
-# Only the suite `commands` measures the resident process. Elsewhere it would hide work and outlive the probe.
+# Only the `commands` suite measures the resident process. In other suites it would hide work and outlive the probe.
 NO_RESIDENT = MappingProxyType({"CORTEX_RESIDENT": "off"})
 
 _HOMES = ("HOME", "USERPROFILE", "XDG_CACHE_HOME", "LOCALAPPDATA")
 _REASON_CHARS = 200
 _DROPPED = ("CORTEX_", "_CORTEX_")
-# What is measured is a file of our own, but found by the embedder of the user: there is no other.
-_KEPT = "CORTEX_EMBEDDER_"
+# Probes use their own database but the user's embedder, because no other is available.
+_EMBEDDER_PREFIX = "CORTEX_EMBEDDER_"
 _ETCD = "CORTEX_ETCD_BIN"
 
 
 def measure(task: Task) -> Answer:
-    """Run a probe to its end, or for the seconds it may take. It is gone when this returns or raises."""
-    complaints = task.path / "complaints"
-    # The worker ends when this pipe does: it is never written to.
+    """Run a probe until it finishes or times out. Its process has exited when this function returns or raises."""
+    stderr_path = task.path / "complaints"
+    # Nothing is written to this pipe. The worker exits when it closes.
     reading, holding = os.pipe()
     try:
-        with complaints.open("wb") as errors:
+        with stderr_path.open("wb") as errors:
             process = subprocess.Popen(  # noqa: S603 - our own worker
                 build_python_command("-m", "cortex.bench.worker", msgspec.json.encode(task).decode()),
                 stdin=reading,
@@ -39,39 +39,39 @@ def measure(task: Task) -> Answer:
                 stderr=errors,
                 env=environment(task.path),
                 cwd=task.path,
-                # Ctrl-C reaches this process, which ends the worker and whatever that has started.
+                # Ctrl-C reaches only this process, which then kills the worker and its children.
                 start_new_session=True,
             )
         try:
-            answered, _ = process.communicate(timeout=task.seconds)
+            output, _ = process.communicate(timeout=task.seconds)
         except subprocess.TimeoutExpired:
-            return Answer(failed=f"it took longer than {task.seconds} s")
+            return Answer(failed=f"timed out after {task.seconds} s")
         finally:
-            _end(process)
+            _kill_worker(process)
     finally:
         os.close(reading)
         os.close(holding)
-    return _answer(answered, complaints)
+    return _parse_answer(output, stderr_path)
 
 
 def environment(folder: Path) -> dict[str, str]:
-    """The environment of a probe: a home in the throwaway folder, no telemetry, no downloads.
+    """Return a probe's environment: a home in the temporary folder, no telemetry and no downloads.
 
-    Of the user's settings only these remain: the path of etcd, the embedder, and the folder of its models.
+    Only the user's settings for the etcd path, the embedder and the model folder are passed on.
     """
-    kept = {name: value for name, value in os.environ.items() if not name.startswith(_DROPPED) or name == _ETCD}
-    if kept.pop("PYTHONDONTWRITEBYTECODE", ""):
-        # Compiling all of it at each start is not what a start costs where Cortex is installed.
-        kept["PYTHONPYCACHEPREFIX"] = str(folder / "bytecode")
+    inherited = {name: value for name, value in os.environ.items() if not name.startswith(_DROPPED) or name == _ETCD}
+    if inherited.pop("PYTHONDONTWRITEBYTECODE", ""):
+        # Cache bytecode anyway, because an installed Cortex does not recompile its modules on every start.
+        inherited["PYTHONPYCACHEPREFIX"] = str(folder / "bytecode")
     return (
-        kept
+        inherited
         | embedder()
         | {
             **NO_RESIDENT,
             "HOME": str(folder),
             "USERPROFILE": str(folder),
             "TMPDIR": str(folder),
-            # With another HOME Python would not find what is installed for one user.
+            # With a different HOME, Python would not find packages installed with `pip --user`.
             "PYTHONUSERBASE": site.getuserbase(),
             "ANONYMIZED_TELEMETRY": "False",
             "DO_NOT_TRACK": "1",
@@ -81,16 +81,16 @@ def environment(folder: Path) -> dict[str, str]:
 
 
 def embedder() -> dict[str, str]:
-    """What the environment says of the embedder, with the folder of its models said in any case."""
-    said = {name: value for name, value in os.environ.items() if name.startswith(_KEPT)}
-    usual = {name: os.environ[name] for name in _HOMES if name in os.environ}
-    # A home that is not there holds no settings file either.
+    """Return the embedder's environment variables, always including the model folder."""
+    variables = {name: value for name, value in os.environ.items() if name.startswith(_EMBEDDER_PREFIX)}
+    homes = {name: os.environ[name] for name in _HOMES if name in os.environ}
+    # Use a home that does not exist, so that no settings file is read.
     nowhere = {"home": Path(os.devnull) / "cortex"}
-    folder = settings.load(flags=nowhere, environ=usual | said, cwd=Path(os.devnull)).embedder_folder
-    return said | {f"{_KEPT}FOLDER": str(folder)}
+    folder = settings.load(flags=nowhere, environ=homes | variables, cwd=Path(os.devnull)).embedder_folder
+    return variables | {f"{_EMBEDDER_PREFIX}FOLDER": str(folder)}
 
 
-def _end(process: subprocess.Popen[bytes]) -> None:
+def _kill_worker(process: subprocess.Popen[bytes]) -> None:
     with contextlib.suppress(ProcessLookupError, PermissionError):
         if os.name == "posix":
             os.killpg(process.pid, signal.SIGKILL)
@@ -101,10 +101,10 @@ def _end(process: subprocess.Popen[bytes]) -> None:
     process.stdout.close()
 
 
-def _answer(answered: bytes, complaints: Path) -> Answer:
+def _parse_answer(output: bytes, stderr_path: Path) -> Answer:
     try:
-        return msgspec.json.decode(answered, type=Answer)
+        return msgspec.json.decode(output, type=Answer)
     except (msgspec.DecodeError, UnicodeDecodeError):
-        said = complaints.read_text(errors="replace").split("\n")
-        last = next((line.strip() for line in reversed(said) if line.strip()), "it ended without an answer")
+        lines = stderr_path.read_text(errors="replace").split("\n")
+        last = next((line.strip() for line in reversed(lines) if line.strip()), "the probe exited without a result")
         return Answer(failed=last[:_REASON_CHARS])

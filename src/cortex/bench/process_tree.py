@@ -1,4 +1,4 @@
-"""The processor time of every process that a probe has started, including detached ones. Linux only."""
+"""The CPU time of every process that a probe has started, including detached ones (Linux only)."""
 
 import ctypes
 import os
@@ -20,16 +20,16 @@ def adopt_orphans() -> None:
     """Become the parent of descendants that detach, so that they are still counted. This lasts until exit."""
     arguments = map(ctypes.c_ulong, (1, 0, 0, 0))
     if sys.platform != "linux" or ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, *arguments):
-        raise Unavailable("the processor time of background processes can be measured only on Linux")
+        raise Unavailable("the CPU time of background processes can be measured only on Linux")
 
 
 def read_background_cpu_ms() -> float:
-    """The processor time of all descendants that this process has not waited for, with that of their children."""
+    """Return the CPU time of all descendants that are not yet reaped, including their reaped children."""
     children: defaultdict[int, list[int]] = defaultdict(list)
     waited_ticks = {}
     for folder in Path("/proc").glob("[0-9]*"):
-        with suppress(OSError, IndexError):  # the process has just ended
-            fields = (folder / "stat").read_bytes().rpartition(b")")[2].split()  # from the third field of proc(5)
+        with suppress(OSError, IndexError):  # The process has just exited.
+            fields = (folder / "stat").read_bytes().rpartition(b")")[2].split()  # Starts at field 3 of proc(5).
             waited_ticks[int(folder.name)] = int(fields[13]) + int(fields[14])
             children[int(fields[1])].append(int(folder.name))
     total_ms, pending = 0.0, children[os.getpid()]
@@ -41,7 +41,7 @@ def read_background_cpu_ms() -> float:
 
 
 def wait_until_idle(idle_seconds: float) -> float:
-    """Wait until the background processes have rested for `idle_seconds`. Returns `read_background_cpu_ms()`."""
+    """Wait until the background processes have been idle for `idle_seconds`, and return their CPU time."""
     deadline, before_ms = time.monotonic() + _BUSY_SECONDS_MAX, read_background_cpu_ms()
     if not before_ms:
         return 0.0
@@ -55,8 +55,8 @@ def wait_until_idle(idle_seconds: float) -> float:
 
 
 def _read_cpu_ms(pid: int) -> float:
-    """Read the clock that clock_getcpuclockid(3) names. /proc counts in steps of 10 ms, longer than a request."""
+    """Read the process's CPU clock (clock_getcpuclockid(3)). The 10 ms steps of /proc are too coarse."""
     try:
         return time.clock_gettime(~pid << 3 | 2) * 1e3
-    except OSError:  # the process has just ended
+    except OSError:  # The process has just exited.
         return 0.0

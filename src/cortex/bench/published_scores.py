@@ -1,4 +1,4 @@
-"""The scores that docs/benchmarks.md publishes: a change that lowers one of them fails a test."""
+"""The scores published in docs/benchmarks.md. A test fails if a change lowers any of them."""
 
 import importlib.resources
 from collections.abc import Iterator
@@ -9,21 +9,21 @@ from cortex.bench.retrieval.scores import MEASURES, NAMES
 from cortex.bench.retrieval.suite import MODES, Measured
 
 FILE = "scores.json"
-# What another CPU or another version of SQLite or onnxruntime may change.
+# The variation that a different CPU or version of SQLite or onnxruntime can cause.
 TOLERANCE = 0.01
 
-# By the name of the set, by mode, by measure. Docstrings are named with the version of Python that they are of.
+# Scores by dataset, mode and measure. The name of the docstrings dataset includes the Python version.
 Published = dict[str, dict[str, dict[str, float]]]
 
 
 def read() -> Published:
-    """The scores as published."""
+    """Load the published scores."""
     data = importlib.resources.files("cortex.bench").joinpath("data", FILE).read_bytes()
     return msgspec.json.decode(data, type=Published)
 
 
 def mean_scores(measured: Measured) -> dict[str, dict[str, float]]:
-    """The means of a measured set, by mode and measure; without the modes that were not measured."""
+    """Return a dataset's mean scores by mode and measure, omitting modes that were not measured."""
     scores = {mode: getattr(measured, mode) for mode in MODES}
     return {
         mode: {name: getattr(one, field).mean for name, field in zip(NAMES, MEASURES, strict=True)}
@@ -33,10 +33,10 @@ def mean_scores(measured: Measured) -> dict[str, dict[str, float]]:
 
 
 def fallen(published: Published, measured: Measured) -> Iterator[str]:
-    """Each published score that this set no longer has, as a sentence. None of a set that is not published."""
+    """Yield a message for each score that has dropped below its published value."""
     now = mean_scores(measured)
     for mode, scores in published.get(measured.data, {}).items():
         for name, value in scores.items():
-            held = now.get(mode, {}).get(name, 0.0)
-            if held < value - TOLERANCE:
-                yield f"{measured.data}: {name} of {mode} was {value} and is {held}"
+            current = now.get(mode, {}).get(name, 0.0)
+            if current < value - TOLERANCE:
+                yield f"{measured.data}: {name} of {mode} dropped from {value} to {current}"

@@ -1,4 +1,4 @@
-"""What the suites share: the options, the throwaway folder, and probes run one after the other and told of."""
+"""Shared parts of the suites: the options, the temporary folder, and running probes in order with progress."""
 
 import shutil
 import tempfile
@@ -20,12 +20,12 @@ from cortex.errors import Unavailable
 
 BENCH_SPARE_BYTES = 256 << 20
 
-# How many times our figure that of a peer is to be.
+# Targets for the ratio of a peer's result to Cortex's.
 _EXPECTED_TIMES = MappingProxyType({("chromadb", "vectors of 10,000 facts: p50"): figures.at_least(4)})
 
 
 class Options(Struct, frozen=True, kw_only=True):
-    """What to measure. Sizes left empty are those of the suite."""
+    """The benchmark options. Empty size lists use the suite's defaults."""
 
     suite: str = "memory"
     against: tuple[str, ...] = ()
@@ -41,7 +41,7 @@ class Options(Struct, frozen=True, kw_only=True):
 
 
 class Step(Struct, frozen=True, kw_only=True):
-    """One probe, under the name that its absence is told with."""
+    """One probe to run. `name` labels it in the results if it fails."""
 
     name: str
     probe: str
@@ -52,7 +52,7 @@ class Step(Struct, frozen=True, kw_only=True):
 
 
 class Counted:
-    """Progress, counted in steps."""
+    """A progress reporter that counts steps."""
 
     def __init__(self, progress: Progress, total: int) -> None:
         self._progress = progress
@@ -60,27 +60,27 @@ class Counted:
         self._done = 0
 
     def step(self) -> None:
-        """One more is done."""
+        """Report that one more step is complete."""
         self._done += 1
         self._progress(self._done, self._total, "measurements")
 
 
 @contextmanager
 def throwaway(needed: int) -> Iterator[Path]:
-    """A folder that is gone at the end, also after Ctrl-C. Raises Unavailable where `needed` bytes are not free."""
+    """Yield a folder that is deleted afterwards, even on Ctrl-C. Raises Unavailable without `needed` free bytes."""
     needed += BENCH_SPARE_BYTES
     place = tempfile.gettempdir()
     free = shutil.disk_usage(place).free
     if free < needed:
         raise Unavailable(
-            f"{free >> 20} MiB are free in {place}, {needed >> 20} MiB may be needed",
-            "set TMPDIR to a folder with more, or measure fewer facts",
+            f"not enough disk space in {place}: {free >> 20} MiB free, up to {needed >> 20} MiB needed",
+            "set TMPDIR to a folder with more space, or measure fewer facts",
         )
     folder = Path(tempfile.mkdtemp(prefix="cortex-benchmark-"))
     try:
         yield folder
     finally:
-        # What was killed may end a moment later, and leave a file until then.
+        # A killed process may take a moment to exit and can leave files until then.
         ends = time.monotonic() + limits.BENCH_STOP_SECONDS
         shutil.rmtree(folder, ignore_errors=True)
         while folder.exists() and time.monotonic() < ends:
@@ -89,8 +89,8 @@ def throwaway(needed: int) -> Iterator[Path]:
 
 
 def measured(steps: list[Step], folder: Path, told: Counted, *, quick: bool) -> list[Figure]:
-    """The figures of all steps; one that fails says why instead."""
-    found: list[Figure] = []
+    """Run the steps and return their figures. A failed step yields a placeholder with the reason."""
+    results: list[Figure] = []
     for step in steps:
         answer = measure(
             Task(
@@ -103,13 +103,13 @@ def measured(steps: list[Step], folder: Path, told: Counted, *, quick: bool) -> 
                 seconds=step.seconds,
             )
         )
-        found += [figures.not_measured(step.name, "", answer.failed)] if answer.failed else answer.figures
+        results += [figures.not_measured(step.name, "", answer.failed)] if answer.failed else answer.figures
         told.step()
-    return found
+    return results
 
 
 def run_in_own_folder(steps: list[Step], folder: Path, told: Counted, *, quick: bool) -> list[Figure]:
-    """Measured in a folder that is gone before the next peer needs the space."""
+    """Run the steps in a folder that is then deleted, to free the space for the next peer."""
     folder.mkdir()
     try:
         return measured(steps, folder, told, quick=quick)
@@ -118,18 +118,18 @@ def run_in_own_folder(steps: list[Step], folder: Path, told: Counted, *, quick: 
 
 
 def peer(name: str, version: str | None, found: list[Figure], own: list[Figure]) -> PeerProduct:
-    """What a peer came to, beside our own figures of the same names."""
+    """Return a peer's results, with ratios to Cortex's figures of the same names."""
     if version is None:
         return PeerProduct(name=name, version=None, figures=[], ratios=[], note="not installed")
     known = {figure.name: figure for figure in own}
-    ratios = [_ratio(name, figure, known[figure.name]) for figure in found if figure.name in known]
+    ratios = [_compute_ratio(name, figure, known[figure.name]) for figure in found if figure.name in known]
     return PeerProduct(
         name=name, version=version, figures=found, ratios=[ratio for ratio in ratios if ratio is not None]
     )
 
 
-def _ratio(name: str, theirs: Figure, ours: Figure) -> Figure | None:
-    """How many times our figure theirs is; the spread is that of both."""
+def _compute_ratio(name: str, theirs: Figure, ours: Figure) -> Figure | None:
+    """Return the peer's figure divided by Cortex's, with a range that combines both ranges."""
     if not theirs.value or not theirs.low or not theirs.high or not ours.value or not ours.low or not ours.high:
         return None
     value, *spread = (

@@ -1,4 +1,4 @@
-"""The suites: what each runs, in which order, and what it all comes to."""
+"""The benchmark suites: their options, their steps, and the runner that collects the results."""
 
 import time
 from collections.abc import Callable
@@ -29,27 +29,27 @@ BENCH_SIMULATION_SECONDS = 3_600
 BENCH_ATTACKS_SECONDS = 3_600
 BENCH_LINKING_SECONDS = 3_600
 BENCH_COMMANDS_SECONDS = 3_600
-# What the disk must have free for each fact, in Cortex's file and in each peer's.
+# The disk space needed per item, in Cortex's database and in each peer's.
 BENCH_VECTOR_BYTES = 4 << 10
 BENCH_VOTE_BYTES = 2 << 10
 BENCH_PEER_FACT_BYTES = 16 << 10
 # Two clusters of three, and each etcd reserves 128 MB for its log.
 BENCH_CLUSTER_BYTES = 1 << 30
 BENCH_CODE_SECONDS = 3_600
-# A generated file in several checkouts and in the index.
+# The disk space for one generated file, across several checkouts and the index.
 BENCH_CODE_FILE_BYTES = 64 << 10
 
 _FACTS, _FACTS_QUICK = (10_000, 100_000), (200,)
 _FILES, _FILES_QUICK = (1_500, 15_000), (60,)
-# By suite, where they are not the usual ones: which sizes are searched, and which are verified.
+# Some suites override the default numbers of facts to search and of entries to verify.
 _FACTS_OF = MappingProxyType({"commands": (5_000,), "edge": (10_000,)})
 _ENTRIES, _ENTRIES_QUICK = (10_000, 100_000), (200,)
 _ENTRIES_OF = MappingProxyType({"ledger": (10_000, 1_000_000), "edge": (1_000_000,)})
-# What appending is measured at, beside the sizes that are verified: does it stay as fast?
+# Appending is measured at these log sizes, as well as the verified sizes, to check that it does not slow down.
 _APPENDED, _APPENDED_QUICK = (1, 1_000, 100_000), (1,)
 _PEERS = MappingProxyType({"memory": peers.PEERS, "vectors": peers.VECTOR_PEERS})
-# Which options belong to which suite; `suite` and `quick` to all.
-_BELONGS = MappingProxyType(
+# The options that each suite accepts. All suites accept `suite` and `quick`.
+_SUITE_OPTIONS = MappingProxyType(
     {
         "memory": {"against", "facts", "entries"},
         "commands": {"facts"},
@@ -64,120 +64,130 @@ _BELONGS = MappingProxyType(
     }
 )
 
-SUITES = tuple(_BELONGS)
+SUITES = tuple(_SUITE_OPTIONS)
 
 
 def run(options: Options, progress: Progress = silent) -> Benchmark | Retrieval | RetrievalSets | MonthResult:
-    """Measure on a throwaway folder, which is gone at the end, also after Ctrl-C. Blocks for minutes unless `quick`.
+    """Run a suite in a temporary folder. This blocks for minutes unless `quick` is set.
 
-    Raises Invalid for options that name nothing known or do not belong to the suite, Unavailable where the disk has too
-    little space or a plot is wanted without what draws it, Conflict where the plot's file exists.
+    Raises Invalid for unknown values or options that the suite does not accept, Unavailable if disk space or matplotlib
+    is missing, and Conflict if the plot file exists.
     """
-    _check(options)
+    _check_options(options)
     _check_plot(options)
     _check_repository(options)
     if options.suite == "month":
         return month.run(options, progress)
-    return suite.run(options, progress) if options.suite == "retrieval" else _figures(_sized(options), progress)
-
-
-def _figures(chosen: Options, progress: Progress) -> Benchmark:
-    started_at, started = times.now(), time.monotonic()
-    versions = {name: peers.version(name) for name in chosen.against}
-    own = _OWN[chosen.suite](chosen)
-    others = {name: _THEIRS[chosen.suite](chosen, name) for name, installed in versions.items() if installed}
-    told = Counted(progress, len(own) + sum(map(len, others.values())))
-    with steps.throwaway(_bytes(chosen)) as folder:
-        described = machine.describe(folder, quick=chosen.quick)
-        found = steps.measured(own, folder, told, quick=chosen.quick)
-        theirs = {
-            name: steps.run_in_own_folder(each, folder / name, told, quick=chosen.quick)
-            for name, each in others.items()
-        }
-        found += _plotted(chosen, folder)
-        attacked = _attacked(folder)
-    return Benchmark(
-        suite=chosen.suite,
-        started_at=started_at,
-        seconds=round(time.monotonic() - started, 1),
-        machine=described,
-        figures=found,
-        peers=[steps.peer(name, installed, theirs.get(name, []), found) for name, installed in versions.items()],
-        attacks=attacked,
+    return (
+        suite.run(options, progress)
+        if options.suite == "retrieval"
+        else _run_suite(_apply_default_sizes(options), progress)
     )
 
 
-def _check(options: Options) -> None:
+def _run_suite(options: Options, progress: Progress) -> Benchmark:
+    started_at, started = times.now(), time.monotonic()
+    versions = {name: peers.version(name) for name in options.against}
+    cortex_steps = _STEP_LISTERS[options.suite](options)
+    peer_steps = {
+        name: _PEER_STEP_LISTERS[options.suite](options, name) for name, installed in versions.items() if installed
+    }
+    counter = Counted(progress, len(cortex_steps) + sum(map(len, peer_steps.values())))
+    with steps.throwaway(_estimate_disk_bytes(options)) as folder:
+        described = machine.describe(folder, quick=options.quick)
+        results = steps.measured(cortex_steps, folder, counter, quick=options.quick)
+        peer_results = {
+            name: steps.run_in_own_folder(each, folder / name, counter, quick=options.quick)
+            for name, each in peer_steps.items()
+        }
+        results += _save_plot(options, folder)
+        attack_rows = _read_attack_rows(folder)
+    return Benchmark(
+        suite=options.suite,
+        started_at=started_at,
+        seconds=round(time.monotonic() - started, 1),
+        machine=described,
+        figures=results,
+        peers=[
+            steps.peer(name, installed, peer_results.get(name, []), results) for name, installed in versions.items()
+        ],
+        attacks=attack_rows,
+    )
+
+
+def _check_options(options: Options) -> None:
     if options.suite not in SUITES:
-        raise Invalid(f"there is no suite {options.suite!r}", f"there is {', '.join(SUITES)}")
+        raise Invalid(f"unknown suite {options.suite!r}", f"choose one of {', '.join(SUITES)}")
     for name in ("against", "facts", "entries", "files", "repository", "data", "results", "agent", "plot"):
-        if getattr(options, name) and name not in _BELONGS[options.suite]:
-            owners = [suite for suite, owned in _BELONGS.items() if name in owned]
-            raise Invalid(f"the suite {options.suite} takes no --{name}", f"--suite {' or '.join(owners)} does")
+        if getattr(options, name) and name not in _SUITE_OPTIONS[options.suite]:
+            owners = [suite for suite, owned in _SUITE_OPTIONS.items() if name in owned]
+            raise Invalid(
+                f"the {options.suite} suite does not accept --{name}", f"use it with --suite {' or '.join(owners)}"
+            )
     for name in options.against:
         if name not in _PEERS[options.suite]:
-            raise Invalid(f"{name!r} cannot be measured", f"there is {', '.join(_PEERS[options.suite])}")
+            raise Invalid(f"cannot compare with {name!r}", f"choose from {', '.join(_PEERS[options.suite])}")
     for name, sizes in (("facts", options.facts), ("entries", options.entries), ("files", options.files)):
         if len(sizes) > BENCH_SIZES_MAX or not all(0 < size <= limits.BENCH_FACTS_MAX for size in sizes):
             raise Invalid(
-                f"{name} of {', '.join(map(str, sizes))}",
-                f"at most {BENCH_SIZES_MAX} sizes, each from 1 to {limits.BENCH_FACTS_MAX}",
+                f"invalid --{name}: {', '.join(map(str, sizes))}",
+                f"pass at most {BENCH_SIZES_MAX} sizes, each from 1 to {limits.BENCH_FACTS_MAX}",
             )
 
 
 def _check_plot(options: Options) -> None:
-    """Minutes of simulation are not to end with a picture that cannot be drawn."""
+    """Check that the plot can be drawn before spending minutes on the simulation."""
     if not options.plot:
         return
     target = Path(options.plot)
     plots.form(target)
     files.refuse_existing(target)
     if not target.parent.is_dir():
-        raise Invalid(f"there is no folder {target.parent}", "give a path in a folder that exists")
+        raise Invalid(f"the folder {target.parent} does not exist", "create it, or pass another --plot path")
 
 
 def _check_repository(options: Options) -> None:
     if options.repository and options.files:
-        raise Invalid("both --files and --repository are given", "--files is for generated projects; choose one")
+        raise Invalid("cannot use both --files and --repository", "--files is for generated projects; choose one")
     if options.repository and not any(Path(options.repository, name).exists() for name in (".git", "HEAD")):
-        raise Invalid(f"{options.repository} is not a git repository", "give the top folder of one on this machine")
+        raise Invalid(f"{options.repository} is not a git repository", "pass the root folder of a local repository")
 
 
-def _sized(options: Options) -> Options:
+def _apply_default_sizes(options: Options) -> Options:
     facts = options.facts or (_FACTS_QUICK if options.quick else _FACTS_OF.get(options.suite, _FACTS))
     entries = options.entries or (_ENTRIES_QUICK if options.quick else _ENTRIES_OF.get(options.suite, _ENTRIES))
     projects = options.files or (_FILES_QUICK if options.quick else _FILES)
-    taken = _BELONGS[options.suite]
+    accepted = _SUITE_OPTIONS[options.suite]
     return structs.replace(
         options,
         against=tuple(dict.fromkeys(options.against)),
-        facts=tuple(sorted(set(facts))) if "facts" in taken else (),
-        entries=tuple(sorted(set(entries))) if "entries" in taken else (),
-        files=tuple(sorted(set(projects))) if "files" in taken else (),
+        facts=tuple(sorted(set(facts))) if "facts" in accepted else (),
+        entries=tuple(sorted(set(entries))) if "entries" in accepted else (),
+        files=tuple(sorted(set(projects))) if "files" in accepted else (),
     )
 
 
-def _bytes(options: Options) -> int:
-    """What the disk must have free: the files of all sizes, and one peer after the other."""
+def _estimate_disk_bytes(options: Options) -> int:
+    """Estimate the disk space for the databases of all sizes, plus one peer at a time."""
     if options.suite == "cluster":
         return BENCH_CLUSTER_BYTES
     if options.suite == "code":
         return BENCH_CODE_FILE_BYTES * sum(options.files)
-    if options.suite == "commands":  # three copies of the memory; the repository fits into the spare space
+    if options.suite == "commands":  # Three copies of the database. The repository fits in the spare space.
         return 3 * (limits.BENCH_FACT_BYTES + BENCH_VECTOR_BYTES) * sum(options.facts)
     if options.suite == "ledger":
-        return BENCH_VOTE_BYTES * sum(_filled(options))
+        return BENCH_VOTE_BYTES * sum(_list_votes_log_sizes(options))
     own = limits.BENCH_FACT_BYTES * sum({*options.facts, *options.entries})
-    if options.suite == "memory":  # the review has files of its own
+    if options.suite == "memory":  # The review benchmark has its own databases.
         own += limits.BENCH_FACT_BYTES * sum(options.facts)
     if options.suite == "vectors":
         own += BENCH_VECTOR_BYTES * sum(options.facts)
     return own + BENCH_PEER_FACT_BYTES * bool(options.against) * sum(options.facts)
 
 
-def _memory(options: Options) -> list[Step]:
+def _list_memory_steps(options: Options) -> list[Step]:
     served = options.facts[0]
-    found = [
+    plan = [
         Step(name="storing", probe="stores"),
         Step(name="storing on a slow disk", probe="slow disk"),
         Step(name="storing from several processes", probe="processes"),
@@ -185,29 +195,29 @@ def _memory(options: Options) -> list[Step]:
         Step(name="cortex --version", probe="version"),
     ]
     for size in sorted({*options.facts, *options.entries}):
-        found.append(Step(name=f"loading {size:,} facts", probe="fill", size=size))
+        plan.append(Step(name=f"loading {size:,} facts", probe="fill", size=size))
         if size in options.facts:
-            found.append(Step(name=f"searching {size:,} facts", probe="searches", size=size))
-            found.append(Step(name=f"hook on {size:,} facts", probe="hook", size=size))
-            found.append(Step(name=f"prompt hook on {size:,} facts", probe="prompt hook", size=size))
+            plan.append(Step(name=f"searching {size:,} facts", probe="searches", size=size))
+            plan.append(Step(name=f"hook on {size:,} facts", probe="hook", size=size))
+            plan.append(Step(name=f"prompt hook on {size:,} facts", probe="prompt hook", size=size))
         if size == served:
-            found.append(Step(name="MCP server", probe="mcp", size=size))
+            plan.append(Step(name="MCP server", probe="mcp", size=size))
         if size in options.entries:
-            found.append(Step(name=f"integrity of {size:,} entries", probe="integrity", size=size))
-        if size in options.facts:  # last, because it adds facts to the file
-            found.append(Step(name=f"storing into {size:,} facts", probe="store command", size=size))
+            plan.append(Step(name=f"integrity of {size:,} entries", probe="integrity", size=size))
+        if size in options.facts:  # This step comes last, because it adds facts to the database.
+            plan.append(Step(name=f"storing into {size:,} facts", probe="store command", size=size))
     for size in options.facts:
-        found.append(
+        plan.append(
             Step(name=f"{size:,} facts to review", probe="fill review", size=size, seconds=BENCH_LINKING_SECONDS)
         )
-        found.append(Step(name=f"reviewing {size:,} facts", probe="review", size=size))
+        plan.append(Step(name=f"reviewing {size:,} facts", probe="review", size=size))
     if len(options.facts) > 1:
-        found.append(Step(name="growth of the review", probe="review growth"))
-        found.append(Step(name="growth of a batch", probe="store growth"))
-    return found
+        plan.append(Step(name="growth of the review", probe="review growth"))
+        plan.append(Step(name="growth of a batch", probe="store growth"))
+    return plan
 
 
-def _memory_peer(options: Options, peer: str) -> list[Step]:
+def _list_memory_peer_steps(options: Options, peer: str) -> list[Step]:
     searched = (Step(name=f"searching {n:,} facts", probe="peer searches", size=n, peer=peer) for n in options.facts)
     return list(chain([Step(name="storing", probe="peer stores", peer=peer)], searched))
 
@@ -219,51 +229,54 @@ def _list_command_steps(options: Options) -> list[Step]:
     ]
 
 
-def _vectors(options: Options) -> list[Step]:
-    found = [
+def _list_vector_steps(options: Options) -> list[Step]:
+    plan = [
         Step(name="embedding", probe="embedder"),
         Step(name="making vectors", probe="make vectors", size=options.facts[-1]),
     ]
     for size in options.facts:
-        found += [
+        plan += [
             Step(name=f"storing vectors of {size:,} facts", probe="fill vectors", size=size),
             Step(name=f"vectors of {size:,} facts", probe="vectors", size=size),
             Step(name=f"hybrid search of {size:,} facts", probe="meaning", size=size),
             Step(name=f"first answer from {size:,} facts", probe="first answer", size=size),
             Step(name=f"MCP server on {size:,} facts", probe="mcp memory", size=size),
         ]
-    return [*found, Step(name="graph", probe="graph", size=options.facts[0])]
+    return [*plan, Step(name="graph", probe="graph", size=options.facts[0])]
 
 
-def _vectors_peer(options: Options, peer: str) -> list[Step]:
+def _list_vector_peer_steps(options: Options, peer: str) -> list[Step]:
     return [Step(name=f"vectors of {n:,} facts", probe="peer vectors", size=n, peer=peer) for n in options.facts]
 
 
-def _trust(options: Options) -> list[Step]:
+def _list_trust_steps(options: Options) -> list[Step]:
     seconds = BENCH_SIMULATION_SECONDS
-    found = [
+    plan = [
         Step(name=scenario.name, probe="trust", mode=key, seconds=seconds)
         for key, scenario in scenarios.scenarios(quick=options.quick).items()
     ]
     if options.plot:
-        found.append(Step(name="plot", probe="plot trust", mode=plots.form(Path(options.plot))))
-    return found
+        plan.append(Step(name="plot", probe="plot trust", mode=plots.form(Path(options.plot))))
+    return plan
 
 
-def _ledger(options: Options) -> list[Step]:
+def _list_ledger_steps(options: Options) -> list[Step]:
     return [
         Step(name="voting", probe="voting"),
-        *(Step(name=f"a log of {size:,} votes", probe="fill votes", size=size) for size in _filled(options)),
+        *(
+            Step(name=f"a log of {size:,} votes", probe="fill votes", size=size)
+            for size in _list_votes_log_sizes(options)
+        ),
         *(Step(name=f"integrity of {size:,} votes", probe="vote integrity", size=size) for size in options.entries),
         Step(name="appending", probe="append votes"),
         Step(name="attacks", probe="attacks", seconds=BENCH_ATTACKS_SECONDS),
     ]
 
 
-def _edge(options: Options) -> list[Step]:
-    found = []
+def _list_edge_steps(options: Options) -> list[Step]:
+    plan = []
     for size in options.facts:
-        words = {
+        probes = {
             "a file for nodes": "edge file",
             "start of a node": "edge boot",
             "searching by words": "edge searches",
@@ -275,14 +288,14 @@ def _edge(options: Options) -> list[Step]:
             "start of a node with the embedder": "edge boot, embedding",
             "a node with the embedder": "edge meaning",
         }
-        found += [Step(name=f"{name}, {size:,} facts", probe=probe, size=size) for name, probe in words.items()]
-    found.append(Step(name="repeated questions among writes", probe="edge fresh"))
+        plan += [Step(name=f"{name}, {size:,} facts", probe=probe, size=size) for name, probe in probes.items()]
+    plan.append(Step(name="repeated questions among writes", probe="edge fresh"))
     for size in options.entries:
-        found.append(Step(name=f"verifying {size:,} entries beside searches", probe="edge verification", size=size))
-    return found
+        plan.append(Step(name=f"verifying {size:,} entries beside searches", probe="edge verification", size=size))
+    return plan
 
 
-def _cluster(options: Options) -> list[Step]:
+def _list_cluster_steps(options: Options) -> list[Step]:
     return [
         Step(name="votes through three nodes", probe="cluster votes"),
         Step(name="the leader's death", probe="cluster failover"),
@@ -290,31 +303,30 @@ def _cluster(options: Options) -> list[Step]:
     ]
 
 
-def _code(options: Options) -> list[Step]:
+def _list_code_steps(options: Options) -> list[Step]:
     repository = str(Path(options.repository).resolve()) if options.repository else ""
     sizes = (0,) if repository else options.files
-    found = []
+    plan = []
     for size in sizes:
         probes = {"making the project": "code project", "answers": "code answers"}
         if size == sizes[0]:
             probes |= {"memory of all processes": "code footprint", "versions and sessions": "code teamwork"}
         label = Path(repository).name or f"{size:,} files"
-        found += [
+        plan += [
             Step(name=f"{label}, {name}", probe=probe, size=size, mode=repository, seconds=BENCH_CODE_SECONDS)
             for name, probe in probes.items()
         ]
     if len(sizes) > 1:
-        found.append(Step(name="growth with the number of files", probe="code growth"))
-    return [*found, Step(name="precision and recall of calls", probe="code accuracy")]
+        plan.append(Step(name="growth with the number of files", probe="code growth"))
+    return [*plan, Step(name="precision and recall of calls", probe="code accuracy")]
 
 
-def _filled(options: Options) -> list[int]:
-    """The sizes of votes logs that are needed."""
+def _list_votes_log_sizes(options: Options) -> list[int]:
     return sorted({*(_APPENDED_QUICK if options.quick else _APPENDED), *options.entries})
 
 
-def _plotted(options: Options, folder: Path) -> list[Figure]:
-    """Give the picture the name that was asked for, where it was drawn. What was measured outlives a full disk."""
+def _save_plot(options: Options, folder: Path) -> list[Figure]:
+    """Copy the plot, if any, to the requested path. Report a failure as a figure, so that results are not lost."""
     drawn = plots.plot_file(folder)
     if not options.plot or not drawn.exists():
         return []
@@ -325,24 +337,24 @@ def _plotted(options: Options, folder: Path) -> list[Figure]:
     return []
 
 
-def _attacked(folder: Path) -> list[AttackRow]:
-    """The table of attacks, where they were carried out."""
-    left = matrix.table_file(folder)
-    return msgspec.json.decode(left.read_bytes(), type=list[AttackRow]) if left.exists() else []
+def _read_attack_rows(folder: Path) -> list[AttackRow]:
+    """Return the table of attacks, or an empty list if none were run."""
+    path = matrix.table_file(folder)
+    return msgspec.json.decode(path.read_bytes(), type=list[AttackRow]) if path.exists() else []
 
 
-_OWN: MappingProxyType[str, Callable[[Options], list[Step]]] = MappingProxyType(
+_STEP_LISTERS: MappingProxyType[str, Callable[[Options], list[Step]]] = MappingProxyType(
     {
-        "memory": _memory,
+        "memory": _list_memory_steps,
         "commands": _list_command_steps,
-        "vectors": _vectors,
-        "trust": _trust,
-        "ledger": _ledger,
-        "edge": _edge,
-        "cluster": _cluster,
-        "code": _code,
+        "vectors": _list_vector_steps,
+        "trust": _list_trust_steps,
+        "ledger": _list_ledger_steps,
+        "edge": _list_edge_steps,
+        "cluster": _list_cluster_steps,
+        "code": _list_code_steps,
     }
 )
-_THEIRS: MappingProxyType[str, Callable[[Options, str], list[Step]]] = MappingProxyType(
-    {"memory": _memory_peer, "vectors": _vectors_peer}
+_PEER_STEP_LISTERS: MappingProxyType[str, Callable[[Options, str], list[Step]]] = MappingProxyType(
+    {"memory": _list_memory_peer_steps, "vectors": _list_vector_peer_steps}
 )

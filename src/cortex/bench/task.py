@@ -1,4 +1,4 @@
-"""What a worker process is told to measure, and what it answers."""
+"""The request to a benchmark worker process, and its response."""
 
 from pathlib import Path
 
@@ -9,10 +9,10 @@ from cortex.bench.figures import Figure
 
 
 class Task(Struct, frozen=True, kw_only=True):
-    """One probe, and how long it may take.
+    """A probe to run, and its time limit.
 
-    `size` is how many facts or entries, `peer` another product's name, `mode` how to search or what to simulate; empty
-    where unused.
+    `size` is the number of facts or entries, `peer` is another product's name, and `mode` is the search mode or
+    scenario. Unused fields are empty.
     """
 
     probe: str
@@ -25,12 +25,12 @@ class Task(Struct, frozen=True, kw_only=True):
 
     @property
     def path(self) -> Path:
-        """The throwaway folder."""
+        """The benchmark's temporary folder."""
         return Path(self.folder)
 
 
 class Answer(Struct, frozen=True, kw_only=True):
-    """The figures, or in one sentence why there are none."""
+    """A probe's figures, or a one-sentence reason why it failed."""
 
     figures: list[Figure] = []
     failed: str = ""

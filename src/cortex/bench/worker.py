@@ -1,9 +1,9 @@
-"""The process that a probe runs in: so that its memory, its caches and its peer are its own.
+"""The worker process, which isolates a probe's memory use, caches and imported products.
 
     python -m cortex.bench.worker '{"probe": "stores", ...}'
 
-It answers with one line of JSON on standard output, and ends when its standard input does: a benchmark that is killed
-leaves no process behind.
+It writes its result as one line of JSON to standard output. It exits when its standard input closes, so that killing
+a benchmark leaves no process behind.
 """
 
 import importlib
@@ -20,7 +20,8 @@ from cortex.bench.figures import Figure
 from cortex.bench.task import Answer, Task
 from cortex.errors import CortexError
 
-# Where each probe is. Only the module of the one that runs is imported: a process is measured with what it needs.
+# The module and function of each probe. Only the running probe's module is imported, so that other imports do not
+# inflate its measurements.
 _PROBES = MappingProxyType(
     {
         "stores": ("cortex.bench.memory.store", "probe"),
@@ -94,30 +95,30 @@ def main() -> None:
     """Run the probe that the argument names."""
     task = msgspec.json.decode(sys.argv[1], type=Task)
     if task.probe == "write":
-        _find(task.probe)(task)
+        _load_probe(task.probe)(task)
         return
-    threading.Thread(target=_end_with_parent, daemon=True).start()
-    # What a peer prints must not mix with the answer.
-    answering = os.dup(1)
+    threading.Thread(target=_exit_with_parent, daemon=True).start()
+    # Redirect stdout to stderr, so that a peer's output cannot corrupt the result.
+    result_fd = os.dup(1)
     os.dup2(2, 1)
     try:
-        answer = Answer(figures=_find(task.probe)(task))
+        answer = Answer(figures=_load_probe(task.probe)(task))
     except CortexError as error:
         answer = Answer(failed=error.message)
-    with os.fdopen(answering, "wb") as out:
+    with os.fdopen(result_fd, "wb") as out:
         out.write(msgspec.json.encode(answer))
 
 
-def _find(name: str) -> Callable[[Task], list[Figure]]:
+def _load_probe(name: str) -> Callable[[Task], list[Figure]]:
     module, function = _PROBES[name]
-    found: Callable[[Task], list[Figure]] = getattr(importlib.import_module(module), function)
-    return found
+    probe: Callable[[Task], list[Figure]] = getattr(importlib.import_module(module), function)
+    return probe
 
 
-def _end_with_parent() -> None:
-    os.read(0, 1)  # nothing is ever written there: this returns when the parent is gone
+def _exit_with_parent() -> None:
+    os.read(0, 1)  # Nothing is written to stdin, so this returns only when the parent exits.
     if os.name == "posix":
-        os.killpg(0, signal.SIGKILL)  # with what this process started
+        os.killpg(0, signal.SIGKILL)  # Also kill this process's children.
     os._exit(1)
 
 

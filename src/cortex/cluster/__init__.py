@@ -1,1 +1,1 @@
-"""The running parts of a cluster: membership, etcd, the order of votes and the exchange of facts."""
+"""The cluster runtime: membership, etcd, the ordering of votes and the syncing of facts."""

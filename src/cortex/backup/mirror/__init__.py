@@ -1,1 +1,1 @@
-"""A copy of facts and of the code graph in SurrealDB, for people who query graphs there."""
+"""A copy of the facts and the code graph in SurrealDB, for graph queries."""

@@ -1,4 +1,4 @@
-"""The records of files, versions, units and dependencies."""
+"""Mirror records for files, versions, symbols and dependencies."""
 
 from collections.abc import Iterator
 
@@ -15,7 +15,7 @@ _UNIT_FIELDS = (
 
 
 def describe_file(workspace: WorkspaceRecord, file: ExportedSource, model: str | None) -> Iterator[MirrorRecord]:
-    """The `vnode` of a file, and each `vnode_version` and `code_unit`."""
+    """Yield a file's `vnode`, `vnode_version` and `code_unit` records."""
     vnode = RecordKey("vnode", (workspace.name, file.path))
     place = {"workspace": workspace.name, "project": workspace.project, "path": file.path}
     if file.blob is not None:
@@ -36,7 +36,7 @@ def describe_file(workspace: WorkspaceRecord, file: ExportedSource, model: str |
 
 
 def describe_dependency(workspace: WorkspaceRecord, edge: UnitDependency) -> MirrorRecord:
-    """An edge of `depends_on`. Its target owns it, since it is found by asking who uses the target."""
+    """Return a `depends_on` edge. The target owns it, because edges are found by looking up the target's users."""
     fields = {"kind": edge.kind, "certainty": edge.certainty, "lines": edge.lines, "transitive": edge.transitive}
     source, target = _make_unit_key(workspace, edge.source), _make_unit_key(workspace, edge.target)
     return make_edge("depends_on", edge.target.position, source, target, fields)

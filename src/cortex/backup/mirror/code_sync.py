@@ -1,4 +1,4 @@
-"""Brings workspaces up to date, by sweeps over their files and over their dependencies."""
+"""Syncing of workspaces to the mirror, with one paged sweep over their files and one over their dependencies."""
 
 from collections.abc import Iterator
 from typing import Literal, NamedTuple
@@ -22,14 +22,14 @@ _CALLER = JobCaller(actor="mirror", project="")
 
 
 class SweepState(Struct, frozen=True):
-    """`after` is None once a sweep is complete. `stamp` is None if its pages saw different states of the tree."""
+    """A sweep's progress. `after` is None once it is complete. `stamp` is None if the tree changed between pages."""
 
     stamp: str | None
     after: str | None
 
 
 class WorkspacePart(NamedTuple):
-    """What one sweep covers."""
+    """The files or the dependencies of a workspace, which one sweep covers."""
 
     workspace: WorkspaceRecord
     name: Literal["files", "dependencies"]
@@ -40,7 +40,7 @@ class WorkspacePart(NamedTuple):
 
 
 class CodeBacklog(NamedTuple):
-    """The parts to sweep, the scopes of workspaces that are gone, why others were skipped, and hints."""
+    """The pending work: outdated parts, the scopes of removed workspaces, errors for skipped workspaces, and hints."""
 
     outdated: list[WorkspacePart]
     removed: list[str]
@@ -49,14 +49,14 @@ class CodeBacklog(NamedTuple):
 
 
 class CodeSource:
-    """The workspaces beside a memory file, read through the code worker."""
+    """A database's workspaces, read through the code worker."""
 
     def __init__(self, settings: Settings, manifest: MirrorManifest) -> None:
         self._settings, self._manifest = settings, manifest
         self._client = CodeClient(settings)
 
     def find_backlog(self) -> CodeBacklog:
-        """A workspace that cannot be read keeps its records, and does not hold up the others."""
+        """Find the pending work. An unreadable workspace keeps its records and does not block the others."""
         is_wanted = self._settings.code_enabled == self._settings.surreal_code == "on"
         listed = registry.list_workspaces(self._settings.code_folder) if is_wanted else WorkspaceList([])
         outdated, errors, hints = [], list(listed.unreadable), []
@@ -70,14 +70,14 @@ class CodeSource:
                 errors.append(f"Workspace {workspace.name} was skipped: {error}")
                 continue
             if stamps.model is None:
-                hints.append(f"Workspace {workspace.name} has no vectors yet: `cortex code embed` makes them.")
+                hints.append(f"Workspace {workspace.name} has no vectors yet: run `cortex code embed` to create them.")
             stamped = ((files, stamps.files), (dependencies, stamps.dependencies))
             outdated += [part for part, stamp in stamped if not self._is_current(part, stamp)]
-        outdated.sort(key=lambda part: part.name != "files")  # they are quick
+        outdated.sort(key=lambda part: part.name != "files")  # Files come first, because they sync quickly.
         return CodeBacklog(outdated, sorted(removed), errors, hints)
 
     def send_backlog(self, backlog: CodeBacklog, writer: MirrorWriter) -> Iterator[str]:
-        """Yields the scope after each page; the caller may stop there."""
+        """Send the pending work, yielding the scope after each page. The caller may stop at any yield."""
         for scope in backlog.removed:
             self._manifest.write_state(scope, SweepState(None, None))
             while keys := self._manifest.list_keys_between(scope, "", None, BATCH_RECORDS):
@@ -86,7 +86,8 @@ class CodeSource:
             self._manifest.delete_state(scope)
         for part in backlog.outdated:
             yield from self._sweep(part, writer, backlog.errors)
-            # As after resuming a sweep that was interrupted before an edit.
+            # Sweep again if the tree changed between pages, for example because an interrupted sweep resumed after an
+            # edit.
             if self._manifest.read_state(part.scope, SweepState) == SweepState(None, None):
                 yield from self._sweep(part, writer, backlog.errors)
 
@@ -98,7 +99,10 @@ class CodeSource:
         return is_swept and not self._manifest.has_unconfirmed(part.scope)
 
     def _sweep(self, part: WorkspacePart, writer: MirrorWriter, errors: list[str]) -> Iterator[str]:
-        """An edit does not restart a sweep: under constant edits it would never reach the last files."""
+        """Send a part page by page.
+
+        An edit does not restart the sweep, because constant edits would then keep it from reaching the last files.
+        """
         manifest, scope = self._manifest, part.scope
         state = manifest.read_state(scope, SweepState)
         if state is None or state.after is None:

@@ -1,4 +1,4 @@
-"""Syncing the mirror once, rebuilding it, and querying it."""
+"""The commands that sync, rebuild and query the mirror."""
 
 import asyncio
 from collections.abc import Callable, Iterator, Mapping
@@ -20,7 +20,7 @@ from cortex.settings import Settings
 
 
 class MirrorSynced(Struct, frozen=True):
-    """How many records were written and deleted."""
+    """The numbers of records written and deleted."""
 
     written: int
     deleted: int
@@ -28,7 +28,7 @@ class MirrorSynced(Struct, frozen=True):
 
 
 def sync_mirror(settings: Settings, progress: Progress = silent, *, rebuild: bool = False) -> MirrorSynced:
-    """Send all that changed, or with `rebuild` everything."""
+    """Send all changes to the mirror. With `rebuild`, empty it first and send everything."""
     with lock_session(settings) as session:
         if rebuild:
             session.empty()
@@ -39,21 +39,21 @@ def sync_mirror(settings: Settings, progress: Progress = silent, *, rebuild: boo
 
 @contextmanager
 def open_deriver(settings: Settings, progress: Progress = silent) -> Iterator[Callable[[], None]]:
-    """A function that makes pending entities and vectors. `cortex store` leaves them to the next search."""
+    """Yield a function that computes pending entities and vectors, which `cortex store` defers to the next search."""
     with closing(open_app(settings, face="cli", create=False)) as app:
         yield lambda: asyncio.run(app.context.semantic_index.settle_if_possible(progress))
 
 
 def embed_parameters(settings: Settings, texts: Mapping[str, str]) -> dict[str, list[float]]:
-    """The vector of each text."""
+    """Return the embedding of each text, by parameter name."""
     embedder = EmbedderHandle(settings)
     return {name: embedder.vectors([text])[0].tolist() for name, text in texts.items()}
 
 
 def query_mirror(settings: Settings, text: str, parameters: Mapping[str, Any]) -> Any:
-    """The result of the last statement, in the types of JSON."""
+    """Run a query, and return the result of its last statement as JSON-compatible values."""
     if is_embedded(settings) and not (settings.mirror_folder / ENGINE_FOLDER).exists():
-        raise NotFound(f"there is no mirror in {settings.mirror_folder}", "`cortex mirror sync` makes it")
+        raise NotFound(f"there is no mirror in {settings.mirror_folder}", "run `cortex mirror sync` to create it")
     lock = hold_mirror(settings.mirror_folder) if is_embedded(settings) else nullcontext()
     with lock, closing(make_connection(settings)) as connection:
         results = connection.query(text, parameters, repeatable=False)

@@ -1,4 +1,4 @@
-"""The SurrealDB engine inside this process. It does not lock its files, so callers hold the mirror's lock."""
+"""The in-process SurrealDB engine. It does not lock its files, so callers must hold the mirror's lock."""
 
 import shutil
 from collections.abc import Mapping
@@ -14,7 +14,7 @@ ENGINE_FOLDER = "surrealkv"
 
 
 class EmbeddedSurreal:
-    """A `SurrealConnection` to the files beside the memory."""
+    """A `SurrealConnection` to the embedded engine's files, which are stored next to the database."""
 
     def __init__(self, settings: Settings) -> None:
         self.folder = settings.mirror_folder / ENGINE_FOLDER
@@ -27,14 +27,16 @@ class EmbeddedSurreal:
             response = self._engine.query_raw(text, bind_value(parameters))
         except RuntimeError as error:
             raise Invalid(f"SurrealDB refused the query: {error}") from None
-        except (LookupError, ValueError, BufferError) as error:  # such as a duration of zero
-            raise Invalid(f"the SDK cannot decode the answer: {error}", "cast the value with <string>") from None
+        except (LookupError, ValueError, BufferError) as error:  # Raised for a duration of zero, for example.
+            raise Invalid(
+                f"the SurrealDB SDK cannot decode the result: {error}", "cast the value with <string>"
+            ) from None
         return read_results(response["result"])
 
     def delete_files(self) -> None:
-        """Start empty. The engine only appends to its files, so nothing else removes old text from them."""
+        """Delete the engine's files. They are append-only, so this is the only way to remove old text from them."""
         self.close()
-        discarded = self.folder.with_suffix(".old")  # renamed first: a kill must not leave half of a database
+        discarded = self.folder.with_suffix(".old")  # Rename first, so that a crash cannot leave half a database.
         shutil.rmtree(discarded, ignore_errors=True)
         shutil.rmtree(self.folder.rename(discarded))
 
@@ -50,5 +52,5 @@ class EmbeddedSurreal:
             engine.use(self._settings.surreal_namespace, self._settings.surreal_database)
         except RuntimeError as error:
             hint = "if it is damaged, delete that folder and run `cortex mirror sync`"
-            raise Unavailable(f"{self.folder} cannot be opened: {error}", hint) from None
+            raise Unavailable(f"cannot open {self.folder}: {error}", hint) from None
         return engine

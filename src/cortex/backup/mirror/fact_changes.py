@@ -1,7 +1,7 @@
-"""Which facts may differ from their copy in the mirror.
+"""Detection of facts that may differ from their copy in the mirror.
 
-The ledger names most of them. What changes a fact without an entry of its own is written as short texts, its marks,
-which are compared with those that it had when it was last sent.
+Most changes appear in the ledger. State that changes without a ledger entry for the fact, such as its vote tally, is
+summarized in short strings called marks. A fact is sent again if its marks differ from those last sent.
 """
 
 import heapq
@@ -34,7 +34,7 @@ _MARKS_OF_FACT = _MARKS.format(slot_index="") + " WHERE fact = ?"
 
 
 class MemoryPosition(Struct, frozen=True):
-    """How far a memory file has got. `logs` has the size and last hash of each log, by its row id."""
+    """A point in a database's history. `logs` maps each log's row id to its size and last hash."""
 
     commit_token: bytes
     commits: int
@@ -55,12 +55,12 @@ def read_position(tx: Tx) -> MemoryPosition:
 
 
 def read_marks(tx: Tx, fact_id: str) -> list[tuple[str, str]]:
-    """The rows of the manifest's table `mark` for a fact."""
+    """Return a fact's current marks, as rows for the manifest's `mark` table."""
     return list(tx.execute(_MARKS_OF_FACT, (fact_id,)))
 
 
 def is_continuation(tx: Tx, before: MemoryPosition, now: MemoryPosition) -> bool:
-    """False if the file was restored, or its derived data made anew."""
+    """Check that the database has been neither restored nor reindexed since `before`."""
     read_hash = "SELECT hash FROM transactions WHERE log = ? AND idx = ?"
     has_history = all(head == value(tx, read_hash, (log, size - 1)) for log, (size, head) in before.logs.items())
     return has_history and before.epoch == now.epoch and before.commits <= now.commits
@@ -69,7 +69,7 @@ def is_continuation(tx: Tx, before: MemoryPosition, now: MemoryPosition) -> bool
 def list_changed_facts(
     tx: Tx, manifest: MirrorManifest, before: MemoryPosition | None, now: MemoryPosition
 ) -> Iterator[str]:
-    """The ids of the facts to compare, some of them more than once."""
+    """Yield the ids of the facts that may have changed. An id can appear more than once."""
     if before == now:
         return
     if before is None or not is_continuation(tx, before, now) or _has_renames(tx, before):
@@ -92,6 +92,6 @@ def _has_renames(tx: Tx, before: MemoryPosition) -> bool:
 
 
 def _compare_marks(tx: Tx, manifest: MirrorManifest) -> Iterator[str]:
-    """The facts with a mark that is only in the memory or only in the manifest."""
+    """Return the ids of the facts whose marks differ between the database and the manifest."""
     merged = heapq.merge(tx.execute(_ALL_MARKS), manifest.db.execute("SELECT * FROM mark ORDER BY fact, mark"))
     return (fact_id for (fact_id, _), copies in groupby(merged) if len(list(copies)) == 1)

@@ -1,4 +1,4 @@
-"""The records of a fact and of an entity, read from the memory file."""
+"""Mirror records for facts and entities, read from the database."""
 
 from typing import Any
 
@@ -9,14 +9,14 @@ from cortex.memory import lookup
 from cortex.memory.tally_sql import select_tally
 from cortex.retrieval.index.vector_store import PASSAGE
 
-# When a revision (aliased `r`) is superseded by the next fact with the same key.
+# The time at which the next fact with the same key supersedes a revision (aliased `r`).
 SUPERSEDED_AT = (
     "(SELECT later.valid_from FROM revision AS later WHERE later.project_id = r.project_id AND later.key = r.key"
     " AND later.retired_at IS NULL AND later.valid_from >= r.valid_from"
     " AND (later.valid_from, later.rev) > (r.valid_from, r.rev) ORDER BY later.valid_from LIMIT 1)"
 )
 
-# A device has the hub's verdicts, but not its counts.
+# A device stores the hub's verdicts, but not its vote counts.
 _VOTES = f"{select_tally('v.counted_pro', 'NULL')}, {select_tally('v.counted_con', 'NULL')}"
 _FACT = (
     f"SELECT r.id, {SUPERSEDED_AT}, {_VOTES}, {lookup.COLUMNS} {lookup.FROM}"
@@ -39,7 +39,7 @@ _FIELDS = (
 
 
 def read_fact(tx: Tx, fact_id: str) -> list[MirrorRecord]:
-    """A fact's current revision with its edges; nothing if it was retracted or forgotten."""
+    """Return a fact's current revision and its edges, or an empty list if it was retracted or forgotten."""
     row: Any = tx.execute(_FACT, (fact_id,)).fetchone()
     if row is None:
         return []
@@ -58,7 +58,7 @@ def read_fact(tx: Tx, fact_id: str) -> list[MirrorRecord]:
 
 
 def read_entity(tx: Tx, encoded_key: str) -> list[MirrorRecord]:
-    """An entity; nothing if no fact mentions it any more."""
+    """Return an entity's record, or an empty list if no fact mentions the entity any more."""
     key = decode_key(encoded_key)
     return [
         MirrorRecord(key, encoded_key, {"project": project, "name": name, "kind": kind, "facts": facts})

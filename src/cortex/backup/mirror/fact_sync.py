@@ -1,6 +1,6 @@
-"""Brings facts and entities up to date: changes go into the manifest's queue, and leave it page by page.
+"""Syncing of facts and entities to the mirror. Changes are queued in the manifest and sent one page at a time.
 
-No snapshot of the memory is open while SurrealDB is waited for: it would hold up checkpoints and `cortex forget`.
+No read transaction stays open while waiting for SurrealDB, because it would block WAL checkpoints and `cortex forget`.
 """
 
 from cortex.backup.mirror import fact_changes, fact_records
@@ -15,7 +15,7 @@ PAGE_CHARS = 1 << 20
 
 
 def queue_changes(memory: Tx, manifest: MirrorManifest) -> list[str]:
-    """Queue the facts that changed since the last call. Returns notes for the user."""
+    """Queue the facts that changed since the last call, and return notes for the user."""
     before = manifest.read_state(FACTS, MemoryPosition)
     with memory, manifest.db:
         now = fact_changes.read_position(memory)
@@ -25,11 +25,11 @@ def queue_changes(memory: Tx, manifest: MirrorManifest) -> list[str]:
         manifest.enqueue(FACTS, fact_changes.list_changed_facts(memory, manifest, before, now))
         if before is None or fact_changes.is_continuation(memory, before, now):
             return []
-    return ["The memory file was restored or reindexed, so all facts are compared."]
+    return ["The database was restored or reindexed, so all facts are compared."]
 
 
 def send_facts(memory: Tx, writer: MirrorWriter) -> bool:
-    """Send a page of the queued facts, and queue their entities. Returns whether there were any."""
+    """Send one page of queued facts, and queue their entities. Return False if the queue was empty."""
     manifest = writer.manifest
     with memory:
         page = _read_page(memory, manifest.list_queued(FACTS, PAGE_OWNERS))
@@ -46,7 +46,7 @@ def send_facts(memory: Tx, writer: MirrorWriter) -> bool:
 
 
 def send_entities(memory: Tx, writer: MirrorWriter) -> bool:
-    """Send a page of the queued entities. Returns whether there were any."""
+    """Send one page of queued entities. Return False if the queue was empty."""
     page = writer.manifest.list_queued(ENTITIES, PAGE_OWNERS)
     with memory:
         records = [record for key in page for record in fact_records.read_entity(memory, key)]

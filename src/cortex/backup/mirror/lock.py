@@ -1,4 +1,4 @@
-"""One process at a time uses the mirror. A follower sees that another one waits, and lets it go first."""
+"""Locks that limit the mirror to one process at a time. A follower gives way to any waiting process."""
 
 import os
 from collections.abc import Iterator
@@ -13,7 +13,7 @@ WAIT_SECONDS = 120
 
 @contextmanager
 def hold_mirror(folder: Path) -> Iterator[None]:
-    """Hold the mirror's lock. Raises Unavailable if it stays taken."""
+    """Hold the mirror's lock. Raises Unavailable if it is not free within WAIT_SECONDS."""
     with ExitStack() as stack:
         handle = stack.enter_context(_open_lock(folder / "using.lock"))
         with _open_lock(folder / "waiting.lock") as waiting, locked(waiting, folder, seconds=WAIT_SECONDS):
@@ -22,21 +22,21 @@ def hold_mirror(folder: Path) -> Iterator[None]:
 
 
 def is_awaited(folder: Path) -> bool:
-    """Whether another process waits for the mirror."""
+    """Check whether another process is waiting for the mirror's lock."""
     with _open_lock(folder / "waiting.lock") as handle, try_lock(handle) as is_free:
         return not is_free
 
 
 @contextmanager
 def try_following(folder: Path) -> Iterator[bool]:
-    """Become the mirror's one follower, if there is none. Two would keep handing it to each other."""
+    """Try to become the mirror's only follower. Two followers would pass the lock back and forth forever."""
     with _open_lock(folder / "following.lock") as handle, try_lock(handle) as is_ours:
         yield is_ours
 
 
 @contextmanager
 def _open_lock(path: Path) -> Iterator[int]:
-    handle = private_files.open_private(path, os.O_RDWR | os.O_CREAT, "check the memory's folder")
+    handle = private_files.open_private(path, os.O_RDWR | os.O_CREAT, "check the database's folder")
     try:
         yield handle
     finally:

@@ -1,4 +1,4 @@
-"""A SQLite file beside the memory that lists what the mirror holds and what is still to be sent."""
+"""The manifest: a SQLite file next to the database that lists the mirror's records and the pending changes."""
 
 from collections.abc import Iterable, Sequence
 from pathlib import Path
@@ -36,7 +36,7 @@ CREATE TABLE IF NOT EXISTS mark (fact TEXT, mark TEXT, PRIMARY KEY (fact, mark))
 
 
 class MirrorManifest:
-    """A scope is a group of records that are kept up together: facts, entities, or a part of one workspace."""
+    """An open manifest. A scope is a group of records that sync together: facts, entities, or part of a workspace."""
 
     def __init__(self, folder: Path) -> None:
         create_file(folder / MANIFEST_NAME)
@@ -45,7 +45,8 @@ class MirrorManifest:
         except (Corrupt, Invalid) as error:
             raise Corrupt(error.message, "delete it and run `cortex mirror rebuild`") from error
         enable_wal(self.db, _BUSY_MS)
-        # Commits that a power cut undoes show in the batch numbers, and the mirror is then filled again.
+        # NORMAL is safe here: if a power cut loses commits, the batch numbers no longer match and the mirror is
+        # rebuilt.
         self.db.execute(f"PRAGMA synchronous = NORMAL; {_SCHEMA}")
 
     def read_state(self, name: str, kind: type[T]) -> T | None:
@@ -74,18 +75,17 @@ class MirrorManifest:
         return [owner for (owner,) in rows]
 
     def list_keys(self, scope: str, owners: Iterable[str]) -> list[str]:
-        """The keys of these owners' records."""
         sql = "SELECT key FROM record WHERE scope = ? AND owner = ?"
         return [key for owner in owners for (key,) in self.db.execute(sql, (scope, owner))]
 
     def list_keys_between(self, scope: str, after: str, last: str | None, limit: int = -1) -> list[str]:
-        """The keys of the records whose owners sort after `after`, up to and including `last`."""
-        # A blob sorts after every text.
+        """Return the keys of the records whose owners sort after `after`, up to and including `last`."""
+        # In SQLite, a blob sorts after any text, so x'' means no upper bound.
         sql = "SELECT key FROM record WHERE scope = ? AND owner > ? AND owner <= ifnull(?, x'') LIMIT ?"
         return [key for (key,) in self.db.execute(sql, (scope, after, last, limit))]
 
     def list_targets(self, keys: Iterable[str]) -> set[RecordKey]:
-        """The records that these edges lead to."""
+        """Return the keys of the records that these edges point to."""
         sql = "SELECT target FROM record WHERE key = ? AND target NOT NULL"
         return {decode_key(target) for key in keys for (target,) in self.db.execute(sql, (key,))}
 
@@ -102,7 +102,10 @@ class MirrorManifest:
         return int(count)
 
     def announce(self, scope: str, records: Iterable[MirrorRecord], deleted: Sequence[str]) -> None:
-        """Mark what a batch will touch as unconfirmed. SurrealDB deletes a record's edges with it, so those too."""
+        """Mark the records that a batch will change as unconfirmed.
+
+        This includes the edges of deleted records, because SurrealDB deletes those too.
+        """
         for record in records:
             ends = (record.fields[end].encode() if end in record.fields else None for end in ("in", "out"))
             row = (record.key.encode(), scope, record.owner, *ends)
@@ -111,7 +114,7 @@ class MirrorManifest:
             self.db.executemany(f"UPDATE record SET digest = NULL WHERE {column} = ?", [(key,) for key in deleted])
 
     def confirm(self, digests: Iterable[tuple[RecordKey, bytes]], deleted: Sequence[str]) -> None:
-        """Record that a batch has arrived."""
+        """Record that SurrealDB has committed a batch."""
         rows = [(digest, key.encode()) for key, digest in digests]
         self.db.executemany("UPDATE record SET digest = ? WHERE key = ?", rows)
         self.db.executemany("DELETE FROM record WHERE key = ?", [(key,) for key in deleted])

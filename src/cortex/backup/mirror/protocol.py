@@ -1,4 +1,4 @@
-"""What the embedded engine and a server have in common: how values are bound and how answers are read."""
+"""Parameter binding and result parsing, shared by the embedded engine and the server client."""
 
 from array import array
 from collections.abc import Mapping
@@ -10,7 +10,7 @@ from surrealdb import RecordID
 from cortex.backup.mirror.records import RecordKey
 from cortex.errors import Invalid, Unavailable
 
-# SurrealDB refuses values that are nested much deeper, and one such `meta` would stop the mirror for good.
+# SurrealDB rejects values nested much deeper than this, so one such `meta` would block the mirror permanently.
 NESTING_MAX = 20
 _INTEGERS = range(-(2**63), 2**63)
 
@@ -19,14 +19,17 @@ class SurrealConnection(Protocol):
     """An open SurrealDB, with namespace and database selected."""
 
     def query(self, text: str, parameters: Mapping[str, Any], *, repeatable: bool = True) -> list[Any]:
-        """The result of each statement. Unless it is `repeatable`, a query is sent at most once."""
+        """Return the result of each statement. A query that is not `repeatable` is sent at most once."""
 
     def close(self) -> None:
-        """Release its files or sockets."""
+        """Release the connection's files or sockets."""
 
 
 def bind_value(value: Any, depth: int = 0) -> Any:
-    """A value as SurrealDB can hold it. It would accept a NUL and then fail to read it, and wrap a large integer."""
+    """Convert a value to one that SurrealDB can store.
+
+    SurrealDB accepts a NUL character but then cannot read it back, and it wraps integers that exceed 64 bits.
+    """
     match value:
         case str():
             return value.replace("\0", "\ufffd")
@@ -44,9 +47,9 @@ def bind_value(value: Any, depth: int = 0) -> Any:
 
 
 def read_results(statements: list[dict[str, Any]]) -> list[Any]:
-    """The results in the answer to a query. Raises Unavailable for a failure that may pass, else Invalid."""
+    """Return each statement's result. Raises Unavailable for a transient failure and Invalid for any other."""
     if errors := [str(statement["result"]) for statement in statements if statement["status"] != "OK"]:
-        # The other statements of a failed transaction only say that they did not run.
+        # Find the real cause: the other statements of a failed transaction only report that they did not run.
         cause = next((error for error in errors if not error.endswith("failed transaction")), errors[0])
         raise (Unavailable if "can be retried" in cause else Invalid)(f"SurrealDB refused the query: {cause}")
     return [statement["result"] for statement in statements]

@@ -1,4 +1,4 @@
-"""The records that the mirror holds, as plain data."""
+"""The mirror's records as plain data."""
 
 import hashlib
 from typing import Any
@@ -17,7 +17,7 @@ class RecordKey(Struct, frozen=True, array_like=True):
     id: str | tuple[str | int, ...]
 
     def encode(self) -> str:
-        """The key as the manifest stores it."""
+        """Return the key in the form that the manifest stores."""
         return msgspec.json.encode(self).decode()
 
 
@@ -25,7 +25,7 @@ decode_key = msgspec.json.Decoder(RecordKey).decode
 
 
 class MirrorRecord(Struct, frozen=True):
-    """A record, and the fact, entity, file or unit that it is derived from. Bytes among its fields are vectors."""
+    """A record and its owner: the fact, entity, file or symbol that it derives from. `bytes` fields are vectors."""
 
     key: RecordKey
     owner: str
@@ -35,6 +35,6 @@ class MirrorRecord(Struct, frozen=True):
 def make_edge(
     table: str, owner: str, source: RecordKey, target: RecordKey, fields: dict[str, Any], label: str = ""
 ) -> MirrorRecord:
-    """An edge whose id follows from its owner, its ends and `label`."""
+    """Create an edge whose id is a hash of its owner, source, target and `label`."""
     name = hashlib.blake2b(msgspec.json.encode((owner, source, target, label)), digest_size=12).hexdigest()
     return MirrorRecord(RecordKey(table, name), owner, {"in": source, "out": target, **fields})

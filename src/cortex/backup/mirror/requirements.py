@@ -1,4 +1,4 @@
-"""What must hold before the rest of this package is imported."""
+"""A check to run before importing the rest of this package, which needs the SurrealDB SDK."""
 
 from importlib.util import find_spec
 
@@ -7,7 +7,7 @@ from cortex.settings import Settings
 
 
 def require_mirror(settings: Settings) -> None:
-    """Raise unless a mirror is configured and the SDK is installed."""
+    """Raise an error unless a mirror is configured and the SDK is installed."""
     if not settings.surreal_url:
         raise Invalid("no mirror is configured", "set surreal.url (CORTEX_SURREAL_URL) to `embedded` or to a server")
     if find_spec("surrealdb") is None:

@@ -6,13 +6,13 @@ from cortex.backup.mirror.protocol import SurrealConnection
 from cortex.backup.mirror.records import EDGE_TABLES, NODE_TABLES
 from cortex.errors import Conflict
 
-# Raise it when records change their form: every mirror is then filled again.
+# Increase this number when the record format changes. Every mirror is then rebuilt.
 FORMAT = 1
 TABLES = (*NODE_TABLES, *EDGE_TABLES, "cortex_mirror")
 
 _OWN_COMMENT = "COMMENT 'Kept by Cortex'"
 
-# Sending a batch twice is harmless. The check stops one that timed out and arrives after its successor.
+# Sending a batch twice is harmless. The IF rejects a batch that timed out and then arrives after a later one.
 WRITE_BATCH = """
 BEGIN;
 LET $state = (SELECT * FROM ONLY cortex_mirror:state);
@@ -42,7 +42,7 @@ RESET_TABLES = "\n".join(
 
 
 class MirrorHead(NamedTuple):
-    """Who wrote to the mirror last, and which batch. It is intact if it has all tables in today's format."""
+    """The mirror's last writer and batch number. `is_intact` means that all tables exist in the current format."""
 
     writer: str | None
     batch: int
@@ -50,13 +50,13 @@ class MirrorHead(NamedTuple):
 
 
 def read_head(connection: SurrealConnection) -> MirrorHead:
-    """Raises Conflict if a table that Cortex did not make has the name of one of its own."""
+    """Read the mirror's state. Raises Conflict if a table that Cortex did not create has one of the mirror's names."""
     info, states = connection.query("INFO FOR DB; SELECT * FROM cortex_mirror:state", {})
     present = {name: definition for name, definition in info["tables"].items() if name in TABLES}
     if foreign := sorted(name for name, definition in present.items() if _OWN_COMMENT not in definition):
         raise Conflict(
-            f"the database has tables that Cortex did not make: {', '.join(foreign)}",
-            "set surreal.database to another one, or remove them",
+            f"the SurrealDB database has conflicting tables that Cortex did not create: {', '.join(foreign)}",
+            "set surreal.database to another database, or remove these tables",
         )
     state: dict[str, Any] = states[0] if states else {}
     is_intact = len(present) == len(TABLES) and state.get("format") == FORMAT
@@ -64,7 +64,7 @@ def read_head(connection: SurrealConnection) -> MirrorHead:
 
 
 def has_foreign_definitions(connection: SurrealConnection, namespace: str, database: str) -> bool:
-    """Whether the engine holds anything but the mirror: other namespaces, databases, tables, functions or users."""
+    """Check whether the engine holds any namespace, database, table, function or user that is not the mirror's."""
     own = {"namespaces": {namespace}, "databases": {database}, "tables": set(TABLES)}
     return any(
         set(names) - own.get(kind, set())

@@ -1,4 +1,4 @@
-"""An open mirror: the memory file, the workspaces, the manifest and SurrealDB together."""
+"""A mirror session, which bundles the database, the workspaces, the manifest and the SurrealDB connection."""
 
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
@@ -29,7 +29,10 @@ _PAGES_KIB = 2_000
 
 @dataclass
 class MirrorSession:
-    """Its methods need the mirror's lock. Those that sync yield after each page, and may be abandoned there."""
+    """An open mirror. Its methods require the mirror's lock.
+
+    The sync methods yield after each page, and the caller may stop at any yield.
+    """
 
     settings: Settings
     memory: Tx
@@ -40,10 +43,10 @@ class MirrorSession:
     notes: list[str] = field(default_factory=list)
 
     def sync_facts(self) -> Iterator[str]:
-        """Check that the mirror is as it was left, and send the facts and entities that changed."""
+        """Check that the mirror matches the manifest, then send the facts and entities that changed."""
         if not self.writer.matches_mirror():
             if self.writer.has_history:
-                self.notes.append("SurrealDB does not hold what was last sent to it, so it is filled again.")
+                self.notes.append("SurrealDB does not match the last sync, so the mirror is being rebuilt.")
             self.writer.reset()
         started_at = times.now()
         self.notes += fact_sync.queue_changes(self.memory, self.manifest)
@@ -55,23 +58,26 @@ class MirrorSession:
         self.manifest.delete_state(LAST_ERROR)
 
     def sync_code(self) -> Iterator[str]:
-        """Send what changed in the workspaces. Call `sync_facts` first."""
+        """Send the changes in the workspaces. Call `sync_facts` first."""
         backlog = self.code.find_backlog()
         self.notes += backlog.hints
         yield from self.code.send_backlog(backlog, self.writer)
         self.notes += backlog.errors
 
     def empty(self) -> None:
-        """Empty the mirror, whichever memory file filled it."""
+        """Empty the mirror, even if it was filled from another database."""
         connection, settings = self.connection, self.settings
         if isinstance(connection, EmbeddedSurreal):
-            schema.read_head(connection)  # refuses foreign tables that have our names
+            schema.read_head(connection)  # Raises if another application's tables use the mirror's names.
             if schema.has_foreign_definitions(connection, settings.surreal_namespace, settings.surreal_database):
-                self.notes.append(f"{connection.folder} holds more than the mirror: its files, and old text, stay.")
+                self.notes.append(
+                    f"{connection.folder} also holds other data, so its files were not deleted and may contain old "
+                    "text."
+                )
             else:
                 connection.delete_files()
         self.writer.reset()
-        self.manifest.db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()  # its log has names of entities
+        self.manifest.db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()  # The WAL holds entity names.
 
 
 def is_embedded(settings: Settings) -> bool:
@@ -79,13 +85,13 @@ def is_embedded(settings: Settings) -> bool:
 
 
 def make_connection(settings: Settings) -> SurrealConnection:
-    """The SurrealDB of the settings. It is opened by the first query."""
+    """Create the connection that the settings describe. It opens on the first query."""
     return EmbeddedSurreal(settings) if is_embedded(settings) else SurrealPool(settings)
 
 
 @contextmanager
 def open_session(settings: Settings) -> Iterator[MirrorSession]:
-    """Open the mirror without its lock, to look at it."""
+    """Open the mirror for reading, without taking its lock."""
     try:
         with ExitStack() as stack:
             memory = connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms, pages_kib=_PAGES_KIB)
@@ -99,12 +105,12 @@ def open_session(settings: Settings) -> Iterator[MirrorSession]:
     except apsw.Error as error:
         raise translate(error, f"{settings.db} or {settings.mirror_folder / MANIFEST_NAME}") from error
     except OSError as error:
-        raise Unavailable(f"the mirror's files cannot be used: {error}", f"check {settings.mirror_folder}") from error
+        raise Unavailable(f"cannot use the mirror's files: {error}", f"check {settings.mirror_folder}") from error
 
 
 @contextmanager
 def lock_session(settings: Settings) -> Iterator[MirrorSession]:
-    """Open the mirror to change it. An error is also recorded for `cortex mirror status`."""
+    """Lock and open the mirror for writing. Any error is also recorded for `cortex mirror status`."""
     with hold_mirror(settings.mirror_folder), open_session(settings) as session:
         try:
             yield session

@@ -1,4 +1,4 @@
-"""How far the mirror is behind. It can be asked while a sync runs, and while SurrealDB is down."""
+"""The mirror's status and lag, which can be read during a sync and while SurrealDB is down."""
 
 from contextlib import closing
 
@@ -19,11 +19,11 @@ from cortex.errors import CortexError
 from cortex.settings import Settings
 
 _OK = "ok"
-_UNFILLED = "has to be filled: run `cortex mirror sync`"
+_UNFILLED = "needs a full sync: run `cortex mirror sync`"
 
 
 class MirrorLag(Struct, frozen=True):
-    """What waits to be sent. While facts or entities do, `seconds` is the time since they were last complete."""
+    """The pending changes. If facts or entities are pending, `seconds` is the time since their last complete sync."""
 
     facts: int
     entities: int
@@ -32,7 +32,7 @@ class MirrorLag(Struct, frozen=True):
 
 
 class MirrorStatus(Struct, frozen=True, kw_only=True):
-    """`endpoints` has "ok" or the problem for each; `records` counts what was sent, by table."""
+    """The mirror's status. `endpoints` maps each endpoint to "ok" or its problem. `records` counts records by table."""
 
     up_to_date: bool
     following: bool
@@ -53,7 +53,7 @@ def read_status(settings: Settings) -> MirrorStatus:
         facts, entities = _count_waiting_facts(session), len(manifest.list_queued(ENTITIES))
         code = [*backlog.removed, *(part.scope for part in backlog.outdated)]
         age = round((times.parse(times.now()) - times.parse(synced_at)).total_seconds()) if synced_at else None
-        if is_embedded(settings):  # the engine is not opened, since that needs the lock
+        if is_embedded(settings):  # Do not open the engine, because that requires the lock.
             folder = settings.mirror_folder / ENGINE_FOLDER
             endpoints = {str(folder): _OK if folder.exists() else _UNFILLED}
         else:

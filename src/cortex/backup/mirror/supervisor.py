@@ -1,4 +1,4 @@
-"""Runs a follower beside a node. In a process of its own, it cannot block or crash the node's requests."""
+"""Supervision of the mirror's follower, which has its own process so that it cannot block or crash the server."""
 
 import asyncio
 import logging
@@ -21,7 +21,7 @@ logger = logging.getLogger("cortex.mirror")
 
 @asynccontextmanager
 async def supervise_follower(settings: Settings, wake_deriver: Callable[[], None]) -> AsyncIterator[None]:
-    """Keep a follower running while the block lasts, and log what it reports."""
+    """Keep a follower running during the block, and log its output."""
     tasks = [asyncio.create_task(_keep_running(settings)), asyncio.create_task(_keep_deriving(wake_deriver))]
     try:
         yield
@@ -32,7 +32,10 @@ async def supervise_follower(settings: Settings, wake_deriver: Callable[[], None
 
 
 async def _keep_deriving(wake_deriver: Callable[[], None]) -> None:
-    """Facts that commands store beside the node would get entities and vectors only with the next search."""
+    """Wake the deriver regularly.
+
+    Otherwise, facts that other processes store would not get entities and vectors until the next search.
+    """
     while True:
         await asyncio.sleep(DERIVE_SECONDS)
         wake_deriver()
@@ -49,7 +52,7 @@ async def _keep_running(settings: Settings) -> None:
             outcome = f"ended with code {await _run_follower(settings)}"
         except OSError as error:
             outcome = f"could not start ({error})"
-        logger.warning("mirror: the follower %s; it is started again in %d s", outcome, RESTART_SECONDS)
+        logger.warning("mirror: the follower %s; restarting it in %d s", outcome, RESTART_SECONDS)
         await asyncio.sleep(RESTART_SECONDS)
 
 
@@ -59,12 +62,12 @@ async def _run_follower(settings: Settings) -> int:
         stdin=subprocess.PIPE,
         stdout=subprocess.DEVNULL,
         stderr=subprocess.PIPE,
-        start_new_session=True,  # Ctrl-C is for the node
+        start_new_session=True,  # Ctrl-C must reach only the server.
     )
     assert process.stdin is not None
     assert process.stderr is not None
     try:
-        process.stdin.write(pickle.dumps(settings))  # not as arguments, where other users could read the password
+        process.stdin.write(pickle.dumps(settings))  # Other users could read a password passed as an argument.
         while output := await process.stderr.read(_OUTPUT_BYTES):
             for line in filter(None, output.decode(errors="replace").splitlines()):
                 logger.warning("mirror: %s", line)

@@ -1,4 +1,4 @@
-"""Sends the records that differ from the manifest, in numbered batches that survive a crash on either side."""
+"""The writer, which sends changed records in numbered batches so that either side can recover from a crash."""
 
 import hashlib
 import secrets
@@ -20,7 +20,10 @@ _STATE = "writer"
 
 
 class WriterState(Struct):
-    """`memory` identifies the memory file. The mirror's batch must lie between `confirmed` and `attempted`."""
+    """The writer's progress. `memory` identifies the database.
+
+    The mirror's batch number must be between `confirmed` and `attempted`.
+    """
 
     name: str
     memory: str
@@ -29,7 +32,7 @@ class WriterState(Struct):
 
 
 class MirrorWriter:
-    """`written` and `deleted` count records since it was made."""
+    """A writer for one mirror. `written` and `deleted` count the records since the writer was created."""
 
     def __init__(self, connection: SurrealConnection, manifest: MirrorManifest, memory_id: str) -> None:
         self.manifest = manifest
@@ -40,21 +43,21 @@ class MirrorWriter:
 
     @property
     def has_history(self) -> bool:
-        """Whether anything was ever sent."""
+        """True if this manifest has ever been used to send a batch."""
         return self._state.attempted > 0
 
     def matches_mirror(self) -> bool:
-        """Whether the mirror holds what the manifest lists. Raises Conflict if it belongs to another memory file."""
+        """Check whether the mirror matches the manifest. Raises Conflict if it was filled from another database."""
         head, state = schema.read_head(self._connection), self._state
         if head.writer is not None and (head.writer, state.memory) != (state.name, self._memory_id):
             raise Conflict(
-                "the mirror was filled from a different memory file",
-                "`cortex mirror rebuild` replaces it with this one; or set another surreal.database",
+                "the mirror was filled from a different database",
+                "run `cortex mirror rebuild` to overwrite it, or set another surreal.database",
             )
         return head.is_intact and state.confirmed <= head.batch <= state.attempted
 
     def is_overtaken(self) -> bool:
-        """Whether another process has sent batches since this writer was made."""
+        """Check whether another process has sent batches since this writer was created."""
         return self.manifest.read_state(_STATE, WriterState) not in (None, self._state)
 
     def reset(self) -> None:
@@ -67,10 +70,10 @@ class MirrorWriter:
         self._connection.query(schema.RESET_TABLES, {"writer": self._state.name, "batch": batch})
 
     def replace(self, scope: str, old_keys: Iterable[str], records: Sequence[MirrorRecord]) -> None:
-        """Make the mirror hold `records` in place of those under `old_keys`."""
-        gone = sorted(set(old_keys) - {record.key.encode() for record in records})
-        for start in range(0, len(gone), BATCH_RECORDS):
-            self._send(scope, [], gone[start : start + BATCH_RECORDS])
+        """Replace the mirror's records under `old_keys` with `records`."""
+        deleted_keys = sorted(set(old_keys) - {record.key.encode() for record in records})
+        for start in range(0, len(deleted_keys), BATCH_RECORDS):
+            self._send(scope, [], deleted_keys[start : start + BATCH_RECORDS])
         batch, size = [], 0
         for record in records:
             encoded = msgspec.json.encode(record.fields)
@@ -84,20 +87,20 @@ class MirrorWriter:
         if batch:
             self._send(scope, batch, [])
 
-    def _send(self, scope: str, batch: Sequence[tuple[MirrorRecord, bytes]], gone: Sequence[str]) -> None:
+    def _send(self, scope: str, batch: Sequence[tuple[MirrorRecord, bytes]], deleted_keys: Sequence[str]) -> None:
         state, manifest = self._state, self.manifest
         state.attempted += 1
         with manifest.db:
             manifest.write_state(_STATE, state)
-            manifest.announce(scope, (record for record, _ in batch), gone)
+            manifest.announce(scope, (record for record, _ in batch), deleted_keys)
         rows = [{**record.fields, "id": record.key} for record, _ in batch]
         edges = [row for row in rows if row["id"].table in EDGE_TABLES]
         parameters = {
             "writer": state.name,
             "confirmed": state.confirmed,
             "batch": state.attempted,
-            # UPSERT cannot make an edge, so an edge is deleted and inserted.
-            "deleted": [*map(decode_key, gone), *(edge["id"] for edge in edges)],
+            # UPSERT cannot create an edge, so edges are deleted and inserted again.
+            "deleted": [*map(decode_key, deleted_keys), *(edge["id"] for edge in edges)],
             "nodes": [row for row in rows if row["id"].table not in EDGE_TABLES],
             "edges": edges,
         }
@@ -105,6 +108,6 @@ class MirrorWriter:
         state.confirmed = state.attempted
         with manifest.db:
             manifest.write_state(_STATE, state)
-            manifest.confirm(((record.key, digest) for record, digest in batch), gone)
+            manifest.confirm(((record.key, digest) for record, digest in batch), deleted_keys)
         self.written += len(batch)
-        self.deleted += len(gone)
+        self.deleted += len(deleted_keys)

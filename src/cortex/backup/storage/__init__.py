@@ -1,1 +1,1 @@
-"""Where encrypted backups and exports are kept: a folder, or a prefix in an S3 bucket."""
+"""Storage for encrypted backups and exports: a folder, or a prefix in an S3 bucket."""

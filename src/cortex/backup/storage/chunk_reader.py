@@ -1,10 +1,10 @@
-"""A stream of chunks, read like a file."""
+"""A file-like reader for a stream of chunks."""
 
 from collections.abc import Iterable
 
 
 class ChunkReader:
-    """Holds at most one chunk beyond what was asked for. `name` is for error messages."""
+    """A reader that buffers at most one chunk. `name` is used in error messages."""
 
     def __init__(self, chunks: Iterable[bytes], name: str) -> None:
         self.name = name
@@ -13,7 +13,7 @@ class ChunkReader:
         self._rest = b""
 
     def read(self, size: int) -> bytes:
-        """The next `size` bytes; fewer only at the end."""
+        """Return the next `size` bytes, or fewer at the end of the stream."""
         parts = []
         while size and (chunk := self._rest or next(self._chunks, b"")):
             part, self._rest = chunk[:size], chunk[size:]

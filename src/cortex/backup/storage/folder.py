@@ -1,4 +1,4 @@
-"""A local or mounted folder as storage."""
+"""Backup storage in a local or mounted folder."""
 
 import os
 from collections.abc import Generator, Iterable
@@ -12,7 +12,7 @@ from cortex.errors import Unavailable
 
 @dataclass(frozen=True)
 class FolderStorage:
-    """The folder is never created: a missing one usually means that its disk is not mounted."""
+    """Storage in an existing folder. It is never created, because a missing folder usually means an unmounted disk."""
 
     path: Path
 
@@ -23,7 +23,7 @@ class FolderStorage:
         try:
             entries = [(path.name, files.stat_or_none(path)) for path in self.path.iterdir() if path.is_file()]
         except OSError as error:
-            raise Unavailable(f"{self.path} cannot be read ({error.strerror})", "mount or create the folder") from None
+            raise Unavailable(f"cannot read {self.path}: {error.strerror}", "mount or create the folder") from None
         return {name: stat.st_size for name, stat in entries if stat is not None}
 
     def write(self, name: str, chunks: Iterable[bytes]) -> None:
@@ -37,9 +37,9 @@ class FolderStorage:
         try:
             (self.path / name).unlink(missing_ok=True)
         except OSError as error:
-            raise Unavailable(f"{self.locate(name)} cannot be deleted ({error.strerror})", "check its owner") from None
+            raise Unavailable(f"cannot delete {self.locate(name)}: {error.strerror}", "check its owner") from None
 
     def find_mount_point(self) -> str:
-        """Where the file system that holds the folder is mounted."""
+        """Return the mount point of the file system that holds the folder."""
         path = self.path.resolve()
         return str(next(filter(os.path.ismount, (path, *path.parents)), path.anchor))

@@ -1,4 +1,4 @@
-"""From a path or an `s3://` URL to its storage, and writing there with a check."""
+"""Opening the storage for a path or `s3://` URL, and verified writes to it."""
 
 import hashlib
 import re
@@ -15,26 +15,26 @@ _S3_URL = re.compile(r"s3://([\w.-]+)(?:/([^@]*))?")
 
 
 class Storage(Protocol):
-    """A flat set of named files. Every method raises CortexError only."""
+    """A flat set of named files. The methods raise only CortexError."""
 
     def locate(self, name: str = "") -> str:
-        """The path or URL of a file, or of the storage itself."""
+        """Return the path or URL of a file, or of the storage itself if `name` is empty."""
 
     def list_files(self) -> dict[str, int]:
-        """The size of each file, by name."""
+        """Return the size of each file, by name."""
 
     def write(self, name: str, chunks: Iterable[bytes]) -> None:
-        """Make a file, whole or not at all. Raises Conflict if it exists."""
+        """Create a file atomically. Raises Conflict if it exists."""
 
     def read(self, name: str) -> Generator[bytes]:
-        """The content of a file, in chunks."""
+        """Yield a file's content in chunks."""
 
     def delete(self, name: str) -> None:
         """Delete a file if it exists."""
 
 
 def open_location(settings: Settings, location: str) -> tuple[Storage, str | None]:
-    """The storage, and the file that `location` names in it: None if it names a folder or prefix."""
+    """Return the storage for `location` and the file name in it. The name is None for a folder or prefix."""
     if is_url(location):
         return _open_bucket(settings, location)
     path = Path(location).absolute()
@@ -43,15 +43,15 @@ def open_location(settings: Settings, location: str) -> tuple[Storage, str | Non
 
 def _open_bucket(settings: Settings, url: str) -> tuple[Storage, str | None]:
     match = _S3_URL.fullmatch(url)
-    if match is None:  # the URL is not repeated, as it may hold a password
-        raise Invalid("this URL names no storage", "give a path, or s3://BUCKET/PREFIX/ without credentials")
+    if match is None:  # Do not quote the URL, because it may contain a password.
+        raise Invalid("unsupported storage URL", "pass a path, or s3://BUCKET/PREFIX/ without credentials")
     try:
-        from cortex.backup.storage.bucket import BucketStorage  # needs an extra
+        from cortex.backup.storage.bucket import BucketStorage  # Imported here because it needs the `s3` extra.
     except ImportError as error:
         raise Unavailable(f"S3 storage needs the package {error.name}", "install Cortex with its extra `s3`") from None
     bucket, key = match[1], match[2] or ""
     if key and not {"", ".", ".."}.isdisjoint(key.removesuffix("/").split("/")):
-        raise Invalid(f"{url} has an empty or relative part", "leave out `//`, `.` and `..`")
+        raise Invalid(f"{url} has an empty or relative path segment", "remove `//`, `.` and `..`")
     name = key.rpartition("/")[2]
     if name and (below := BucketStorage(settings, bucket, f"{key}/")).list_files():
         return below, None
@@ -72,6 +72,6 @@ def write_verified(storage: Storage, name: str, chunks: Iterable[bytes]) -> int:
         received.update(chunk)
         size += len(chunk)
     if sent.digest() != received.digest():
-        # It is not deleted: it may be the sound file of another writer that chose the same name.
+        # Do not delete the file: it may be an intact one from another writer that chose the same name.
         raise Corrupt(f"{storage.locate(name)} differs from what was written", "check the storage, and delete the file")
     return size

@@ -21,7 +21,7 @@ _NAMES_SHOWN_MAX = 5
 
 
 class NumberedFile(Struct, frozen=True, order=True):
-    """A file of a series."""
+    """A numbered backup or export file."""
 
     number: int
     name: str
@@ -29,31 +29,37 @@ class NumberedFile(Struct, frozen=True, order=True):
 
 
 def list_series(storage: Storage, kind: ArchiveKind) -> list[NumberedFile]:
-    """The numbered files of one kind, oldest first."""
+    """Return the numbered files of one kind, oldest first."""
     matches = filter(None, map(_NAME.fullmatch, storage.list_files()))
     return sorted(NumberedFile(int(match[1]), match[0], match[2]) for match in matches if match[3] == kind)
 
 
 def choose_next_name(storage: Storage, kind: ArchiveKind, writer: str) -> str:
-    """The name that follows all that exist."""
+    """Return a file name whose number is higher than any existing one."""
     number = max((file.number for file in list_series(storage, kind)), default=0) + 1
     return f"cortex-{number:06}-{times.parse(times.now()):%Y%m%dT%H%M%SZ}-{writer}.{kind}"
 
 
 def find_newest(storage: Storage, kind: ArchiveKind) -> str:
-    """The name with the highest number. Among backups of several nodes the user has to choose."""
+    """Return the name with the highest number. Raises Conflict if the backups come from more than one server."""
     series = list_series(storage, kind)
     if not series:
-        raise NotFound(f"{storage.locate()} holds no numbered {kind}", "name a file; `cortex backup --list` shows them")
+        raise NotFound(
+            f"{storage.locate()} contains no numbered {kind}",
+            "pass a file name; `cortex backup --list` lists the files",
+        )
     newest = {file.writer: storage.locate(file.name) for file in series}
     if kind == "backup" and len(newest) > 1:
         choices = ", ".join([*newest.values()][:_NAMES_SHOWN_MAX])
-        raise Conflict(f"{storage.locate()} holds backups of {len(newest)} nodes", f"name the newest of one: {choices}")
+        raise Conflict(
+            f"{storage.locate()} contains backups of {len(newest)} different servers",
+            f"pass one of these files: {choices}",
+        )
     return series[-1].name
 
 
 def delete_old_backups(storage: Storage, writer: str, keep: int) -> list[str]:
-    """Delete all but the writer's newest `keep` backups; 0 keeps all. Returns the deleted names."""
+    """Delete all but the writer's newest `keep` backups, and return the deleted names. 0 keeps all backups."""
     names = [file.name for file in list_series(storage, "backup") if file.writer == writer][:-keep] if keep else []
     for name in names:
         storage.delete(name)
@@ -61,7 +67,7 @@ def delete_old_backups(storage: Storage, writer: str, keep: int) -> list[str]:
 
 
 def delete_unfinished_backups(storage: Storage, writer: str) -> None:
-    """Delete the temporary files of the writer's killed backups. None of its backups may be running."""
+    """Delete the temporary files of the writer's interrupted backups. The writer must have no backup running."""
     for name in storage.list_files():
         if name.startswith(".cortex-") and f"-{writer}.backup{UNFINISHED}" in name:
             storage.delete(name)

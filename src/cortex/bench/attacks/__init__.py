@@ -1,1 +1,1 @@
-"""Attacks on votes ledgers, for a suite and for tests: what the file's owner does, and what verifiers then say."""
+"""Tampering scenarios for a votes ledger and the verifiers' findings on them, used by a suite and by tests."""

@@ -1,4 +1,4 @@
-"""What an attack is: what is done to a ledger's file before and after what follows from it is recomputed."""
+"""The definition of an attack: edits to a ledger's database, before and after its derived data is recomputed."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -9,22 +9,23 @@ from cortex.bench.attacks.attacker import LEVELS, Attacker
 Deed = Callable[[Attacker], None]
 
 
-def nothing(at: Attacker) -> None:
-    """Leave the file as it is."""
+def do_nothing(at: Attacker) -> None:
+    """Leave the database unchanged."""
 
 
 @dataclass(frozen=True)
 class Attack:
-    """One attack. `row` is that of the table of attacks in the design, or what else it is about.
+    """One attack. `row` is its row number in the design's table of attacks, or a topic.
 
-    `run` comes first, `after` when what the level allows was recomputed; `bundle` is done to what is handed out.
-    A `crowded` ledger has a complete batch of votes, and nodes that are stored. What is `allowed` nobody has to find.
+    `run` is applied first. Then the attacker recomputes what its level allows, and `after` is applied. `bundle`
+    modifies the exported bundle. `crowded` attacks need a ledger with a complete vote batch and stored tree nodes.
+    `allowed` attacks are changes that no verifier has to detect.
     """
 
     row: str
     name: str
-    run: Deed = nothing
-    after: Deed = nothing
+    run: Deed = do_nothing
+    after: Deed = do_nothing
     levels: tuple[str, ...] = LEVELS
     bundle: Callable[[Path], None] | None = None
     crowded: bool = False
@@ -32,5 +33,5 @@ class Attack:
 
 
 def edits(*statements: str) -> Deed:
-    """Runs statements as they are."""
+    """Return an attack step that runs these SQL statements."""
     return lambda at: at.edit(*statements)

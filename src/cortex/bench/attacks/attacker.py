@@ -1,4 +1,4 @@
-"""Somebody who owns a votes ledger's file: edits rows, and recomputes as much as the keys at hand allow."""
+"""A simulated attacker with write access to a votes ledger, who edits rows and recomputes what its keys allow."""
 
 import dataclasses
 from collections.abc import Callable, Iterator
@@ -21,42 +21,41 @@ from cortex.votes.log import Appended, Log
 from cortex.votes.verification import replay_copy
 from cortex.votes.vote_weights import UNIT
 
-# How far an attacker goes after an edit: nothing; everything that needs no key (weights, links, tree, batches, state,
-# what the rules come to); also every checkpoint, signed with a key of the attacker's own, with that of the log, or with
-# that of the log and those of its witnesses.
+# The attack levels, which say how much the attacker recomputes after an edit. EDIT recomputes nothing. REHASHED
+# recomputes everything that needs no key: weights, links, tree, batches, state and derived tables. The other levels
+# also sign every checkpoint again: with the attacker's own key, with the log's key, or with the keys of the log and its
+# witnesses.
 EDIT, REHASHED, OWN_KEY, LOG_KEY, WITNESS_KEYS = "edit", "rehashed", "own key", "log key", "witness keys"
 LEVELS = (EDIT, REHASHED, OWN_KEY, LOG_KEY, WITNESS_KEYS)
 
 TRIGGERS = ("vote_ledger_keep", "vote_ledger_stay")
-# What the votes come to.
-_MADE = ("vote_agent", "vote_key", "vote_current", "vote_tally", "vote_judged")
+# The tables that are derived from the votes.
+_DERIVED_TABLES = ("vote_agent", "vote_key", "vote_current", "vote_tally", "vote_judged")
 
 _Row = tuple[Any, ...]
 
 
 class Attacker:
-    """A copy of a ledger and somebody at work in it. `weights` are those of entries that no rule is asked for."""
+    """Tools for tampering with a copy of a ledger. `weights` overrides the rules' weight for some rows."""
 
     def __init__(self, built: BuiltLedger, folder: Path) -> None:
         self.built, self.folder = built, folder
         self.path = built.copy(folder)
         self.receipts = built.receipts
         self.weights: dict[int, int] = {}
-        self.sql: Tx = _connected(self.path)
+        self.sql: Tx = _connect(self.path)
 
     def close(self) -> None:
-        """Leave the file as it is now."""
         self.sql.close()
 
     def reopen(self) -> None:
-        """Read the file anew."""
         self.sql.close()
-        self.sql = _connected(self.path)
+        self.sql = _connect(self.path)
 
-    # Looking.
+    # Reading.
 
     def value(self, sql: str, bindings: Any = ()) -> Any:
-        """The first column of the first row; None where there is none."""
+        """Return the first column of the first row, or None if there is no row."""
         row: Any = self.sql.execute(sql, bindings).fetchone()
         return row and row[0]
 
@@ -65,7 +64,7 @@ class Attacker:
         return logs.require_log(self.sql)
 
     def vote_of(self, agent: str, fact: str) -> int:
-        """The row of the last vote of an agent on a fact."""
+        """Return the row id of an agent's last vote on a fact."""
         return int(
             self.value(
                 "SELECT max(id) FROM vote_ledger WHERE agent_id = ? AND fact_id = ?", (agent, self.built.facts[fact])
@@ -73,19 +72,18 @@ class Attacker:
         )
 
     def last(self, kind: str, where: str = "1") -> int:
-        """The last row of a kind of event."""
+        """Return the row id of the last event of a kind."""
         return int(self.value(f"SELECT max(id) FROM vote_ledger WHERE kind = ? AND {where}", (kind,)))
 
     def signed(self, number: int) -> Signed:
-        """The event in a row, with its signatures."""
         row: Any = self.sql.execute(f"SELECT {logs.LEAF_COLUMNS} FROM vote_ledger WHERE id = ?", (number,)).fetchone()
-        size, given = events.SIGNATURE_BYTES, row[14]
-        sigs = tuple(given[at : at + size] for at in range(0, len(given), size))
+        size, signatures = events.SIGNATURE_BYTES, row[14]
+        sigs = tuple(signatures[at : at + size] for at in range(0, len(signatures), size))
         return Signed(events.decode(row[1], logs.event_bytes(row, self.built.origin)), sigs)
 
     @property
     def target(self) -> int:
-        """The row of the vote that the seed chose: of the last day, by an agent whose receipts have proofs."""
+        """The row id of the vote to attack: a last-day vote by an agent whose receipts have proofs."""
         return self.vote_of(self.built.target, "fig")
 
     @property
@@ -97,7 +95,7 @@ class Attacker:
 
     @contextmanager
     def unlocked(self) -> Iterator[Tx]:
-        """Without the triggers, which are back afterwards."""
+        """Drop the ledger's protective triggers during the block."""
         texts = [self.value("SELECT sql FROM sqlite_schema WHERE name = ?", (name,)) for name in TRIGGERS]
         for name in TRIGGERS:
             self.sql.execute(f"DROP TRIGGER {name}")
@@ -108,55 +106,53 @@ class Attacker:
                 self.sql.execute(text)
 
     def edit(self, *statements: str, bindings: Any = ()) -> None:
-        """Change rows of any table."""
+        """Run SQL statements with the protective triggers suspended."""
         with self.unlocked() as tx:
             for sql in statements:
                 tx.execute(sql, bindings)
 
     def set(self, number: int, change: str, bindings: Any = ()) -> None:
-        """Change columns of one entry."""
         self.edit(f"UPDATE vote_ledger SET {change} WHERE id = {number:d}", bindings=bindings)
 
     def edit_schema(self, *statements: str) -> None:
-        """Change tables, views and triggers."""
         for sql in statements:
             self.sql.execute(sql)
 
     def remove(self, number: int, *, renumber: bool) -> None:
-        """Delete an entry, and the reason that came with it."""
+        """Delete an entry and its reason."""
         event_id = self.value("SELECT event_id FROM vote_ledger WHERE id = ?", (number,))
         self.sql.execute("DELETE FROM vote_reason WHERE event_id = ?", (event_id,))
         self.edit(f"DELETE FROM vote_ledger WHERE id = {number:d}")
         if renumber:
-            # By way of the negative numbers: no two rows may have one id meanwhile.
+            # Renumber through negative ids, so that two rows never share an id.
             self.edit(
                 f"UPDATE vote_ledger SET id = -id WHERE id > {number:d}",
                 "UPDATE vote_ledger SET id = -id - 1 WHERE id < 0",
             )
 
     def append(self, signed: Signed) -> None:
-        """Put an event at the end, which no rule is asked for. The state row does not know of it yet."""
+        """Append an event without applying the rules or updating the state row."""
         log = self.log
         last: Any = self.sql.execute("SELECT id, hash, timestamp FROM vote_ledger ORDER BY id DESC LIMIT 1").fetchone()
         if log.size != last[0]:
-            # Entries were removed before: the new one follows on what is left, nothing is known of their tree.
+            # Entries were removed, so link to the last remaining one and use placeholder hashes for the tree.
             log.size, log.head, log.range = last[0], last[1], bytes(merkle.HASH_BYTES) * last[0].bit_count()
         weight = 0 if isinstance(signed.event, events.Ballot) else None
-        with self._unindexed() if self._has(signed.event.id) else nullcontext():
+        with self._hide_unique_index() if self._has_event(signed.event.id) else nullcontext():
             logs.append(self.sql, log, signed, log.ts, weight)
 
-    def _has(self, event_id: str) -> bool:
+    def _has_event(self, event_id: str) -> bool:
         return self.value("SELECT 1 FROM vote_ledger WHERE event_id = ?", (event_id,)) is not None
 
     @contextmanager
-    def _unindexed(self) -> Iterator[None]:
-        """Without the index that has each id once; it is back afterwards, and knows nothing of what came meanwhile."""
-        kept: Any = self.sql.execute(f"SELECT * FROM sqlite_schema WHERE name = '{_IDS}'").fetchone()
+    def _hide_unique_index(self) -> Iterator[None]:
+        """Hide the unique index on event ids during the block. Rows added in the block are missing from it."""
+        index_row: Any = self.sql.execute(f"SELECT * FROM sqlite_schema WHERE name = '{_IDS}'").fetchone()
         self._rewrite_schema(f"DELETE FROM sqlite_schema WHERE name = '{_IDS}'", ())
         try:
             yield
         finally:
-            self._rewrite_schema("INSERT INTO sqlite_schema VALUES (?, ?, ?, ?, ?)", kept)
+            self._rewrite_schema("INSERT INTO sqlite_schema VALUES (?, ?, ?, ?, ?)", index_row)
 
     def _rewrite_schema(self, sql: str, bindings: Any) -> None:
         self.sql.execute("PRAGMA writable_schema = ON")
@@ -167,36 +163,39 @@ class Attacker:
     # Recomputing.
 
     def go_on(self, level: str) -> None:
-        """Recompute what a level allows."""
+        """Recompute as much as the attack level allows."""
         if level != EDIT:
             self.rebuild()
         if level in {OWN_KEY, LOG_KEY, WITNESS_KEYS}:
             self.reseal(level)
 
     def rebuild(self) -> None:
-        """Everything that needs no key: the rules are asked anew, and each row is linked to the one before."""
-        made = _Rules(self.built.origin, self.weights)
+        """Recompute everything that needs no key: replay the rules, and link each row to the previous one."""
+        replay = _RuleReplay(self.built.origin, self.weights)
         rows: list[Any] = self.sql.execute(f"SELECT {logs.LEAF_COLUMNS} FROM vote_ledger ORDER BY id").fetchall()
         with self.unlocked() as tx, tx:
             tx.execute("DELETE FROM vote_tree")
             tx.execute("DELETE FROM vote_merkle_roots")
-            before, batch = bytes.fromhex(encoding.origin_link(self.built.origin)), list[tuple[int, bytes, str]]()
-            for at, row in enumerate(rows):
-                hashed = self._link(row, before, made.step(row))
-                for node in merkle.range_append(made.range, at, hashed)[limits.NODE_LEVEL_MIN :]:
+            previous_hash, batch = (
+                bytes.fromhex(encoding.origin_link(self.built.origin)),
+                list[tuple[int, bytes, str]](),
+            )
+            for index, row in enumerate(rows):
+                hashed = self._relink_row(row, previous_hash, replay.step(row))
+                for node in merkle.range_append(replay.range, index, hashed)[limits.NODE_LEVEL_MIN :]:
                     tx.execute("INSERT INTO vote_tree VALUES (?, ?, ?)", node)
                 if row[1] == "vote":
                     batch.append((row[0], hashed, row[13]))
-                before = hashed
-            self._batch(tx, batch)
-            _put_state(tx, made, rows, before)
-            for table in _MADE:
-                _copy_table(made.tx, tx, table)
-        made.tx.close()
+                previous_hash = hashed
+            self._write_batches(tx, batch)
+            _write_state(tx, replay, rows, previous_hash)
+            for table in _DERIVED_TABLES:
+                _copy_table(replay.tx, tx, table)
+        replay.tx.close()
 
-    def _link(self, row: _Row, before: bytes, weight: int | None) -> bytes:
-        """Write weight, link and hash of a row; a row of values that cannot be encoded keeps its hash."""
-        number, linked = row[0], (*row[:5], weight, *row[6:16], before, row[17])
+    def _relink_row(self, row: _Row, previous_hash: bytes, weight: int | None) -> bytes:
+        """Update a row's weight, link and hash. A row that cannot be encoded keeps its hash."""
+        number, linked = row[0], (*row[:5], weight, *row[6:16], previous_hash, row[17])
         try:
             hashed = merkle.leaf_hash(logs.encode_row(linked, self.built.origin))
         except Corrupt:
@@ -204,20 +203,20 @@ class Attacker:
         mirror = None if weight is None else weight / UNIT
         self.sql.execute(
             "UPDATE vote_ledger SET weight_e6 = ?, vote_weight = ?, prev_hash = ?, hash = ? WHERE id = ?",
-            (weight, mirror, before, hashed, number),
+            (weight, mirror, previous_hash, hashed, number),
         )
         return hashed
 
-    def _batch(self, tx: Tx, votes: list[tuple[int, bytes, str]]) -> None:
+    def _write_batches(self, tx: Tx, votes: list[tuple[int, bytes, str]]) -> None:
         size = limits.VOTE_BATCH_LEAVES
-        for at in range(len(votes) // size):
-            of = votes[at * size : (at + 1) * size]
-            root = merkle.root(hashed for _, hashed, _ in of)
-            row = (at + 1, root, of[0][0], of[-1][0], size, of[-1][2])
+        for index in range(len(votes) // size):
+            batch = votes[index * size : (index + 1) * size]
+            root = merkle.root(hashed for _, hashed, _ in batch)
+            row = (index + 1, root, batch[0][0], batch[-1][0], size, batch[-1][2])
             tx.execute("INSERT INTO vote_merkle_roots VALUES (?, ?, ?, ?, ?, ?, NULL, NULL)", row)
 
     def reseal(self, level: str) -> None:
-        """Every checkpoint anew, those beyond the log's end at its end."""
+        """Sign every checkpoint again, moving any that are past the end of the log to its end."""
         key = self.folder / "attacker.key" if level == OWN_KEY else Path(f"{self.path}.key")
         origin, signer = self.built.origin, NodeKey(key).signer(self.built.origin)
         rows: list[Any] = self.sql.execute("SELECT hash, timestamp FROM vote_ledger ORDER BY id").fetchall()
@@ -233,7 +232,7 @@ class Attacker:
         self.seal_state()
 
     def seal_state(self) -> None:
-        """Let the node's own row fit the checkpoints that there are."""
+        """Update `vote_seal` to match the last remaining checkpoint."""
         self.sql.execute(
             "UPDATE vote_seal SET (checkpoints, sealed_size, sealed_at) ="
             " (SELECT id, tree_size, created_at FROM vote_checkpoints ORDER BY id DESC LIMIT 1)"
@@ -243,15 +242,15 @@ class Attacker:
 _IDS = "vote_ledger_event"
 
 
-def _connected(path: Path) -> Tx:
-    """A connection that waits for no disk: nobody needs the copy after a loss of power."""
+def _connect(path: Path) -> Tx:
+    """Open a connection that never syncs to disk, because the copy is disposable."""
     connection = apsw.Connection(str(path))
     connection.execute("PRAGMA synchronous = OFF")
     return connection
 
 
-class _Rules:
-    """The log applied anew, row by row. What the rules refuse has no effect; signatures are not looked at."""
+class _RuleReplay:
+    """A row-by-row replay of the log. Events that the rules reject have no effect, and signatures are not checked."""
 
     def __init__(self, origin: str, weights: dict[int, int]) -> None:
         self.tx = replay_copy.open_blank(":memory:")
@@ -261,21 +260,21 @@ class _Rules:
         self._origin, self._weights = origin, weights
 
     def step(self, row: _Row) -> int | None:
-        """Let a row take effect. Returns the weight to be written with it."""
+        """Apply a row, and return the weight to store with it."""
         weight: int | None = row[5]
         try:
             event = events.decode(row[1], logs.event_bytes(row, self._origin))
         except (Corrupt, Invalid):
             return weight
-        self._named(event)
-        given: list[int | None] = []
+        self._track_state(event)
+        weights: list[int | None] = []
         log = self.log and dataclasses.replace(self.log, size=row[0] - 1, range=b"".join(self.range))
         try:
             with self.tx:
-                self._apply(log, Signed(event, ()), row[13], _noting(given))
+                self._apply(log, Signed(event, ()), row[13], _make_weight_recorder(weights))
         except (CortexError, OverflowError, ValueError):
             return weight
-        return self._weights.get(row[0], given[0])
+        return self._weights.get(row[0], weights[0])
 
     def _apply(self, log: Log | None, signed: Signed, ts: str, append: apply.Append) -> None:
         if log is None:
@@ -286,8 +285,8 @@ class _Rules:
         apply.apply(self.tx, log, signed, ts, append=append)
         self.log = log
 
-    def _named(self, event: Event) -> None:
-        """What the state row says after an event, whoever signed it."""
+    def _track_state(self, event: Event) -> None:
+        """Update the state row's values from an event, without checking who signed it."""
         match event:
             case Genesis(key=key, policy=rules, vkey=vkey):
                 self.admin, self.policy, self.vkey = bytes.fromhex(key), policy.encode(rules), vkey
@@ -299,9 +298,9 @@ class _Rules:
                 self.policy = policy.encode(rules)
 
 
-def _noting(given: list[int | None]) -> Callable[[Tx, Log, Signed, str, int | None], Appended]:
+def _make_weight_recorder(weights: list[int | None]) -> Callable[[Tx, Log, Signed, str, int | None], Appended]:
     def append(tx: Tx, log: Log, signed: Signed, ts: str, weight_e6: int | None) -> Appended:
-        given.append(weight_e6)
+        weights.append(weight_e6)
         log.size += 1
         log.ts = ts
         return Appended(log.size - 1, ts, b"", b"", weight_e6)
@@ -309,17 +308,17 @@ def _noting(given: list[int | None]) -> Callable[[Tx, Log, Signed, str, int | No
     return append
 
 
-def _put_state(tx: Tx, made: _Rules, rows: list[Any], head: bytes) -> None:
+def _write_state(tx: Tx, replay: _RuleReplay, rows: list[Any], head: bytes) -> None:
     tx.execute(
         "UPDATE vote_log SET vkey = ?, admin = ?, policy = ?, size = ?, head = ?, range = ?, ts = ?, votes = ?",
         (
-            made.vkey, made.admin, made.policy, len(rows), head, merkle.range_encode(made.range), rows[-1][13],
+            replay.vkey, replay.admin, replay.policy, len(rows), head, merkle.range_encode(replay.range), rows[-1][13],
             sum(row[1] == "vote" for row in rows),
         ),
     )  # fmt: skip
 
 
-def _copy_table(made: Tx, tx: Tx, table: str) -> None:
+def _copy_table(source: Tx, tx: Tx, table: str) -> None:
     tx.execute(f"DELETE FROM {table}")
-    for row in made.execute(f"SELECT * FROM {table}"):
+    for row in source.execute(f"SELECT * FROM {table}"):
         tx.execute(f"INSERT INTO {table} VALUES ({', '.join('?' * len(row))})", row)

@@ -1,4 +1,4 @@
-"""Events that nobody signed who may: forged, signed by a stranger or with a key that ended, and old ones again."""
+"""Events without valid authorization: forged, signed by a stranger, or signed with a revoked or rotated key."""
 
 import hashlib
 from collections.abc import Callable
@@ -28,189 +28,213 @@ from cortex.votes.keys.admin_key import AdminKeyFile
 
 STRANGER = SigningKey(hashlib.sha256(b"a stranger").digest())
 
-# Kinds of events that the admin key signs, or that it has to vouch for.
+# The kinds of events that need the admin key's signature.
 KINDS = ("resolve", "trust", "policy", "agent", "key", "revoke", "admin", "restored")
 _OTHER_LOG = "cortex/votes/0000000000000000/0000000000000000"
 
 
 def forged(at: Attacker, kind: str) -> Signed:
-    """An event that names the admin key and that a stranger signed."""
-    return _signed(_event(at, kind, _admin(at).hex()))
+    """Return an event that names the admin key but is signed by a stranger."""
+    return _sign_event(_make_event(at, kind, _get_admin_public_key(at).hex()))
 
 
 def usurped(at: Attacker, kind: str) -> Signed:
-    """An event that a stranger signed with its own key, in the admin's place."""
-    return _signed(_event(at, kind, public(STRANGER)))
+    """Return an admin event that names a stranger's key and is signed with it."""
+    return _sign_event(_make_event(at, kind, public(STRANGER)))
 
 
 def elsewhere(at: Attacker) -> Signed:
-    """A resolution that the admin key signed for another log."""
-    return _signed(msgspec.structs.replace(_event(at, "resolve", _admin(at).hex()), log=_OTHER_LOG), _admin_key(at))
-
-
-def restored(at: Attacker) -> Signed:
-    """The word of the admin key that the log goes on from what it is now; no forgery."""
-    return _signed(_event(at, "restored", _admin(at).hex()), _admin_key(at))
-
-
-def unvouched(at: Attacker) -> Signed:
-    """An agent that says it is trusted and names no admin key, well signed by its own."""
-    return _signed(msgspec.structs.replace(_newcomer(at), trust="trusted"))
-
-
-def lookalike(at: Attacker) -> Signed:
-    """An untrusted agent by the name of dan in capitals, well signed."""
-    return _signed(msgspec.structs.replace(_newcomer(at), agent="DAN"))
-
-
-def newcomer(at: Attacker) -> Signed:
-    """An untrusted agent, well signed: whoever has the log may take one in."""
-    return _signed(_newcomer(at))
-
-
-def forged_vote(at: Attacker) -> Signed:
-    """A vote of dan's that names dan's key and that a stranger signed."""
-    return _signed(_ballot(at, "dan", public(_held(at, "dan"))))
-
-
-def usurped_vote(at: Attacker) -> Signed:
-    """A vote of dan's that a stranger signed with its own key."""
-    return _signed(_ballot(at, "dan", public(STRANGER)))
-
-
-def unknown_vote(at: Attacker) -> Signed:
-    """A vote of an agent that was never registered."""
-    return _signed(_ballot(at, "nobody", public(STRANGER)))
-
-
-def borrowed_vote(at: Attacker) -> Signed:
-    """A vote of dan's that ann signed with her own key."""
-    ann = _held(at, "ann")
-    return _signed(_ballot(at, "dan", public(ann)), ann)
-
-
-def revoked_vote(at: Attacker) -> Signed:
-    """A vote of gil's, well signed with the key that was revoked."""
-    return _late(at, "gil", _held(at, "gil"))
-
-
-def rotated_vote(at: Attacker) -> Signed:
-    """A vote of bob's, well signed with the key that another one took the place of."""
-    path = agent_keys.agent_path(at.built.home, at.built.origin, "bob").with_suffix(".old")
-    return _late(at, "bob", _key(path))
-
-
-def ended_vote(at: Attacker) -> Signed:
-    """A vote of hal's, who was revoked, well signed."""
-    return _late(at, "hal", _held(at, "hal"))
-
-
-def custody_vote(at: Attacker) -> Signed:
-    """Another vote of eve's on the last fact, with the key that the server keeps for her."""
-    eve = _key(agent_keys.custody_path(at.built.home, at.built.origin, "eve"))
-    return _signed(_ballot(at, "eve", public(eve), fact="ice", vote=-1), eve)
-
-
-def public(key: SigningKey) -> str:
-    """The public half of a key, in hex."""
-    return bytes(key.verify_key).hex()
-
-
-def _late(at: Attacker, agent: str, key: SigningKey) -> Signed:
-    return _signed(_ballot(at, agent, public(key)), key)
-
-
-def _ballot(at: Attacker, agent: str, key: str, *, fact: str = "fig", vote: Any = -1) -> Ballot:
-    on: Any = at.sql.execute(
-        "SELECT fact_id, author, lower(hex(fact_digest)) FROM vote_ledger WHERE fact_id = ?", (at.built.facts[fact],)
-    ).fetchone()
-    return Ballot(
-        agent=agent, author=on[1], fact=on[0], fact_digest=on[2], reason_digest=None, vote=vote, **_common(at, key)
+    """Return a resolution that the admin key signed for another log."""
+    return _sign_event(
+        msgspec.structs.replace(_make_event(at, "resolve", _get_admin_public_key(at).hex()), log=_OTHER_LOG),
+        _load_admin_key(at),
     )
 
 
-def _common(at: Attacker, key: str) -> dict[str, Any]:
+def restored(at: Attacker) -> Signed:
+    """Return a genuine event, signed with the admin key, that declares the log restored at its current size."""
+    return _sign_event(_make_event(at, "restored", _get_admin_public_key(at).hex()), _load_admin_key(at))
+
+
+def unvouched(at: Attacker) -> Signed:
+    """Return a validly self-signed registration that claims trust without naming an admin key."""
+    return _sign_event(msgspec.structs.replace(_make_untrusted_agent(at), trust="trusted"))
+
+
+def lookalike(at: Attacker) -> Signed:
+    """Return a validly signed registration of an untrusted agent named DAN, which resembles dan."""
+    return _sign_event(msgspec.structs.replace(_make_untrusted_agent(at), agent="DAN"))
+
+
+def newcomer(at: Attacker) -> Signed:
+    """Return a validly signed registration of an untrusted agent, which the log's owner is allowed to add."""
+    return _sign_event(_make_untrusted_agent(at))
+
+
+def forged_vote(at: Attacker) -> Signed:
+    """Return a vote by dan that names dan's key but is signed by a stranger."""
+    return _sign_event(_make_ballot(at, "dan", public(_load_agent_key(at, "dan"))))
+
+
+def usurped_vote(at: Attacker) -> Signed:
+    """Return a vote by dan that names a stranger's key and is signed with it."""
+    return _sign_event(_make_ballot(at, "dan", public(STRANGER)))
+
+
+def unknown_vote(at: Attacker) -> Signed:
+    """Return a vote by an agent that was never registered."""
+    return _sign_event(_make_ballot(at, "nobody", public(STRANGER)))
+
+
+def borrowed_vote(at: Attacker) -> Signed:
+    """Return a vote by dan that is signed with ann's key."""
+    ann = _load_agent_key(at, "ann")
+    return _sign_event(_make_ballot(at, "dan", public(ann)), ann)
+
+
+def revoked_vote(at: Attacker) -> Signed:
+    """Return a vote by gil that is signed with gil's revoked key."""
+    return _sign_vote(at, "gil", _load_agent_key(at, "gil"))
+
+
+def rotated_vote(at: Attacker) -> Signed:
+    """Return a vote by bob that is signed with bob's key from before its rotation."""
+    path = agent_keys.agent_path(at.built.home, at.built.origin, "bob").with_suffix(".old")
+    return _sign_vote(at, "bob", _load_key(path))
+
+
+def ended_vote(at: Attacker) -> Signed:
+    """Return a validly signed vote by the revoked agent hal."""
+    return _sign_vote(at, "hal", _load_agent_key(at, "hal"))
+
+
+def custody_vote(at: Attacker) -> Signed:
+    """Return another vote by eve, signed with the key that the server holds for her."""
+    eve = _load_key(agent_keys.custody_path(at.built.home, at.built.origin, "eve"))
+    return _sign_event(_make_ballot(at, "eve", public(eve), fact="ice", vote=-1), eve)
+
+
+def public(key: SigningKey) -> str:
+    """Return the public key in hex."""
+    return bytes(key.verify_key).hex()
+
+
+def _sign_vote(at: Attacker, agent: str, key: SigningKey) -> Signed:
+    return _sign_event(_make_ballot(at, agent, public(key)), key)
+
+
+def _make_ballot(at: Attacker, agent: str, key: str, *, fact: str = "fig", vote: Any = -1) -> Ballot:
+    fact_row: Any = at.sql.execute(
+        "SELECT fact_id, author, lower(hex(fact_digest)) FROM vote_ledger WHERE fact_id = ?", (at.built.facts[fact],)
+    ).fetchone()
+    return Ballot(
+        agent=agent,
+        author=fact_row[1],
+        fact=fact_row[0],
+        fact_digest=fact_row[2],
+        reason_digest=None,
+        vote=vote,
+        **_make_common_fields(at, key),
+    )
+
+
+def _make_common_fields(at: Attacker, key: str) -> dict[str, Any]:
     ts = at.log.ts
     return {"at": ts, "id": ids.uuid7(times.micros(ts), b"\xff" * 10), "key": key, "log": at.built.origin, "v": 1}
 
 
-def _event(at: Attacker, kind: str, admin: str) -> Event:
-    return _EVENTS[kind](at, admin, _common(at, admin))
+def _make_event(at: Attacker, kind: str, admin: str) -> Event:
+    return _EVENTS[kind](at, admin, _make_common_fields(at, admin))
 
 
-def _resolve(at: Attacker, admin: str, common: dict[str, Any]) -> Event:
-    ballot = _ballot(at, "dan", admin)
+def _make_resolution(at: Attacker, admin: str, common: dict[str, Any]) -> Event:
+    ballot = _make_ballot(at, "dan", admin)
     return FactResolved(fact=ballot.fact, fact_digest=ballot.fact_digest, reason_digest=None, truth=-1, **common)
 
 
-def _trust(at: Attacker, admin: str, common: dict[str, Any]) -> Event:
+def _make_trust_change(at: Attacker, admin: str, common: dict[str, Any]) -> Event:
     return TrustSet(agent="cay", trust="trusted", **common)
 
 
-def _policy(at: Attacker, admin: str, common: dict[str, Any]) -> Event:
+def _make_policy_change(at: Attacker, admin: str, common: dict[str, Any]) -> Event:
     return PolicySet(policy=msgspec.structs.replace(policy.WEIGHTED, quorum=1), **common)
 
 
-def _agent(at: Attacker, admin: str, common: dict[str, Any]) -> Event:
+def _make_trusted_agent(at: Attacker, admin: str, common: dict[str, Any]) -> Event:
     return AgentRegistered(
         admin=admin,
         agent="mallory",
         custody="agent",
         projects=["*"],
         trust="trusted",
-        **_common(at, public(_MALLORY)),
+        **_make_common_fields(at, public(_MALLORY)),
     )
 
 
-def _newcomer(at: Attacker) -> AgentRegistered:
+def _make_untrusted_agent(at: Attacker) -> AgentRegistered:
     return AgentRegistered(
         admin=None, agent="mallory", custody="agent", projects=["*"], trust="untrusted",
-        **_common(at, public(_MALLORY)),
+        **_make_common_fields(at, public(_MALLORY)),
     )  # fmt: skip
 
 
-def _add_key(at: Attacker, admin: str, common: dict[str, Any]) -> Event:
-    return KeyChanged(agent="dan", by=admin, custody="agent", op="add", projects=["*"], **_common(at, public(_MALLORY)))
+def _make_key_addition(at: Attacker, admin: str, common: dict[str, Any]) -> Event:
+    return KeyChanged(
+        agent="dan", by=admin, custody="agent", op="add", projects=["*"], **_make_common_fields(at, public(_MALLORY))
+    )
 
 
-def _revoke(at: Attacker, admin: str, common: dict[str, Any]) -> Event:
-    key = public(_held(at, "dan"))
-    return KeyChanged(agent="dan", by=admin, custody=None, op="revoke", projects=None, **_common(at, key))
+def _make_key_revocation(at: Attacker, admin: str, common: dict[str, Any]) -> Event:
+    key = public(_load_agent_key(at, "dan"))
+    return KeyChanged(agent="dan", by=admin, custody=None, op="revoke", projects=None, **_make_common_fields(at, key))
 
 
-def _rotate(at: Attacker, admin: str, common: dict[str, Any]) -> Event:
+def _make_admin_rotation(at: Attacker, admin: str, common: dict[str, Any]) -> Event:
     return AdminRotated(new=public(_MALLORY), **common)
 
 
-def _restored(at: Attacker, admin: str, common: dict[str, Any]) -> Event:
+def _make_restore_event(at: Attacker, admin: str, common: dict[str, Any]) -> Event:
     log = at.log
     return LogRestored(root=log.root.hex(), size=log.size, vkey=log.vkey, **common)
 
 
 _MALLORY = SigningKey(hashlib.sha256(b"mallory").digest())
 _EVENTS: dict[str, Callable[[Attacker, str, dict[str, Any]], Event]] = dict(
-    zip(KINDS, (_resolve, _trust, _policy, _agent, _add_key, _revoke, _rotate, _restored), strict=True)
+    zip(
+        KINDS,
+        (
+            _make_resolution,
+            _make_trust_change,
+            _make_policy_change,
+            _make_trusted_agent,
+            _make_key_addition,
+            _make_key_revocation,
+            _make_admin_rotation,
+            _make_restore_event,
+        ),
+        strict=True,
+    )
 )
 
 
-def _signed(event: Event, *held: SigningKey) -> Signed:
-    """An event signed by the keys that are held and by mallory's; a stranger signs for all others."""
-    told, keys = events.message(event), {public(key): key for key in (*held, _MALLORY)}
-    return Signed(event, tuple(keys.get(name, STRANGER).sign(told).signature for name in events.signers(event)))
+def _sign_event(event: Event, *known_keys: SigningKey) -> Signed:
+    """Sign an event with `known_keys` and mallory's key. The stranger's key signs for every other signer."""
+    message, keys = events.message(event), {public(key): key for key in (*known_keys, _MALLORY)}
+    return Signed(event, tuple(keys.get(name, STRANGER).sign(message).signature for name in events.signers(event)))
 
 
-def _admin(at: Attacker) -> bytes:
+def _get_admin_public_key(at: Attacker) -> bytes:
     return at.log.admin
 
 
-def _admin_key(at: Attacker) -> SigningKey:
+def _load_admin_key(at: Attacker) -> SigningKey:
     origin = at.built.origin
     return SigningKey(AdminKeyFile(agent_keys.admin_path(at.built.home, origin), origin).open().seed)
 
 
-def _held(at: Attacker, agent: str) -> SigningKey:
-    return _key(agent_keys.agent_path(at.built.home, at.built.origin, agent))
+def _load_agent_key(at: Attacker, agent: str) -> SigningKey:
+    return _load_key(agent_keys.agent_path(at.built.home, at.built.origin, agent))
 
 
-def _key(path: Path) -> SigningKey:
+def _load_key(path: Path) -> SigningKey:
     return SigningKey(agent_keys.load(path).seed)

@@ -1,4 +1,4 @@
-"""Attacks on a votes ledger, each at every level of means, and what every verifier with some memory says to it."""
+"""The attack matrix: every attack at every level, and the findings of verifiers with each kind of saved evidence."""
 
 import shutil
 import tempfile
@@ -21,69 +21,69 @@ from cortex.bench.task import Task
 ATTACKS: tuple[Attack, ...] = (*on_entries.ATTACKS, *on_history.ATTACKS, *on_tables.ATTACKS)
 BY_NAME = MappingProxyType({attack.name: attack for attack in ATTACKS})
 
-# So many more votes that a batch is complete.
+# Enough extra facts for their votes to complete a batch.
 CROWD_FACTS = 130
 
 
 def table_file(folder: Path) -> Path:
-    """Where the probe leaves its table."""
+    """Return the path where the probe writes its table."""
     return folder / "attacks.json"
 
 
 def probe(task: Task) -> list[Figure]:
-    """Carry all attacks out; in a quick run the first alone, by who has all keys."""
-    chosen = [(ATTACKS[0], ATTACKS[0].levels[-1])] if task.quick else _all()
-    found = list(rows(task.path / "attacks", 0, silent, chosen))
-    table_file(task.path).write_bytes(msgspec.json.encode(found))
+    """Run all attacks. A quick run does only the first attack, at its highest level."""
+    chosen = [(ATTACKS[0], ATTACKS[0].levels[-1])] if task.quick else _list_all_runs()
+    results = list(rows(task.path / "attacks", 0, silent, chosen))
+    table_file(task.path).write_bytes(msgspec.json.encode(results))
     return [
         figures.measured("attacks on a votes ledger, each at every level", "attacks", [len(chosen)]),
-        figures.measured("attacks that nobody finds", "attacks", [len(unfound(found))], figures.at_most(0)),
+        figures.measured("attacks that nobody finds", "attacks", [len(find_undetected(results))], figures.at_most(0)),
     ]
 
 
-def _all() -> list[tuple[Attack, str]]:
+def _list_all_runs() -> list[tuple[Attack, str]]:
     return [(attack, level) for attack in ATTACKS for level in attack.levels]
 
 
-def unfound(found: Iterable[AttackRow]) -> set[tuple[str, str]]:
-    """The attacks and levels that no verifier finds with any memory, but for what a server may do."""
-    seen: dict[tuple[str, str], bool] = {}
-    for row in found:
-        told = {*row.owner, *row.facts, *(row.outsider or ())} - {verifiers.UNCHECKED}
-        seen[row.attack, row.level] = seen.get((row.attack, row.level), False) or bool(told)
-    return {key for key, told in seen.items() if not told and not BY_NAME[key[0]].allowed}
+def find_undetected(results: Iterable[AttackRow]) -> set[tuple[str, str]]:
+    """Return the (attack, level) pairs that no verifier detects, except changes that a server is allowed to make."""
+    detected: dict[tuple[str, str], bool] = {}
+    for row in results:
+        findings = {*row.owner, *row.facts, *(row.outsider or ())} - {verifiers.UNCHECKED}
+        detected[row.attack, row.level] = detected.get((row.attack, row.level), False) or bool(findings)
+    return {key for key, findings in detected.items() if not findings and not BY_NAME[key[0]].allowed}
 
 
-def matrix(seed: int = 0, progress: Progress = silent) -> list[AttackRow]:
-    """Every attack at every level, for every memory: the same for the same seed. Takes about two minutes."""
+def run_matrix(seed: int = 0, progress: Progress = silent) -> list[AttackRow]:
+    """Run every attack at every level. The result depends only on the seed. Takes about two minutes."""
     with tempfile.TemporaryDirectory(prefix="cortex-attacks-") as name:
         return list(rows(Path(name), seed, progress))
 
 
 def rows(folder: Path, seed: int, progress: Progress, runs: Sequence[tuple[Attack, str]] = ()) -> Iterator[AttackRow]:
-    """The same one after the other, made in a folder; all of them unless `runs` says which."""
-    runs = runs or _all()
+    """Run attacks in `folder` and yield their rows. `runs` selects (attack, level) pairs; the default is all."""
+    runs = runs or _list_all_runs()
     small = crowded = fixture.build(folder / "small", seed=seed)
     if any(attack.crowded for attack, _ in runs):
         crowded = fixture.build(folder / "crowded", seed=seed, crowd_facts=CROWD_FACTS)
     for number, (attack, level) in enumerate(runs):
         place = folder / f"attack-{number}"
-        found = carried_out(attack, level, crowded if attack.crowded else small, place)
+        findings = carried_out(attack, level, crowded if attack.crowded else small, place)
         shutil.rmtree(place)
-        yield from _rows(attack, level, found)
+        yield from _make_rows(attack, level, findings)
         progress(number + 1, len(runs), "attacks")
 
 
-def _rows(attack: Attack, level: str, found: AttackTold) -> Iterator[AttackRow]:
-    for memory, codes in found.owner.items():
-        outsider = found.outsider.get(memory)
+def _make_rows(attack: Attack, level: str, findings: AttackTold) -> Iterator[AttackRow]:
+    for memory, codes in findings.owner.items():
+        outsider = findings.outsider.get(memory)
         yield AttackRow(
             row=attack.row,
             attack=attack.name,
             level=level,
             memory=memory,
             owner=sorted(codes),
-            facts=sorted(found.facts),
+            facts=sorted(findings.facts),
             outsider=None if outsider is None else sorted(outsider),
         )
 
@@ -91,7 +91,7 @@ def _rows(attack: Attack, level: str, found: AttackTold) -> Iterator[AttackRow]:
 def carried_out(
     attack: Attack, level: str, built: BuiltLedger, folder: Path, memories: Collection[str] = verifiers.MEMORIES
 ) -> AttackTold:
-    """What is found in a copy of a ledger, made in `folder`, after an attack, by those with one of `memories`."""
+    """Attack a copy of the ledger in `folder`, and return the findings for each kind of evidence in `memories`."""
     at = Attacker(built, folder)
     try:
         attack.run(at)

@@ -1,15 +1,15 @@
-"""Attacks beside the entries: rows 22 to 26 and 30, and on what the votes come to."""
+"""Attacks on the ledger's other tables, including derived ones: rows 22 to 26 and 30 of the table of attacks."""
 
 from pathlib import Path
 
 from cortex.bench.attacks.attack import Attack, Deed, edits
 from cortex.bench.attacks.attacker import EDIT, WITNESS_KEYS, Attacker
 
-_ALONE = (EDIT,)
+_EDIT_ONLY = (EDIT,)
 
 
-def _renumbered_checkpoints(at: Attacker) -> None:
-    """One checkpoint less, and the node's own row says so."""
+def _remove_checkpoint(at: Attacker) -> None:
+    """Delete one checkpoint, and update `vote_seal` to match."""
     at.edit(
         "DELETE FROM vote_checkpoints WHERE id = 2",
         "UPDATE vote_checkpoints SET id = id - 1 WHERE id > 2",
@@ -17,34 +17,34 @@ def _renumbered_checkpoints(at: Attacker) -> None:
     at.seal_state()
 
 
-def _stripped(names: str) -> Deed:
-    """Takes the lines of witnesses whose names begin so away."""
+def _strip_cosignatures(prefix: str) -> Deed:
+    """Return an attack step that removes the cosignatures of witnesses whose names start with `prefix`."""
 
     def run(at: Attacker) -> None:
         for number, note in list(at.sql.execute("SELECT id, note FROM vote_checkpoints")):
             lines = str(note).split("\n")
-            kept = "\n".join(line for line in lines if not line.startswith(f"— {names}"))
-            at.sql.execute("UPDATE vote_checkpoints SET note = ? WHERE id = ?", (kept, number))
+            stripped_note = "\n".join(line for line in lines if not line.startswith(f"— {prefix}"))
+            at.sql.execute("UPDATE vote_checkpoints SET note = ? WHERE id = ?", (stripped_note, number))
 
     return run
 
 
-def _view(at: Attacker) -> None:
+def _hide_entry_with_view(at: Attacker) -> None:
     at.edit_schema(
         "ALTER TABLE vote_ledger RENAME TO vote_ledger_kept",
         f"CREATE VIEW vote_ledger AS SELECT * FROM vote_ledger_kept WHERE id <> {at.target}",
     )
 
 
-def _same_view(at: Attacker) -> None:
+def _replace_table_with_view(at: Attacker) -> None:
     at.edit_schema(
         "ALTER TABLE vote_ledger RENAME TO vote_ledger_kept",
         "CREATE VIEW vote_ledger AS SELECT * FROM vote_ledger_kept",
     )
 
 
-def _fact(change: str) -> Deed:
-    """Changes columns of the revision of a fact that was voted on."""
+def _edit_fact(change: str) -> Deed:
+    """Return an attack step that changes columns in the revision of a fact that has votes."""
 
     def run(at: Attacker) -> None:
         at.sql.execute(f"UPDATE revision SET {change} WHERE fact_id = ?", (at.built.facts["sky"],))
@@ -52,26 +52,26 @@ def _fact(change: str) -> Deed:
     return run
 
 
-def _fact_deleted(at: Attacker) -> None:
+def _delete_fact(at: Attacker) -> None:
     at.sql.execute("PRAGMA foreign_keys = OFF")
     at.sql.execute("DELETE FROM revision WHERE fact_id = ?", (at.built.facts["sky"],))
 
 
-def _earlier_text(at: Attacker) -> None:
+def _edit_earlier_text(at: Attacker) -> None:
     at.sql.execute("UPDATE revision SET content = 'x' WHERE fact_id = ? AND number = 1", (at.built.facts["rye"],))
 
 
-def _forgotten_reason(at: Attacker) -> None:
-    """Put the reason of a vote on a forgotten fact back."""
+def _add_forgotten_reason(at: Attacker) -> None:
+    """Give a vote on a forgotten fact a reason again."""
     event_id = at.value("SELECT event_id FROM vote_ledger WHERE id = ?", (at.vote_of("bob", "tea"),))
     at.sql.execute("INSERT INTO vote_reason VALUES (?, ?, x'00', 'guessed')", (event_id, at.built.facts["tea"]))
 
 
-def _own_trust(bundle: Path) -> None:
+def _add_trust_file(bundle: Path) -> None:
     (bundle / "trust.txt").write_text("quorum none\n")
 
 
-def _own_keys(bundle: Path) -> None:
+def _add_keys_folder(bundle: Path) -> None:
     (bundle / "more").mkdir()
     (bundle / "more" / "keys.json").write_text("{}")
 
@@ -87,7 +87,7 @@ _REASON = "UPDATE vote_reason SET reason = 'forged' WHERE reason = 'I have seen 
 _NO_REASON = "DELETE FROM vote_reason WHERE reason = 'I have seen it'"
 _LOG_RENAMED = "UPDATE vote_log SET origin = 'cortex/votes/0123456789abcdef/0123456789abcdef'"
 
-# What only one table knows: how much is recomputed afterwards changes nothing.
+# These attacks change data that only one table holds, so recomputing makes no difference.
 _STATE = (
     ("22", "a checkpoint deleted", "DELETE FROM vote_checkpoints WHERE id = 2"),
     ("22", "the last checkpoint deleted", "DELETE FROM vote_checkpoints WHERE id = 4"),
@@ -121,7 +121,7 @@ _STATE = (
     ("reason", "a reason moved to another vote", _REASON_MOVED),
 )
 
-# The same in a ledger that is long enough to have them.
+# Similar attacks that need a ledger long enough to have batches and stored tree nodes.
 _BATCHES = (
     ("22", "the root of a batch deleted", "DELETE FROM vote_merkle_roots"),
     ("22", "another root of a batch", "UPDATE vote_merkle_roots SET root_hash = zeroblob(32)"),
@@ -147,28 +147,28 @@ _RULES = (
 )
 
 _FACTS = (
-    ("a fact's text edited", _fact("content = 'forged'")),
-    ("a fact's project edited", _fact("project_id = project_id + 1")),
-    ("the time a fact was recorded edited", _fact("recorded_at = '2026-03-01T00:00:00.000000Z'")),
-    ("a fact's validity edited", _fact("valid_from = '2020-01-01T00:00:00.000000Z'")),
-    ("a fact's author edited", _fact("actor = 'mallory'")),
-    ("a fact's row deleted", _fact_deleted),
-    ("an earlier text of a fact edited", _earlier_text),
+    ("a fact's text edited", _edit_fact("content = 'forged'")),
+    ("a fact's project edited", _edit_fact("project_id = project_id + 1")),
+    ("the time a fact was recorded edited", _edit_fact("recorded_at = '2026-03-01T00:00:00.000000Z'")),
+    ("a fact's validity edited", _edit_fact("valid_from = '2020-01-01T00:00:00.000000Z'")),
+    ("a fact's author edited", _edit_fact("actor = 'mallory'")),
+    ("a fact's row deleted", _delete_fact),
+    ("an earlier text of a fact edited", _edit_earlier_text),
 )
 
 ATTACKS = (
-    *(Attack(row, name, edits(sql), levels=_ALONE) for row, name, sql in _STATE),
-    *(Attack(row, name, edits(sql), levels=_ALONE, crowded=True) for row, name, sql in _BATCHES),
+    *(Attack(row, name, edits(sql), levels=_EDIT_ONLY) for row, name, sql in _STATE),
+    *(Attack(row, name, edits(sql), levels=_EDIT_ONLY, crowded=True) for row, name, sql in _BATCHES),
     *(Attack("rules", name, after=edits(sql), levels=(EDIT, WITNESS_KEYS)) for name, sql in _RULES),
-    *(Attack("26", name, deed, levels=_ALONE) for name, deed in _FACTS),
-    Attack("22", "a checkpoint less, and the node's row with it", _renumbered_checkpoints, levels=_ALONE, allowed=True),
-    Attack("23", "cosignatures stripped", _stripped("witness.example/"), levels=_ALONE),
-    Attack("23", "one cosignature stripped", _stripped("witness.example/two"), levels=_ALONE),
-    Attack("25", "a view without an entry in the place of the table", _view, levels=_ALONE),
-    Attack("25", "a view in the place of the table", _same_view, levels=_ALONE),
-    Attack("25", "a trigger gone", lambda at: at.edit_schema("DROP TRIGGER vote_ledger_stay"), levels=_ALONE),
-    Attack("reason", "a reason deleted", edits(_NO_REASON), levels=_ALONE, allowed=True),
-    Attack("reason", "a reason of a forgotten fact put back", _forgotten_reason, levels=_ALONE),
-    Attack("30", "a bundle with its own trust", levels=_ALONE, bundle=_own_trust),
-    Attack("30", "a bundle with keys in a folder of it", levels=_ALONE, bundle=_own_keys),
+    *(Attack("26", name, deed, levels=_EDIT_ONLY) for name, deed in _FACTS),
+    Attack("22", "a checkpoint less, and the node's row with it", _remove_checkpoint, levels=_EDIT_ONLY, allowed=True),
+    Attack("23", "cosignatures stripped", _strip_cosignatures("witness.example/"), levels=_EDIT_ONLY),
+    Attack("23", "one cosignature stripped", _strip_cosignatures("witness.example/two"), levels=_EDIT_ONLY),
+    Attack("25", "a view without an entry in the place of the table", _hide_entry_with_view, levels=_EDIT_ONLY),
+    Attack("25", "a view in the place of the table", _replace_table_with_view, levels=_EDIT_ONLY),
+    Attack("25", "a trigger gone", lambda at: at.edit_schema("DROP TRIGGER vote_ledger_stay"), levels=_EDIT_ONLY),
+    Attack("reason", "a reason deleted", edits(_NO_REASON), levels=_EDIT_ONLY, allowed=True),
+    Attack("reason", "a reason of a forgotten fact put back", _add_forgotten_reason, levels=_EDIT_ONLY),
+    Attack("30", "a bundle with its own trust", levels=_EDIT_ONLY, bundle=_add_trust_file),
+    Attack("30", "a bundle with keys in a folder of it", levels=_EDIT_ONLY, bundle=_add_keys_folder),
 )

@@ -1,4 +1,4 @@
-"""Those who verify a ledger that may have been attacked, with what each of them remembers of it."""
+"""The verifiers that check an attacked ledger, each with a different kind of saved evidence."""
 
 import shutil
 from collections.abc import Callable, Collection
@@ -16,21 +16,22 @@ from cortex.ops.votes.exports import ExportVotes
 from cortex.ops.votes.log import VerifyVotes
 from cortex.votes.keys import agent_keys
 
-# What a verifier keeps outside the file: nothing; what Cortex remembers of its last verification; a checkpoint that
-# somebody saved, or a witness; the receipts of the agents.
+# The evidence (called a "memory") that a verifier has outside the database: none, the saved state of its last
+# verification, a checkpoint from a user or witness, or the agents' receipts.
 NOTHING, REMEMBERED, CHECKPOINT, RECEIPTS = "none", "remembered", "checkpoint", "receipts"
 MEMORIES = (NOTHING, REMEMBERED, CHECKPOINT, RECEIPTS)
 
-# Stands among the codes where there is nothing to hand out, or no log that could be checked.
+# This replaces the finding codes if nothing can be exported or no log is left to check.
 UNCHECKED = "-"
 _NEVER = 1_000_000
 
 
 @dataclass(frozen=True)
 class AttackTold:
-    """The codes by memory: what the file's owner is told of the votes and of the facts, and what an outsider finds.
+    """The finding codes after an attack.
 
-    An outsider has the bundle that the owner hands out, a trust file and no memory of Cortex's own.
+    `owner` and `outsider` hold the codes for the votes log by kind of evidence. `facts` holds the owner's codes for the
+    transaction log. An outsider has the exported bundle and a trust file, but no saved verification state.
     """
 
     owner: dict[str, frozenset[str]]
@@ -45,24 +46,24 @@ def report_attack(
     change: Callable[[Path], None] | None = None,
     memories: Collection[str] = MEMORIES,
 ) -> AttackTold:
-    """Everything that is found in the file `path`, a copy of a ledger once, by those with one of `memories`.
+    """Verify the attacked database at `path` with each kind of evidence in `memories`, and return the findings.
 
-    `change` is what is done to the bundle.
+    `change` modifies the exported bundle before the outsider verifies it.
     """
     folder = path.parent
-    owner = {name: _owner(built, path, name, receipts) for name in memories}
+    owner = {name: _verify_as_owner(built, path, name, receipts) for name in memories}
     report = fixture.run(path, lambda app: app.call(VerifyLedger()), home=folder / NOTHING)
-    bundle = exported(path, folder / "bundle")
+    bundle = export_bundle(path, folder / "bundle")
     outsider = {name: frozenset({UNCHECKED}) for name in memories if name != REMEMBERED}
     if bundle is not None:
         if change is not None:
             change(bundle)
-        outsider = {name: checked(built, bundle, name, receipts) for name in outsider}
+        outsider = {name: verify_as_outsider(built, bundle, name, receipts) for name in outsider}
     return AttackTold(owner, frozenset(finding.code for finding in report.findings), outsider)
 
 
-def _owner(built: BuiltLedger, path: Path, name: str, receipts: list[Path]) -> frozenset[str]:
-    """The codes that `cortex vote-ledger verify` prints, run by somebody with a memory."""
+def _verify_as_owner(built: BuiltLedger, path: Path, name: str, receipts: list[Path]) -> frozenset[str]:
+    """Return the codes that `cortex vote-ledger verify` reports with the evidence `name`."""
     home, flags = path.parent / name.replace(" ", "-"), dict[str, object]()
     home.mkdir(exist_ok=True)
     if name == REMEMBERED:
@@ -77,13 +78,13 @@ def _owner(built: BuiltLedger, path: Path, name: str, receipts: list[Path]) -> f
         for file in receipts:
             shutil.copy(file, place)
     report = fixture.run(path, lambda app: app.call(VerifyVotes()), home=home, **flags)
-    assert (report.exit_code == 1) == bool(report.findings), "what is found has an exit code"
-    found = frozenset(finding.code for finding in report.findings)
-    return found if report.origin is not None else found | {UNCHECKED}
+    assert (report.exit_code == 1) == bool(report.findings), "findings must give exit code 1"
+    codes = frozenset(finding.code for finding in report.findings)
+    return codes if report.origin is not None else codes | {UNCHECKED}
 
 
-def exported(path: Path, target: Path) -> Path | None:
-    """The bundle that the owner hands out; None where the file cannot be exported any more."""
+def export_bundle(path: Path, target: Path) -> Path | None:
+    """Export the owner's bundle. Return None if the database can no longer be exported."""
     never = {"checkpoint_leaves": _NEVER, "checkpoint_seconds": _NEVER, "home": path.parent / NOTHING}
     try:
         fixture.run(path, lambda app: app.call(ExportVotes(path=str(target))), **never)
@@ -92,13 +93,13 @@ def exported(path: Path, target: Path) -> Path | None:
     return target
 
 
-def checked(built: BuiltLedger, bundle: Path, name: str, receipts: list[Path]) -> frozenset[str]:
-    """The codes that `verify.py` prints for a bundle, run by an outsider with a memory."""
+def verify_as_outsider(built: BuiltLedger, bundle: Path, name: str, receipts: list[Path]) -> frozenset[str]:
+    """Return the codes that `verify.py` reports for a bundle with the evidence `name`."""
     trust, saved = bundle.with_name("trust.txt"), bundle.with_name("saved.txt")
     trust.write_text(built.trust)
     saved.write_text(built.saved)
     report = verify.verify_path(
         bundle, trust, [saved] if name == CHECKPOINT else [], receipts=receipts if name == RECEIPTS else []
     )
-    assert report.exit_code != 3, f"a bundle of our own can be checked: {report.error}"
+    assert report.exit_code != 3, f"the exported bundle must be readable: {report.error}"
     return frozenset(finding["code"] for finding in report.findings)

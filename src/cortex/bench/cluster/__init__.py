@@ -1,1 +1,1 @@
-"""A real cluster on one machine: how it is started, loaded, checked and measured."""
+"""Tools that start, load, check and measure a real cluster on one machine."""

@@ -1,4 +1,4 @@
-"""A device that was offline while both it and its hub stored facts: how long until they are in step."""
+"""The time that a device needs to sync after both it and its hub stored facts while it was offline."""
 
 import subprocess
 import time
@@ -20,10 +20,10 @@ TARGET_SECONDS = 30
 
 
 def probe(task: Task) -> list[Figure]:
-    """Time `cortex hub sync`, from the start of its process, against a hub on loopback."""
+    """Time `cortex hub sync` against a hub on loopback, including process start-up."""
     count = QUICK_FACTS if task.quick else FACTS
     hub, device = task.path / "sync-hub.db", task.path / "sync-device.db"
-    total = _fill(hub, count) + _fill(device, count)
+    total = _fill_database(hub, count) + _fill_database(device, count)
     key = fixture.run(hub, lambda app: app.call(CreateKey(name="device", scopes=["write"]))).secret
     with node_process.started(hub, "serve", "--port", "0", embedding=False) as process:
         assert process.stdout is not None
@@ -34,16 +34,16 @@ def probe(task: Task) -> list[Figure]:
         done = subprocess.run(command, capture_output=True, text=True, check=False)  # noqa: S603 - our own command
         seconds = time.perf_counter() - started
         in_step = fixture.run(device, lambda app: app.call(ReadHubStatus())).in_step
-    if not in_step or {_count(hub), _count(device)} != {total}:
-        raise Unavailable(f"the device is not in step after a sync: {done.stderr.strip()}")
+    if not in_step or {_count_facts(hub), _count_facts(device)} != {total}:
+        raise Unavailable(f"the device still differs from the hub after a sync: {done.stderr.strip()}")
     name = f"device in step after {count:,} new facts on each side"
     return [measured(name, "s", [seconds], at_most(TARGET_SECONDS), "without embedding")]
 
 
-def _fill(path: Path, count: int) -> int:
+def _fill_database(path: Path, count: int) -> int:
     fixture.run(path, lambda app: fixture.store(app, corpus.facts(count, label=path.stem)))
-    return _count(path)
+    return _count_facts(path)
 
 
-def _count(path: Path) -> int:
+def _count_facts(path: Path) -> int:
     return fixture.run(path, lambda app: app.call(ReadStatus())).facts

@@ -1,4 +1,4 @@
-"""How long votes wait when the leader's machine dies, and whether any is lost by it."""
+"""Failover: the delay for votes after the leader is killed, and whether any votes are lost."""
 
 import time
 from collections import Counter
@@ -16,7 +16,7 @@ _KILLS, _KILLS_QUICK = 30, 1
 
 
 def probe(task: Task) -> list[Figure]:
-    """Kill the leader again and again while clients vote, read and store on all three nodes."""
+    """Kill the leader repeatedly while clients vote, read and store on all three nodes."""
     with start_cluster(task.path / "failover") as cluster:
         workload = Workload(cluster)
         with workload.run_clients(3):
@@ -37,7 +37,7 @@ def probe(task: Task) -> list[Figure]:
 
 
 def _kill_leader(cluster: LocalCluster, workload: Workload) -> float:
-    """The seconds from SIGKILL of node and etcd until a survivor acknowledges a vote that was sent afterwards."""
+    """Kill the leader and its etcd, and return the seconds until another node acknowledges a new vote."""
     workload.wait_for_progress()
     leader = cluster.wait_for_leader()
     survivors = [node for node in cluster.nodes if node is not leader]

@@ -1,4 +1,4 @@
-"""What has to hold after any fault, read from the members' files and not from what the cluster says of itself."""
+"""The invariants that must hold after any fault, checked in the members' databases instead of their status reports."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import closing
@@ -27,7 +27,7 @@ _VOTES = "SELECT id - 1, event_id, fact_id, agent_id, vote FROM vote_ledger WHER
 
 
 def find_violations(nodes: Sequence[LocalNode], workload: Workload, seconds: float = WAIT_SECONDS) -> list[str]:
-    """Everything that is wrong once the nodes have had `seconds` to agree. The clients must have stopped."""
+    """Give the nodes `seconds` to converge, then return all violations. The clients must have stopped."""
     violations = [f"refused: {error}" for error in workload.errors]
     try:
         wait_until_equal(nodes, seconds)
@@ -36,7 +36,7 @@ def find_violations(nodes: Sequence[LocalNode], workload: Workload, seconds: flo
     ledger = [LedgerVote(*row) for row in read_rows(nodes[0], _VOTES) if row[2] in workload.facts]
     violations += linearizability.find_violations(workload.history, ledger)
     present = {row[0] for row in read_rows(nodes[0], "SELECT fact_id FROM revision")}
-    # A fact is acknowledged by one node alone, so only those of the remaining members are certain to survive.
+    # Only one node acknowledges a fact, so only facts stored on the remaining members are guaranteed to survive.
     violations += [
         f"missing fact: {fact}, stored on {node.name}"
         for fact, node in workload.stored.items()
@@ -46,7 +46,7 @@ def find_violations(nodes: Sequence[LocalNode], workload: Workload, seconds: flo
 
 
 def wait_until_equal(nodes: Sequence[LocalNode], seconds: float = WAIT_SECONDS) -> None:
-    """Wait until votes and facts are the same in all files, byte for byte. Raises Unavailable with a difference."""
+    """Wait until all nodes have identical votes and facts. On timeout, raise Unavailable with one difference."""
 
     def compare() -> bool:
         for name, query in _EQUAL_EVERYWHERE.items():
@@ -54,14 +54,16 @@ def wait_until_equal(nodes: Sequence[LocalNode], seconds: float = WAIT_SECONDS) 
             for node in nodes[1:]:
                 if (rows := read_rows(node, query)) != first:
                     sizes = f"{nodes[0].name} ({len(first)} rows) and {node.name} ({len(rows)})"
-                    raise Unavailable(f"the {name} of {sizes} differ, as in {next(iter({*rows} ^ {*first}), None)}")
+                    raise Unavailable(
+                        f"the {name} of {sizes} differ, for example in {next(iter({*rows} ^ {*first}), None)}"
+                    )
         return True
 
     wait_for("the nodes to agree", compare, seconds)
 
 
 def read_rows(node: LocalNode, query: str) -> list[tuple[Any, ...]]:
-    """Query a node's file without writing to it."""
+    """Run a read-only query on a node's database."""
     with closing(apsw.Connection(str(node.db), flags=apsw.SQLITE_OPEN_READONLY)) as connection:
         connection.set_busy_timeout(_BUSY_MS)
         return connection.execute(query).fetchall()

@@ -1,12 +1,12 @@
-"""Checks a recorded history of votes and linearizable reads against the votes ledger.
+"""A linearizability check of recorded votes and reads against the votes ledger.
 
-The sequential model is one log. A vote appends to it and returns its entry number. A read returns the latest vote of
-each agent on one fact. A history is linearizable if every call can be given one moment between its start and its end
-at which the model returns what the client saw.
+The sequential model is a single log. A vote appends to it and returns its entry number. A read returns each agent's
+latest vote on one fact. A history is linearizable if every call can be assigned an instant between its start and end at
+which the model returns what the client saw.
 
-In general that needs a search. Here the final ledger fixes the order of the votes, and a read fits only between the
-newest vote that it saw and the next vote on that fact. Giving every call the earliest position that the calls completed
-before it allow is therefore exact, and takes O(n log n).
+In general, this check requires a search. Here the final ledger fixes the order of the votes, and a read must fall
+between the newest vote that it saw and the next vote on that fact. So it is exact to give each call the earliest
+position that the already completed calls allow, which takes O(n log n).
 """
 
 import heapq
@@ -19,7 +19,7 @@ from msgspec import Struct
 
 
 class LedgerVote(Struct, frozen=True):
-    """A vote as the final ledger has it."""
+    """A vote in the final ledger."""
 
     entry: int
     vote_id: str
@@ -29,7 +29,7 @@ class LedgerVote(Struct, frozen=True):
 
 
 class VoteCall(Struct, frozen=True, kw_only=True):
-    """A vote with all its retries. Without an `entry` the outcome is unknown: it may count later, or never."""
+    """A vote call, including its retries. If `entry` is None, the outcome is unknown: it may still take effect."""
 
     start: float
     end: float = math.inf
@@ -41,7 +41,7 @@ class VoteCall(Struct, frozen=True, kw_only=True):
 
 
 class ReadCall(Struct, frozen=True, kw_only=True):
-    """An answered linearizable read, with the ids of the current votes that it returned."""
+    """A successful linearizable read, with the ids of the current votes that it returned."""
 
     start: float
     end: float
@@ -53,21 +53,21 @@ RecordedCall = VoteCall | ReadCall
 
 
 class _Span(NamedTuple):
-    """The positions that a call may take. The vote of entry n is at 2n, and reads are at the odd numbers between."""
+    """The range of positions that a call may take. Entry n's vote is at 2n, and reads are at odd positions."""
 
     first: int
     last: float
 
 
 def find_violations(history: Sequence[RecordedCall], ledger: Sequence[LedgerVote]) -> list[str]:
-    """Why the history is not linearizable; empty if it is. It has to include every vote that was sent."""
+    """Return the linearizability violations. The history must include every vote that was sent."""
     votes = [call for call in history if isinstance(call, VoteCall)]
-    violations = [*_check_ledger(votes, ledger), *_check_answers(votes, ledger)]
+    violations = [*_check_ledger(votes, ledger), *_check_responses(votes, ledger)]
     entries = {vote.vote_id: vote.entry for vote in ledger}
     placed: list[tuple[RecordedCall, _Span]] = [
         (call, _Span(2 * entries[call.vote_id], 2 * entries[call.vote_id])) for call in votes if call.vote_id in entries
     ]
-    spans = _state_spans(ledger)
+    spans = _compute_read_spans(ledger)
     for read in (call for call in history if isinstance(call, ReadCall)):
         span = spans.get((read.fact, read.vote_ids), None if read.vote_ids else _Span(-1, math.inf))
         if span is None:
@@ -86,7 +86,7 @@ def _check_ledger(calls: Sequence[VoteCall], ledger: Sequence[LedgerVote]) -> It
             yield f"invented: no client sent vote {vote_id}"
 
 
-def _check_answers(calls: Sequence[VoteCall], ledger: Sequence[LedgerVote]) -> Iterator[str]:
+def _check_responses(calls: Sequence[VoteCall], ledger: Sequence[LedgerVote]) -> Iterator[str]:
     by_id = {vote.vote_id: vote for vote in ledger}
     for call in calls:
         vote = by_id.get(call.vote_id)
@@ -99,8 +99,8 @@ def _check_answers(calls: Sequence[VoteCall], ledger: Sequence[LedgerVote]) -> I
             yield f"moved: {call} is now entry {vote.entry}"
 
 
-def _state_spans(ledger: Sequence[LedgerVote]) -> Mapping[tuple[str, frozenset[str]], _Span]:
-    """For each set of current votes that a fact ever had, where a read returns it."""
+def _compute_read_spans(ledger: Sequence[LedgerVote]) -> Mapping[tuple[str, frozenset[str]], _Span]:
+    """Map each set of current votes that a fact ever had to the positions at which a read returns that set."""
     spans: dict[tuple[str, frozenset[str]], _Span] = {}
     current: dict[str, dict[str, str]] = {}
     for vote in ledger:

@@ -1,4 +1,4 @@
-"""A cluster of real processes on this machine, formed by the commands of the manual."""
+"""A cluster of real processes on this machine, formed with the documented commands."""
 
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
@@ -9,7 +9,7 @@ from cortex.errors import Unavailable
 
 
 class LocalCluster:
-    """The members in `nodes`. `prepare` may change each new node before its first command."""
+    """A local cluster whose members are `nodes`. `prepare` can adjust each new node before its first command."""
 
     def __init__(self, folder: Path, stack: ExitStack, prepare: Callable[[LocalNode], None] | None = None) -> None:
         self.nodes: list[LocalNode] = []
@@ -19,7 +19,7 @@ class LocalCluster:
         self._created = 0
 
     def create_node(self) -> LocalNode:
-        """A node with an empty disk that is not a member yet. It is killed when the cluster ends."""
+        """Create an empty node that is not a member yet. It is killed when the cluster is torn down."""
         self._created += 1
         name = f"node{self._created}"
         port, member_port, etcd_port = (reserve_port(self._stack) for _ in range(3))
@@ -30,7 +30,7 @@ class LocalCluster:
         return node
 
     def form(self, first: LocalNode, *others: LocalNode) -> None:
-        """Start the first node and let the others join. Without others it is a single node, with no etcd."""
+        """Start the first node and join the others to it. With no others, it runs standalone, without etcd."""
         size = 1 + len(others)
         first.key = first.key or first.run("init")["api_key"]
         token = first.run("cluster", "init", *first.member_options, "--size", str(size))["token"] if size > 1 else ""
@@ -43,7 +43,7 @@ class LocalCluster:
             self.wait_until_healthy()
 
     def join(self, node: LocalNode, token: str | None = None) -> None:
-        """Let a node join through a running member, and start it."""
+        """Join a node to the cluster through a running member, and start it."""
         seed = next(member for member in self.nodes if member.process is not None)
         token = token or wait_for("a token", lambda: seed.run("cluster", "token"))["token"]
         command = ("cluster", "join", *node.member_options, "--peers", f"{seed.host}:{seed.port}", "--token", token)
@@ -54,7 +54,7 @@ class LocalCluster:
         self.nodes = [*self.nodes, node]
 
     def wait_for_leader(self) -> LocalNode:
-        """The leader, once all running members name the same one."""
+        """Wait until all running members report the same leader, and return it."""
         running = [node for node in self.nodes if node.process is not None]
 
         def find_leader() -> LocalNode | None:
@@ -66,9 +66,9 @@ class LocalCluster:
         return wait_for("a leader", find_leader)
 
     def wait_until_healthy(self) -> None:
-        """Wait until every member reports the state `ok`, with exactly these members and none of them a learner."""
+        """Wait until every member reports the state `ok` and lists exactly these nodes as voting members."""
 
-        def check() -> bool:
+        def check_health() -> bool:
             for node in self.nodes:
                 node.wait_until_serving()
                 status = node.call("GET", "/v1/cluster/status")
@@ -77,10 +77,9 @@ class LocalCluster:
                     raise Unavailable(f"{node.name} reports {status}")
             return True
 
-        wait_for("a healthy cluster", check)
+        wait_for("a healthy cluster", check_health)
 
     def list_followers(self) -> list[LocalNode]:
-        """The members other than the leader."""
         leader = self.wait_for_leader()
         return [node for node in self.nodes if node is not leader]
 
@@ -89,13 +88,13 @@ class LocalCluster:
 def start_cluster(
     folder: Path, size: int = 3, prepare: Callable[[LocalNode], None] | None = None
 ) -> Iterator[LocalCluster]:
-    """A cluster that has a leader, until the block ends. An exception in the block gets the nodes' logs as notes."""
+    """Run a cluster with an elected leader during the block. The nodes' logs are attached to any exception."""
     with ExitStack() as stack:
         cluster = LocalCluster(folder, stack, prepare)
         try:
             cluster.form(*(cluster.create_node() for _ in range(size)))
             yield cluster
-        except Exception as error:  # any failure is raised again, with the logs attached
+        except Exception as error:  # Re-raised below with the logs attached.
             for node in cluster.nodes:
                 error.add_note(f"--- log of {node.name}\n{node.read_log_tail()}")
             raise

@@ -1,4 +1,4 @@
-"""One node on this machine, driven as an operator would: by the command line, by REST and by signals."""
+"""One local node, controlled as an operator would: through the command line, REST and signals."""
 
 import contextlib
 import http.client
@@ -22,14 +22,17 @@ WAIT_SECONDS = 120
 REQUEST_SECONDS = 20
 _POLL_SECONDS = 0.1
 _LOG_TAIL_CHARS = 3_000
-# Below the ports that systems give to outgoing connections: none of those takes the port of a node that is down.
+# Below the ephemeral port range, so that no outgoing connection takes the port of a stopped node.
 _PORTS = range(20_000, 30_000)
 
 T = TypeVar("T")
 
 
 def wait_for(what: str, check: Callable[[], T | None], seconds: float = WAIT_SECONDS) -> T:
-    """The first true result of `check`, which may raise Unavailable meanwhile. Raises Unavailable at the deadline."""
+    """Poll `check` and return its first truthy result.
+
+    Unavailable from `check` counts as "not yet". Raises Unavailable on timeout.
+    """
     deadline = time.monotonic() + seconds
     while True:
         reason = ""
@@ -39,12 +42,15 @@ def wait_for(what: str, check: Callable[[], T | None], seconds: float = WAIT_SEC
         except Unavailable as error:
             reason = f": {error.message}"
         if time.monotonic() > deadline:
-            raise Unavailable(f"waited {seconds:g} s for {what}{reason}")
+            raise Unavailable(f"timed out after {seconds:g} s waiting for {what}{reason}")
         time.sleep(_POLL_SECONDS)
 
 
 def reserve_port(stack: contextlib.ExitStack) -> int:
-    """A free TCP port. Its UDP twin is bound until `stack` closes, so that parallel runs do not choose it too."""
+    """Return a free TCP port.
+
+    The UDP port with the same number stays bound until `stack` closes, so that parallel runs do not choose it too.
+    """
     for port in random.SystemRandom().sample(_PORTS, 100):
         marker = stack.enter_context(socket.socket(type=socket.SOCK_DGRAM))
         with socket.socket() as probe, contextlib.suppress(OSError):
@@ -56,7 +62,7 @@ def reserve_port(stack: contextlib.ExitStack) -> int:
 
 @dataclass(eq=False)
 class LocalNode:
-    """A node whose `folder` is its whole disk, home included. `launcher` is put before each of its commands."""
+    """A node whose files, including its home, are all in `folder`. `launcher` is a prefix for its commands."""
 
     name: str
     folder: Path
@@ -71,22 +77,20 @@ class LocalNode:
 
     @property
     def db(self) -> Path:
-        """Its SQLite file."""
         return self.folder / "cortex.db"
 
     @property
     def url(self) -> str:
-        """Where clients reach it."""
         return f"http://{self.host}:{self.port}"
 
     @property
     def member_options(self) -> list[str]:
-        """Its name and addresses, for `cluster init` and `cluster join`."""
+        """The name and address options for `cluster init` and `cluster join`."""
         ports = ["--member-port", str(self.member_port), "--etcd-port", str(self.etcd_port)]
         return ["--node-id", self.name, "--advertise", self.host, *ports]
 
     def run(self, *command: str) -> Any:
-        """Run a `cortex` command on its file and return the JSON result. Raises CortexError unless it exits with 0."""
+        """Run a `cortex` command on this node and return its JSON output. Raises CortexError if it fails."""
         with self._spawn([*command, "--json"], stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
             try:
                 output, errors = process.communicate(timeout=WAIT_SECONDS)
@@ -98,45 +102,45 @@ class LocalNode:
         return json.loads(output)
 
     def call(self, method: str, path: str, body: object = None, seconds: float = REQUEST_SECONDS) -> Any:
-        """Send one REST request. Raises the node's error, or Unavailable if there is no answer."""
+        """Send one REST request. Raises the node's error, or Unavailable if the node does not respond."""
         headers = {"authorization": f"Bearer {self.key}", "content-type": "application/json"}
         try:
             with contextlib.closing(http.client.HTTPConnection(self.host, self.port, timeout=seconds)) as connection:
                 connection.request(method, path, None if body is None else json.dumps(body).encode(), headers)
                 with connection.getresponse() as response:
-                    status, answer = response.status, json.loads(response.read())
+                    status, payload = response.status, json.loads(response.read())
         except (OSError, http.client.HTTPException, ValueError) as error:
-            raise Unavailable(f"{self.name} did not answer: {error!r}") from None
+            raise Unavailable(f"{self.name} did not respond: {error!r}") from None
         if status >= 400:
-            kind = Unavailable if status == 503 else BY_KIND.get(answer.get("kind"), CortexError)
-            raise kind(f"{self.name}: {method} {path}: {status} {answer}")
-        return answer
+            kind = Unavailable if status == 503 else BY_KIND.get(payload.get("kind"), CortexError)
+            raise kind(f"{self.name}: {method} {path}: {status} {payload}")
+        return payload
 
     def start(self) -> None:
-        """Start `cortex serve` and return at once."""
-        assert self.process is None, "the node is running"
+        """Start `cortex serve` without waiting for it."""
+        assert self.process is None, "the node is already running"
         with self._log.open("ab") as log:
             self.process = self._spawn(["serve", "--host", self.host, "--port", str(self.port)], stdout=log, stderr=log)
 
     def wait_until_serving(self) -> None:
-        """Wait until it answers requests, with or without a majority."""
+        """Wait until the node responds to requests, even if the cluster has no majority."""
 
-        def answers() -> Any:
+        def check_serving() -> Any:
             if self.process is None or self.process.poll() is not None:
                 raise CortexError(f"{self.name} has exited: {self.read_log_tail()}")
             return self.call("GET", "/v1/projects")
 
-        wait_for(f"{self.name} to serve", answers)
+        wait_for(f"{self.name} to serve", check_serving)
 
     def stop(self) -> None:
-        """Stop it with SIGTERM, as a service manager does."""
+        """Stop the node with SIGTERM, as a service manager does."""
         assert self.process is not None, "the node is not running"
         self.process.terminate()
         self.process.wait(WAIT_SECONDS)
         self.process = None
 
     def kill(self, *, etcd: bool = True) -> None:
-        """End it with SIGKILL, by default together with its etcd, as when the machine dies."""
+        """Kill the node with SIGKILL. By default, kill its etcd too, which simulates a machine failure."""
         if self.process is not None:
             self.send_signal(signal.SIGKILL, etcd=etcd)
             self.process.wait()
@@ -153,12 +157,12 @@ class LocalNode:
                 os.kill(pid, number)
 
     def find_etcd_pids(self) -> list[int]:
-        """The etcd processes among the node's descendants. Reads /proc, so it needs Linux."""
+        """Return the etcd processes among the node's descendants. Linux only, because it reads /proc."""
         if self.process is None or self.process.poll() is not None:
             return []
         children: dict[int, list[tuple[int, str]]] = {}
         for folder in Path("/proc").glob("[0-9]*"):
-            with contextlib.suppress(OSError, IndexError):  # the process has just ended
+            with contextlib.suppress(OSError, IndexError):  # The process has just exited.
                 name, _, rest = (folder / "stat").read_text(errors="replace").partition("(")[2].rpartition(")")
                 children.setdefault(int(rest.split()[1]), []).append((int(folder.name), name))
         pids, waiting = [], [self.process.pid]
@@ -170,7 +174,7 @@ class LocalNode:
         return pids
 
     def read_log_tail(self) -> str:
-        """The end of what `serve` printed, without the lines for single requests."""
+        """Return the end of the output of `serve`, without access log lines."""
         lines = self._log.read_text(errors="replace").splitlines() if self._log.exists() else []
         return "\n".join(line for line in lines if "cortex.serving.access" not in line)[-_LOG_TAIL_CHARS:]
 

@@ -1,4 +1,4 @@
-"""Votes over REST through three nodes and through a single one, and which processes the time goes to."""
+"""Vote throughput over REST on three nodes and on one, with the CPU time of each kind of process."""
 
 import asyncio
 import itertools
@@ -26,8 +26,8 @@ _RATE, _LATENCY, _BUSY = f"{_CLIENTS} clients: rate", "1 client: p50", f"{_CLIEN
 
 
 def probe(task: Task) -> list[Figure]:
-    """The same load on a single node and on a cluster. Nodes, etcd and clients share all cores."""
-    single, three = _measure(task, 1), _measure(task, 3)
+    """Apply the same load to a single node and to a cluster. The nodes, etcd and the clients share all cores."""
+    single, three = _measure_cluster(task, 1), _measure_cluster(task, 3)
     targets = {_RATE: figures.at_least(500), _LATENCY: figures.at_most(15)}
     units = defaultdict(lambda: "ms", {_RATE: "votes/s", _BUSY: "%"})
     ratios = {name: figures.percentile(three[name], 50) / figures.percentile(single[name], 50) for name in targets}
@@ -38,25 +38,25 @@ def probe(task: Task) -> list[Figure]:
     ]
 
 
-def _measure(task: Task, size: int) -> dict[str, list[float]]:
+def _measure_cluster(task: Task, size: int) -> dict[str, list[float]]:
     rounds, seconds = (_ROUNDS_QUICK, _ROUND_SECONDS_QUICK) if task.quick else (_ROUNDS, _ROUND_SECONDS)
     samples: dict[str, list[float]] = defaultdict(list)
     with start_cluster(task.path / f"votes{size}", size) as cluster:
         nodes = cluster.nodes
         facts = workload.store_shared_facts(nodes, _FACTS)
-        for client in range(_CLIENTS):  # a first vote registers the agent, which is not what is measured
+        for client in range(_CLIENTS):  # Warm up: an agent's first vote also registers the agent.
             nodes[client % size].call("POST", f"/v1/facts/{facts[0]}/votes", {"vote": 1, "agent": f"voter{client}"})
         for number in range(rounds):
             before = _read_cpu_ms(nodes)
-            load = asyncio.run(_drive(nodes, facts, _CLIENTS, seconds))
+            load = asyncio.run(_run_load(nodes, facts, _CLIENTS, seconds))
             used = {name: ms - before[name] for name, ms in _read_cpu_ms(nodes).items()}
             samples[_RATE].append(load.per_second)
             samples[f"{_CLIENTS} clients: p99"].append(load.ms(99))
             for name, ms in used.items():
                 samples[f"{_CLIENTS} clients: CPU per vote in {name}"].append(ms / len(load.times))
             samples[_BUSY].append(100 * sum(used.values()) / (1e3 * load.seconds * (os.cpu_count() or 1)))
-            # Each round asks another node: a follower takes one hop more than the leader.
-            samples[_LATENCY].append(asyncio.run(_drive([nodes[number % size]], facts, 1, seconds)).ms(50))
+            # Use a different node in each round, because a follower needs one more hop than the leader.
+            samples[_LATENCY].append(asyncio.run(_run_load([nodes[number % size]], facts, 1, seconds)).ms(50))
     return samples
 
 
@@ -69,8 +69,8 @@ def _read_cpu_ms(nodes: Sequence[LocalNode]) -> dict[str, float]:
     return used | {"the clients": time.process_time() * 1e3}
 
 
-async def _drive(nodes: Sequence[LocalNode], facts: Sequence[str], clients: int, seconds: float) -> Load:
-    """Spread the clients evenly over the nodes. Raises Unavailable if a vote fails: refusals are no throughput."""
+async def _run_load(nodes: Sequence[LocalNode], facts: Sequence[str], clients: int, seconds: float) -> Load:
+    """Spread the clients evenly over the nodes. Raises Unavailable if a vote fails, so errors never count as load."""
     talks = [_vote_forever(nodes[0].key, facts, client) for client in range(clients)]
     loads = await asyncio.gather(
         *(http_load.driven(node.port, talks[number :: len(nodes)], seconds) for number, node in enumerate(nodes))
@@ -78,7 +78,7 @@ async def _drive(nodes: Sequence[LocalNode], facts: Sequence[str], clients: int,
     total = Load(seconds=max(load.seconds for load in loads))
     for load in loads:
         if load.failed:
-            raise Unavailable(f"{load.failed} votes failed; answers by status: {dict(load.statuses)}")
+            raise Unavailable(f"{load.failed} votes failed; responses by status: {dict(load.statuses)}")
         total.times.extend(load.times)
     return total
 

@@ -1,4 +1,4 @@
-"""Clients that vote, read and write facts on all nodes while faults happen, and record what they were answered."""
+"""Clients that vote, read and store facts on all nodes during faults, and record the responses."""
 
 import random
 import threading
@@ -20,8 +20,8 @@ from cortex.errors import CortexError, NotFound, Unavailable
 # Few facts and agents, so that calls on different nodes often concern the same vote.
 _FACTS = 3
 _AGENTS = ("ana", "ben", "cleo", "dev")
-# A client gives up early and retries elsewhere, while its first request may still be under way.
-_PATIENCE_SECONDS = 2
+# A client times out early and retries on another node, while its first request may still be in flight.
+_CLIENT_TIMEOUT_SECONDS = 2
 _ATTEMPTS = 3
 _PAUSE_SECONDS = 0.05
 _BACKOFF_SECONDS_MAX = 1
@@ -38,7 +38,7 @@ def store_shared_facts(nodes: Sequence[LocalNode], count: int) -> list[str]:
 
 
 def read_content(node: LocalNode, fact: str) -> str | None:
-    """The text of a fact on one node; None if the node does not have it."""
+    """Return a fact's text from one node, or None if the node does not have the fact."""
     try:
         return str(node.call("GET", f"/v1/facts/{fact}")["content"])
     except NotFound:
@@ -46,13 +46,13 @@ def read_content(node: LocalNode, fact: str) -> str | None:
 
 
 class Workload:
-    """The calls made so far. `errors` are the answers other than success and `unavailable`, which no fault excuses."""
+    """The clients and their call history. `errors` holds all failures but `unavailable`, which faults may cause."""
 
     def __init__(self, cluster: LocalCluster) -> None:
         self.facts = store_shared_facts(cluster.nodes, _FACTS)
         self.history: list[RecordedCall] = []
         self.errors: list[str] = []
-        # For each acknowledged fact, the node that took it.
+        # The node that acknowledged each fact.
         self.stored: dict[str, LocalNode] = {}
         self._cluster = cluster
         self._answered: Counter[tuple[str, LocalNode]] = Counter()
@@ -78,7 +78,7 @@ class Workload:
         return call
 
     def read_votes(self, node: LocalNode, seconds: float = REQUEST_SECONDS) -> ReadCall | None:
-        """Make one linearizable read; None if it got no answer."""
+        """Do one linearizable read. Return None if it fails."""
         fact, start, call = self._random.choice(self.facts), time.monotonic(), None
         with self._record_outcome("read", node):
             votes = node.call("GET", f"/v1/facts/{fact}/votes?consistency=linearizable", None, seconds)["votes"]
@@ -88,7 +88,7 @@ class Workload:
         return call
 
     def store_fact(self, node: LocalNode, seconds: float = REQUEST_SECONDS) -> str | None:
-        """Store one new fact and return its id; None if there was no answer."""
+        """Store one new fact and return its id, or None if the call fails."""
         body, fact = {"content": f"Job {uuid.uuid4().hex[:12]} ran on {node.name}"}, None
         with self._record_outcome("store", node):
             fact = str(node.call("POST", "/v1/facts", body, seconds)["id"])
@@ -96,30 +96,30 @@ class Workload:
         return fact
 
     def wait_for_progress(self, nodes: Sequence[LocalNode] = (), calls: int = 5) -> None:
-        """Wait until each of the nodes, by default all, has answered so many more votes and reads of the clients."""
+        """Wait until each node (by default, all) has served `calls` more votes and `calls` more reads."""
         keys = [(kind, node) for node in nodes or self._cluster.nodes for kind in ("vote", "read")]
         goals = {key: self._answered[key] + calls for key in keys}
 
-        def reached() -> bool:
+        def check_progress() -> bool:
             if self.errors:
                 raise CortexError(f"{len(self.errors)} calls failed, the first with {self.errors[0]}")
             for (kind, node), goal in goals.items():
                 if self._answered[kind, node] < goal:
-                    raise Unavailable(f"{node.name} answers no {kind}")
+                    raise Unavailable(f"{node.name} is not serving {kind} calls")
             return True
 
-        wait_for("progress", reached)
+        wait_for("progress", check_progress)
 
     @contextmanager
     def run_clients(self, count: int = 4) -> Iterator[None]:
-        """Keep `count` voters, as many readers and one writer of facts busy until the block ends.
+        """Run `count` voters, `count` readers and one fact writer during the block.
 
-        Each voter and reader has a node of its own, so that a node that hangs does not hold up the calls to the others.
+        Each voter and reader is assigned to one node, so that a hung node does not block the calls to the others.
         """
         stopping = threading.Event()
 
         def repeat(action: Callable[[], object], pause: float) -> None:
-            # Slow answers lengthen the pauses, so that on a busy machine a node that starts gets processor time too.
+            # Back off after slow responses, so that a starting node gets CPU time on a busy machine.
             backoff = 0.0
             while not stopping.wait(self._random.uniform(0, 2 * (pause + backoff))):
                 start = time.monotonic()
@@ -139,20 +139,22 @@ class Workload:
 
     def _vote_as(self, client: int) -> None:
         nodes = self._cluster.nodes
-        self.cast_vote([nodes[(client + attempt) % len(nodes)] for attempt in range(_ATTEMPTS)], _PATIENCE_SECONDS)
+        self.cast_vote(
+            [nodes[(client + attempt) % len(nodes)] for attempt in range(_ATTEMPTS)], _CLIENT_TIMEOUT_SECONDS
+        )
 
     def _read_as(self, client: int) -> None:
         nodes = self._cluster.nodes
         self.read_votes(nodes[client % len(nodes)])
 
     def _change_facts(self) -> None:
-        """Store a fact, and revise one of the first few on the same node: separated nodes then write conflicts."""
+        """Store a fact, then revise one of the first few on the same node, so that partitioned nodes conflict."""
         node = self._random.choice(self._cluster.nodes)
-        if self.store_fact(node, _PATIENCE_SECONDS):
+        if self.store_fact(node, _CLIENT_TIMEOUT_SECONDS):
             fact = self._random.choice(list(self.stored)[:_FACTS])
             body = {"content": f"Job {uuid.uuid4().hex[:12]} was moved to {node.name}"}
-            with self._record_outcome("revise", node), suppress(NotFound):  # the fact may not have arrived there
-                node.call("PATCH", f"/v1/facts/{fact}", body, _PATIENCE_SECONDS)
+            with self._record_outcome("revise", node), suppress(NotFound):  # The fact may not have reached this node.
+                node.call("PATCH", f"/v1/facts/{fact}", body, _CLIENT_TIMEOUT_SECONDS)
 
     @contextmanager
     def _record_outcome(self, kind: str, node: LocalNode) -> Iterator[None]:

@@ -1,1 +1,1 @@
-"""Measures code memory."""
+"""Benchmarks for code memory."""

@@ -1,4 +1,4 @@
-"""How fast code memory answers: in a fresh clone, warm, after an edit and in a second worktree; and how that grows."""
+"""Query latency of code memory in a fresh clone, when warm, after an edit and in a second worktree, by project size."""
 
 import statistics
 from collections.abc import Callable, Sequence
@@ -20,7 +20,7 @@ _IMPACT_QUESTIONS = 40
 _GREP_QUESTIONS = 20
 _COMMAND_RUNS = 5
 _MILLION = 1_000_000
-# The first answer in a second worktree may take this many times as long as `git status`, plus a fixed time.
+# The first query in a second worktree may take this multiple of the time of `git status`, plus a fixed time.
 _STATUS_FACTOR, _SECOND_WORKTREE_EXTRA_MS = 1.5, 1_000
 
 _NEW_CALLER = "added_by_benchmark"
@@ -37,23 +37,23 @@ _ANSWER_SIZE = "callers, edges in an answer: p95"
 def probe(task: Task) -> list[Figure]:
     """Measure one project, through the command line and the Python interface."""
     with open_clone(task) as clone:
-        found = [
+        results = [
             *_measure_first_answer(clone),
-            *_measure_questions("callers", clone.memory.code_callers, clone.functions, at_most(100), at_most(100)),
-            *_measure_questions(
+            *_measure_queries("callers", clone.memory.code_callers, clone.functions, at_most(100), at_most(100)),
+            *_measure_queries(
                 "impact", clone.memory.code_impact, clone.functions[:_IMPACT_QUESTIONS], None, at_most(300)
             ),
             *_measure_commands(clone, 1 if task.quick else _COMMAND_RUNS),
             *_measure_edits(clone),
             *_measure_second_worktree(clone),
         ]
-    values = {figure.name: figure.value for figure in found}
+    values = {figure.name: figure.value for figure in results}
     (task.path / f"answers-{task.size}.json").write_bytes(msgspec.json.encode(values))
-    return [msgspec.structs.replace(figure, name=f"{clone.label}, {figure.name}") for figure in found]
+    return [msgspec.structs.replace(figure, name=f"{clone.label}, {figure.name}") for figure in results]
 
 
 def compare_sizes(task: Task) -> list[Figure]:
-    """The largest project that `probe` measured against the smallest, and a straight line on to a million units."""
+    """Compare the largest measured project with the smallest, and extrapolate linearly to a million symbols."""
     runs = {
         int(path.stem.removeprefix("answers-")): msgspec.json.decode(path.read_bytes(), type=dict[str, float])
         for path in task.path.glob("answers-*.json")
@@ -69,7 +69,7 @@ def compare_sizes(task: Task) -> list[Figure]:
     label, scale = f"{max(runs):,} against {min(runs):,} files", _MILLION / large[_UNITS]
     return [
         *(measured(f"{label}, {name}", "times", [large[name] / small[name]], aim) for name, aim in targets.items()),
-        # Part of the growth in time is growth of the answers: a common name has more possible callers.
+        # Larger results explain part of the slowdown, because a common name has more possible callers.
         measured(f"{label}, {_ANSWER_SIZE}", "times", [large[_ANSWER_SIZE] / max(small[_ANSWER_SIZE], 1)]),
         measured(f"a million units, extrapolated: {_FIRST_ANSWER}", "s", [large[_FIRST_ANSWER] * scale]),
         measured(f"a million units, extrapolated: {_DISK}", "MB", [large[_DISK] * scale]),
@@ -80,7 +80,7 @@ def _measure_first_answer(clone: ScratchClone) -> list[Figure]:
     with Lap() as lap:
         output = clone.run_cortex("code", "callers", clone.functions[-1].qualified_name, "--json")
     if msgspec.json.decode(output, type=CallReport).tree.pending:
-        raise Unavailable("the first answer came before the index was complete")
+        raise Unavailable("the first query returned before the index was complete")
     status = clone.memory.code_status()
     if not status.in_worker:
         raise Unavailable("the code worker could not be started")
@@ -92,15 +92,15 @@ def _measure_first_answer(clone: ScratchClone) -> list[Figure]:
     ]
 
 
-def _measure_questions(
+def _measure_queries(
     name: str,
     ask: Callable[[str], CallReport],
     functions: Sequence[SampledFunction],
     first_target: Target | None,
     warm_target: Target,
 ) -> list[Figure]:
-    """Ask about every function, and then about every one again."""
-    found, partial = [], 0
+    """Query every function twice: once cold and once warm."""
+    results, partial = [], 0
     for state, target in (("first asked", first_target), ("warm", warm_target)):
         walls, edges = [], []
         for function in functions:
@@ -109,17 +109,17 @@ def _measure_questions(
             partial += report.partial
             walls.append(lap.wall_ms)
             edges.append(sum(msgspec.structs.astuple(report.edges)))
-        found.append(measured(f"{name}, {state}: p50", "ms", walls))
-        found.append(measured(f"{name}, {state}: p95", "ms", [figures.percentile(walls, 95)], target))
+        results.append(measured(f"{name}, {state}: p50", "ms", walls))
+        results.append(measured(f"{name}, {state}: p95", "ms", [figures.percentile(walls, 95)], target))
     return [
-        *found,
+        *results,
         measured(f"{name}, edges in an answer: p95", "", [figures.percentile(edges, 95)]),
         measured(f"{name}: partial", "answers", [partial], at_most(0)),
     ]
 
 
 def _measure_commands(clone: ScratchClone, runs: int) -> list[Figure]:
-    """The whole command, start of the process included, beside what an agent runs without Cortex."""
+    """Time the whole command, including process start-up, and the `git grep` that an agent would run instead."""
     ours, grep = [], []
     for function in clone.functions[:runs]:
         with Lap() as lap:
@@ -144,9 +144,9 @@ def _measure_edits(clone: ScratchClone) -> list[Figure]:
 
 
 def _measure_second_worktree(clone: ScratchClone) -> list[Figure]:
-    """The whole first command in a new worktree with edits, against `git status` in that worktree."""
+    """Time the first command in a new worktree with edits, and compare it with `git status` there."""
     before_mb = clone.measure_disk_mb()
-    clone.memory.code_callers(clone.functions[0].address)  # starts the worker again
+    clone.memory.code_callers(clone.functions[0].address)  # Restart the worker.
     worktree, changed = clone.add_worktree("second"), clone.functions[-_CHANGED_FILES:]
     for function in changed:
         _edit_function(worktree, function)
@@ -165,7 +165,7 @@ def _measure_second_worktree(clone: ScratchClone) -> list[Figure]:
 
 
 def _time_git_status(root: Path) -> list[float]:
-    """The first run after a checkout is left out: it reads the newest files again, which would flatter Cortex."""
+    """Time `git status`. Skip its first run, which rereads the checked-out files and would favour Cortex."""
     walls = []
     for _ in range(1 + _COMMAND_RUNS):
         with Lap() as lap:
@@ -175,13 +175,13 @@ def _time_git_status(root: Path) -> list[float]:
 
 
 def _write_new_caller(function: SampledFunction) -> str:
-    """Source that calls a top-level function; empty for methods and in other languages."""
+    """Return source code that calls a top-level function, or "" for a method or an unsupported language."""
     template = "" if "." in function.qualified_name else _CALLER_SOURCES.get(function.language, "")
     return template.format(caller=_NEW_CALLER, callee=function.qualified_name)
 
 
 def _edit_function(root: Path, function: SampledFunction) -> None:
-    """Move a function down by one line, and give it a new caller where that is possible."""
+    """Move a function down by one line, and add a caller if possible."""
     file = root / function.path
     lines = file.read_bytes().split(b"\n")
     lines.insert(function.line - 1, b"")
@@ -189,7 +189,7 @@ def _edit_function(root: Path, function: SampledFunction) -> None:
 
 
 def _time_answer_after_edit(clone: ScratchClone, root: Path, function: SampledFunction) -> float:
-    """Milliseconds to the callers of an edited function. Raises Unavailable unless the answer shows the edit."""
+    """Time a callers query for an edited function, in ms. Raises Unavailable if the result misses the edit."""
     with Lap() as lap:
         report: CallReport = clone.memory.code_callers(function.address, tree=str(root))
     _check_edit_is_shown(report, function)
@@ -200,4 +200,4 @@ def _check_edit_is_shown(report: CallReport, function: SampledFunction) -> None:
     has_moved = any(unit.line == function.line + 1 for unit in report.units)
     has_caller = report.omitted or any(caller.name == _NEW_CALLER for caller in report.callers or ())
     if not has_moved or (_write_new_caller(function) and not has_caller):
-        raise Unavailable(f"the answer about {function.address} does not show its edit")
+        raise Unavailable(f"the result for {function.address} does not reflect its edit")

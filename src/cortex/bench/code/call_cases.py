@@ -1,4 +1,4 @@
-"""Scores call graphs on small model-labelled programs, one file of them for each language.
+"""Scoring of call graphs on small model-labelled programs. Each language has one file of cases in this format:
 
     === category/name
     --- main.py
@@ -7,8 +7,8 @@
     --- calls
     main -> main.f
 
-`a -> b, c` lists all that `a` calls. `a ~> b` asks for an edge that is at least possible. `name#2` is the second unit
-of that name in its file. Callees outside the tree are scored for Python only.
+`a -> b, c` lists all callees of `a`. `a ~> b` expects an edge that is at least possible. `name#2` is the second
+symbol with that name in its file. Callees outside the tree are scored for Python only.
 """
 
 import re
@@ -39,7 +39,7 @@ class CallCase(Struct, frozen=True):
 
 
 class CaseOutcome(Struct, frozen=True):
-    """How the edges that were found differ from the labels."""
+    """The differences between the computed edges and the labels."""
 
     name: str
     right: int
@@ -56,12 +56,11 @@ class CallScore(Struct, frozen=True):
 
 
 def list_languages() -> list[str]:
-    """The languages that have cases."""
+    """Return the languages that have cases."""
     return sorted(file.name.removesuffix(".txt") for file in _FOLDER.iterdir() if file.name.endswith(".txt"))
 
 
 def read_cases(language: str) -> list[CallCase]:
-    """The cases of a language."""
     cases = []
     for name, text in _split_sections("===", (_FOLDER / f"{language}.txt").read_text(encoding="utf-8")):
         sections = dict(_split_sections("---", text))
@@ -82,7 +81,7 @@ def _read_labels(text: str, arrow: str) -> Calls:
 
 
 def build_tree(contents: Mapping[str, bytes]) -> MemoryTree:
-    """Parse files into a tree in memory."""
+    """Parse files into an in-memory tree."""
     languages = {path: detect_language(path, data) or "" for path, data in contents.items()}
     return MemoryTree(
         contents, {path: lower_file(contents[path], one) for path, one in languages.items() if one in WITH_EDGES}
@@ -90,7 +89,7 @@ def build_tree(contents: Mapping[str, bytes]) -> MemoryTree:
 
 
 class _NumberingResolver(Resolver):
-    """Tells overloads apart by numbering the units that share a name."""
+    """A resolver that distinguishes overloads by numbering the symbols that share a name."""
 
     def __init__(self, tree: MemoryTree) -> None:
         super().__init__(tree)
@@ -107,18 +106,18 @@ def score_case(case: CallCase) -> CaseOutcome:
     tree = build_tree(case.files)
     is_numbered = any(re.search(r"#\d+$", name) for call in case.calls | case.possible_calls for name in call)
     resolver = _NumberingResolver(tree) if is_numbered else Resolver(tree)
-    found = _list_calls(resolver.call_graph().calls) - case.possible_calls
+    edges = _list_calls(resolver.call_graph().calls) - case.possible_calls
     if case.language != "python":
         inside = {
             resolver.qualified_name(UnitId(path, ordinal))
             for path, file in tree.parsed.items()
             for ordinal in range(len(file.units))
         }
-        found = frozenset(call for call in found if call[1] in inside)
+        edges = frozenset(call for call in edges if call[1] in inside)
     if case.possible_calls:
-        found |= _list_calls(resolver.call_graph(possible=True).calls) & case.possible_calls
+        edges |= _list_calls(resolver.call_graph(possible=True).calls) & case.possible_calls
     expected = case.calls | case.possible_calls
-    return CaseOutcome(case.name, len(found & expected), expected - found, found - expected)
+    return CaseOutcome(case.name, len(edges & expected), expected - edges, edges - expected)
 
 
 def _list_calls(graph: Mapping[str, list[str]]) -> Calls:
@@ -126,7 +125,6 @@ def _list_calls(graph: Mapping[str, list[str]]) -> Calls:
 
 
 def score_language(language: str) -> CallScore:
-    """Score all cases of a language."""
     outcomes = [score_case(case) for case in read_cases(language)]
     right = sum(one.right for one in outcomes)
     extra, missing = sum(len(one.extra) for one in outcomes), sum(len(one.missing) for one in outcomes)

@@ -1,6 +1,6 @@
-"""The repository that the suite `code` measures on, a sample of its functions, and fresh clones of it.
+"""The repository for the `code` suite, a sample of its functions, and fresh clones of it.
 
-A task's `size` is the number of files to generate; its `mode` names a repository of the user's instead.
+A task's `size` is the number of files to generate. If its `mode` is set, it is the path of a repository to use instead.
 """
 
 import os
@@ -34,7 +34,7 @@ _GIT = ("git", "-c", "user.name=Benchmark", "-c", "user.email=benchmark@example.
 
 
 class SampledFunction(NamedTuple):
-    """A function or method to ask about."""
+    """A function or method to query."""
 
     path: str
     language: str
@@ -47,7 +47,7 @@ class SampledFunction(NamedTuple):
 
 
 class ScratchClone(NamedTuple):
-    """A fresh clone with an empty Cortex home. Each of `functions` is in another file."""
+    """A fresh clone with an empty Cortex home. Each of `functions` is in a different file."""
 
     label: str
     root: Path
@@ -60,17 +60,17 @@ class ScratchClone(NamedTuple):
         return {**os.environ, "CORTEX_HOME": str(self.home)}
 
     def run_cortex(self, *words: str) -> bytes:
-        """The output of a `cortex` command in the clone."""
+        """Run a `cortex` command in the clone and return its output."""
         return _run_command([*CORTEX, *words], self.root, self.environ)
 
     def add_worktree(self, name: str) -> Path:
-        """Check out a new branch beside the clone."""
+        """Check out a new branch in a worktree next to the clone."""
         folder = self.root.parent / name
         run_git(self.root, "worktree", "add", "-q", "-b", f"benchmark-{name}", str(folder))
         return folder
 
     def measure_disk_mb(self, pattern: str = "*") -> float:
-        """Stop the worker, which folds SQLite's logs into their files, and add up the files of code memory."""
+        """Return the size of code memory's files, after stopping the worker so that SQLite checkpoints its WALs."""
         self.memory.code_stop()
         return sum(path.stat().st_size for path in (self.home / "code").rglob(pattern) if path.is_file()) / 1e6
 
@@ -85,7 +85,7 @@ def prepare(task: Task) -> list[Figure]:
             (origin / name).parent.mkdir(parents=True, exist_ok=True)
             (origin / name).write_bytes(text.encode())
         run_git(origin, "init", "-q")
-        run_git(origin, "-c", "core.bigFileThreshold=1", "add", "-A")  # straight into one pack, as a clone has it
+        run_git(origin, "-c", "core.bigFileThreshold=1", "add", "-A")  # Write one pack directly, as in a clone.
         run_git(origin, "commit", "-q", "-m", "Generate the project")
     functions = _sample_functions(origin, _SAMPLE_SIZE_QUICK if task.quick else _SAMPLE_SIZE)
     origin.with_suffix(".json").write_bytes(msgspec.json.encode(functions))
@@ -94,10 +94,10 @@ def prepare(task: Task) -> list[Figure]:
 
 @contextmanager
 def open_clone(task: Task) -> Iterator[ScratchClone]:
-    """Work in a fresh clone. It is deleted afterwards, and its worker stopped."""
+    """Yield a fresh clone. Afterwards, stop its worker and delete it."""
     origin = _locate_origin(task)
     if not origin.with_suffix(".json").exists():
-        raise Unavailable("there is no project to measure on")
+        raise Unavailable("no project has been prepared for this benchmark")
     functions = msgspec.json.decode(origin.with_suffix(".json").read_bytes(), type=list[SampledFunction])
     label = Path(task.mode).name if task.mode else f"{task.size:,} files"
     with tempfile.TemporaryDirectory(dir=task.path, ignore_cleanup_errors=True) as folder:
@@ -121,8 +121,8 @@ def run_git(folder: Path, *words: str) -> bytes:
 
 
 def _run_command(command: list[str], folder: Path, environ: dict[str, str]) -> bytes:
-    """The output of a command. Raises Unavailable with its message if it fails."""
-    done = subprocess.run(  # noqa: S603 - our own words
+    """Run a command and return its output. Raises Unavailable with its error message if it fails."""
+    done = subprocess.run(  # noqa: S603  # fixed commands
         command, cwd=folder, env=environ, stdin=subprocess.DEVNULL, capture_output=True, check=False
     )
     if done.returncode:
@@ -137,7 +137,7 @@ def _locate_origin(task: Task) -> Path:
 
 
 def _sample_functions(root: Path, count: int) -> list[SampledFunction]:
-    rng = random.Random(SEED)  # noqa: S311 - it must repeat
+    rng = random.Random(SEED)  # noqa: S311  # seeded for repeatable runs
     paths = os.fsdecode(run_git(root, "ls-files", "-z")).split("\0")
     rng.shuffle(paths)
     sample = []
@@ -147,12 +147,12 @@ def _sample_functions(root: Path, count: int) -> list[SampledFunction]:
         if len(sample) == count:
             break
     if not sample:
-        raise Unavailable("the repository has no functions in a language whose calls Cortex follows")
+        raise Unavailable("the repository has no functions in a language with call graph support")
     return sample
 
 
 def _list_functions(root: Path, path: str) -> list[SampledFunction]:
-    """The functions of an ordinary source file. Tests are left out: nothing calls them, so they would flatter."""
+    """Return the functions of an ordinary source file, except tests, which have no callers and are too easy."""
     file, language = root / path, detect_language(path) or ""
     if language not in WITH_EDGES or not path.isprintable() or file.is_symlink() or not file.is_file():
         return []

@@ -1,4 +1,4 @@
-"""The peak memory of all Cortex processes while agents use code memory over MCP, against code memory off."""
+"""The peak memory of all Cortex processes while agents use MCP, with code memory on and off."""
 
 import asyncio
 import os
@@ -18,13 +18,13 @@ from cortex.errors import Unavailable
 _AGENTS = 3
 _QUESTIONS_PER_AGENT = 10
 _SAMPLE_SECONDS = 0.05
-# A search leaves a process behind that embeds the tree; this is long enough for it to reach its full size.
+# A search starts a background process that embeds the tree. This wait lets that process reach its peak size.
 _EMBEDDING_SECONDS = 4
 _MB_PER_MIB = 2**20 / 1e6
 
 
 def probe(task: Task) -> list[Figure]:
-    """Each agent has an MCP server and a worktree of its own. A quick run has one agent and no embedder."""
+    """Measure with one MCP server and one worktree per agent. A quick run has one agent and no embedder."""
     if not Path(f"/proc/self/task/{os.getpid()}/children").exists():
         raise Unavailable("this system does not list the children of a process")
     with open_clone(task) as clone:
@@ -41,7 +41,7 @@ async def _compare_footprints(clone: ScratchClone, *, quick: bool) -> list[Figur
         first_question = _call_tool(servers[0], "cortex_code_callers", name=clone.functions[0].address)
         peaks = {
             "indexing": await _measure_peak_mb(first_question),
-            "answering": await _measure_peak_mb(_ask_questions(clone, servers)),
+            "answering": await _measure_peak_mb(_run_queries(clone, servers)),
             "searching": await _measure_peak_mb(_search_code(servers, 0 if quick else _EMBEDDING_SECONDS)),
         }
     name = f"{clone.label}, memory of all processes"
@@ -57,7 +57,7 @@ async def _use_memory(servers: list[Process]) -> None:
         await _call_tool(server, "cortex_search", query="when do we deploy")
 
 
-async def _ask_questions(clone: ScratchClone, servers: list[Process]) -> None:
+async def _run_queries(clone: ScratchClone, servers: list[Process]) -> None:
     for number, function in enumerate(clone.functions[: _QUESTIONS_PER_AGENT * len(servers)]):
         for mode in ("callers", "impact"):
             await _call_tool(servers[number % len(servers)], "cortex_code_callers", name=function.address, mode=mode)
@@ -70,7 +70,7 @@ async def _search_code(servers: list[Process], linger_seconds: float) -> None:
 
 
 async def _measure_peak_mb(work: Coroutine[Any, Any, None]) -> float:
-    """The highest sum of the resident memory of this process's descendants. Shared pages count in each of them."""
+    """Return the peak total resident memory of this process's descendants. Shared pages count once per process."""
     running, peak_mib = asyncio.create_task(work), 0.0
     while not running.done():
         await asyncio.wait([running], timeout=_SAMPLE_SECONDS)
@@ -86,10 +86,10 @@ def _list_descendants(pid: int) -> Iterator[int]:
 
 
 def _list_children(pid: int) -> Iterator[int]:
-    with suppress(OSError):  # the process has just ended
+    with suppress(OSError):  # The process has just exited.
         command = Path(f"/proc/{pid}/cmdline").read_bytes()
         for thread in Path(f"/proc/{pid}/task").iterdir():
-            with suppress(OSError):  # the thread or its child has
+            with suppress(OSError):  # The thread or its child has just exited.
                 children = map(int, (thread / "children").read_text().split())
                 # Between vfork and exec, a child reports the memory of its parent.
                 yield from (child for child in children if Path(f"/proc/{child}/cmdline").read_bytes() != command)

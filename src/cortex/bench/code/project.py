@@ -1,8 +1,8 @@
-"""Generates a project of any size from a seed: packages in Python and TypeScript, with tests.
+"""A seeded generator for projects of any size, with Python and TypeScript packages and tests.
 
-A module has a record, a service class and a few functions. It imports from its own package and from earlier ones, the
-first of which are the most popular. Method names repeat across the project and some receivers have no type, as in real
-code, so the resolver meets possible callers too. A larger project begins with the files of a smaller one.
+Each module has a record type, a service class and a few functions. It imports from its own package and from earlier
+packages, favouring the earliest. As in real code, method names repeat and some receivers have no type, so the resolver
+also finds possible callers. A larger project starts with the same files as a smaller one.
 """
 
 import random
@@ -41,8 +41,8 @@ class _Module(NamedTuple):
 
 
 def generate_project(files: int) -> Iterator[tuple[str, str]]:
-    """The path and text of each file."""
-    return islice(_generate_files(random.Random(SEED)), files)  # noqa: S311 - it must repeat
+    """Yield the path and text of each file."""
+    return islice(_generate_files(random.Random(SEED)), files)  # noqa: S311  # seeded for repeatable runs
 
 
 def _generate_files(rng: random.Random) -> Iterator[tuple[str, str]]:

@@ -1,4 +1,4 @@
-"""What it costs to keep the versions of a day's edits by three agents, and to start a session."""
+"""The cost of recording file versions for a day of edits by three agents, and of starting a work session."""
 
 import random
 import statistics
@@ -19,7 +19,7 @@ _VIRTUAL_SESSIONS, _FOLDER_SESSIONS = 100, 7
 
 
 def probe(task: Task) -> list[Figure]:
-    """Measure through the Python interface and the worker, on an indexed clone."""
+    """Measure an indexed clone through the Python API and the worker."""
     with open_clone(task) as clone:
         clone.memory.code_index()
         return [
@@ -30,7 +30,7 @@ def probe(task: Task) -> list[Figure]:
 
 
 def _measure_day(clone: ScratchClone, edits: int) -> list[Figure]:
-    rng = random.Random(SEED)  # noqa: S311 - it must repeat
+    rng = random.Random(SEED)  # noqa: S311  # seeded for repeatable runs
     sentences = [fact.content for fact in corpus.facts(edits * _LINES_PER_EDIT)]
     before_mb, versions_before_mb = clone.measure_disk_mb(), clone.measure_disk_mb("work.db*")
     roots, costs = [clone.add_worktree(f"agent-{number}") for number in range(_AGENTS)], []
@@ -40,9 +40,9 @@ def _measure_day(clone: ScratchClone, edits: int) -> list[Figure]:
         _insert_comments(root, function, sentences[number::edits])
         new_version, changed_ms = _time_history(clone, root, function.path)
         if new_version <= old_version:
-            raise Unavailable(f"an edit of {function.path} was not kept")
+            raise Unavailable(f"an edit of {function.path} was not recorded")
         costs.append(changed_ms - unchanged_ms)
-        clone.memory.code_outline(function.path, tree=str(root))  # indexes the edit, as an agent's hook would
+        clone.memory.code_outline(function.path, tree=str(root))  # Index the edit, as an agent's hook would.
     name, note = f"{clone.label}, a day of edits", "" if edits == _EDITS_PER_DAY else f"only {edits} edits"
     return [
         measured(f"{clone.label}, keeping an edit: p50", "ms", costs, below(10)),
@@ -52,7 +52,7 @@ def _measure_day(clone: ScratchClone, edits: int) -> list[Figure]:
 
 
 def _time_history(clone: ScratchClone, root: Path, path: str) -> tuple[int, float]:
-    """A file's latest version, and the milliseconds to learn it. Asking keeps a change that is not kept yet."""
+    """Return a file's latest version and the query time in ms. The query also records any new change."""
     with Lap() as lap:
         history = clone.memory.vfs_history(path, tree=str(root), limit=1)
     return history.versions[0].version, lap.wall_ms
@@ -83,7 +83,7 @@ def _measure_folder_sessions(clone: ScratchClone, count: int) -> list[Figure]:
     for number in range(count):
         with Lap() as git:
             clone.add_worktree(f"plain-{number}")
-        clone.memory.vfs_history(tree=f"plain-{number}")  # or the worker's first look at it would slow the next start
+        clone.memory.vfs_history(tree=f"plain-{number}")  # Otherwise the worker's first scan would slow the next start.
         with Lap() as start:
             clone.memory.session_start(f"folder-{number}")
         clone.memory.vfs_history(tree=f"folder-{number}")

@@ -1,4 +1,4 @@
-"""The pieces of source from which `project` assembles its files, as format strings."""
+"""Format strings from which the `project` module assembles its source files."""
 
 import re
 from collections.abc import Callable
@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 
 class SourceTemplates(NamedTuple):
-    """The pieces in one language. `spell` turns a name in snake case into the language's style."""
+    """The templates for one language. `spell` converts a snake_case name to the language's style."""
 
     spell: Callable[[str], str]
     path: str

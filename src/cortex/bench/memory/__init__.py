@@ -1,1 +1,1 @@
-"""Storing, searching, verifying and starting, measured on throwaway files: the suite `memory`."""
+"""The `memory` suite, which measures storing, searching, verification and start-up on temporary databases."""

@@ -1,8 +1,8 @@
-"""A process that answers one question and ends.
+"""A process that runs one search and exits.
 
     python -m cortex.bench.memory.first_answer FILE
 
-It prints how many milliseconds of its time went into loading the model.
+It prints the milliseconds that it spent loading the model.
 """
 
 import asyncio
@@ -17,13 +17,13 @@ _QUESTION = "when do we deploy the server"
 
 
 def main() -> None:
-    """Open the file, load the model, search."""
+    """Open the database, load the model and run one search."""
     with fixture.meant(Path(sys.argv[1])) as app, asyncio.Runner() as loop:
         started = time.perf_counter()
         loop.run(app.context.semantic_index.embedder.query(_QUESTION))
         loaded_ms = (time.perf_counter() - started) * 1e3
-        found = loop.run(app.call(SearchFacts(query=_QUESTION, all_projects=True)))
-        assert found.mode == "hybrid", f"our own search is hybrid, was {found.mode}: {found.notes}"
+        result = loop.run(app.call(SearchFacts(query=_QUESTION, all_projects=True)))
+        assert result.mode == "hybrid", f"expected a hybrid search, got {result.mode}: {result.notes}"
         sys.stdout.write(f"{loaded_ms:.3f}\n")
         sys.stdout.flush()
 

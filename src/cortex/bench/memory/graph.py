@@ -1,4 +1,4 @@
-"""Reading the graph of entities: three hops round one, a path between two, and how long finding them in facts takes."""
+"""Entity graph benchmarks: three-hop neighbourhoods, paths between two entities, and entity extraction."""
 
 import asyncio
 import itertools
@@ -17,7 +17,7 @@ from cortex.memory.graph import tables
 from cortex.ops.facts.graph import FindPath, ListEntities, ShowGraph
 from cortex.ops.operation import Request
 
-# Half of all facts mention this one.
+# Half of all facts mention this entity.
 HUB = "Acme"
 
 _SEED = "cortex benchmark: graph"
@@ -30,57 +30,57 @@ _EXPECTED_MS = 5.0
 _EXPECTED_DERIVING_MS = 15.0
 
 
-def facts(count: int) -> Iterator[corpus.Text]:
-    """`count` facts of one project about names, a few of which stand in many facts and most in few."""
-    source = random.Random(_SEED)  # noqa: S311 - repeatable, not secret
-    known = names(count)
+def generate_facts(count: int) -> Iterator[corpus.Text]:
+    """Yield `count` facts in one project. A few entity names appear in many facts, and most appear in only a few."""
+    source = random.Random(_SEED)  # noqa: S311  # seeded for repeatable runs
+    known = generate_names(count)
     weights = list(itertools.accumulate(1 / place for place in range(3, len(known) + 3)))
     for _ in range(count):
         chosen = source.choices(range(len(known)), cum_weights=weights, k=3)
         one, two, three = (known[number] for number in chosen)
-        # Two names are mostly related in one way.
+        # A given pair of names usually has the same relation.
         verb = _VERBS[(chosen[0] + 3 * chosen[1]) % len(_VERBS)]
         hub = f" at {HUB}" if source.random() < 0.5 else ""
         text = f"We said that {one} {verb} {two} since {three} was moved{hub}, see src/{one.lower()}.py"
         yield corpus.Text(corpus.project(0), text)
 
 
-def names(count: int) -> list[str]:
-    """The names that `count` facts are about, the most frequent first."""
-    source = random.Random(f"{_SEED}: names")  # noqa: S311 - repeatable, not secret
-    made: dict[str, None] = {}
-    while len(made) < max(_BATCH, count // _FACTS_PER_NAME):
+def generate_names(count: int) -> list[str]:
+    """Return the entity names for `count` facts, most frequent first."""
+    source = random.Random(f"{_SEED}: names")  # noqa: S311  # seeded for repeatable runs
+    unique_names: dict[str, None] = {}
+    while len(unique_names) < max(_BATCH, count // _FACTS_PER_NAME):
         syllables = (source.choice("bdfgklmnprstvz") + source.choice("aeiou") for _ in range(source.randint(2, 4)))
-        made["".join(syllables).capitalize()] = None
-    return list(made)
+        unique_names["".join(syllables).capitalize()] = None
+    return list(unique_names)
 
 
 def probe(task: Task) -> list[Figure]:
-    """All of it in a file of `task.size` facts."""
+    """Run the graph benchmarks on a database with `task.size` facts."""
     with fixture.open_throwaway(task.path / f"graph-{task.size}.db") as app, asyncio.Runner() as loop:
-        loop.run(fixture.store(app, facts(task.size)))
+        loop.run(fixture.store(app, generate_facts(task.size)))
         while loop.run(app.call(ListEntities(limit=1))).pending:
             pass
-        return _figures(app, loop, task)
+        return _measure_graph(app, loop, task)
 
 
-def _figures(app: App, loop: asyncio.Runner, task: Task) -> list[Figure]:
-    known = names(task.size)
-    # The hub, the frequent ones, and those that few facts mention.
-    asked = [HUB, *known[:10], *known[_BATCH // 2 : _BATCH // 2 + 20]][: 5 if task.quick else None]
-    around = [ShowGraph(entity=name, depth=_HOPS) for name in asked]
-    paths = [FindPath(start=one, end=two) for one, two in itertools.pairwise(asked)]
+def _measure_graph(app: App, loop: asyncio.Runner, task: Task) -> list[Figure]:
+    all_names = generate_names(task.size)
+    # Query the hub entity, the most frequent names and some rare ones.
+    entities = [HUB, *all_names[:10], *all_names[_BATCH // 2 : _BATCH // 2 + 20]][: 5 if task.quick else None]
+    around = [ShowGraph(entity=name, depth=_HOPS) for name in entities]
+    paths = [FindPath(start=one, end=two) for one, two in itertools.pairwise(entities)]
     rounds = 2 if task.quick else 5
     name = f"graph of {task.size:,} facts"
     size = min(_BATCH, task.size)
-    deriving = [loop.run(app.context.database.write(partial(_derived_again, size))) for _ in range(rounds)]
+    deriving = [loop.run(app.context.database.write(partial(_time_extraction, size))) for _ in range(rounds)]
     return [
         figures.measured(
-            f"{name}, {_HOPS} hops: p50", "ms", _laps(app, loop, around, rounds, 50),
+            f"{name}, {_HOPS} hops: p50", "ms", _time_requests(app, loop, around, rounds, 50),
             figures.below(_EXPECTED_MS) if task.size == 10_000 else None,
         ),
-        figures.measured(f"{name}, {_HOPS} hops: p95", "ms", _laps(app, loop, around, rounds, 95)),
-        figures.measured(f"{name}, path between two: p50", "ms", _laps(app, loop, paths, rounds, 50)),
+        figures.measured(f"{name}, {_HOPS} hops: p95", "ms", _time_requests(app, loop, around, rounds, 95)),
+        figures.measured(f"{name}, path between two: p50", "ms", _time_requests(app, loop, paths, rounds, 50)),
         figures.measured(
             f"find the entities of {size} facts: CPU", "ms", deriving,
             figures.below(_EXPECTED_DERIVING_MS) if size == _BATCH else None,
@@ -88,21 +88,23 @@ def _figures(app: App, loop: asyncio.Runner, task: Task) -> list[Figure]:
     ]  # fmt: skip
 
 
-def _laps(app: App, loop: asyncio.Runner, requests: Sequence[Request[Any]], rounds: int, percent: int) -> list[float]:
-    """What so many percent of the questions take at most, round by round."""
-    found = []
+def _time_requests(
+    app: App, loop: asyncio.Runner, requests: Sequence[Request[Any]], rounds: int, percent: int
+) -> list[float]:
+    """Return the given percentile of the request times in each round."""
+    percentiles = []
     for _ in range(rounds):
         laps = []
         for request in requests:
             with Lap() as lap:
                 loop.run(app.call(request))
             laps.append(lap.wall_ms)
-        found.append(figures.percentile(laps, percent))
-    return found
+        percentiles.append(figures.percentile(laps, percent))
+    return percentiles
 
 
-def _derived_again(count: int, tx: Tx) -> float:
-    """CPU milliseconds for the entities of the last `count` facts, which are taken out before."""
+def _time_extraction(count: int, tx: Tx) -> float:
+    """Remove the entities of the last `count` facts, and return the CPU milliseconds to extract them again."""
     last = [row[0] for row in tx.execute("SELECT id FROM revision ORDER BY id DESC LIMIT ?", (count,))]
     for row_id in last:
         tables.remove(tx, row_id)

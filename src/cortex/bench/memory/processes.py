@@ -1,4 +1,4 @@
-"""Several processes that store in one file at the same time: how long it takes, and whether everything is kept."""
+"""Concurrent stores into one database by several processes: the time taken, and whether any fact is lost."""
 
 import subprocess
 import sys
@@ -20,25 +20,25 @@ _FILE = "processes.db"
 
 
 def probe(task: Task) -> list[Figure]:
-    """Start the processes, let all of them go at once, count what is in the file afterwards."""
-    stores = _stores(task)
+    """Start the writers, release them together, then count the facts in the database."""
+    stores = _count_stores(task)
     texts = list(corpus.facts(1, label="first"))
     fixture.run(task.path / _FILE, lambda app: fixture.store(app, texts))
-    wall = _race(task)
-    kept, intact = fixture.run(task.path / _FILE, _kept)
+    wall = _time_writers(task)
+    stored_count, intact = fixture.run(task.path / _FILE, _count_and_verify)
     name = f"{PROCESSES} processes storing {stores} facts each in one file"
     return [
         figures.measured(f"{name}: wall", "s", [wall]),
         figures.measured(
-            f"{name}: kept", "facts", [kept - len(texts)], figures.at_least(PROCESSES * stores),
+            f"{name}: kept", "facts", [stored_count - len(texts)], figures.at_least(PROCESSES * stores),
             note="" if intact else "the ledger does not verify",
         ),
     ]  # fmt: skip
 
 
 def write(task: Task) -> list[Figure]:
-    """One of the processes: says that it is ready, waits for a line, stores."""
-    texts = list(corpus.facts(_stores(task), label=f"process {task.size}"))
+    """Run one writer: print "ready", wait for a line of input, then store facts."""
+    texts = list(corpus.facts(_count_stores(task), label=f"process {task.size}"))
 
     async def store(app: App) -> None:
         for text in texts:
@@ -52,8 +52,8 @@ def write(task: Task) -> list[Figure]:
     return []
 
 
-def _race(task: Task) -> float:
-    writers = [_writer(task, number) for number in range(PROCESSES)]
+def _time_writers(task: Task) -> float:
+    writers = [_start_writer(task, number) for number in range(PROCESSES)]
     for writer in writers:
         assert writer.stdout is not None
         writer.stdout.readline()
@@ -67,19 +67,19 @@ def _race(task: Task) -> float:
     return time.perf_counter() - started
 
 
-def _writer(task: Task, number: int) -> subprocess.Popen[bytes]:
-    told = Task(probe="write", folder=task.folder, quick=task.quick, size=number)
+def _start_writer(task: Task, number: int) -> subprocess.Popen[bytes]:
+    writer_task = Task(probe="write", folder=task.folder, quick=task.quick, size=number)
     return subprocess.Popen(  # noqa: S603 - our own worker
-        build_python_command("-m", "cortex.bench.worker", msgspec.json.encode(told).decode()),
+        build_python_command("-m", "cortex.bench.worker", msgspec.json.encode(writer_task).decode()),
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
     )
 
 
-async def _kept(app: App) -> tuple[int, bool]:
+async def _count_and_verify(app: App) -> tuple[int, bool]:
     count = await app.context.database.read(lambda tx: integer(tx, "SELECT count(*) FROM fact"))
     return count, (await app.call(VerifyLedger())).ok
 
 
-def _stores(task: Task) -> int:
+def _count_stores(task: Task) -> int:
     return 10 if task.quick else 100

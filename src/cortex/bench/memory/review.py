@@ -1,4 +1,4 @@
-"""The first page of the review queue, in a memory with all that the queue looks for."""
+"""The time to load the first page of the review queue, in a database with every kind of review item."""
 
 import random
 from collections.abc import Awaitable, Callable, Iterator
@@ -35,7 +35,7 @@ from cortex.ops.votes.vote_checker import NewVote
 T = TypeVar("T")
 
 _DECISIONS_MAX = 3_000
-# Linking takes milliseconds a fact and begins with the newest. It stops at those that a first page cannot reach.
+# Linking takes milliseconds per fact and starts with the newest, so link only as many as a first page can show.
 _LINKED_FACTS = corpus.PROJECTS * REVIEW_REVISIONS_MAX
 _LAST_UNLINKED = f"SELECT ifnull(max(revision_id), 0) FROM link_queue WHERE task IN ({FRESH}, {BACKLOG})"
 _DISMISSALS: tuple[tuple[ReviewKind, ActionName], ...] = (("update", "both"), ("duplicates", "keep"), ("new", "keep"))
@@ -45,7 +45,7 @@ _CRITIC = "critic"
 
 
 def fill(task: Task) -> list[Figure]:
-    """Make the memory that `probe` reads, next to the code that its facts cite."""
+    """Create the database that `probe` reads, next to the code that its facts cite."""
     path = _locate_memory(task)
     path.parent.mkdir()
     _write_code(path.parent, changed=0)
@@ -75,7 +75,7 @@ def fill(task: Task) -> list[Figure]:
 
 
 def probe(task: Task) -> list[Figure]:
-    """The processor time of the first page, before any decision and after many."""
+    """Measure the CPU time of the first page, before and after many review decisions."""
     rounds = 1 if task.quick else 5
 
     async def measure(app: App) -> dict[str, list[float]]:
@@ -87,17 +87,17 @@ def probe(task: Task) -> list[Figure]:
         return times_ms | {"all projects, after decisions": await _time_page(app, rounds, everywhere=True)}
 
     times_ms = _run_with_code(_locate_memory(task), measure)
-    measured = {
+    results = {
         case: figures.measured(f"review {task.size:,} facts, {case}: CPU", "ms", samples, figures.below(1_000))
         for case, samples in times_ms.items()
     }
-    medians = {case: figure.value for case, figure in measured.items()}
+    medians = {case: figure.value for case, figure in results.items()}
     (task.path / f"review-{task.size}.json").write_bytes(msgspec.json.encode(medians))
-    return list(measured.values())
+    return list(results.values())
 
 
 def compare_sizes(task: Task) -> list[Figure]:
-    """The largest memory that `probe` measured against the smallest."""
+    """Compare the largest database that `probe` measured with the smallest."""
     runs = {
         int(path.stem.removeprefix("review-")): msgspec.json.decode(path.read_bytes(), type=dict[str, float])
         for path in task.path.glob("review-*.json")
@@ -116,7 +116,7 @@ def _locate_memory(task: Task) -> Path:
 
 
 def _run_with_code(path: Path, work: Callable[[App], Awaitable[T]], **flags: object) -> T:
-    """Anchors start the code worker, which would outlive the probe."""
+    """Run `work`, then stop the code worker, which anchors start and which would outlive the probe."""
 
     async def run(app: App) -> T:
         try:
@@ -133,8 +133,8 @@ def _write_code(folder: Path, *, changed: int) -> None:
 
 
 def _generate_facts(count: int) -> Iterator[NewFact]:
-    """Of every 50 facts, 3 update and 3 repeat an earlier one and 3 report status. Some of one project cite code."""
-    source = random.Random(count)  # noqa: S311 - repeatable, not secret
+    """Yield facts for review. Of every 50, 3 are updates, 3 are repeats and 3 report status. Some cite code."""
+    source = random.Random(count)  # noqa: S311  # seeded for repeatable runs
     subject = project = ""
     for number, text in enumerate(corpus.facts(count, label="review")):
         place = number % 50
@@ -162,11 +162,11 @@ async def _time_page(app: App, rounds: int, *, everywhere: bool) -> list[float]:
         if queue.notes:
             raise Unavailable(f"the queue is incomplete: {queue.notes[0]}")
         cpus_ms.append(lap.cpu_ms)
-    return cpus_ms[1:]  # the first call opens the connections and imports code memory
+    return cpus_ms[1:]  # Skip the first call, which opens connections and imports code memory.
 
 
 async def _dismiss_items(app: App, count: int) -> None:
-    """Decide `count` items in ways that leave their facts in place, going on to older facts if these run out."""
+    """Decide `count` items without changing their facts, moving on to older facts when the items run out."""
     before = None
     while count > 0:
         for kind, action in _DISMISSALS:

@@ -1,4 +1,4 @@
-"""Filling a file with facts, searching it and recalling from it."""
+"""Benchmarks for loading facts, full-text search and recall."""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -18,19 +18,19 @@ from cortex.ops.search.search import SearchFacts
 
 SCOPES = ("one project", "all projects")
 
-# What a search may take at most at these sizes, in ms.
+# The target search time in ms, by number of facts.
 _EXPECTED = {10_000: 5.0, 100_000: 15.0}
 _SAMPLE = 2_000
 _RECALLS = 20
-# How many projects a limited API key reaches, and how much more its search may cost.
-_REACHED = (1, corpus.PROJECTS // 2, corpus.PROJECTS)
+# The numbers of projects that a limited API key may access, and the maximum slowdown of its searches.
+_PROJECT_COUNTS = (1, corpus.PROJECTS // 2, corpus.PROJECTS)
 _LIMITED_MAX = 1.3
 # On Windows, a short round can end within one step of the processor clock.
 _CLOCK_STEP_MS = 1.0
 
 
 def fill(task: Task) -> list[Figure]:
-    """Make the file that the other probes of this size read."""
+    """Create the database that the other probes for this size read."""
 
     async def store(app: App) -> None:
         await fixture.store(app, corpus.facts(task.size))
@@ -41,32 +41,30 @@ def fill(task: Task) -> list[Figure]:
 
 
 def probe(task: Task) -> list[Figure]:
-    """Search and recall in a file of `task.size` facts, and verify all of it."""
+    """Measure search, recall and full verification on a database with `task.size` facts."""
     with fixture.open_throwaway(fixture.facts_file(task.path, task.size)) as app, asyncio.Runner() as loop:
-        return _figures(app, loop, task)
+        return _measure_database(app, loop, task)
 
 
 def load_name(size: int) -> str:
-    """The name of the figure for filling a store."""
     return f"load {size:,} facts in batches of 1,000: wall per fact"
 
 
 def rounds_of(size: int, *, quick: bool) -> list[list[str]]:
-    """The queries, by round."""
     known = [text.content for text in islice(corpus.facts(size), _SAMPLE)]
-    return _in_rounds(lambda count: corpus.queries(count, known), quick=quick)
+    return _split_into_rounds(lambda count: corpus.queries(count, known), quick=quick)
 
 
-def _in_rounds(make: Callable[[int], list[str]], *, quick: bool) -> list[list[str]]:
+def _split_into_rounds(make: Callable[[int], list[str]], *, quick: bool) -> list[list[str]]:
     count, rounds = (10, 2) if quick else (100, 3)
-    found = make(count * rounds)
-    return [found[first : first + count] for first in range(0, len(found), count)]
+    queries = make(count * rounds)
+    return [queries[first : first + count] for first in range(0, len(queries), count)]
 
 
 def latencies(
     size: int, scope: str, rounds: list[list[str]], ask: Callable[[str], object], *, target: Target | None = None
 ) -> list[Figure]:
-    """The figures of searching: what half and what nearly all questions take at most, round by round."""
+    """Time the queries, and return p50, p95 and mean CPU time, with one sample per round."""
     walls, cpus = [], []
     for queries in rounds:
         laps = []
@@ -77,71 +75,71 @@ def latencies(
         walls.append([lap.wall_ms for lap in laps])
         cpus.append(sum(lap.cpu_ms for lap in laps) / len(laps))
     name = f"search {size:,} facts, {scope}"
-    half = [figures.percentile(round_, 50) for round_ in walls]
-    nearly_all = [figures.percentile(round_, 95) for round_ in walls]
+    p50 = [figures.percentile(round_, 50) for round_ in walls]
+    p95 = [figures.percentile(round_, 95) for round_ in walls]
     return [
-        figures.measured(f"{name}: p50", "ms", half, target),
-        figures.measured(f"{name}: p95", "ms", nearly_all),
+        figures.measured(f"{name}: p50", "ms", p50, target),
+        figures.measured(f"{name}: p95", "ms", p95),
         figures.measured(f"{name}: CPU, mean", "ms", cpus),
     ]
 
 
 def memory_figure(size: int) -> Figure:
-    """The resident memory of this process, which has searched that many facts."""
+    """Report this process's resident memory after it has searched `size` facts."""
     name, unit = f"memory of the process that searched {size:,} facts", "MiB"
     resident = clock.resident_mib()
     if resident is None:
-        return figures.not_measured(name, unit, "this system does not tell")
+        return figures.not_measured(name, unit, "this system does not report it")
     return figures.measured(name, unit, [resident])
 
 
-def _figures(app: App, loop: asyncio.Runner, task: Task) -> list[Figure]:
+def _measure_database(app: App, loop: asyncio.Runner, task: Task) -> list[Figure]:
     rounds = rounds_of(task.size, quick=task.quick)
-    found: list[Figure] = []
+    results: list[Figure] = []
     for scope in SCOPES:
-        ask = _search(app, loop, everywhere=scope == "all projects")
+        ask = _make_searcher(app, loop, everywhere=scope == "all projects")
         ask(rounds[0][0])
-        found += latencies(task.size, scope, rounds, ask, target=_target(task.size))
-    frequent = _in_rounds(corpus.frequent_queries, quick=task.quick)
-    everywhere = _search(app, loop, everywhere=True)
-    found += latencies(task.size, "all projects, frequent words", frequent, everywhere, target=_target(task.size))
-    found.append(memory_figure(task.size))
-    found += [_compare_limited(app, loop, task.size, rounds, reached) for reached in _REACHED]
+        results += latencies(task.size, scope, rounds, ask, target=_get_target(task.size))
+    frequent = _split_into_rounds(corpus.frequent_queries, quick=task.quick)
+    everywhere = _make_searcher(app, loop, everywhere=True)
+    results += latencies(task.size, "all projects, frequent words", frequent, everywhere, target=_get_target(task.size))
+    results.append(memory_figure(task.size))
+    results += [_compare_limited(app, loop, task.size, rounds, project_count) for project_count in _PROJECT_COUNTS]
     name = f"recall from {task.size:,} facts"
-    found.append(_recall(app, loop, f"{name}, by a query", rounds[0][:_RECALLS]))
-    found.append(_recall(app, loop, f"{name}, without a query", [None] * (_RECALLS // 2)))
+    results.append(_time_recall(app, loop, f"{name}, by a query", rounds[0][:_RECALLS]))
+    results.append(_time_recall(app, loop, f"{name}, without a query", [None] * (_RECALLS // 2)))
     with Lap() as lap:
         report = loop.run(app.call(VerifyLedger(text=True)))
     note = "" if report.ok else f"{len(report.findings)} findings"
-    found.append(figures.measured(f"verify {task.size:,} facts, text included: CPU", "ms", [lap.cpu_ms], note=note))
-    return found
+    results.append(figures.measured(f"verify {task.size:,} facts, text included: CPU", "ms", [lap.cpu_ms], note=note))
+    return results
 
 
-def _search(app: App, loop: asyncio.Runner, *, everywhere: bool) -> Callable[[str], object]:
+def _make_searcher(app: App, loop: asyncio.Runner, *, everywhere: bool) -> Callable[[str], object]:
     return lambda query: loop.run(app.call(SearchFacts(query=query, all_projects=everywhere)))
 
 
-def _compare_limited(app: App, loop: asyncio.Runner, size: int, rounds: list[list[str]], reached: int) -> Figure:
-    """The processor time of a search with a project-limited API key, against the same search without a limit."""
+def _compare_limited(app: App, loop: asyncio.Runner, size: int, rounds: list[list[str]], project_count: int) -> Figure:
+    """Compare a search's CPU time with a project-limited API key and with an unlimited one."""
     own = app.current_context()
-    reach = ProjectAccess(tuple(map(corpus.project, range(reached))))
-    contexts = own, replace(own, caller=replace(own.caller, grant=Permissions(reach=reach)))
+    access = ProjectAccess(tuple(map(corpus.project, range(project_count))))
+    contexts = own, replace(own, caller=replace(own.caller, grant=Permissions(reach=access)))
     ratios = []
     for queries in rounds:
         totals = [0.0, 0.0]
         for number, query in enumerate(queries):
-            request = SearchFacts(query=query, all_projects=reached > 1, use_cache=False)
-            # Each goes first in turn: the second finds the pages in the cache.
+            request = SearchFacts(query=query, all_projects=project_count > 1, use_cache=False)
+            # Alternate the order, because the second search benefits from the page cache.
             for which in (number % 2, 1 - number % 2):
                 with Lap() as lap:
                     loop.run(app.call(request, context=contexts[which]))
                 totals[which] += lap.cpu_ms
         ratios.append(totals[1] / max(totals[0], _CLOCK_STEP_MS))
-    name = f"search {size:,} facts, API key for {reached} of {corpus.PROJECTS} projects against no limit: CPU"
+    name = f"search {size:,} facts, API key for {project_count} of {corpus.PROJECTS} projects against no limit: CPU"
     return figures.measured(name, "times", ratios, figures.at_most(_LIMITED_MAX))
 
 
-def _recall(app: App, loop: asyncio.Runner, name: str, queries: Sequence[str | None]) -> Figure:
+def _time_recall(app: App, loop: asyncio.Runner, name: str, queries: Sequence[str | None]) -> Figure:
     walls = []
     for query in queries:
         with Lap() as lap:
@@ -150,6 +148,6 @@ def _recall(app: App, loop: asyncio.Runner, name: str, queries: Sequence[str | N
     return figures.measured(name, "ms", walls)
 
 
-def _target(size: int) -> Target | None:
+def _get_target(size: int) -> Target | None:
     expected = _EXPECTED.get(size)
     return None if expected is None else figures.below(expected)

@@ -1,4 +1,4 @@
-"""How long Cortex takes to answer from the moment its process is started, and what its MCP server weighs."""
+"""The start-up time of commands, hooks and the MCP server, and the MCP server's memory use."""
 
 import asyncio
 import json
@@ -31,8 +31,8 @@ _CALLS: tuple[tuple[str, dict[str, Any]], ...] = (
 )
 
 
-def version(task: Task) -> list[Figure]:
-    """The shortest command there is."""
+def measure_version(task: Task) -> list[Figure]:
+    """Time `cortex --version`, the cheapest command."""
     walls = []
     for _ in range(1 if task.quick else 10):
         with Lap() as lap:
@@ -41,13 +41,13 @@ def version(task: Task) -> list[Figure]:
     return [figures.measured("cortex --version: wall", "ms", walls, figures.below(150))]
 
 
-def hook(task: Task) -> list[Figure]:
-    """What a program waits for at the start of a session, on a file of `task.size` facts and without a node."""
+def measure_start_hook(task: Task) -> list[Figure]:
+    """Time the session start hook on `task.size` facts, without a server."""
     return _time_hook(task, "hook at the start of a session", "SessionStart", [""] * (1 if task.quick else 50))
 
 
-def prompt_hook(task: Task) -> list[Figure]:
-    """What a program waits for with each prompt: questions, frequent words alone, and long pasted texts."""
+def measure_prompt_hook(task: Task) -> list[Figure]:
+    """Time the prompt hook with three kinds of prompt: questions, frequent words and long pasted text."""
     count = 1 if task.quick else 40
     known = [text.content for text in corpus.facts(min(task.size, 2_000)) if text.project == corpus.project(0)]
     if not known:
@@ -67,25 +67,27 @@ def prompt_hook(task: Task) -> list[Figure]:
 
 
 def _time_hook(task: Task, name: str, event: str, prompts: list[str], *, answers: bool = True) -> list[Figure]:
-    """Run a hook once for each prompt, each in a new session. Hooks fail silently, so their log is checked."""
+    """Run a hook once per prompt, each time in a new session. Check its error log, because hooks fail silently."""
     name = f"{name}, {task.size:,} facts"
     home = task.path / name
     words = build_python_command("-m", "cortex", "hook", "claude-code", event, "--project=project-0")
     words += [f"--db={fixture.facts_file(task.path, task.size)}", f"--home={home}"]
     runs = _CommandRuns()
     for number, prompt in enumerate(prompts):
-        told = json.dumps({"session_id": str(number), "cwd": task.folder, "transcript_path": "", "prompt": prompt})
-        runs.run(words, told.encode())
-    if trouble := error_log.read_lines(home):
-        raise Unavailable(f"the hook failed: {trouble[-1]}")
+        hook_input = json.dumps(
+            {"session_id": str(number), "cwd": task.folder, "transcript_path": "", "prompt": prompt}
+        )
+        runs.run(words, hook_input.encode())
+    if errors := error_log.read_lines(home):
+        raise Unavailable(f"the hook failed: {errors[-1]}")
     if answers and b"Recalled facts" not in runs.output:
         raise Unavailable("the hook recalled nothing")
-    nearly_all = figures.percentile(runs.walls_ms, 95)
-    return [*runs.summarize(name), figures.measured(f"{name}: p95", "ms", [nearly_all], figures.below(150))]
+    p95 = figures.percentile(runs.walls_ms, 95)
+    return [*runs.summarize(name), figures.measured(f"{name}: p95", "ms", [p95], figures.below(150))]
 
 
-def store(task: Task) -> list[Figure]:
-    """`cortex store` on a file of `task.size` facts, and the same store in a process that has the file open."""
+def measure_store(task: Task) -> list[Figure]:
+    """Time `cortex store` on `task.size` facts, and the same store in a process that has the database open."""
     path, count = fixture.facts_file(task.path, task.size), 1 if task.quick else 20
     runs = _CommandRuns()
     for text in corpus.facts(count, label="stored by a command"):
@@ -98,7 +100,7 @@ def store(task: Task) -> list[Figure]:
             with Lap() as lap:
                 await app.call(StoreFact(content=text.content, project=text.project, compare=True))
             cpus_ms.append(lap.cpu_ms)
-        return cpus_ms[1:]  # the first store opens the connections
+        return cpus_ms[1:]  # Skip the first store, which opens the connections.
 
     return [
         *runs.summarize(f"cortex store, {task.size:,} facts"),
@@ -130,12 +132,12 @@ class _CommandRuns:
         return [wall, figures.measured(f"{name}: CPU", "ms", self._cpus_ms)]
 
 
-def mcp(task: Task) -> list[Figure]:
-    """The MCP server over stdio, as an editor starts it, on a file of `task.size` facts."""
+def measure_mcp_server(task: Task) -> list[Figure]:
+    """Measure the MCP server over stdio, as an editor starts it, on `task.size` facts."""
     spawns = 1 if task.quick else 5
-    sessions = [asyncio.run(_session(task, embedding=False)) for _ in range(spawns)]
+    sessions = [asyncio.run(_run_mcp_session(task, embedding=False)) for _ in range(spawns)]
     name = f"MCP server on {task.size:,} facts, after {len(_CALLS)} calls: memory"
-    weight = _weight(name, [weight for _, _, weight in sessions], figures.below(90))
+    weight = _make_memory_figure(name, [weight for _, _, weight in sessions], figures.below(90))
     return [
         figures.measured("MCP server: initialize answered after", "ms", [s[0] for s in sessions], figures.below(300)),
         figures.measured("MCP server: tools/list answered after", "ms", [s[1] for s in sessions], figures.below(1_000)),
@@ -144,21 +146,21 @@ def mcp(task: Task) -> list[Figure]:
 
 
 def memory_figure(task: Task, name: str, target: Target | None, *, embedding: bool) -> Figure:
-    """What the MCP server weighs after the calls, with the embedder that the environment chooses or without."""
+    """Measure the MCP server's memory after some calls, with or without the configured embedder."""
     spawns = 1 if task.quick else 3
-    weights = [asyncio.run(_session(task, embedding=embedding))[2] for _ in range(spawns)]
-    return _weight(name, weights, target)
+    weights = [asyncio.run(_run_mcp_session(task, embedding=embedding))[2] for _ in range(spawns)]
+    return _make_memory_figure(name, weights, target)
 
 
-def _weight(name: str, found: list[float | None], target: Target | None) -> Figure:
-    weights = [weight for weight in found if weight is not None]
+def _make_memory_figure(name: str, samples: list[float | None], target: Target | None) -> Figure:
+    weights = [weight for weight in samples if weight is not None]
     if not weights:
-        return figures.not_measured(name, "MiB", "this system does not tell", target)
+        return figures.not_measured(name, "MiB", "this system does not report it", target)
     return figures.measured(name, "MiB", weights, target)
 
 
-async def _session(task: Task, *, embedding: bool) -> tuple[float, float, float | None]:
-    """One spawn: ms to the first answer, ms to the list of tools, MiB after some calls."""
+async def _run_mcp_session(task: Task, *, embedding: bool) -> tuple[float, float, float | None]:
+    """Start one server. Return the ms until it initializes, the ms until it lists its tools, and its final MiB."""
     started = time.perf_counter()
     process = await asyncio.create_subprocess_exec(
         *build_python_command("-m", "cortex"), "mcp", "start", "--project", "project-0", "--db",
@@ -176,7 +178,7 @@ async def _session(task: Task, *, embedding: bool) -> tuple[float, float, float 
                 await send_request(process, "tools/call", {"name": tool, "arguments": arguments})
             return first_ms, listed_ms, clock.resident_mib(process.pid)
     except TimeoutError:
-        raise Unavailable(f"the MCP server did not answer within {_ANSWER_SECONDS} s") from None
+        raise Unavailable(f"the MCP server did not respond within {_ANSWER_SECONDS} s") from None
     finally:
         if process.returncode is None:
             process.kill()

@@ -1,4 +1,4 @@
-"""Storing: one by one, in batches, and many at once, each acknowledged only when it is on the disk."""
+"""Benchmarks for durable stores: one by one, in batches, and concurrently."""
 
 import asyncio
 import os
@@ -35,26 +35,26 @@ _GROWTH_MAX = 1.15
 
 
 def probe(task: Task) -> list[Figure]:
-    """All of it on files that are empty at first."""
+    """Run the store benchmarks on new databases."""
     adds, rounds = sizes(quick=task.quick)
-    found = fixture.run(task.path / "stores.db", lambda app: _one_by_one(app, adds, rounds))
+    results = fixture.run(task.path / "stores.db", lambda app: _measure_sequential(app, adds, rounds))
     with (
         fixture.open_throwaway(task.path / "shared.db") as shared,
         fixture.open_throwaway(task.path / "each.db", batch_size=1) as each,
     ):
-        return found + asyncio.run(at_once(shared, each, rounds, ""))
+        return results + asyncio.run(at_once(shared, each, rounds, ""))
 
 
 def sizes(*, quick: bool) -> tuple[int, int]:
-    """How many adds make a round, and how many rounds there are."""
+    """Return the number of stores per round, and the number of rounds."""
     return (20, 1) if quick else (200, 5)
 
 
 def compare_sizes(task: Task) -> list[Figure]:
-    """The processor time of a batch in the largest filled memory against the smallest.
+    """Compare the CPU time of a batch in the largest and the smallest database.
 
-    A round stores into copies of both in turns. It covers a whole cycle of the steps that only some batches pay for:
-    moving recent index entries, merging the text index, and checkpoints.
+    Each round alternates between copies of the two. A round is long enough to include the periodic work that only some
+    batches trigger: moving recent index entries, merging the full-text index, and checkpoints.
     """
     filled = {int(path.stem.rpartition("-")[2]): path for path in task.path.glob("facts-*.db")}
     if len(filled) < 2:
@@ -73,7 +73,7 @@ def compare_sizes(task: Task) -> list[Figure]:
 
 
 def _measure_batches(sources: Sequence[Path], folder: Path, batches: int, label: str) -> list[float]:
-    """The mean processor time of a batch in a copy of each file."""
+    """Return the mean CPU time of a batch in a copy of each database."""
     texts = corpus.facts((batches + 1) * BATCH, label=label)
     totals = [0.0] * len(sources)
     with ExitStack() as stack:
@@ -82,7 +82,7 @@ def _measure_batches(sources: Sequence[Path], folder: Path, batches: int, label:
         copies = [_copy_memory(source, folder) for source in sources]
         apps = [stack.enter_context(fixture.open_throwaway(copy)) for copy in copies]
         for app in apps:
-            # A round of linking starts by a timer, so it would be charged to whichever file has its turn.
+            # Disable linking: a timer starts it, so its cost would fall on an arbitrary database.
             app.context.semantic_index.hindered = lambda: True
         loop = stack.enter_context(asyncio.Runner())
         for number in range(batches + 1):
@@ -91,13 +91,13 @@ def _measure_batches(sources: Sequence[Path], folder: Path, batches: int, label:
                 with Lap() as lap:
                     loop.run(apps[which].call(request))
                     if number == batches:
-                        _empty_log(copies[which])
-                totals[which] += lap.cpu_ms if number else 0.0  # the first opens the connections
+                        _checkpoint_wal(copies[which])
+                totals[which] += lap.cpu_ms if number else 0.0  # The first batch only opens the connections.
     return [total / batches for total in totals]
 
 
 def _copy_memory(source: Path, folder: Path) -> Path:
-    """Copy a closed file and its keys. The copy is synced, or the first checkpoint would pay for that."""
+    """Copy a closed database and its keys. Sync the copy, so that the first checkpoint does not pay for it."""
     for path in source.parent.glob(f"{source.name}*"):
         if path.is_file():
             with Path(shutil.copy(path, folder)).open("rb+") as copy:
@@ -105,34 +105,34 @@ def _copy_memory(source: Path, folder: Path) -> Path:
     return folder / source.name
 
 
-def _empty_log(path: Path) -> None:
+def _checkpoint_wal(path: Path) -> None:
     with closing(apsw.Connection(str(path))) as connection:
         connection.execute("PRAGMA wal_checkpoint").fetchall()
 
 
-async def _one_by_one(app: App, adds: int, rounds: int) -> list[Figure]:
+async def _measure_sequential(app: App, adds: int, rounds: int) -> list[Figure]:
     texts = corpus.facts((adds + BATCH) * rounds + BATCH, label="adds")
-    await fixture.store(app, islice(texts, BATCH))  # opens the connections, makes the log
-    alone, batches = [], []
+    await fixture.store(app, islice(texts, BATCH))  # Open the connections and create the log.
+    single_laps, batches = [], []
     for _ in range(rounds):
         chosen = list(islice(texts, adds))
         with Lap() as lap:
             for text in chosen:
                 await app.call(StoreFact(content=text.content, project=text.project))
-        alone.append(lap)
+        single_laps.append(lap)
         batch = fixture.new_facts(islice(texts, BATCH))
         with Lap() as lap:
             await app.call(StoreFacts(facts=batch))
         batches.append(lap)
-    # A run of stores like those above is compared only at its start; an agent's stores always are.
+    # In a burst like the one above, only the first stores look for similar facts. An agent's stores always do.
     compared = []
     for text in corpus.facts(adds, label="compared"):
         with Lap() as lap:
             await app.call(StoreFact(content=text.content, project=text.project, compare=True))
         compared.append(lap.cpu_ms)
     return [
-        figures.measured(*ADD_CPU, [lap.cpu_ms / adds for lap in alone], figures.at_most(0.5)),
-        figures.measured(*ADD_WALL, [lap.wall_ms / adds for lap in alone]),
+        figures.measured(*ADD_CPU, [lap.cpu_ms / adds for lap in single_laps], figures.at_most(0.5)),
+        figures.measured(*ADD_WALL, [lap.wall_ms / adds for lap in single_laps]),
         figures.measured(*COMPARED_CPU, compared),
         figures.measured(*BATCH_CPU, [lap.cpu_ms for lap in batches], figures.below(5)),
         figures.measured(*BATCH_WALL, [lap.wall_ms for lap in batches]),
@@ -140,26 +140,29 @@ async def _one_by_one(app: App, adds: int, rounds: int) -> list[Figure]:
 
 
 async def at_once(shared: App, each: App, rounds: int, where: str) -> list[Figure]:
-    """The two in turns, so that what else the machine does falls on both; `where` goes into the names."""
+    """Compare group commit with one commit per store, alternating so that background load affects both equally.
+
+    `where` is appended to the figure names.
+    """
     count = min(rounds, _WAVES) * AT_ONCE
     texts = corpus.facts((2 * rounds + 2) * count, label="at once")
-    together, apart = [], []
+    shared_rates, separate_rates = [], []
     for number in range(rounds + 1):
-        together.append(await _throughput(shared, list(islice(texts, count))))
-        apart.append(await _throughput(each, list(islice(texts, count))))
+        shared_rates.append(await _measure_throughput(shared, list(islice(texts, count))))
+        separate_rates.append(await _measure_throughput(each, list(islice(texts, count))))
         if number == 0:
-            together.clear()  # the first round opens files and fills caches
-            apart.clear()
-    ratios = [one / other for one, other in zip(together, apart, strict=True)]
+            shared_rates.clear()  # The first round only opens files and warms caches.
+            separate_rates.clear()
+    ratios = [one / other for one, other in zip(shared_rates, separate_rates, strict=True)]
     name = f"{AT_ONCE} stores at once{where}"
     return [
-        figures.measured(name, "facts/s", together),
-        figures.measured(f"{name}, one commit each", "facts/s", apart),
+        figures.measured(name, "facts/s", shared_rates),
+        figures.measured(f"{name}, one commit each", "facts/s", separate_rates),
         figures.measured(f"{name}: shared commits against one each", "times", ratios, figures.at_least(5)),
     ]
 
 
-async def _throughput(app: App, texts: list[corpus.Text]) -> float:
+async def _measure_throughput(app: App, texts: list[corpus.Text]) -> float:
     started = time.perf_counter()
     for first in range(0, len(texts), AT_ONCE):
         wave = texts[first : first + AT_ONCE]

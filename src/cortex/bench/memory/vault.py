@@ -1,4 +1,4 @@
-"""Importing an Obsidian vault without a model: time, memory, and whether late notes cost more than early ones."""
+"""Import of an Obsidian vault without a model: time, memory, and whether later notes cost more than earlier ones."""
 
 import asyncio
 import time
@@ -16,7 +16,7 @@ _SECTION_WORDS = 125
 
 
 def write_vault(folder: Path, notes: int) -> None:
-    """Notes of a thousand words each, with properties, headings, tags and links."""
+    """Write notes of 1,000 words each, with properties, headings, tags and links."""
     (folder / ".obsidian").mkdir(parents=True)
     words = (word for text in corpus.facts(notes * _SECTIONS * _SECTION_WORDS) for word in text.content.split())
     for number in range(notes):
@@ -28,7 +28,7 @@ def write_vault(folder: Path, notes: int) -> None:
 
 
 def probe(task: Task) -> list[Figure]:
-    """Import a vault into a new file, and then again."""
+    """Import a vault into a new database, then import it again unchanged."""
     notes = task.size or (_QUICK_NOTES if task.quick else _NOTES)
     write_vault(task.path / "vault", notes)
     request = ImportFiles(paths=[str(task.path / "vault")])
@@ -43,7 +43,9 @@ def probe(task: Task) -> list[Figure]:
             report = asyncio.run(app.call(request, context=replace(app.context, progress=record)))
         with clock.Lap() as again:
             asyncio.run(app.call(request))
-    assert report.stored == notes * (_SECTIONS + 1), "each section and the properties of each note are a fact"
+    assert report.stored == notes * (_SECTIONS + 1), (
+        "expected one fact per section, plus one for each note's properties"
+    )
     name, tenth, peak = f"import of a vault of {notes:,} notes", notes // 10, clock.peak_mib()
     growth = (used[-1] - used[-1 - tenth]) / max(used[tenth] - used[0], 1e-6)
     return [
@@ -52,7 +54,7 @@ def probe(task: Task) -> list[Figure]:
         ),
         figures.measured(f"{name}, unchanged", "s", [again.wall_ms / 1e3]),
         figures.measured(f"{name}, last tenth against first", "times", [growth], note="processor time"),
-        figures.not_measured(f"{name}, peak memory", "MB", "the system does not tell")
+        figures.not_measured(f"{name}, peak memory", "MB", "this system does not report it")
         if peak is None
         else figures.measured(f"{name}, peak memory", "MB", [peak * 2**20 / 1e6], figures.at_most(200)),
     ]

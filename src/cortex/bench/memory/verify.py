@@ -1,4 +1,4 @@
-"""Verifying a ledger: all of its entries, and only those that came since."""
+"""Benchmarks for full and incremental ledger verification."""
 
 from cortex.app import App
 from cortex.bench import clock, corpus, figures, fixture
@@ -14,39 +14,39 @@ _EXPECTED_PEAK_MIB = {_MILLION: 150.0}
 
 
 def probe(task: Task) -> list[Figure]:
-    """The integrity pass over the file of `task.size` facts, each of which is an entry."""
-    return fixture.run(fixture.facts_file(task.path, task.size), lambda app: _figures(app, task))
+    """Time the integrity pass over `task.size` facts, which have one ledger entry each."""
+    return fixture.run(fixture.facts_file(task.path, task.size), lambda app: _measure_integrity(app, task))
 
 
-async def _figures(app: App, task: Task) -> list[Figure]:
+async def _measure_integrity(app: App, task: Task) -> list[Figure]:
     rounds = 1 if task.size >= _MILLION else 2 if task.quick else 3
     name = f"integrity of {task.size:,} entries"
-    whole = [await _verified(app, incremental=False) for _ in range(rounds)]
+    full_ms = [await _time_verification(app, incremental=False) for _ in range(rounds)]
     peak = clock.peak_mib()
-    since = []
+    incremental_ms = []
     for number in range(rounds):
         await fixture.store(app, corpus.facts(_MORE, label=f"more {number}"))
-        since.append(await _verified(app, incremental=True))
+        incremental_ms.append(await _time_verification(app, incremental=True))
     return [
-        figures.measured(f"{name}: CPU", "ms", whole, _target(_EXPECTED_CPU_MS, task.size)),
-        _peak(f"{name}: peak memory", peak, _target(_EXPECTED_PEAK_MIB, task.size)),
-        figures.measured(f"{name}, {_MORE:,} entries later, incremental: CPU", "ms", since),
+        figures.measured(f"{name}: CPU", "ms", full_ms, _get_target(_EXPECTED_CPU_MS, task.size)),
+        _make_peak_figure(f"{name}: peak memory", peak, _get_target(_EXPECTED_PEAK_MIB, task.size)),
+        figures.measured(f"{name}, {_MORE:,} entries later, incremental: CPU", "ms", incremental_ms),
     ]
 
 
-async def _verified(app: App, *, incremental: bool) -> float:
+async def _time_verification(app: App, *, incremental: bool) -> float:
     with Lap() as lap:
         report = await app.call(VerifyLedger(text=False, incremental=incremental))
-    assert report.ok, f"our own ledger verifies, found {report.findings[:1]}"
+    assert report.ok, f"the benchmark's ledger must verify, but found {report.findings[:1]}"
     return lap.cpu_ms
 
 
-def _peak(name: str, peak: float | None, target: Target | None) -> Figure:
+def _make_peak_figure(name: str, peak: float | None, target: Target | None) -> Figure:
     if peak is None:
-        return figures.not_measured(name, "MiB", "this system does not tell", target)
+        return figures.not_measured(name, "MiB", "this system does not report it", target)
     return figures.measured(name, "MiB", [peak], target)
 
 
-def _target(expected: dict[int, float], size: int) -> Target | None:
+def _get_target(expected: dict[int, float], size: int) -> Target | None:
     value = expected.get(size)
     return None if value is None else figures.below(value)

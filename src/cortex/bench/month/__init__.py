@@ -1,1 +1,1 @@
-"""The suite `month`: what hooks show after a month of agent sessions."""
+"""The `month` suite, which scores the hooks' output after a simulated month of agent sessions."""

@@ -45,7 +45,7 @@ class SimulatedClient:
         self._run_hooks("Stop", last_assistant_message=answer, stop_hook_active=False)
 
     def call_tool(self, tool: str, arguments: dict[str, Any]) -> tuple[str, bool]:
-        """The text of a tool's reply, and whether the call succeeded."""
+        """Call an MCP tool, and return its reply text and whether it succeeded."""
         result = self._request("tools/call", {"name": tool, "arguments": arguments})
         reply = "\n".join(part.get("text", "") for part in result["content"])
         self.transcript.add_tool_call(tool, arguments, reply)
@@ -62,7 +62,7 @@ class SimulatedClient:
         self.stop_server()
 
     def _read_configuration(self) -> tuple[dict[str, Any], dict[str, Any]]:
-        """The entry of the MCP server, and the hooks by event."""
+        """Return the MCP server's configuration entry, and the hooks by event."""
         home = self._user.home
         if self._is_codex:
             servers = tomllib.loads((home / ".codex" / "config.toml").read_text(encoding="utf-8"))["mcp_servers"]
@@ -94,14 +94,14 @@ class SimulatedClient:
         for message in map(json.loads, self._server.output):
             if message.get("id") == self._requests and "method" not in message:
                 if "error" in message:
-                    raise Unavailable(f"the MCP server refused {method}: {message['error']['message']}")
+                    raise Unavailable(f"the MCP server returned an error for {method}: {message['error']['message']}")
                 return dict(message["result"])
         self._server.finish()
-        raise Unavailable(f"the MCP server exited before it answered {method}")
+        raise Unavailable(f"the MCP server exited before it responded to {method}")
 
 
 def _extract_context(output: str) -> str:
-    """The part of a hook's output that reaches the model."""
+    """Return the part of a hook's output that the model sees."""
     if not output.startswith("{"):
         return output.strip()
     return str(json.loads(output).get("hookSpecificOutput", {}).get("additionalContext", ""))

@@ -1,4 +1,4 @@
-"""Play a story with one kind of agent, and ask its questions. Both run in a worker process."""
+"""The probes that play a story with one kind of agent and ask its questions, in a worker process."""
 
 import re
 import shlex
@@ -39,7 +39,7 @@ _FACT_ID = re.compile(r"\[([0-9a-f]{8})\b")
 
 
 def play(task: Task) -> list[Figure]:
-    """Play the order in the subfolder `task.mode`, and leave the record there."""
+    """Play the `PlayOrder` in the subfolder `task.mode`, and write the record there."""
     folder = task.path / task.mode
     record = _Player(folder).play_month()
     (folder / records.PLAYED).write_bytes(msgspec.json.encode(record))
@@ -47,7 +47,7 @@ def play(task: Task) -> list[Figure]:
 
 
 def ask(task: Task) -> list[Figure]:
-    """Ask the questions in the subfolder `task.mode`, and leave the hooks' texts there."""
+    """Ask the questions in the subfolder `task.mode`, and write the hooks' output there."""
     folder = task.path / task.mode
     texts = _Player(folder).ask_questions()
     (folder / records.ASKED).write_bytes(msgspec.json.encode(texts))
@@ -55,7 +55,7 @@ def ask(task: Task) -> list[Figure]:
 
 
 def review(task: Task) -> list[Figure]:
-    """Review the month in the subfolder `task.mode`, and leave the number of items and of keystrokes there."""
+    """Review the month in the subfolder `task.mode`, and write the item and keystroke counts there."""
     folder = task.path / task.mode
     (folder / records.REVIEWED).write_bytes(msgspec.json.encode(_Player(folder).review_month()))
     return []
@@ -99,7 +99,10 @@ class _Player:
         return PlayRecord(labels=self._labels, replaced=self._replaced, embedder=embedder, problems=self._problems)
 
     def ask_questions(self) -> list[HookTexts]:
-        """Ask each question in a new session, every third in Codex. No session is saved, so none affects the next."""
+        """Ask each question in a new session, using Codex for every third one.
+
+        No session is saved, so that no question affects the next.
+        """
         is_reviewed = (self._folder / records.REVIEWED).exists()
         self._user.set_clock(_FIRST_MORNING + timedelta(days=LAST_DAY, hours=2 * is_reviewed))
         texts = []
@@ -117,7 +120,7 @@ class _Player:
 
     def _play_turn(self, client: SimulatedClient, turn: StoryTurn) -> None:
         client.submit_prompt(turn.prompt)
-        # An agent looks at the repository before it answers, also in a turn that changes nothing.
+        # Agents check the repository before they answer, even in a turn that changes nothing.
         client.transcript.add_command("git status --short", self._run_git("status", "--short"))
         for name in turn.files:
             client.transcript.add_edit(self._repository / name, self._edit_file(self._repository / name))
@@ -155,7 +158,7 @@ class _Player:
         return older is not None and older.subject == update.subject and (older.version or 0) < (update.version or 0)
 
     def _call_tool(self, client: SimulatedClient, tool: str, arguments: dict[str, Any]) -> str | None:
-        """The reply, or None if the call failed."""
+        """Call a tool and return its reply, or None if the call failed."""
         reply, succeeded = client.call_tool(tool, arguments)
         if not succeeded:
             self._problems.append(f"{tool} failed on {self._user.read_clock():%Y-%m-%d}: {reply}")
@@ -165,9 +168,9 @@ class _Player:
         return reply
 
     def _wait_for_embedding(self) -> None:
-        """Let the server finish its background work, as it does while a real model writes its next message."""
+        """Wait for the server's background work, which would finish while a real model writes its next message."""
         deadline = time.monotonic() + MONTH_EMBEDDING_SECONDS
-        # Closed before the next fork: a child must not inherit an open database.
+        # Close the database before the next fork, because a child must not inherit an open connection.
         with closing(apsw.Connection(str(self._settings.db), flags=apsw.SQLITE_OPEN_READONLY)) as db:
             db.set_busy_timeout(MONTH_EMBEDDING_SECONDS * 1_000)
             while db.execute("SELECT EXISTS (SELECT 1 FROM pending UNION ALL SELECT 1 FROM link_queue)").get:
@@ -176,7 +179,7 @@ class _Player:
                 time.sleep(_POLL_SECONDS)
 
     def _read_hook_errors(self) -> list[str]:
-        """The new lines of the hooks' error log. Hooks report failures nowhere else."""
+        """Return the new lines of the hooks' error log, the only place where hooks report failures."""
         lines = [line for line in error_log.read_lines(self._settings.home) if line not in self._hook_errors]
         self._hook_errors.update(lines)
         return [f"a hook failed: {line}" for line in lines]

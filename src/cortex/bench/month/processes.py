@@ -21,7 +21,7 @@ from cortex.bench.month import launcher
 from cortex.bench.probe_process import NO_RESIDENT
 from cortex.errors import Unavailable
 
-# Only these variables are inherited. Others, such as CODEX_HOME, would lead `cortex install` to the user's own files.
+# Only these variables are inherited. Others, such as CODEX_HOME, would point `cortex install` at the real user's files.
 _INHERITED = ("PATH", "SYSTEMROOT", "COMSPEC", "LANG", "LC_", "LD_", "DYLD_", "PYTHON", "SSL_", "CORTEX_EMBEDDER_")
 _PRELOADED_MODULES = (
     "cortex.cli.main",
@@ -33,12 +33,12 @@ _PRELOADED_PACKAGES = ("importers.transcripts", "integrations", "mcp", "memory",
 
 
 def preload_modules() -> None:
-    """Import what hooks and servers need, so that forked processes do not import it again."""
+    """Import the modules that hooks and servers need, so that forked processes do not import them again."""
     names = list(_PRELOADED_MODULES)
     for package in (importlib.import_module(f"cortex.{name}") for name in _PRELOADED_PACKAGES):
         names += [module.name for module in pkgutil.walk_packages(package.__path__, f"{package.__name__}.")]
     for name in names:
-        with suppress(ImportError):  # it needs an optional dependency
+        with suppress(ImportError):  # The module needs an optional dependency.
             importlib.import_module(name)
     gc.freeze()
 
@@ -98,7 +98,7 @@ class CortexProcess:
 
 
 class SimulatedUser:
-    """A home folder and a clock. With `forks`, processes are copies of this one and start without imports."""
+    """A home folder and a shifted clock. With `forks`, processes are forked from this one to skip imports."""
 
     def __init__(self, home: Path, *, forks: bool) -> None:
         self.home, self.forks = home, forks
@@ -109,11 +109,11 @@ class SimulatedUser:
         self.env = inherited | folders | {"TZ": "UTC0", "GIT_CONFIG_NOSYSTEM": "1", **NO_RESIDENT}
 
     def set_clock(self, moment: datetime) -> None:
-        """Set the clock of the processes that start from now on. It keeps running."""
+        """Set the clock for processes started from now on. The clock keeps running from that time."""
         self.shift_seconds = round(moment.timestamp() - time.time())
 
     def read_clock(self) -> datetime:
-        """The time that this user's processes see."""
+        """Return the current time as this user's processes see it."""
         return datetime.fromtimestamp(time.time() + self.shift_seconds, UTC)
 
     def start(self, arguments: Sequence[str], folder: Path, env: Mapping[str, str]) -> CortexProcess:
@@ -121,13 +121,13 @@ class SimulatedUser:
         return CortexProcess(self, arguments, folder, {**self.env, **env})
 
     def run(self, arguments: Sequence[str], folder: Path, env: Mapping[str, str], data: bytes = b"") -> str:
-        """Run `cortex` and then its background commands. Returns its own output."""
+        """Run `cortex`, then any background commands that it queued. Return the output of `cortex` itself."""
         output = self.start(arguments, folder, env).finish(data)
         self.run_background_commands()
         return output
 
     def run_background_commands(self) -> None:
-        """Run the commands that processes wanted to start in the background, and wait for each."""
+        """Run the queued background commands one at a time."""
         while self.spool.exists():
             lines = self.spool.read_text(encoding="utf-8").splitlines()
             self.spool.unlink()

@@ -15,7 +15,7 @@ ORDER, PLAYED, ASKED, REVIEWED = "order.json", "played.json", "asked.json", "rev
 
 
 class PlayOrder(Struct, frozen=True, kw_only=True):
-    """The story and agent of a run. Without `may_fork` every process starts a new interpreter."""
+    """The story and agent for a run. If `may_fork` is false, every process starts a new interpreter."""
 
     story: Story
     agent: AgentKind
@@ -23,7 +23,7 @@ class PlayOrder(Struct, frozen=True, kw_only=True):
 
 
 class PlayRecord(Struct, frozen=True, kw_only=True):
-    """The labels of the stored facts by short id, and how many updates replaced what they correct."""
+    """The record of a played month: fact labels by short id, and the number of updates that replaced an old fact."""
 
     labels: dict[str, StoryStore]
     replaced: int
@@ -32,7 +32,7 @@ class PlayRecord(Struct, frozen=True, kw_only=True):
 
 
 class HookTexts(Struct, frozen=True, kw_only=True):
-    """The output of the hooks in the session of one question."""
+    """The hooks' output in the session for one question."""
 
     at_start: str
     at_prompt: str
@@ -40,5 +40,4 @@ class HookTexts(Struct, frozen=True, kw_only=True):
 
 
 def read_order(folder: Path) -> PlayOrder:
-    """Read the order of the run in a folder."""
     return msgspec.json.decode((folder / ORDER).read_bytes(), type=PlayOrder)

@@ -1,4 +1,4 @@
-"""A person who knows the story's labels, and reviews the month with the keys of `cortex review`."""
+"""A simulated person who knows the story's labels and reviews the month with the keyboard in `cortex review`."""
 
 from collections import Counter
 from collections.abc import Mapping
@@ -19,13 +19,13 @@ from cortex.memory.model import Fact
 from cortex.ops.operation import Request
 from cortex.ops.review.model import DecideReview, ListReview, ReviewItem, ReviewOutcome, ReviewQueue
 
-# The window decides how many items a page has, and so how far a bulk key reaches.
+# The terminal size determines the number of items on a page, and so how many items a bulk key decides.
 TERMINAL_COLUMNS, TERMINAL_LINES = 100, 40
 KEYSTROKES_MAX = 2_000
 
 
 class SimulatedReviewer:
-    """Judges each item by what its screen shows, and decides a page with as few keys as it can."""
+    """A reviewer who judges each item from what is on screen, and decides each page in the fewest keystrokes."""
 
     def __init__(self, user: SimulatedUser, repository: Path, story: Story, labels: Mapping[str, StoryStore]) -> None:
         self._user, self._repository, self._story, self._labels = user, repository, story, labels
@@ -33,7 +33,7 @@ class SimulatedReviewer:
         self._kept: set[tuple[str | None, int | None]] = set()
 
     def review_month(self) -> tuple[int, int]:
-        """Empty the queue. Returns the number of items, and of keystrokes including the `q` at the end."""
+        """Empty the queue, and return the number of items and of keystrokes, including the final `q`."""
         screen = Screen(TERMINAL_COLUMNS, color=False, now=times.parse(times.canonical(self._user.read_clock())))
         session = ReviewSession(
             self._call, ListReview(), lambda _: None, lambda items: page.count_fitting(items, screen, TERMINAL_LINES)
@@ -51,7 +51,7 @@ class SimulatedReviewer:
     def _call(self, request: Request[Any]) -> ReviewQueue | ReviewOutcome:
         if isinstance(request, DecideReview):
             return msgspec.json.decode(self._run(*request.items, "--decide", request.action), type=ReviewOutcome)
-        assert isinstance(request, ListReview), "the reviewer undoes nothing"
+        assert isinstance(request, ListReview), "the reviewer never sends an undo"
         return msgspec.json.decode(
             self._run(f"--limit={request.limit}", f"--offset={request.offset}"), type=ReviewQueue
         )
@@ -72,7 +72,9 @@ class SimulatedReviewer:
         return next(action.key for action in item.actions if action.name in wanted)
 
     def _read_statement(self, fact: Fact) -> tuple[str | None, int | None]:
-        """The subject and version of a stored fact by its label, and of captured text by the questions' strings."""
+        """Return a fact's subject and version, from its label or, for captured text, from the questions' marker
+        strings.
+        """
         if (label := self._labels.get(short(fact.id))) is not None:
             return label.subject, label.version
         for question in self._story.questions:
@@ -87,7 +89,7 @@ class SimulatedReviewer:
         return subject is not None and subject == old_subject and (old_version or 0) <= (version or 0)
 
     def _is_worth_keeping(self, fact: Fact) -> bool:
-        """False for status, junk, an outdated version, and a statement that was kept in other words already."""
+        """Return False for status notes, junk, outdated versions, and rewordings of a statement already kept."""
         statement = subject, version = self._read_statement(fact)
         is_repeat = statement in self._kept
         self._kept.add(statement)
@@ -95,7 +97,7 @@ class SimulatedReviewer:
 
 
 def plan_keys(wanted: list[str]) -> list[str]:
-    """The fewest keys that give each item of a page its key: the exceptions one by one, then the rest in bulk."""
+    """Return the fewest keystrokes that decide a page as wanted: the exceptions first, then the rest in bulk."""
 
     def plan(bulk: str) -> list[str]:
         keys, current = [], 0

@@ -1,4 +1,4 @@
-"""Judge what the hooks showed for a question against the story's labels."""
+"""Scoring of the hooks' output for a question against the story's labels."""
 
 import re
 from collections.abc import Mapping
@@ -14,10 +14,11 @@ _Place: TypeAlias = Literal["start", "prompt"]
 _Noise: TypeAlias = Literal["status", "junk", "repeat"]
 
 _QUOTED = r'"(?:[^"\\\n]|\\.)*"'
-# `[7f3a9c2e decision 2d] "text"`, wherever it is in a line.
+# Matches `[7f3a9c2e decision 2d] "text"` anywhere in a line.
 _FACT = re.compile(rf'\[([0-9a-f]{{8}})\b(?:{_QUOTED}|[^]"\n])*\][^"\[\n]*({_QUOTED})')
 _ESCAPE = re.compile(r"\\(.)")
-# The version of captured text that has only an `outdated` string. The strings do not tell earlier versions apart.
+# The version assigned to captured text that matches only an `outdated` string, since those strings do not identify a
+# version.
 _EARLIER = 0
 
 
@@ -28,19 +29,19 @@ class ShownLine(Struct, frozen=True, kw_only=True):
     id: str
     text: str
     is_captured: Annotated[bool, Meta(description="Saved by a hook, such as an outcome or a lesson.")]
-    current: Annotated[list[str], Meta(description="The subjects whose latest version it states.")]
-    outdated: Annotated[list[str], Meta(description="The subjects of which it states an earlier version.")]
+    current: Annotated[list[str], Meta(description="The subjects whose latest version this line states.")]
+    outdated: Annotated[list[str], Meta(description="The subjects for which this line states an earlier version.")]
     noise: _Noise | None
 
 
 class JudgedQuestion(Struct, frozen=True, kw_only=True):
-    """The result of one question, with the lines that its session was shown."""
+    """The result for one question, with the lines that the hooks showed in its session."""
 
     prompt: str
     subject: str
     result: Literal["right", "only outdated", "nothing"]
     outdated_alone: Annotated[
-        list[str], Meta(description="The subjects that the prompt hook showed outdated, without their latest version.")
+        list[str], Meta(description="The subjects for which the prompt hook showed only an outdated version.")
     ]
     start_tokens: int
     prompt_tokens: int
@@ -55,7 +56,7 @@ class _Statement(NamedTuple):
 
 
 class LineJudge:
-    """Judges a stored fact by its id and labels, and captured text by the questions' strings."""
+    """A judge that identifies stored facts by id and label, and captured text by the questions' marker strings."""
 
     def __init__(self, story: Story, labels: Mapping[str, StoryStore]) -> None:
         self._labels = labels
@@ -94,7 +95,7 @@ class LineJudge:
             for fact_id, quoted in _FACT.findall(output)
         ]
         statements = [self._find_statements(fact_id, text) for fact_id, text in facts]
-        # An outdated fact needs its correction next to it, so showing that once more is not a repeat.
+        # An outdated fact needs its correction next to it, so showing the correction again does not count as a repeat.
         for subject, version in (statement for stated in statements for statement in stated):
             if version != self._latest[subject]:
                 seen.discard(_Statement(subject, self._latest[subject]))

@@ -58,7 +58,7 @@ class StoryQuestion(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
 
 class Story(Struct, frozen=True, kw_only=True):
-    """`origin` says who wrote and labelled the story. It is printed with the results."""
+    """A month of sessions and its questions. `origin` names who wrote and labelled it, and appears in the results."""
 
     name: Annotated[str, Meta(pattern=r"^[A-Za-z0-9][A-Za-z0-9._-]{0,59}\Z")]
     origin: _Text
@@ -67,17 +67,17 @@ class Story(Struct, frozen=True, kw_only=True):
     questions: Annotated[list[StoryQuestion], Meta(min_length=1)]
 
     def list_stores(self) -> list[StoryStore]:
-        """All stores, in order."""
+        """Return all stores in order."""
         return [store for session in self.sessions for turn in session.turns for store in turn.stores]
 
     def find_latest_versions(self) -> dict[str, int]:
-        """The last version of each subject."""
+        """Return the latest version of each subject."""
         versions = sorted((store.version or 0, store.subject) for store in self.list_stores() if store.subject)
         return {subject: version for version, subject in versions}
 
 
 def read_story(path: Path) -> Story:
-    """Read and validate a story. Raises Invalid with the place of the first fault."""
+    """Read and validate a story. Raises Invalid with the location of the first error."""
     try:
         with path.open("rb") as file:
             data = file.read(STORY_BYTES_MAX + 1)
@@ -95,7 +95,7 @@ def read_story(path: Path) -> Story:
 
 
 def has_marker(text: str, markers: list[str]) -> bool:
-    """Whether a text contains one of the strings. Case is ignored, and "80" does not match inside "8080"."""
+    """Check whether the text contains one of the markers, ignoring case. "80" does not match inside "8080"."""
     text = flatten(text).casefold()
     for marker in (flatten(marker).casefold() for marker in markers):
         start = text.find(marker)
@@ -126,14 +126,14 @@ def _check_sessions(story: Story) -> Iterator[tuple[str, str]]:
 
 
 def _is_inside_repository(path: str) -> bool:
-    # Windows has the wider rules: both slashes separate, and a drive is a root too.
+    # Parse with the stricter Windows rules: both slashes are separators, and a drive counts as a root.
     parsed = PureWindowsPath(path)
     is_plain = path.isprintable() and bool(parsed.parts) and not parsed.anchor
     return is_plain and not any(part.lower().rstrip(". ") in {"", ".git"} for part in parsed.parts)
 
 
 def _check_store(store: StoryStore, versions: dict[str, int]) -> str | None:
-    """The fault in a store's labels, if any. Records its version in `versions`."""
+    """Return the error in a store's labels, if any, and record its version in `versions`."""
     if store.role in {"status", "junk"}:
         return f"role {store.role} takes no subject" if store.subject else None
     if store.subject is None or store.version is None:

@@ -1,4 +1,4 @@
-"""Play each story with each kind of agent, and add up what the hooks showed on day 31."""
+"""The runner that plays each story with each kind of agent, and scores the hooks' output on day 31."""
 
 import shutil
 import statistics
@@ -32,7 +32,7 @@ _QUICK_QUESTIONS = 3
 
 
 class ReviewScore(Struct, frozen=True, kw_only=True):
-    """A review of the month by a person who decides rightly, and the questions asked again afterwards."""
+    """The effort of an error-free review of the month, and the scores when the questions are asked again."""
 
     items: int
     keystrokes: int
@@ -41,7 +41,7 @@ class ReviewScore(Struct, frozen=True, kw_only=True):
         int, Meta(description="Questions that were shown an outdated fact on their subject.")
     ]
     any_outdated: int
-    briefing_repeats_before: Annotated[int, Meta(description="The most repeated statements in one briefing.")]
+    briefing_repeats_before: Annotated[int, Meta(description="The highest number of repeats in one briefing.")]
     briefing_repeats: int
 
 
@@ -79,7 +79,7 @@ class MonthResult(Struct, frozen=True, kw_only=True):
 
 
 def run(options: Options, progress: Progress) -> MonthResult:
-    """Play the story `options.data`, or all that come with Cortex. Raises Invalid for a faulty story or agent."""
+    """Play the story `options.data`, or all bundled stories. Raises Invalid for an invalid story or agent."""
     started_at, started = times.now(), time.monotonic()
     agents = [agent for agent in AGENTS if options.agent in {"", agent}]
     if not agents:
@@ -120,7 +120,7 @@ def play_story(order: PlayOrder, folder: Path) -> None:
 
 
 def ask_questions(folder: Path) -> tuple[MonthScore, list[JudgedQuestion]]:
-    """Ask the questions of the story that was played in a folder. This can be repeated."""
+    """Ask and score the questions of the story played in `folder`. This is safe to repeat."""
     order = records.read_order(folder)
     played = msgspec.json.decode((folder / records.PLAYED).read_bytes(), type=PlayRecord)
     _run_probe("ask month", folder)
@@ -160,7 +160,7 @@ def review_story(folder: Path, before: list[JudgedQuestion]) -> ReviewScore:
         return sum(any(one.subject in line.outdated for line in one.lines) for one in questions)
 
     def count_repeats(questions: list[JudgedQuestion]) -> int:
-        # The episode of the last session may mention a fact, but it is not a second statement of it.
+        # The last session's episode may mention a fact, but that does not count as a repeat.
         briefings = ([one for one in question.lines if one.place == "start"] for question in questions)
         return max(
             sum(one.noise == "repeat" and not one.text.startswith("Session in ") for one in b) for b in briefings
@@ -185,7 +185,7 @@ def _run_probe(probe: str, folder: Path) -> None:
 
 
 def _shorten_story(story: Story) -> Story:
-    """A few questions, and for each the session that first states its answer."""
+    """Reduce a story to a few questions and, for each, the session that first states its answer."""
     questions, latest = story.questions[:_QUICK_QUESTIONS], story.find_latest_versions()
     wanted = {(question.subject, latest[question.subject]) for question in questions}
     sessions = []

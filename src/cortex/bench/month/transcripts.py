@@ -1,4 +1,4 @@
-"""Write a session's transcript as Claude Code or Codex does."""
+"""Writers for session transcripts in the formats of Claude Code and Codex."""
 
 import json
 import uuid
@@ -10,7 +10,7 @@ from typing import Any
 
 
 class TranscriptWriter(ABC):
-    """Appends to the transcript of one session."""
+    """An appender for one session's transcript."""
 
     def __init__(self, home: Path, repository: Path, session_id: str, clock: Callable[[], datetime]) -> None:
         self._repository, self._session_id, self._clock = repository, session_id, clock
@@ -92,7 +92,7 @@ class ClaudeCodeTranscript(TranscriptWriter):
 
 
 class CodexTranscript(TranscriptWriter):
-    """A file in `~/.codex/sessions`. It has each item twice: as the model got it, and as the user saw it."""
+    """A file in `~/.codex/sessions`. It records each item twice: as the model received it, and as the user saw it."""
 
     def _choose_path(self, home: Path) -> Path:
         name = f"{self._clock():%Y/%m/%d/rollout-%Y-%m-%dT%H-%M-%S}-{self._session_id}.jsonl"

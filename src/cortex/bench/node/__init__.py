@@ -1,1 +1,1 @@
-"""The suite `edge`: nodes in processes of their own, under load."""
+"""The `edge` suite, which load-tests servers that run in separate processes."""

@@ -1,4 +1,4 @@
-"""From the start of a node's process to its first answers, and what it weighs."""
+"""The time from a server's start to its first search result, and its memory use at that point."""
 
 import time
 
@@ -11,17 +11,17 @@ from cortex.errors import Unavailable
 _BOOTS, _BOOTS_QUICK = 7, 1
 
 
-def words(task: Task) -> list[Figure]:
-    """Without an embedder, as on a small device."""
-    return _boots(task, "start to first search", embedding=False, expected=figures.below(1_000))
+def measure_full_text_boot(task: Task) -> list[Figure]:
+    """Measure start-up without an embedder, as on a small device."""
+    return _measure_boots(task, "start to first search", embedding=False, expected=figures.below(1_000))
 
 
-def meaning(task: Task) -> list[Figure]:
-    """With the embedder: the first search is by meaning already."""
-    return _boots(task, "start to first search by meaning", embedding=True, expected=figures.below(1_500))
+def measure_hybrid_boot(task: Task) -> list[Figure]:
+    """Measure start-up with the embedder, up to the first hybrid search."""
+    return _measure_boots(task, "start to first search by meaning", embedding=True, expected=figures.below(1_500))
 
 
-def _boots(task: Task, name: str, *, embedding: bool, expected: Target) -> list[Figure]:
+def _measure_boots(task: Task, name: str, *, embedding: bool, expected: Target) -> list[Figure]:
     path = fixture.facts_file(task.path, task.size)
     walls, cpus, weights = [], [], []
     for number in range(_BOOTS_QUICK if task.quick else _BOOTS):
@@ -30,12 +30,14 @@ def _boots(task: Task, name: str, *, embedding: bool, expected: Target) -> list[
             reply = node_process.once(served, rest.search(served, f"server deploy {number}"))
             walls.append((time.perf_counter() - started) * 1e3)
             if reply.status != 200 or (b'"mode":"hybrid"' in reply.body) != embedding:
-                raise Unavailable(f"the first search was answered {reply.status}: {reply.body[-200:]!r}")
+                raise Unavailable(
+                    f"unexpected response to the first search, status {reply.status}: {reply.body[-200:]!r}"
+                )
             cpus.append(served.cpu_ms())
             weights.append(served.resident_mib())
-    found = [figures.measured(name, "ms", walls, expected)]
+    results = [figures.measured(name, "ms", walls, expected)]
     for what, unit, samples in (("processor time till then", "ms", cpus), ("memory then", "MiB", weights)):
         known = [sample for sample in samples if sample is not None]
         if known:
-            found.append(figures.measured(f"{name}: {what}", unit, known))
-    return found
+            results.append(figures.measured(f"{name}: {what}", unit, known))
+    return results

@@ -1,8 +1,8 @@
-"""Repeated questions among writes: how often a kept answer can be given, and that no answer is ever stale.
+"""Repeated queries mixed with writes: the query cache's hit rate, and a check that no result is ever stale.
 
-Each of 100 projects has 100 slots, each with a question about it, and 5 requests of 100 write to one. Some values of a
-slot begin later than they are stored, some end by themselves. Every answer is held against what the slot can have been
-from the moment the question was sent to the moment the answer was there.
+Each of 100 projects has 100 fact keys (slots), each with its own query, and 5% of requests write to one. Some values
+become valid after they are stored, and some expire. Every result is checked against the values that the key could have
+had between the request and the response.
 """
 
 import random
@@ -35,7 +35,7 @@ QUESTIONS = 100
 _CLIENTS = 16
 _SECONDS, _SECONDS_QUICK = 20, 0.5
 _WRITES = 0.05
-# Of the writes, how many store a value that begins later, and how many one that ends by itself; within how many µs.
+# The shares of writes whose value starts in the future or expires, and the range of those delays in µs.
 _LATER, _ENDING = 0.2, 0.2
 _SOON = (20_000, 1_000_000)
 _NEVER = 1 << 62
@@ -45,7 +45,7 @@ _LOOKUPS = re.compile(r'cortex_cache_lookups_total\{[^}]*result="(\w+)"[^}]*\} (
 
 @dataclass
 class SlotState:
-    """What a slot holds from some moment on, in µs: not before `earliest`, and surely from `surely`. None: nothing."""
+    """A value of a fact key, or None for no value. It takes effect between `earliest` and `surely`, in µs."""
 
     value: int | None
     earliest: int
@@ -54,7 +54,7 @@ class SlotState:
 
 @dataclass
 class Slot:
-    """One slot with all that it has held, as its only writer knows it."""
+    """One fact key and all the values that it has had, as recorded by its only writer."""
 
     project: str
     word: str
@@ -62,45 +62,45 @@ class Slot:
     states: list[SlotState] = field(default_factory=list)
 
     def possible(self, start: int, end: int) -> set[int | None]:
-        """What a question that was asked at `start` and answered at `end` may have found."""
-        found: set[int | None] = set()
+        """Return the values that a query sent at `start` and completed at `end` may return."""
+        values: set[int | None] = set()
         for number, state in enumerate(self.states):
-            over = self.states[number + 1].surely if number + 1 < len(self.states) else _NEVER
-            if state.earliest <= end and over > start:
-                found.add(state.value)
-        return found
+            replaced_at = self.states[number + 1].surely if number + 1 < len(self.states) else _NEVER
+            if state.earliest <= end and replaced_at > start:
+                values.add(state.value)
+        return values
 
     def values_in(self, body: bytes) -> set[int | None]:
-        """What an answer says that it holds."""
-        said = re.findall(rf"{self.word} is at (\d+)".encode(), body)
-        return {int(value) for value in said} or {None}
+        """Return the values for this key in a response body."""
+        matches = re.findall(rf"{self.word} is at (\d+)".encode(), body)
+        return {int(value) for value in matches} or {None}
 
     def content(self, value: int) -> str:
-        """The fact that says that it holds `value`."""
+        """Return the text of a fact that sets this key to `value`."""
         return f"{self.text} {self.word} is at {value}."
 
 
 @dataclass
 class Checker:
-    """Asks and writes, and compares every answer."""
+    """A load generator that queries and writes, and checks every result."""
 
     served: ServedNode
     slots: list[Slot]
     source: random.Random
     answers: int = 0
     writes: int = 0
-    # What was wrong, in words.
+    # A description of each wrong result.
     stale: list[str] = field(default_factory=list)
-    # How many answers a cache could keep that only knows when each project changed: those to a question that was asked
-    # before, with nothing changed in its project since.
+    # The hits that a cache with per-project invalidation would get: repeated queries whose project has not changed
+    # since the last time.
     repeated: int = 0
     _weights: list[float] = field(default_factory=list)
     _asked: dict[str, int] = field(default_factory=dict)
-    # When each project changed or is to change, in µs and in order.
+    # The sorted times, in µs, of each project's past and scheduled changes.
     _changes: defaultdict[str, list[int]] = field(default_factory=lambda: defaultdict(list))
 
     def talk(self) -> Talk:
-        """A client: mostly questions by the law of Zipf, now and then a write to any slot."""
+        """Act as one client: mostly Zipf-distributed queries, with occasional writes to a random key."""
         self._weights = self._weights or list(accumulate(1 / place for place in range(1, len(self.slots) + 1)))
         while True:
             if self.source.random() < _WRITES:
@@ -110,37 +110,39 @@ class Checker:
                 yield from self._ask(slot)
 
     def first(self, slots: Iterator[Slot]) -> Talk:
-        """One of the clients that together ask about each of these slots once."""
+        """Act as one of the clients that together query each of these keys once."""
         for slot in slots:
             yield from self._ask(slot)
 
     def _ask(self, slot: Slot) -> Talk:
-        start = _now()
+        start = _read_clock_us()
         changes = bisect(self._changes[slot.project], start)
         self.repeated += self._asked.get(slot.word) == changes
         self._asked[slot.word] = changes
-        reply = yield _question(self.served, slot)
-        self._compare(slot, start, _now(), reply)
+        reply = yield _build_query(self.served, slot)
+        self._compare(slot, start, _read_clock_us(), reply)
 
     def _compare(self, slot: Slot, start: int, end: int, reply: LoadReply) -> None:
         self.answers += 1
-        found, possible = slot.values_in(reply.body), slot.possible(start, end)
-        if (reply.status != 200 or not found <= possible or len(found) > 1) and len(self.stale) < FINDINGS_MAX:
-            self.stale.append(f"{slot.word} in {slot.project}: {reply.status}, {found}, where {possible} can be")
+        values, possible = slot.values_in(reply.body), slot.possible(start, end)
+        if (reply.status != 200 or not values <= possible or len(values) > 1) and len(self.stale) < FINDINGS_MAX:
+            self.stale.append(
+                f"{slot.word} in {slot.project}: status {reply.status}, got {values}, expected one of {possible}"
+            )
 
     def _write(self, slot: Slot) -> Talk:
-        """Give a slot its next value, unless one is under way."""
-        if slot.states[-1].surely > _now():
+        """Store a key's next value, unless a change to it is still pending."""
+        if slot.states[-1].surely > _read_clock_us():
             return
         value = 1 + max(state.value or 0 for state in slot.states)
         fact: dict[str, object] = {"content": slot.content(value), "project": slot.project, "key": slot.word}
-        drawn, begins, ends = self.source.random(), _now(), _NEVER
+        drawn, begins, ends = self.source.random(), _read_clock_us(), _NEVER
         if drawn < _LATER:
             begins += self.source.randint(*_SOON)
-            fact["valid_from"] = _told(begins)
+            fact["valid_from"] = _format_time(begins)
         elif drawn < _LATER + _ENDING:
             ends = begins + self.source.randint(*_SOON)
-            fact["valid_until"] = _told(ends)
+            fact["valid_until"] = _format_time(ends)
         state = SlotState(value, begins, _NEVER)
         slot.states.append(state)
         if ends != _NEVER:
@@ -148,52 +150,56 @@ class Checker:
         reply = yield self.served.request("POST", "/v1/facts", msgspec.json.encode(fact))
         self.writes += 1
         if reply.status >= 400:
-            self.stale.append(f"a write was answered {reply.status}: {reply.body[:200]!r}")
-        state.surely = max(begins, _now())
+            self.stale.append(f"a write failed with status {reply.status}: {reply.body[:200]!r}")
+        state.surely = max(begins, _read_clock_us())
         insort(self._changes[slot.project], state.surely)
         if ends != _NEVER:
-            slot.states[-1].surely = max(ends, _now())
+            slot.states[-1].surely = max(ends, _read_clock_us())
             insort(self._changes[slot.project], slot.states[-1].surely)
 
 
 def probe(task: Task) -> list[Figure]:
-    """The share of kept answers, and how many answers were wrong."""
+    """Measure the cache hit rate and count wrong results."""
     projects = PROJECTS_QUICK if task.quick else PROJECTS
     path = task.path / f"{_NAME}.db"
-    slots = list(_slots(projects))
+    slots = list(_generate_slots(projects))
     node_files.make_file(path, lambda app: _fill(app, slots))
     seconds = _SECONDS_QUICK if task.quick else _SECONDS
     with node_process.serving(path) as served:
-        checker = Checker(served, slots, random.Random("cortex benchmark: fresh"))  # noqa: S311 - repeatable, not secret
-        # What nobody asked before cannot have been kept: that is over on a node that has run for a while.
+        # seeded for repeatable runs
+        checker = Checker(served, slots, random.Random("cortex benchmark: fresh"))  # noqa: S311
+        # Query everything once first, to model a server that has been running for a while.
         unasked = iter(slots)
         http_load.drive(served.port, [checker.first(unasked) for _ in range(_CLIENTS)], task.seconds)
-        asked, checker.repeated, before = checker.answers, 0, _lookups(served)
+        warm_up_count, checker.repeated, before = checker.answers, 0, _read_cache_lookups(served)
         http_load.drive(served.port, [checker.talk() for _ in range(_CLIENTS)], seconds)
-        after = _lookups(served)
+        after = _read_cache_lookups(served)
     hits, misses = (after[result] - before[result] for result in ("hit", "miss"))
-    kept, most = 100 * hits / max(1, hits + misses), 100 * checker.repeated / max(1, checker.answers - asked)
+    hit_percent, per_project_percent = (
+        100 * hits / max(1, hits + misses),
+        100 * checker.repeated / max(1, checker.answers - warm_up_count),
+    )
     about = f"{projects * QUESTIONS:,} questions in {projects} projects, {_WRITES:.0%} writes"
     wrong = "; ".join(checker.stale[:3])
     return [
-        figures.measured(f"{about}: kept answers", "%", [kept], figures.at_least(80)),
-        figures.measured(f"{about}: kept if a write ended all of its project", "%", [most]),
+        figures.measured(f"{about}: kept answers", "%", [hit_percent], figures.at_least(80)),
+        figures.measured(f"{about}: kept if a write ended all of its project", "%", [per_project_percent]),
         figures.measured(f"{about}: answers compared", "", [checker.answers]),
         figures.measured(f"{about}: writes among them", "", [checker.writes]),
         figures.measured(f"{about}: wrong answers", "", [len(checker.stale)], figures.at_most(0), wrong),
     ]
 
 
-def _slots(projects: int) -> Iterator[Slot]:
-    """All slots, those asked for most first: every project has some of these."""
+def _generate_slots(projects: int) -> Iterator[Slot]:
+    """Yield all fact keys, most queried first, spread evenly over the projects."""
     texts = corpus.facts(projects * QUESTIONS, label="slots")
-    words = islice(_unheard_words(), projects * QUESTIONS)
+    words = islice(_generate_unique_words(), projects * QUESTIONS)
     for number, (text, word) in enumerate(zip(texts, words, strict=True)):
         yield Slot(f"shared-{number % projects}", word, text.content, [SlotState(0, 0, 0)])
 
 
-def _unheard_words() -> Iterator[str]:
-    """Words that nothing else holds."""
+def _generate_unique_words() -> Iterator[str]:
+    """Yield words that appear in no other text."""
     for number in range(limits.BENCH_FACTS_MAX):
         yield "zq" + "".join(chr(ord("a") + int(digit)) for digit in f"{number:07}")
 
@@ -205,24 +211,24 @@ async def _fill(app: App, slots: list[Slot]) -> None:
         await app.call(StoreFacts(facts=facts))
 
 
-def _question(served: ServedNode, slot: Slot) -> bytes:
-    telling = " ".join(slot.text.split()[:2])
-    body = {"query": f"{telling} {slot.word}", "project": slot.project}
+def _build_query(served: ServedNode, slot: Slot) -> bytes:
+    first_words = " ".join(slot.text.split()[:2])
+    body = {"query": f"{first_words} {slot.word}", "project": slot.project}
     return served.request("POST", "/v1/search", msgspec.json.encode(body))
 
 
-def _lookups(served: ServedNode) -> dict[str, float]:
-    """How often a kept answer was looked for, by what came of it, as the node's metrics say."""
-    told = node_process.once(served, served.request("GET", "/metrics")).body.decode()
-    found = {"hit": 0.0, "miss": 0.0}
-    for result, count in _LOOKUPS.findall(told):
-        found[result] = found.get(result, 0.0) + float(count)
-    return found
+def _read_cache_lookups(served: ServedNode) -> dict[str, float]:
+    """Return the query cache's hit and miss counts from the server's metrics."""
+    metrics = node_process.once(served, served.request("GET", "/metrics")).body.decode()
+    counts = {"hit": 0.0, "miss": 0.0}
+    for result, count in _LOOKUPS.findall(metrics):
+        counts[result] = counts.get(result, 0.0) + float(count)
+    return counts
 
 
-def _now() -> int:
+def _read_clock_us() -> int:
     return time.time_ns() // 1_000
 
 
-def _told(at: int) -> str:
+def _format_time(at: int) -> str:
     return datetime.fromtimestamp(at // 1_000_000, UTC).replace(microsecond=at % 1_000_000).isoformat()

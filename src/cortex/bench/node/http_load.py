@@ -1,6 +1,7 @@
-"""Loading a node: clients that each send their next request as soon as the last one is answered.
+"""A load generator whose clients each send their next request as soon as the previous response arrives.
 
-Raw HTTP/1.1 on connections that stay open: a library would cost more than the answer that is measured.
+It uses raw HTTP/1.1 on persistent connections, because an HTTP library would cost more than the requests being
+measured.
 """
 
 import asyncio
@@ -15,21 +16,21 @@ from typing import NamedTuple, cast
 
 from cortex.bench import figures
 
-# How long a client of a load waits for a reply after the load has ended.
+# The time that a client waits for an outstanding reply after the load ends.
 BENCH_REPLY_SECONDS = 30
 
 
 class LoadReply(NamedTuple):
-    """What came back for one request. `head` is what stands before the body, as it came."""
+    """The reply to one request. `head` holds the raw status line and headers."""
 
     status: int
     head: bytes
     body: bytes
 
 
-# A client: gives its next request and gets the reply to it. It may end by itself.
+# A client script, which yields requests and receives their replies. It may finish early.
 Talk = Generator[bytes, LoadReply, None]
-# How many bytes the first reply has, and the reply; None where it is not all there yet.
+# A parser that returns the first reply in a buffer and its length in bytes, or None if the reply is incomplete.
 Framing = Callable[[bytes], tuple[int, LoadReply] | None]
 
 _HEAD_END = b"\r\n\r\n"
@@ -39,7 +40,7 @@ _CLOSES = b"connection: close"
 
 @dataclass
 class Load:
-    """What came of it. Times are in seconds; `broken` counts connections that were lost or never made."""
+    """The results of a load run. Times are in seconds. `broken` counts connections that failed or were lost."""
 
     seconds: float = 0.0
     times: "array[float]" = field(default_factory=lambda: array("d"))
@@ -48,21 +49,21 @@ class Load:
 
     @property
     def per_second(self) -> float:
-        """Replies in a second."""
+        """Replies per second."""
         return len(self.times) / self.seconds
 
     @property
     def failed(self) -> int:
-        """Requests that were not answered with what was asked for, and connections that broke."""
+        """The number of error responses and broken connections."""
         return self.broken + sum(count for status, count in self.statuses.items() if status >= 400)
 
     def ms(self, percent: int) -> float:
-        """A percentile of the times, in ms."""
+        """Return a percentile of the response times, in ms."""
         return figures.percentile(self.times, percent) * 1e3
 
 
 def http(held: bytes) -> tuple[int, LoadReply] | None:
-    """The reply at the beginning of what a connection brought. Bodies are of a length that is told before."""
+    """Parse the first HTTP reply in a buffer. A body must have a Content-Length header."""
     end = held.find(_HEAD_END)
     if end < 0:
         return None
@@ -76,7 +77,7 @@ def http(held: bytes) -> tuple[int, LoadReply] | None:
 
 
 def request(method: str, path: str, key: str, body: bytes = b"", **headers: str) -> bytes:
-    """One request as it goes over the wire."""
+    """Return the bytes of one HTTP request."""
     more = "".join(f"{name.replace('_', '-')}: {value}\r\n" for name, value in headers.items())
     head = (
         f"{method} {path} HTTP/1.1\r\nhost: 127.0.0.1\r\nauthorization: Bearer {key}\r\n"
@@ -86,24 +87,24 @@ def request(method: str, path: str, key: str, body: bytes = b"", **headers: str)
 
 
 def drive(port: int, talks: Iterable[Talk], seconds: float, framing: Framing = http) -> Load:
-    """Let every client talk to the node on `port` for so long, on a connection of its own."""
-    with asyncio.Runner(loop_factory=_loop_factory()) as runner:
+    """Run each client script on its own connection to the server on `port`, for `seconds`."""
+    with asyncio.Runner(loop_factory=_choose_loop_factory()) as runner:
         return runner.run(driven(port, talks, seconds, framing))
 
 
 async def driven(port: int, talks: Iterable[Talk], seconds: float, framing: Framing = http) -> Load:
-    """As `drive`, on the loop that runs."""
+    """Do the same as `drive`, on the running event loop."""
     load, loop = Load(), asyncio.get_running_loop()
     started = time.perf_counter()
     clients = [LoadClient(talk, framing, load, started + seconds) for talk in talks]
-    await asyncio.gather(*(_connected(loop, client, port, load) for client in clients))
+    await asyncio.gather(*(_connect_client(loop, client, port, load) for client in clients))
     await ended(clients, seconds)
     load.seconds = time.perf_counter() - started
     return load
 
 
 async def ended(clients: Iterable["LoadClient"], seconds: float) -> None:
-    """Wait until all clients are done; who gets no reply for long after the end is cut off, and counts as broken."""
+    """Wait for all clients. One that is still waiting long after the end is closed and counts as broken."""
     _, waiting = await asyncio.wait([client.done for client in clients], timeout=seconds + BENCH_REPLY_SECONDS)
     if waiting:
         for client in clients:
@@ -111,7 +112,7 @@ async def ended(clients: Iterable["LoadClient"], seconds: float) -> None:
         await asyncio.wait(waiting)
 
 
-async def _connected(loop: asyncio.AbstractEventLoop, client: "LoadClient", port: int, load: Load) -> None:
+async def _connect_client(loop: asyncio.AbstractEventLoop, client: "LoadClient", port: int, load: Load) -> None:
     try:
         await loop.create_connection(lambda: client, "127.0.0.1", port)
     except OSError:
@@ -120,9 +121,9 @@ async def _connected(loop: asyncio.AbstractEventLoop, client: "LoadClient", port
 
 
 class LoadClient(asyncio.Protocol):
-    """One connection and who talks on it, until `until` or until the talk ends.
+    """A connection that runs one client script until the time `until` or the script's end.
 
-    `out` is what requests are written to where that is another pipe than replies come from.
+    If requests and replies use different pipes, `out` is the pipe for requests.
     """
 
     def __init__(
@@ -135,7 +136,7 @@ class LoadClient(asyncio.Protocol):
         self._until = until
         self._out = out
         self._transport: asyncio.BaseTransport | None = None
-        self._held = b""
+        self._buffer = b""
         self._sent = 0.0
         self._finished = False
 
@@ -146,18 +147,18 @@ class LoadClient(asyncio.Protocol):
         self._out.write(next(self._talk))
 
     def data_received(self, data: bytes) -> None:
-        self._held = self._held + data if self._held else data
-        while not self._finished and (found := self._framing(self._held)) is not None:
-            size, reply = found
-            self._held = self._held[size:]
+        self._buffer = self._buffer + data if self._buffer else data
+        while not self._finished and (parsed := self._framing(self._buffer)) is not None:
+            size, reply = parsed
+            self._buffer = self._buffer[size:]
             now = time.perf_counter()
             self._load.times.append(now - self._sent)
             self._load.statuses[reply.status] += 1
-            self._answer(reply, now)
+            self._handle_reply(reply, now)
 
-    def _answer(self, reply: LoadReply, now: float) -> None:
+    def _handle_reply(self, reply: LoadReply, now: float) -> None:
         try:
-            asked = self._talk.send(reply)
+            next_request = self._talk.send(reply)
         except StopIteration:
             self._finish()
             return
@@ -166,14 +167,13 @@ class LoadClient(asyncio.Protocol):
             return
         self._sent = now
         assert self._out is not None
-        self._out.write(asked)
+        self._out.write(next_request)
 
     def _finish(self) -> None:
         self._finished = True
         self.cut()
 
     def cut(self) -> None:
-        """Close the connection."""
         if self._transport is not None:
             self._transport.close()
 
@@ -184,6 +184,6 @@ class LoadClient(asyncio.Protocol):
             self.done.set_result(None)
 
 
-def _loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
-    """The cheapest loop there is: what the client takes of a shared processor, the node lacks."""
+def _choose_loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
+    """Choose the fastest event loop, because the clients may share a CPU with the server."""
     return None if sys.platform == "win32" else importlib.import_module("uvloop").new_event_loop

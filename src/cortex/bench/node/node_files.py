@@ -1,4 +1,4 @@
-"""The files that the nodes of the suite serve, made once: facts, a key to them, and their vectors."""
+"""The databases that the suite's servers use. Each is created once, with facts, an API key and vectors."""
 
 import shutil
 from collections.abc import Callable, Coroutine
@@ -15,15 +15,15 @@ from cortex.ops.search.embed import EmbedFacts
 
 
 def make(task: Task) -> list[Figure]:
-    """A file of `task.size` facts, and a key to all of it."""
+    """Create a database with `task.size` facts and an admin API key."""
     make_file(fixture.facts_file(task.path, task.size), lambda app: fixture.store(app, corpus.facts(task.size)))
     return []
 
 
 def make_file(path: Path, fill: Callable[[App], Coroutine[Any, Any, None]], *, settled: bool = True) -> None:
-    """A file with what `fill` stores, and a key to all of it.
+    """Create a database with the facts that `fill` stores and an admin API key.
 
-    Where it is not `settled`, a node on it is still busy with what follows the storing.
+    If `settled` is false, entity extraction is left for the server to do in the background.
     """
 
     async def work(app: App) -> str:
@@ -32,31 +32,31 @@ def make_file(path: Path, fill: Callable[[App], Coroutine[Any, Any, None]], *, s
             pass
         return (await app.call(CreateKey(name="benchmark", scopes=["admin"]))).secret
 
-    _key_file(path).write_text(fixture.run(path, work))
+    _locate_key_file(path).write_text(fixture.run(path, work))
 
 
 def embed(task: Task) -> list[Figure]:
-    """The vectors of that file."""
+    """Embed the facts in the database that `make` created."""
     with fixture.meant(fixture.facts_file(task.path, task.size)) as app:
-        left = fixture.go(app, lambda app: app.call(EmbedFacts())).pending
-    if left:
-        raise Unavailable(f"{left} texts could not be embedded")
+        pending = fixture.go(app, lambda app: app.call(EmbedFacts())).pending
+    if pending:
+        raise Unavailable(f"{pending} texts could not be embedded")
     return []
 
 
 def key_of(path: Path) -> str:
-    """The API key to a file that was made here, or to a copy of it."""
-    return _key_file(path).read_text()
+    """Return the API key for a database that this module created or copied."""
+    return _locate_key_file(path).read_text()
 
 
 def copied(path: Path, name: str) -> Path:
-    """A copy of a closed file, with its keys, for a probe that writes."""
+    """Copy a closed database and its keys, for a probe that writes."""
     copy = path.with_name(f"{name}.db")
     for suffix in ("", ".key"):
         shutil.copyfile(f"{path}{suffix}", f"{copy}{suffix}")
-    _key_file(copy).write_text(key_of(path))
+    _locate_key_file(copy).write_text(key_of(path))
     return copy
 
 
-def _key_file(path: Path) -> Path:
+def _locate_key_file(path: Path) -> Path:
     return path.with_name(f"{path.name}.api-key")

@@ -1,4 +1,4 @@
-"""A node to be measured: `cortex serve` as people start it, in a process of its own and on a core of its own."""
+"""The server under test: an ordinary `cortex serve` process, pinned to its own core."""
 
 import os
 import subprocess
@@ -18,50 +18,45 @@ from cortex.errors import Unavailable
 
 @dataclass(frozen=True)
 class ServedNode:
-    """A node that answers."""
+    """A running server."""
 
     pid: int
     port: int
     key: str
 
     def request(self, method: str, path: str, body: bytes = b"", **headers: str) -> bytes:
-        """A request to it, as it goes over the wire."""
+        """Return the bytes of an authenticated request to this server."""
         return http_load.request(method, path, self.key, body, **headers)
 
     def resident_mib(self) -> float | None:
-        """Its memory."""
         return clock.resident_mib(self.pid)
 
     def cpu_ms(self) -> float | None:
-        """What it has used of the processor, all threads."""
         return clock.cpu_ms(self.pid)
 
 
 @contextmanager
 def serving(path: Path, *options: str, embedding: bool = False) -> Iterator[ServedNode]:
-    """A node on a file that was made for the suite, until the block ends.
-
-    Raises Unavailable where it does not start.
-    """
+    """Run a server on one of the suite's databases during the block. Raises Unavailable if it does not start."""
     with started(path, "serve", "--port", "0", *options, embedding=embedding) as process:
         assert process.stdout is not None
         port = urlsplit(process.stdout.readline().decode().strip()).port
         if port is None:
-            raise Unavailable("the node did not start")
+            raise Unavailable("the server did not start")
         yield ServedNode(process.pid, port, node_files.key_of(path))
 
 
 @contextmanager
 def started(path: Path, *command: str, embedding: bool) -> Iterator["subprocess.Popen[bytes]"]:
-    """A command of Cortex on a file, on the first core, with this process on the last; ended with the block.
+    """Run a Cortex command on the first core during the block, and move this process to the last core.
 
-    Without `embedding` it has no embedder, whatever the environment chooses.
+    If `embedding` is false, the command has no embedder, regardless of the environment.
     """
     environment = dict(os.environ) | {"CORTEX_DB": str(path), "CORTEX_PROJECT": "project-0"}
     if not embedding:
         environment["CORTEX_EMBEDDER_KIND"] = "none"
-    # Its log is written to the disk, as where people run one, and gone with the folder.
-    with path.with_name(f"{path.name}.log").open("wb") as log, _apart() as settled:
+    # Write the log to disk, as a real deployment does. It is deleted with the folder.
+    with path.with_name(f"{path.name}.log").open("wb") as log, _pin_to_first_core() as leave_first_core:
         process = subprocess.Popen(  # noqa: S603 - our own command
             build_python_command("-m", "cortex", *command),
             stdin=subprocess.PIPE,
@@ -69,7 +64,7 @@ def started(path: Path, *command: str, embedding: bool) -> Iterator["subprocess.
             stderr=log,
             env=environment,
         )
-        settled()
+        leave_first_core()
         with process:
             try:
                 yield process
@@ -82,13 +77,13 @@ def started(path: Path, *command: str, embedding: bool) -> Iterator["subprocess.
 
 
 @contextmanager
-def _apart() -> Iterator[Callable[[], None]]:
-    """What is started in the block gets the first core, until what is yielded is called: then we are on the last."""
+def _pin_to_first_core() -> Iterator[Callable[[], None]]:
+    """Pin this process and its new children to the first core. Yield a function that moves it to the last core."""
     if not hasattr(os, "sched_setaffinity"):
         yield lambda: None
         return
     cores = sorted(os.sched_getaffinity(0))
-    os.sched_setaffinity(0, {cores[0]})  # what is started inherits it
+    os.sched_setaffinity(0, {cores[0]})  # Child processes inherit the affinity.
     try:
         yield lambda: os.sched_setaffinity(0, {cores[-1]})
     finally:
@@ -96,13 +91,13 @@ def _apart() -> Iterator[Callable[[], None]]:
 
 
 def once(node: ServedNode, asked: bytes) -> LoadReply:
-    """The reply to one request on a connection of its own. Raises Unavailable where there is none."""
-    found: list[LoadReply] = []
+    """Send one request on a new connection and return the reply. Raises Unavailable if there is none."""
+    replies: list[LoadReply] = []
 
     def talk() -> http_load.Talk:
-        found.append((yield asked))
+        replies.append((yield asked))
 
     http_load.drive(node.port, [talk()], 0)
-    if not found:
-        raise Unavailable("the node closed the connection without an answer")
-    return found[0]
+    if not replies:
+        raise Unavailable("the server closed the connection without a response")
+    return replies[0]

@@ -1,4 +1,4 @@
-"""Kept searches while the whole ledger is verified on the same core."""
+"""Cached searches while the server verifies the whole ledger on the same core."""
 
 import asyncio
 import time
@@ -14,33 +14,35 @@ _CLIENTS = 8
 _QUESTIONS = 20
 
 
-def verification(task: Task) -> list[Figure]:
-    """A node with `task.size` facts answers while it verifies them: what was there before the suite is checked anew."""
+def measure_during_verification(task: Task) -> list[Figure]:
+    """Measure searches on a server with `task.size` facts while it runs a full ledger verification."""
     path = fixture.facts_file(task.path, task.size)
     if not path.exists():
-        # Waiting until a million facts are settled would take longer than verifying them.
+        # Skip entity extraction, which for a million facts would take longer than the verification.
         node_files.make_file(path, lambda app: fixture.store(app, corpus.facts(task.size)), settled=False)
     with node_process.serving(path) as served:
-        asked = [rest.search(served, query) for query in rest.questions(task.size, _QUESTIONS)]
-        for each in asked:
-            node_process.once(served, each)
+        requests = [rest.search(served, query) for query in rest.questions(task.size, _QUESTIONS)]
+        for request in requests:
+            node_process.once(served, request)
         replies: list[LoadReply] = []
         started = time.perf_counter()
-        done = asyncio.run(_beside(served, asked, replies, task.seconds))
+        load = asyncio.run(_search_while_verifying(served, requests, replies, task.seconds))
         seconds = time.perf_counter() - started
-    told = f"kept search while {task.size:,} entries are verified, {_CLIENTS} clients"
-    sound = bool(replies) and replies[0].status == 200 and b'"ok":true' in replies[0].body
-    wrong = "" if sound else "the verification did not end well"
+    label = f"kept search while {task.size:,} entries are verified, {_CLIENTS} clients"
+    is_verified = bool(replies) and replies[0].status == 200 and b'"ok":true' in replies[0].body
+    wrong = "" if is_verified else "the verification failed"
     return [
-        figures.measured(f"{told}: rate", "/s", [done.per_second], note=wrong),
-        *(figures.measured(f"{told}: p{percent}", "ms", [done.ms(percent)]) for percent in (50, 95)),
-        figures.measured(f"{told}: p99", "ms", [done.ms(99)], figures.below(20)),
+        figures.measured(f"{label}: rate", "/s", [load.per_second], note=wrong),
+        *(figures.measured(f"{label}: p{percent}", "ms", [load.ms(percent)]) for percent in (50, 95)),
+        figures.measured(f"{label}: p99", "ms", [load.ms(99)], figures.below(20)),
         figures.measured(f"verify {task.size:,} entries beside them: wall", "s", [seconds]),
     ]
 
 
-async def _beside(served: ServedNode, asked: list[bytes], replies: list[LoadReply], seconds: float) -> Load:
-    """Searches for as long as the verification takes."""
+async def _search_while_verifying(
+    served: ServedNode, requests: list[bytes], replies: list[LoadReply], seconds: float
+) -> Load:
+    """Run searches until the verification finishes."""
     ended = False
 
     def verify() -> Talk:
@@ -52,10 +54,10 @@ async def _beside(served: ServedNode, asked: list[bytes], replies: list[LoadRepl
 
     def search() -> Talk:
         while not ended:
-            for each in asked:
+            for each in requests:
                 _reply = yield each
 
     verifying = asyncio.create_task(http_load.driven(served.port, [verify()], seconds))
-    done = await http_load.driven(served.port, [search() for _ in range(_CLIENTS)], seconds)
+    load = await http_load.driven(served.port, [search() for _ in range(_CLIENTS)], seconds)
     await verifying
-    return done
+    return load

@@ -1,1 +1,1 @@
-"""How well questions are answered, on collections that say which documents answer them: the suite `retrieval`."""
+"""The `retrieval` suite, which measures search quality on datasets with relevance labels."""

@@ -1,4 +1,4 @@
-"""What retrieval is measured on: documents, and questions that say which of them answer."""
+"""The data for retrieval benchmarks: documents, and questions labelled with their relevant documents."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -13,7 +13,7 @@ BENCH_QUESTIONS_MAX = 100_000
 
 
 class Document(Struct, frozen=True):
-    """A text to be found. `part` is what a question searches by itself, such as one conversation."""
+    """A text to retrieve. `part` is a separately searched group of documents, such as one conversation."""
 
     id: str
     text: str
@@ -25,10 +25,10 @@ class Document(Struct, frozen=True):
 
 
 class Question(Struct, frozen=True):
-    """A question and the documents that answer it, with how much each is worth.
+    """A question and its relevant documents, each with a relevance score.
 
-    `without` is a document that is not counted among the hits: the one that the question itself is. `sessions` are
-    the sessions that answer it, if the data names them. `asked_at` is the current time during its search.
+    `without` names a document to exclude from the hits because it is the question itself. `sessions` are the sessions
+    that answer the question, if the data names them. `asked_at` is the current time during its search.
     """
 
     id: str
@@ -42,7 +42,7 @@ class Question(Struct, frozen=True):
 
 
 class Collection(Struct, frozen=True, kw_only=True):
-    """One set of documents and questions. `left_out` counts, by the reason, what of it is not measured."""
+    """One dataset of documents and questions. `left_out` counts the skipped items by reason."""
 
     name: str
     form: str
@@ -52,7 +52,7 @@ class Collection(Struct, frozen=True, kw_only=True):
 
 
 class Intake:
-    """Documents and questions as they are read, each checked against its bound."""
+    """A collector that validates documents and questions while a dataset is read."""
 
     def __init__(self, source: str) -> None:
         self.source = source
@@ -61,25 +61,25 @@ class Intake:
         self.left_out: dict[str, int] = {}
 
     def add(self, where: str, document: Document) -> None:
-        """Take a document; one that says nothing is left out. Raises Invalid for an id that is taken."""
+        """Add a document, skipping it if it has no text. Raises Invalid for a duplicate id."""
         if not readable(document.text):
             self.leave_out("documents without text")
             return
         size = len(document.text.encode())
         if size > limits.CONTENT_BYTES_MAX:
-            raise self.wrong(where, f"a text of {size} bytes, more than {limits.CONTENT_BYTES_MAX}")
+            raise self.wrong(where, f"the text is too long: {size} bytes (limit {limits.CONTENT_BYTES_MAX})")
         if len(self.documents) >= limits.BENCH_FACTS_MAX:
-            raise self.wrong(where, f"more than {limits.BENCH_FACTS_MAX} texts")
+            raise self.wrong(where, f"too many texts (limit {limits.BENCH_FACTS_MAX})")
         if (document.part, document.id) in self.documents:
-            raise self.wrong(where, f"the id {shown(document.id)} is there already")
+            raise self.wrong(where, f"duplicate id {shown(document.id)}")
         self.documents[document.part, document.id] = document
 
     def ask(self, where: str, question: Question) -> None:
-        """Take a question, with those of its answers that are there; without any it is left out."""
+        """Add a question with those of its relevant documents that exist. Skip it if none does."""
         if not readable(question.text):
-            raise self.wrong(where, "a question without text")
+            raise self.wrong(where, "the question has no text")
         if len(self.questions) >= BENCH_QUESTIONS_MAX:
-            raise self.wrong(where, f"more than {BENCH_QUESTIONS_MAX} questions")
+            raise self.wrong(where, f"too many questions (limit {BENCH_QUESTIONS_MAX})")
         known = {name: worth for name, worth in question.relevant.items() if (question.part, name) in self.documents}
         if not known:
             self.leave_out("questions without evidence")
@@ -87,22 +87,22 @@ class Intake:
         self.questions.append(msgspec.structs.replace(question, relevant=known))
 
     def leave_out(self, what: str) -> None:
-        """Count something that is not measured."""
+        """Count a skipped item."""
         self.left_out[what] = self.left_out.get(what, 0) + 1
 
     def wrong(self, where: str, what: str) -> Invalid:
-        """The error for a place of the file."""
-        return Invalid(f"{self.source}: {where}: {what}", "docs/benchmarks.md says what is read")
+        """Return an error for a location in the file."""
+        return Invalid(f"{self.source}: {where}: {what}", "docs/benchmarks.md describes the supported formats")
 
     def collection(self, form: str) -> Collection:
-        """What was read. Raises Invalid where there is nothing to ask."""
+        """Return the collected data. Raises Invalid if it has no usable question."""
         if not self.questions:
-            raise self.wrong("all of it", f"read as {form}, it has no question whose answer is in it")
-        documents, questions = self._merged()
+            raise self.wrong("whole dataset", f"no question has a relevant document (read as {form})")
+        documents, questions = self._merge_duplicates()
         return Collection(name=self.source, form=form, documents=documents, questions=questions, left_out=self.left_out)
 
-    def _merged(self) -> tuple[list[Document], list[Question]]:
-        """Documents that are the same in all but the id are one, as they are to a memory: the first stands for all."""
+    def _merge_duplicates(self) -> tuple[list[Document], list[Question]]:
+        """Merge documents that differ only in id, as Cortex does when it stores them. The first id is used."""
         first: dict[Any, str] = {}
         names: dict[tuple[str, str], str] = {}
         for document in self.documents.values():
@@ -112,54 +112,54 @@ class Intake:
         if not repeated:
             return list(self.documents.values()), self.questions
         self.left_out["documents repeated"] = repeated
-        kept = [one for one in self.documents.values() if names[one.part, one.id] == one.id]
-        return kept, [self._renamed(question, names) for question in self.questions]
+        unique = [one for one in self.documents.values() if names[one.part, one.id] == one.id]
+        return unique, [self._remap_relevant(question, names) for question in self.questions]
 
-    def _renamed(self, question: Question, names: dict[tuple[str, str], str]) -> Question:
+    def _remap_relevant(self, question: Question, names: dict[tuple[str, str], str]) -> Question:
         relevant: dict[str, float] = {}
-        for name, worth in question.relevant.items():
-            kept = names[question.part, name]
-            relevant[kept] = max(worth, relevant.get(kept, 0.0))
+        for name, score in question.relevant.items():
+            merged_id = names[question.part, name]
+            relevant[merged_id] = max(score, relevant.get(merged_id, 0.0))
         return msgspec.structs.replace(question, relevant=relevant)
 
 
 def readable(text: str) -> bool:
-    """Whether there is something to store: the same rule as for the content of a fact."""
+    """Check whether the text has visible characters, as a fact's content must."""
     return any(char.isprintable() and not char.isspace() for char in text)
 
 
 def shown(text: str) -> str:
-    """A foreign name as part of a message."""
+    """Quote and shorten a name from the data for use in a message."""
     return repr(text if len(text) <= 60 else f"{text[:59]}…")
 
 
 def text_of(found: Any) -> str | None:
-    """A value as text where it is one; numbers count, as some files write ids so."""
+    """Return a string or number as text, otherwise None. Some files write ids as numbers."""
     if isinstance(found, str):
         return found
     return str(found) if isinstance(found, int | float) and not isinstance(found, bool) else None
 
 
 def decoded(data: bytes) -> Any:
-    """A JSON value. Raises ValueError with the reason."""
+    """Decode a JSON value. Raises ValueError with the reason."""
     try:
         return msgspec.json.decode(data)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise ValueError(f"no JSON ({error})") from None
+        raise ValueError(f"invalid JSON ({error})") from None
     except RecursionError:
         raise ValueError("JSON nested too deeply") from None
 
 
 def batches(documents: list[Document]) -> Iterator[list[Document]]:
-    """The documents in batches that a store takes at once."""
+    """Split documents into batches that fit one store request."""
     batch: list[Document] = []
     size = 0
     for document in documents:
-        own = len(document.text.encode())
-        if batch and (len(batch) >= limits.BATCH_FACTS_MAX or size + own > limits.BATCH_BYTES_MAX // 2):
+        document_bytes = len(document.text.encode())
+        if batch and (len(batch) >= limits.BATCH_FACTS_MAX or size + document_bytes > limits.BATCH_BYTES_MAX // 2):
             yield batch
             batch, size = [], 0
         batch.append(document)
-        size += own
+        size += document_bytes
     if batch:
         yield batch

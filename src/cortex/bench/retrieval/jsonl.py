@@ -1,8 +1,8 @@
-"""Lines of `{"query": ..., "relevant": ...}`, beside which lines of `{"id": ..., "text": ...}` may stand.
+"""The JSONL format: lines of `{"query": ..., "relevant": ...}`, and optionally of `{"id": ..., "text": ...}`.
 
-`relevant` is one text or a list. Where the file holds lines with `text`, these are what is searched, and `relevant`
-names their ids, or repeats a text word for word. Where it holds none, the relevant texts of all lines together are
-what is searched. `content` is taken for `text`, so that an export of Cortex will do; other keys are ignored.
+`relevant` is a string or a list of strings. If the file has `text` lines, they are the documents, and `relevant` gives
+their ids or their exact text. Otherwise the documents are all the `relevant` strings in the file. `content` is accepted
+for `text`, so that a Cortex export works as input. Other keys are ignored.
 """
 
 from collections.abc import Iterable
@@ -14,53 +14,53 @@ FORM = "JSONL"
 
 
 def read(source: str, objects: Iterable[tuple[str, Any]]) -> Collection:
-    """All lines. `objects` are the values with the place of each."""
+    """Build a collection from `objects`, which are (location, parsed line) pairs."""
     intake = Intake(source)
-    asked: list[tuple[str, str, list[str]]] = []
+    questions: list[tuple[str, str, list[str]]] = []
     ids: dict[str, str] = {}
     for where, value in objects:
         if isinstance(value, dict) and "query" in value:
-            asked.append((where, *_question(intake, where, value)))
+            questions.append((where, *_parse_question(intake, where, value)))
         elif isinstance(value, dict) and ("text" in value or "content" in value):
-            _add(intake, where, value, ids)
+            _add_document(intake, where, value, ids)
         else:
             raise intake.wrong(where, 'expected {"query", "relevant"} or {"id", "text"}')
-    given = bool(intake.documents)
-    for number, (where, query, relevant) in enumerate(asked, 1):
-        found = {_named(intake, where, name, ids, given=given): 1.0 for name in relevant}
-        intake.ask(where, Question(str(number), query, found))
+    has_documents = bool(intake.documents)
+    for number, (where, query, relevant) in enumerate(questions, 1):
+        scores = {_resolve_document(intake, where, name, ids, has_documents=has_documents): 1.0 for name in relevant}
+        intake.ask(where, Question(str(number), query, scores))
     return intake.collection(FORM)
 
 
-def _question(intake: Intake, where: str, value: dict[str, Any]) -> tuple[str, list[str]]:
+def _parse_question(intake: Intake, where: str, value: dict[str, Any]) -> tuple[str, list[str]]:
     query, relevant = value["query"], value.get("relevant")
     names = relevant if isinstance(relevant, list) else [relevant]
     texts = [text for text in map(text_of, names) if text is not None]
     if not isinstance(query, str) or not readable(query):
-        raise intake.wrong(where, "`query` is no text")
+        raise intake.wrong(where, "`query` must be a non-empty string")
     if len(texts) != len(names):
-        raise intake.wrong(where, "`relevant` is neither a text nor a list of texts")
+        raise intake.wrong(where, "`relevant` must be a string or a list of strings")
     return query, texts
 
 
-def _add(intake: Intake, where: str, value: dict[str, Any], ids: dict[str, str]) -> None:
+def _add_document(intake: Intake, where: str, value: dict[str, Any], ids: dict[str, str]) -> None:
     text = value.get("text", value.get("content"))
-    own = text_of(value.get("id")) if "id" in value else where
-    if not isinstance(text, str) or not own:
-        raise intake.wrong(where, "`text` and `id` are texts")
-    intake.add(where, Document(own, text))
-    ids.setdefault(text, own)
+    document_id = text_of(value.get("id")) if "id" in value else where
+    if not isinstance(text, str) or not document_id:
+        raise intake.wrong(where, "`text` and `id` must be strings")
+    intake.add(where, Document(document_id, text))
+    ids.setdefault(text, document_id)
 
 
-def _named(intake: Intake, where: str, name: str, ids: dict[str, str], *, given: bool) -> str:
-    """The id that `name` is or is the text of; a new document where the file gives no documents of its own."""
-    if ("data", name) in intake.documents and given:
+def _resolve_document(intake: Intake, where: str, name: str, ids: dict[str, str], *, has_documents: bool) -> str:
+    """Return the id of the document whose id or text is `name`. If the file lists no documents, create one."""
+    if ("data", name) in intake.documents and has_documents:
         return name
     if name in ids:
         return ids[name]
-    if given:
-        raise intake.wrong(where, f"`relevant` names {shown(name)}, which is neither an id nor a text of the file")
-    own = f"text {len(ids) + 1}"
-    intake.add(where, Document(own, name))
-    ids[name] = own
-    return own
+    if has_documents:
+        raise intake.wrong(where, f"`relevant` refers to {shown(name)}, which matches no id or text in the file")
+    document_id = f"text {len(ids) + 1}"
+    intake.add(where, Document(document_id, name))
+    ids[name] = document_id
+    return document_id

@@ -46,7 +46,7 @@ class _Instance(Struct):
 
 
 def has_format(path: Path) -> bool:
-    """Whether a file starts like one of LongMemEval."""
+    """Check whether a file looks like LongMemEval data."""
     if not path.is_file():
         return False
     files.check_size(path)
@@ -54,9 +54,9 @@ def has_format(path: Path) -> bool:
 
 
 def read_haystacks(path: Path) -> Iterator[Collection]:
-    """Yield a collection for each question. That of a question which is left out is empty, and says why.
+    """Yield a collection for each question. A skipped question's collection is empty and records the reason.
 
-    Raises Invalid with the place and the cause when it reaches a malformed part.
+    Raises Invalid with the location and cause on reaching malformed data.
     """
     for number, record in enumerate(json_records.read_values(path, "utf-8"), 1):
         intake = Intake(path.name)
@@ -74,7 +74,7 @@ def read_haystacks(path: Path) -> Iterator[Collection]:
 
 def _add_instance(intake: Intake, where: str, value: Any) -> None:
     try:
-        # Encoding finds what was not UTF-8 in the file.
+        # Re-encoding detects text that was not valid UTF-8 in the file.
         instance = msgspec.json.decode(msgspec.json.encode(value), type=_Instance)
     except UnicodeEncodeError:
         raise intake.wrong(where, "a text is not valid UTF-8") from None
@@ -130,7 +130,7 @@ def _add_sessions(intake: Intake, where: str, instance: _Instance) -> list[str]:
 
 
 def _choose_time(intake: Intake, where: str, instance: _Instance) -> str | None:
-    """The time from which phrases such as "last week" are counted: `question_date`, unless a session is later."""
+    """Return the reference time for phrases like "last week": `question_date`, unless a session is later."""
     dates = [document.date for document in intake.documents.values() if document.date]
     asked_at = _read_date(intake, where, instance.question_date) if instance.question_date else None
     if not dates:
@@ -141,10 +141,10 @@ def _choose_time(intake: Intake, where: str, instance: _Instance) -> str | None:
 def _read_date(intake: Intake, where: str, text: str) -> str:
     """Read a date as local time, which is also how search reads the dates in a query."""
     error = intake.wrong(where, f"invalid date {shown(text)}, expected one like '2023/05/20 (Sat) 02:21'")
-    found = _DATE.fullmatch(text.strip())
-    if found is None:
+    match = _DATE.fullmatch(text.strip())
+    if match is None:
         raise error
-    year, month, day, hour, minute = (int(part or 0) for part in found.groups())
+    year, month, day, hour, minute = (int(part or 0) for part in match.groups())
     try:
         return times.canonical(datetime(year, month, day, hour, minute).astimezone())
     except (ValueError, OverflowError, OSError, Invalid):

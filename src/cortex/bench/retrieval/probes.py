@@ -1,6 +1,7 @@
-"""The probes that measure answers: storing a set, embedding it, and asking its questions in one mode.
+"""The retrieval probes, which store a dataset, embed it, and ask its questions in one search mode.
 
-A task's folder has a subfolder for each collection. Each gets its own database, so that none affects another's BM25.
+A task's folder has a subfolder for each collection. Each collection gets its own database, so that it cannot affect
+another's BM25 scores.
 """
 
 import asyncio
@@ -31,29 +32,28 @@ _FILE = "memory.db"
 
 
 def answers_file(folder: Path, mode: str) -> Path:
-    """Where the answers of a mode are left."""
     return folder / f"answers-{mode}.json"
 
 
 def store(task: Task) -> list[Figure]:
-    """Store every document, and write down which fact is which."""
+    """Store every document, and save the mapping from fact ids to document ids."""
     for folder in _list_folders(task):
         _store_collection(folder)
     return []
 
 
 def embed(task: Task) -> list[Figure]:
-    """Embed all of it."""
+    """Embed the documents of every collection."""
     for folder in _list_folders(task):
         with fixture.meant(folder / _FILE) as app:
-            left = fixture.go(app, lambda app: app.call(EmbedFacts())).pending
-        if left:
-            raise Unavailable(f"{left} texts could not be embedded")
+            pending = fixture.go(app, lambda app: app.call(EmbedFacts())).pending
+        if pending:
+            raise Unavailable(f"{pending} texts could not be embedded")
     return []
 
 
 def ask(task: Task) -> list[Figure]:
-    """Ask every question once, and leave the answers in a file."""
+    """Ask every question once, and write the results to a file."""
     answers = [one for folder in _list_folders(task) for one in _ask_collection(folder, cast("Mode", task.mode))]
     answers_file(task.path, task.mode).write_bytes(msgspec.json.encode(answers))
     return []
@@ -63,14 +63,14 @@ def _store_collection(folder: Path) -> None:
     collection = _read_collection(folder)
     ids: dict[str, str] = {}
 
-    async def stored(app: App) -> None:
+    async def store_documents(app: App) -> None:
         _set_clock(app, collection)
         for batch in batches(collection.documents):
-            done = await app.call(StoreFacts(facts=[_fact(document) for document in batch], allow_secret=True))
+            done = await app.call(StoreFacts(facts=[_to_fact(document) for document in batch], allow_secret=True))
             for fact, document in zip(done.facts, batch, strict=True):
                 ids.setdefault(fact.id, document.id)
 
-    fixture.run(folder / _FILE, stored)
+    fixture.run(folder / _FILE, store_documents)
     (folder / _IDS).write_bytes(msgspec.json.encode(ids))
 
 
@@ -81,13 +81,13 @@ def _ask_collection(folder: Path, mode: Mode) -> list[Answered]:
     answers = []
     with fixture.meant(folder / _FILE) as app, asyncio.Runner() as loop:
         _set_clock(app, collection)
-        # The first search opens files and loads the model: not what a question costs.
+        # Warm up: the first search opens files and loads the model.
         loop.run(app.call(SearchFacts(query="ready?", mode=mode)))
         for question in collection.questions:
             started = time.perf_counter()
-            found = loop.run(_search(app, question, mode, TOP_K + (question.without is not None)))
+            fact_ids = loop.run(_search(app, question, mode, TOP_K + (question.without is not None)))
             ms = round((time.perf_counter() - started) * 1e3, 3)
-            names = [ids[fact_id] for fact_id in found if ids[fact_id] != question.without]
+            names = [ids[fact_id] for fact_id in fact_ids if ids[fact_id] != question.without]
             # Ten turns rarely come from ten sessions, so the sessions are taken from a longer list.
             turns = loop.run(_search(app, question, mode, limits.TOP_K_MAX)) if question.sessions else []
             ranked = list(dict.fromkeys(sessions[ids[fact_id]] for fact_id in turns))
@@ -98,12 +98,14 @@ def _ask_collection(folder: Path, mode: Mode) -> list[Answered]:
 async def _search(app: App, question: Question, mode: Mode, top_k: int) -> list[str]:
     result = await app.call(SearchFacts(query=question.text, project=question.part, mode=mode, top_k=top_k))
     if result.mode != mode or result.pending:
-        raise Unavailable(f"searched as {result.mode}, {result.pending} texts pending: {' '.join(result.notes)}")
+        raise Unavailable(
+            f"the search was incomplete (mode {result.mode}, {result.pending} texts pending): {' '.join(result.notes)}"
+        )
     return [hit.fact.id for hit in result.hits]
 
 
 def _set_clock(app: App, collection: Collection) -> None:
-    """Stop the clock at the time of the collection's question, if it has one."""
+    """Freeze the clock at the time of the collection's question, if it has one."""
     if asked_at := collection.questions[0].asked_at:
         app.context = replace(app.context, clock=lambda: asked_at)
 
@@ -116,7 +118,7 @@ def _read_collection(folder: Path) -> Collection:
     return msgspec.json.decode((folder / COLLECTION).read_bytes(), type=Collection)
 
 
-def _fact(document: Document) -> NewFact:
+def _to_fact(document: Document) -> NewFact:
     return NewFact(
         content=document.text,
         project=document.part,

@@ -1,4 +1,4 @@
-"""How well questions were answered: the measures, each with how far it may be off by the choice of the questions."""
+"""Retrieval quality measures, each with a bootstrap confidence interval."""
 
 import math
 from collections.abc import Sequence
@@ -37,7 +37,7 @@ class Judged(Struct, frozen=True):
 
 
 class Spread(Struct, frozen=True):
-    """A mean over the questions, and where it lies for 95 of 100 draws of as many questions from these."""
+    """A mean over the questions, with its 95% bootstrap confidence interval."""
 
     mean: float
     low: float
@@ -45,7 +45,7 @@ class Spread(Struct, frozen=True):
 
 
 class Percentiles(Struct, frozen=True):
-    """What half and what nearly all take at most."""
+    """The median and the 95th percentile."""
 
     p50: float
     p95: float
@@ -57,12 +57,12 @@ class Measures(Struct, frozen=True):
     recall_5: Spread = field(name="recall@5")
     recall_10: Spread = field(name="recall@10")
     any_5: Spread = field(name="any@5")
-    mrr: Annotated[Spread, Meta(description="One divided by the place of the first right hit among the first ten.")]
+    mrr: Annotated[Spread, Meta(description="Mean reciprocal rank of the first relevant hit in the top ten.")]
     ndcg_10: Spread = field(name="ndcg@10")
 
 
 class Scores(Measures, frozen=True):
-    """The measures of one mode, and how long a search took."""
+    """The measures for one search mode, and its latency."""
 
     latency_ms: Percentiles
 
@@ -78,7 +78,7 @@ class SessionJudged(Struct, frozen=True):
     ndcg_10: float = field(name="ndcg_any@10")
 
 
-# By the name of a session-level measure.
+# Keyed by the name of a session-level measure.
 SessionScores = dict[str, Spread]
 
 SESSION_NAMES = SessionJudged.__struct_encode_fields__
@@ -87,9 +87,9 @@ NAMES = Judged.__struct_encode_fields__
 
 
 def judge(question: Question, answered: Answered) -> Judged:
-    """Compare what was found with what is right."""
-    worths = [question.relevant.get(name, 0.0) for name in answered.found[:TOP_K]]
-    places = [place for place, worth in enumerate(worths, 1) if worth > 0]
+    """Score one question's hits against its relevant documents."""
+    relevances = [question.relevant.get(name, 0.0) for name in answered.found[:TOP_K]]
+    places = [place for place, worth in enumerate(relevances, 1) if worth > 0]
     in_5 = sum(place <= 5 for place in places)
     ideal = sorted(question.relevant.values(), reverse=True)[:TOP_K]
     return Judged(
@@ -97,7 +97,7 @@ def judge(question: Question, answered: Answered) -> Judged:
         recall_10=len(places) / len(question.relevant),
         any_5=float(in_5 > 0),
         mrr=1 / places[0] if places else 0.0,
-        ndcg_10=_discounted(worths) / _discounted(ideal),
+        ndcg_10=_compute_dcg(relevances) / _compute_dcg(ideal),
     )
 
 
@@ -119,31 +119,31 @@ def _sum_session_gains(are_right: Sequence[bool]) -> float:
 
 def score_sessions(judged: Sequence[SessionJudged]) -> SessionScores:
     """Average the session-level measures of one mode over all questions."""
-    return _spreads(_table(judged), SESSION_NAMES)
+    return _bootstrap_intervals(_to_array(judged), SESSION_NAMES)
 
 
 def score(judged: Sequence[Judged], answers: Sequence[Answered]) -> Scores:
-    """All questions of one mode."""
+    """Aggregate the measures and latencies of one mode over all questions."""
     walls = [answered.ms for answered in answers]
-    latency = Percentiles(_short(figures.percentile(walls, 50)), _short(figures.percentile(walls, 95)))
-    return Scores(**_spreads(_table(judged)), latency_ms=latency)
+    latency = Percentiles(_round_value(figures.percentile(walls, 50)), _round_value(figures.percentile(walls, 95)))
+    return Scores(**_bootstrap_intervals(_to_array(judged)), latency_ms=latency)
 
 
 def gain(better: Sequence[Judged], worse: Sequence[Judged]) -> Measures:
-    """How much better one mode is on the same questions: where `low` is above 0, it is not by chance."""
-    return Measures(**_spreads(_table(better) - _table(worse)))
+    """Return one mode's advantage over another on the same questions. It is significant if `low` is above 0."""
+    return Measures(**_bootstrap_intervals(_to_array(better) - _to_array(worse)))
 
 
-def _discounted(worths: Sequence[float]) -> float:
-    return math.fsum(worth / math.log2(place + 1) for place, worth in enumerate(worths, 1))
+def _compute_dcg(relevances: Sequence[float]) -> float:
+    return math.fsum(worth / math.log2(place + 1) for place, worth in enumerate(relevances, 1))
 
 
-def _table(judged: Sequence[Judged] | Sequence[SessionJudged]) -> NDArray[np.float64]:
+def _to_array(judged: Sequence[Judged] | Sequence[SessionJudged]) -> NDArray[np.float64]:
     return np.array([structs.astuple(one) for one in judged], dtype=np.float64)
 
 
-def _spreads(table: NDArray[np.float64], names: Sequence[str] = MEASURES) -> dict[str, Spread]:
-    """For each measure, by bootstrap with the same draws for all measures and all modes."""
+def _bootstrap_intervals(table: NDArray[np.float64], names: Sequence[str] = MEASURES) -> dict[str, Spread]:
+    """Return each measure's mean and confidence interval. All measures and modes use the same resamples."""
     count = len(table)
     source = np.random.Generator(np.random.PCG64(_SEED))
     draws = np.empty((RESAMPLES, table.shape[1]))
@@ -155,5 +155,5 @@ def _spreads(table: NDArray[np.float64], names: Sequence[str] = MEASURES) -> dic
     return {name: Spread(*(round(float(value), _DIGITS) for value in values)) for name, *values in columns}
 
 
-def _short(value: float) -> float:
+def _round_value(value: float) -> float:
     return float(f"{value:.4g}")

@@ -1,4 +1,4 @@
-"""The suite `retrieval`: how well questions are answered by words, by meaning, and by both."""
+"""The runner of the `retrieval` suite, which compares full-text, semantic, hybrid and deep search."""
 
 import importlib.resources
 import shutil
@@ -39,19 +39,19 @@ TRANSCRIPTS = "transcripts"
 _QUICK_HAYSTACKS = 3
 _QUICK_QUESTIONS = 40
 _QUICK_DOCUMENTS = 200
-# Haystacks are stored, searched and deleted in batches, which end at either limit.
+# Haystacks are stored, searched and deleted in batches. A batch ends when it reaches either limit.
 _BATCH_DOCUMENTS = 2_000
 _BATCH_HAYSTACKS = 25
 
 
 class Measured(Struct, frozen=True, kw_only=True):
-    """One set. A mode that could not be measured is null, and `notes` says why."""
+    """The results for one dataset. A mode that could not be measured is null, and `notes` gives the reason."""
 
     data: str
     format: str
     facts: int
     questions: int
-    left_out: Annotated[dict[str, int], Meta(description="What of the data is not measured, by the reason.")]
+    left_out: Annotated[dict[str, int], Meta(description="Counts of the skipped items, by reason.")]
     embedder: str | None
     text: Scores | None
     semantic: Scores | None
@@ -66,7 +66,7 @@ class Measured(Struct, frozen=True, kw_only=True):
 
 
 class Retrieval(Measured, frozen=True, kw_only=True):
-    """The result for the data that was named."""
+    """The result for a dataset passed with --data."""
 
     suite: str
     started_at: str
@@ -75,7 +75,7 @@ class Retrieval(Measured, frozen=True, kw_only=True):
 
 
 class RetrievalSets(Struct, frozen=True, kw_only=True):
-    """The result for the sets that come with Cortex."""
+    """The results for the bundled datasets."""
 
     suite: str
     started_at: str
@@ -104,7 +104,7 @@ class Row(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 @dataclass
 class _DataSet:
-    """A set to measure. `read_batches` yields its collections, as many at a time as are stored together."""
+    """A dataset to measure. `read_batches` yields its collections in the groups that are stored together."""
 
     name: str
     form: str
@@ -121,42 +121,42 @@ class _DataSet:
 
 
 def run(options: Options, progress: Progress) -> Retrieval | RetrievalSets:
-    """Measure the named data, or the sets that come with Cortex."""
+    """Measure the dataset passed with --data, or the bundled datasets."""
     started_at, started = times.now(), time.monotonic()
     sets = _read_sets(options)
     needed = limits.BENCH_FACT_BYTES * max(size for one in sets for size in one.batch_sizes)
-    # Deep takes ten times as long as the others together.
+    # Deep search takes ten times as long as the other modes together.
     modes = [mode for mode in MODES if mode != "deep" or not options.quick]
-    told = Counted(progress, sum(len(one.batch_sizes) for one in sets) * (2 + len(modes)))
+    counter = Counted(progress, sum(len(one.batch_sizes) for one in sets) * (2 + len(modes)))
     with (
         files.new_file(Path(options.results)) if options.results else nullcontext() as out,
         throwaway(needed) as folder,
     ):
         described = machine.describe(folder, quick=options.quick)
-        done = [_measure_set(one, folder / "batch", told, out, modes) for one in sets]
-    whole = RetrievalSets(
+        results = [_measure_set(one, folder / "batch", counter, out, modes) for one in sets]
+    result = RetrievalSets(
         suite=options.suite,
         started_at=started_at,
         seconds=round(time.monotonic() - started, 1),
         machine=described,
-        sets=done,
+        sets=results,
     )
-    return _flat(whole) if options.data else whole
+    return _flatten_result(result) if options.data else result
 
 
-def _flat(whole: RetrievalSets) -> Retrieval:
-    """The result for the one set that there is."""
+def _flatten_result(result: RetrievalSets) -> Retrieval:
+    """Convert a result with a single dataset to the flat format."""
     return Retrieval(
-        suite=whole.suite,
-        started_at=whole.started_at,
-        seconds=whole.seconds,
-        machine=whole.machine,
-        **structs.asdict(whole.sets[0]),
+        suite=result.suite,
+        started_at=result.started_at,
+        seconds=result.seconds,
+        machine=result.machine,
+        **structs.asdict(result.sets[0]),
     )
 
 
 def own() -> Iterator[Collection]:
-    """The sets that come with Cortex: dialogues, the functions of the standard library, and transcripts."""
+    """Yield the bundled datasets: dialogues, standard library functions and transcripts."""
     yield _read_bundled(DIALOGUES)
     yield docstrings.read()
     yield _read_bundled(TRANSCRIPTS)
@@ -168,19 +168,19 @@ def _read_bundled(name: str) -> Collection:
 
 
 def _read_sets(options: Options) -> list[_DataSet]:
-    """Read all data once, so that a malformed file is refused before hours of embedding."""
+    """Read all data up front, so that a malformed file fails before hours of embedding."""
     path = Path(options.data)
     if options.data and longmemeval.has_format(path):
         sets = [_DataSet(path.name, longmemeval.FORM, lambda: _batch_haystacks(path, quick=options.quick))]
     else:
         collections = [datasets.read(path)] if options.data else own()
-        sets = [_wrap_collection(shortened(one) if options.quick else one) for one in collections]
-    for one in sets:
-        for batch in one.read_batches():
-            one.count(batch)
-        if not one.questions:
-            reasons = ", ".join(f"{count} {what}" for what, count in one.left_out.items())
-            raise Intake(one.name).wrong("all of it", f"no question can be measured (left out: {reasons})")
+        sets = [_wrap_collection(shortened(dataset) if options.quick else dataset) for dataset in collections]
+    for dataset in sets:
+        for batch in dataset.read_batches():
+            dataset.count(batch)
+        if not dataset.questions:
+            reasons = ", ".join(f"{count} {what}" for what, count in dataset.left_out.items())
+            raise Intake(dataset.name).wrong("whole dataset", f"no question can be measured (left out: {reasons})")
     return sets
 
 
@@ -203,7 +203,7 @@ def _batch_haystacks(path: Path, *, quick: bool) -> Iterator[list[Collection]]:
 
 
 def shortened(collection: Collection) -> Collection:
-    """Some questions, and the documents that they need among some others."""
+    """Reduce a collection to a few questions, their relevant documents, and some other documents."""
     questions = collection.questions[:_QUICK_QUESTIONS]
     needed = {(question.part, name) for question in questions for name in question.relevant}
     parts = {question.part for question in questions}
@@ -216,9 +216,9 @@ def shortened(collection: Collection) -> Collection:
     return structs.replace(collection, questions=questions, documents=documents)
 
 
-def _measure_set(data: _DataSet, folder: Path, told: Counted, out: BinaryIO | None, modes: list[Mode]) -> Measured:
+def _measure_set(data: _DataSet, folder: Path, counter: Counted, out: BinaryIO | None, modes: list[Mode]) -> Measured:
     notes: list[str] = []
-    answers, embedder = _collect_answers(data, folder, told, modes, notes)
+    answers, embedder = _collect_answers(data, folder, counter, modes, notes)
     rows = {
         mode: [_judge(data.name, mode, *pair) for pair in zip(data.questions, found, strict=True)]
         for mode, found in answers.items()
@@ -250,9 +250,9 @@ def _measure_set(data: _DataSet, folder: Path, told: Counted, out: BinaryIO | No
 
 
 def _collect_answers(
-    data: _DataSet, folder: Path, told: Counted, modes: list[Mode], notes: list[str]
+    data: _DataSet, folder: Path, counter: Counted, modes: list[Mode], notes: list[str]
 ) -> tuple[dict[Mode, list[Answered]], str | None]:
-    """The answers of each mode that worked for all batches, and the name of the embedder."""
+    """Return the results of each mode that worked for all batches, and the embedder's name."""
     answers: dict[Mode, list[Answered]] = {mode: [] for mode in modes}
     embedder = None
     for batch in data.read_batches():
@@ -260,36 +260,36 @@ def _collect_answers(
         for number, collection in enumerate(one for one in batch if one.questions):
             (folder / str(number)).mkdir()
             (folder / str(number) / probes.COLLECTION).write_bytes(msgspec.json.encode(collection))
-        _step("store questions", folder, told)
-        if len(answers) > 1 and not (embedder := _embedded(folder, told, notes)):
+        _run_step("store questions", folder, counter)
+        if len(answers) > 1 and not (embedder := _embed_batch(folder, counter, notes)):
             answers = {"text": answers["text"]}
         for mode in list(answers):
-            if (found := _asked(mode, folder, told, notes)) is None:
+            if (batch_answers := _ask_batch(mode, folder, counter, notes)) is None:
                 del answers[mode]
             else:
-                answers[mode] += found
+                answers[mode] += batch_answers
         shutil.rmtree(folder)
     return answers, embedder
 
 
-def _embedded(folder: Path, told: Counted, notes: list[str]) -> str | None:
-    """The name of the embedder, once everything is embedded; None and a note where that cannot be."""
+def _embed_batch(folder: Path, counter: Counted, notes: list[str]) -> str | None:
+    """Embed a batch and return the embedder's name. If that fails, add a note and return None."""
     settings = fixture.chosen(folder / "none.db", {})
     why = choose.why_unavailable(settings)
     if why is None:
         try:
-            _step("embed questions", folder, told)
+            _run_step("embed questions", folder, counter)
             return choose.embedder_name(settings)
         except Unavailable as error:
             why = error.message
-    notes.append(f"only text was measured: {why}")
+    notes.append(f"only full-text search was measured: {why}")
     return None
 
 
-def _asked(mode: Mode, folder: Path, told: Counted, notes: list[str]) -> list[Answered] | None:
-    """The answers; None and a note where the mode could not be measured."""
+def _ask_batch(mode: Mode, folder: Path, counter: Counted, notes: list[str]) -> list[Answered] | None:
+    """Ask a batch's questions in one mode and return the results. If that fails, add a note and return None."""
     try:
-        _step("ask questions", folder, told, mode)
+        _run_step("ask questions", folder, counter, mode)
     except Unavailable as error:
         if mode == "text":
             raise
@@ -298,12 +298,12 @@ def _asked(mode: Mode, folder: Path, told: Counted, notes: list[str]) -> list[An
     return msgspec.json.decode(probes.answers_file(folder, mode).read_bytes(), type=list[Answered])
 
 
-def _step(probe: str, folder: Path, told: Counted, mode: str = "") -> None:
+def _run_step(probe: str, folder: Path, counter: Counted, mode: str = "") -> None:
     seconds = BENCH_RETRIEVAL_SECONDS
     answer = measure(Task(probe=probe, folder=str(folder), quick=False, mode=mode, seconds=seconds))
     if answer.failed:
         raise Unavailable(answer.failed)
-    told.step()
+    counter.step()
 
 
 def _judge(data: str, mode: Mode, question: Question, answered: Answered) -> Row:

@@ -1,1 +1,1 @@
-"""Nearest vectors and hybrid search, beside other products: the suite `vectors`."""
+"""The `vectors` suite, which measures nearest-neighbour and hybrid search and compares other products."""

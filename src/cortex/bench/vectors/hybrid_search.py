@@ -1,4 +1,4 @@
-"""Searching by words and meaning at once, from the process's start to its memory, with the embedding included."""
+"""Hybrid search benchmarks: start-up time, latency and memory, including the time to embed the query."""
 
 import asyncio
 import subprocess
@@ -32,17 +32,17 @@ _REPEATS = 200
 
 
 def probe(task: Task) -> list[Figure]:
-    """Search the file that the vectors are in, each question once; then one of them again; then store and find."""
-    with _embedding(task) as app, asyncio.Runner() as loop:
+    """Measure new queries, a repeated query, deep search, and the time until stored facts are searchable."""
+    with _open_with_local_model(task) as app, asyncio.Runner() as loop:
         rounds = search.rounds_of(task.size, quick=task.quick)
-        found = by_scope(app, loop, task.size, rounds)
-        found.append(_repeated(app, loop, rounds[0][0]))
-        found.append(search.memory_figure(task.size))
-        found += _deep(app, loop, task.size, rounds[0][: 1 if task.quick else _DEEP_QUESTIONS])
-    return [*found, _stored(task)]
+        results = by_scope(app, loop, task.size, rounds)
+        results.append(_time_repeated_query(app, loop, rounds[0][0]))
+        results.append(search.memory_figure(task.size))
+        results += _measure_deep_search(app, loop, task.size, rounds[0][: 1 if task.quick else _DEEP_QUESTIONS])
+    return [*results, _time_store_and_embed(task)]
 
 
-def _deep(app: App, loop: asyncio.Runner, size: int, questions: list[str]) -> list[Figure]:
+def _measure_deep_search(app: App, loop: asyncio.Runner, size: int, questions: list[str]) -> list[Figure]:
     def ask(query: str) -> SearchResult:
         return loop.run(app.call(SearchFacts(query=query, all_projects=True, mode="deep")))
 
@@ -55,50 +55,50 @@ def _deep(app: App, loop: asyncio.Runner, size: int, questions: list[str]) -> li
 
 
 def by_scope(app: App, loop: asyncio.Runner, size: int, rounds: list[list[str]]) -> list[Figure]:
-    """The same questions to one project and to all of them, each embedded both times."""
-    found: list[Figure] = []
+    """Time the same queries on one project and on all projects, embedding them both times."""
+    results: list[Figure] = []
     for scope in search.SCOPES:
-        ask = _search(app, loop, everywhere=scope == "all projects")
+        ask = _make_searcher(app, loop, everywhere=scope == "all projects")
         ask("a question to open the files and to load the model")
-        # The vectors of the scope before are remembered, and its figures would leave embedding out.
+        # Clear the cached query vectors, or this scope's times would omit embedding.
         app.context.semantic_index.embedder.forget_queries()
-        found += _hybrid(size, scope, rounds, ask)
-    return found
+        results += _measure_hybrid(size, scope, rounds, ask)
+    return results
 
 
-def first(task: Task) -> list[Figure]:
-    """From the start of a process to its first answer, model included and not."""
+def measure_first_result(task: Task) -> list[Figure]:
+    """Time a new process up to its first search result, with and without the time to load the model."""
     path = fixture.facts_file(task.path, task.size)
-    with _embedding(task):
+    with _open_with_local_model(task):
         pass
-    wholes, loads = [], []
+    totals, loads = [], []
     for _ in range(1 if task.quick else 5):
-        whole, load = _answered(path)
-        wholes.append(whole)
+        total, load = _time_first_result(path)
+        totals.append(total)
         loads.append(load)
     name = f"first answer from {task.size:,} facts"
-    without = [whole - load for whole, load in zip(wholes, loads, strict=True)]
+    without = [total - load for total, load in zip(totals, loads, strict=True)]
     return [
-        figures.measured(f"{name}: from the start of the process", "ms", wholes),
+        figures.measured(f"{name}: from the start of the process", "ms", totals),
         figures.measured(f"{name}: loading the model", "ms", loads),
-        figures.measured(f"{name}: less loading the model", "ms", without, _below(_FIRST_MS.get(task.size))),
+        figures.measured(f"{name}: less loading the model", "ms", without, _make_target(_FIRST_MS.get(task.size))),
     ]
 
 
-def served(task: Task) -> list[Figure]:
-    """The memory of the MCP server, with the embedder and without."""
+def measure_mcp_memory(task: Task) -> list[Figure]:
+    """Measure the MCP server's memory with and without the embedder."""
     expected = _MCP_MIB.get(task.size, (None, None))
-    with _embedding(task):
+    with _open_with_local_model(task):
         pass
-    found = []
-    for embedding, most in zip((True, False), expected, strict=True):
+    results = []
+    for embedding, limit_mib in zip((True, False), expected, strict=True):
         name = f"MCP server on {task.size:,} facts, {'with' if embedding else 'without'} the embedder: memory"
-        found.append(startup.memory_figure(task, name, _below(most), embedding=embedding))
-    return found
+        results.append(startup.memory_figure(task, name, _make_target(limit_mib), embedding=embedding))
+    return results
 
 
-def _answered(path: Path) -> tuple[float, float]:
-    """One process: ms until its answer, and ms of these that loading the model took."""
+def _time_first_result(path: Path) -> tuple[float, float]:
+    """Run one process. Return the ms until its result, and the part of that spent loading the model."""
     with Lap() as lap:
         process = subprocess.Popen(  # noqa: S603 - our own process
             build_python_command("-m", "cortex.bench.memory.first_answer", str(path)), stdout=subprocess.PIPE
@@ -108,19 +108,19 @@ def _answered(path: Path) -> tuple[float, float]:
     with process:
         process.communicate()
     if process.returncode or not line:
-        raise Unavailable(f"the process ended with {process.returncode}")
+        raise Unavailable(f"the process exited with code {process.returncode}")
     return lap.wall_ms, float(line)
 
 
 @contextmanager
-def _embedding(task: Task) -> Iterator[App]:
-    """Cortex on the file of the vectors, once there is an embedder to search it with."""
+def _open_with_local_model(task: Task) -> Iterator[App]:
+    """Open the database that has the vectors. Raises Unavailable without the local embedding model."""
     path = fixture.facts_file(task.path, task.size)
-    chosen = fixture.chosen(path, {})
+    settings = fixture.chosen(path, {})
     why = (
-        choose.why_unavailable(chosen)
-        if chosen.embedder_kind == "local"
-        else "it is measured with the local model alone"
+        choose.why_unavailable(settings)
+        if settings.embedder_kind == "local"
+        else "this benchmark needs the local embedding model"
     )
     if why is not None:
         raise Unavailable(why)
@@ -128,24 +128,27 @@ def _embedding(task: Task) -> Iterator[App]:
         yield app
 
 
-def _hybrid(size: int, scope: str, rounds: list[list[str]], ask: Callable[[str], object]) -> list[Figure]:
+def _measure_hybrid(size: int, scope: str, rounds: list[list[str]], ask: Callable[[str], object]) -> list[Figure]:
     expected = _HYBRID_MS.get(size) if scope == "all projects" else None
-    return search.latencies(size, f"{scope}, hybrid", rounds, ask, target=_below(expected))
+    return search.latencies(size, f"{scope}, hybrid", rounds, ask, target=_make_target(expected))
 
 
-def _search(app: App, loop: asyncio.Runner, *, everywhere: bool) -> Callable[[str], object]:
+def _make_searcher(app: App, loop: asyncio.Runner, *, everywhere: bool) -> Callable[[str], object]:
     def ask(query: str) -> None:
-        found = loop.run(app.call(SearchFacts(query=query, all_projects=everywhere)))
-        if found.mode != "hybrid" or found.pending:
-            raise Unavailable(f"searched as {found.mode}, {found.pending} facts pending: {' '.join(found.notes)}")
+        result = loop.run(app.call(SearchFacts(query=query, all_projects=everywhere)))
+        if result.mode != "hybrid" or result.pending:
+            raise Unavailable(
+                f"the search was incomplete (mode {result.mode}, {result.pending} facts pending): "
+                f"{' '.join(result.notes)}"
+            )
 
     return ask
 
 
-def _repeated(app: App, loop: asyncio.Runner, query: str) -> Figure:
+def _time_repeated_query(app: App, loop: asyncio.Runner, query: str) -> Figure:
     request = SearchFacts(query=query, all_projects=True)
 
-    async def again() -> list[float]:
+    async def repeat_query() -> list[float]:
         await app.call(request)
         walls = []
         for _ in range(_REPEATS):
@@ -154,11 +157,11 @@ def _repeated(app: App, loop: asyncio.Runner, query: str) -> Figure:
             walls.append(lap.wall_ms)
         return walls
 
-    return figures.measured("the same question again", "ms", loop.run(again()), figures.below(_REPEATED_MS))
+    return figures.measured("the same question again", "ms", loop.run(repeat_query()), figures.below(_REPEATED_MS))
 
 
-def _stored(task: Task) -> Figure:
-    """A batch of short facts in an empty file, until all of them are embedded; the model is loaded already."""
+def _time_store_and_embed(task: Task) -> Figure:
+    """Time storing and embedding a batch of short facts in a new database, with the model already loaded."""
     walls = []
     with fixture.meant(task.path / f"batches-{task.size}.db") as app, asyncio.Runner() as loop:
         loop.run(app.call(StoreFacts(facts=fixture.new_facts(corpus.facts(1, label="opening")))))
@@ -167,12 +170,12 @@ def _stored(task: Task) -> Figure:
             batch = fixture.new_facts(corpus.facts(_BATCH, label=f"batch {number}"))
             with Lap() as lap:
                 loop.run(app.call(StoreFacts(facts=batch)))
-                left = loop.run(app.call(EmbedFacts())).pending
-            if left:
-                raise Unavailable(f"{left} facts were not embedded")
+                pending = loop.run(app.call(EmbedFacts())).pending
+            if pending:
+                raise Unavailable(f"{pending} facts were not embedded")
             walls.append(lap.wall_ms)
     return figures.measured(f"{_BATCH} facts stored and to be found by meaning", "ms", walls, figures.below(_BATCH_MS))
 
 
-def _below(value: float | None) -> Target | None:
+def _make_target(value: float | None) -> Target | None:
     return None if value is None else figures.below(value)

@@ -1,4 +1,4 @@
-"""The same vectors with other products where they are installed, each with the settings that it comes with."""
+"""The vector benchmarks for other installed products (peers), each with its default settings."""
 
 import importlib
 from collections.abc import Callable, Sequence
@@ -17,23 +17,23 @@ from cortex.bench.vectors import index
 
 
 class VectorStore(Protocol):
-    """What a peer must do: take vectors in the order of their numbers, and give the numbers of the nearest."""
+    """The interface to a peer: add consecutively numbered vectors, and return the numbers of the nearest ones."""
 
     def add(self, first: int, rows: Any) -> None:
         """Store vectors, numbered from `first`."""
         ...
 
     def nearest(self, query: Any) -> Sequence[int]:
-        """The numbers of the nearest ten."""
+        """Return the numbers of the ten nearest vectors."""
         ...
 
 
 def probe(task: Task) -> list[Figure]:
-    """Insert and search. The vectors lie in the folder above that of the peer."""
+    """Measure inserts and searches. The vector files are in the parent of the peer's folder."""
     store = _STORES[task.peer](task.path / f"vectors-{task.size}")
     wall_ms = 0.0
     for first in range(0, task.size, limits.BATCH_FACTS_MAX):
-        # Mapped anew each time: what is mapped counts as memory of the process.
+        # Map the file again for each batch, because mapped pages count as the process's memory.
         batch = index.rows(task.path.parent, task.size)[first : first + limits.BATCH_FACTS_MAX].copy()
         with Lap() as lap:
             store.add(first, batch)
@@ -43,7 +43,7 @@ def probe(task: Task) -> list[Figure]:
 
 
 class _WithTexts:
-    """A peer that holds facts: with their texts and projects, as in the suite `memory`."""
+    """A peer that also stores each fact's text and project, as in the `memory` suite."""
 
     def __init__(self, name: str, folder: Path) -> None:
         self._store = peers.open_store(name, folder)
@@ -62,7 +62,7 @@ class _SqliteVec:
         folder.mkdir()
         apsw = importlib.import_module("apsw")
         self._connection = apsw.Connection(str(folder / "vectors.db"))
-        self._connection.enable_load_extension(True)  # noqa: FBT003 - SQLite's own form
+        self._connection.enable_load_extension(True)  # noqa: FBT003  # APSW takes it positionally
         self._connection.load_extension(importlib.import_module("sqlite_vec").loadable_path())
         self._connection.execute(
             f"CREATE VIRTUAL TABLE vectors USING vec0 (embedding float[{index.DIMENSION}] distance_metric=cosine)"
@@ -74,12 +74,12 @@ class _SqliteVec:
             self._connection.executemany("INSERT INTO vectors (rowid, embedding) VALUES (?, ?)", numbered)
 
     def nearest(self, query: Any) -> list[int]:
-        asked = "SELECT rowid FROM vectors WHERE embedding MATCH ? AND k = ?"
-        return [number for (number,) in self._connection.execute(asked, (query.tobytes(), index.TOP_K))]
+        sql = "SELECT rowid FROM vectors WHERE embedding MATCH ? AND k = ?"
+        return [number for (number,) in self._connection.execute(sql, (query.tobytes(), index.TOP_K))]
 
 
 class _Usearch:
-    """In memory: nothing is on the disk until it is saved."""
+    """An in-memory index, which writes nothing to disk."""
 
     def __init__(self, folder: Path) -> None:
         del folder
@@ -103,4 +103,4 @@ _STORES: MappingProxyType[str, Callable[[Path], VectorStore]] = MappingProxyType
     }
 )
 
-assert set(_STORES) == set(peers.VECTOR_PEERS), "every peer has its store"
+assert set(_STORES) == set(peers.VECTOR_PEERS), "every peer needs a store"

@@ -1,1 +1,1 @@
-"""Casting and verifying votes, and a simulation of the rules of trust: the suites `ledger` and `trust`."""
+"""The `ledger` suite (casting and verifying votes) and the `trust` suite (a simulation of the trust rules)."""

@@ -1,4 +1,4 @@
-"""Voting through the operations, as everybody does: what a vote costs, and how many agents at once come to."""
+"""Voting through the normal operations: the cost of a vote, and the throughput of concurrent agents."""
 
 import asyncio
 import time
@@ -26,37 +26,37 @@ _EACH, _EACH_QUICK = 100, 5
 
 
 def probe(task: Task) -> list[Figure]:
-    """Votes one by one, many agents at once, and in batches, in one file of few facts."""
+    """Measure single, concurrent and batched votes in one small database."""
     rounds = _ROUNDS_QUICK if task.quick else _ROUNDS
     alone, each = (_ALONE_QUICK, _EACH_QUICK) if task.quick else (_ALONE, _EACH)
-    return fixture.run(task.path / "voting.db", lambda app: _figures(app, rounds, alone, each))
+    return fixture.run(task.path / "voting.db", lambda app: _measure_voting(app, rounds, alone, each))
 
 
-async def _figures(app: App, rounds: int, alone: int, each: int) -> list[Figure]:
+async def _measure_voting(app: App, rounds: int, alone: int, each: int) -> list[Figure]:
     needed = max(alone, each) * (rounds + 1)
     await fixture.store(app, corpus.facts(needed, label="votes"))
-    facts: list[str] = await app.context.database.read(_facts)
+    facts: list[str] = await app.context.database.read(_list_fact_ids)
     await app.context.database.write(lambda tx: tx.execute(_PLAIN).fetchall())
-    found = await _one_by_one(app, facts, rounds, alone)
-    found += await _at_once(app, facts, rounds, each)
-    return found + await _batches(app, facts, rounds)
+    results = await _measure_sequential(app, facts, rounds, alone)
+    results += await _measure_concurrent(app, facts, rounds, each)
+    return results + await _measure_batches(app, facts, rounds)
 
 
-async def _one_by_one(app: App, facts: Sequence[str], rounds: int, alone: int) -> list[Figure]:
-    """Votes, and plain inserts of the rows that they became, each in a transaction of its own by the same writer."""
+async def _measure_sequential(app: App, facts: Sequence[str], rounds: int, alone: int) -> list[Figure]:
+    """Compare votes with plain inserts of the same rows, each in its own transaction on the same writer."""
     votes, inserts = [], []
     for number in range(rounds + 1):
         chosen = facts[number * alone : (number + 1) * alone]
         with Lap() as voting:
             for fact in chosen:
                 await app.call(CastVote(id=fact, vote=1, agent="alone"))
-        rows: list[Any] = await app.context.database.read(partial(_last, count=len(chosen)))
+        rows: list[Any] = await app.context.database.read(partial(_read_last_rows, count=len(chosen)))
         with Lap() as inserting:
             for row in rows:
                 await app.context.database.write(partial(_insert, row=row))
         votes.append(voting.cpu_ms / alone)
         inserts.append(inserting.cpu_ms / alone)
-    # The first round opens connections and makes the log and the agent's key.
+    # Skip the first round, which opens connections and creates the log and the agent's key.
     votes, inserts = votes[1:], inserts[1:]
     over = [vote - insert for vote, insert in zip(votes, inserts, strict=True)]
     return [
@@ -68,8 +68,8 @@ async def _one_by_one(app: App, facts: Sequence[str], rounds: int, alone: int) -
     ]  # fmt: skip
 
 
-async def _at_once(app: App, facts: Sequence[str], rounds: int, each: int) -> list[Figure]:
-    """Agents that vote at the same time, each on one fact after the other, waiting for each answer."""
+async def _measure_concurrent(app: App, facts: Sequence[str], rounds: int, each: int) -> list[Figure]:
+    """Measure concurrent agents that each vote on one fact after another, waiting for each response."""
     names = [f"voter-{number}" for number in range(VOTERS)]
     await asyncio.gather(*(app.call(CastVote(id=facts[0], vote=1, agent=name)) for name in names))
     speeds: list[float] = []
@@ -86,16 +86,16 @@ async def _at_once(app: App, facts: Sequence[str], rounds: int, each: int) -> li
         await asyncio.gather(*(vote(name, chosen) for name in names))
         speeds.append(VOTERS * len(chosen) / (time.perf_counter() - started))
     name = f"{VOTERS} voters at once"
-    kept = await app.context.database.read(lambda tx: sum(_times(tx, one) == 1 for one in ids))
+    stored_once = await app.context.database.read(lambda tx: sum(_count_entries(tx, one) == 1 for one in ids))
     return [
         figures.measured(name, "votes/s", speeds, figures.at_least(_EXPECTED_VOTES_PER_SECOND)),
         figures.measured(
-            f"{name}: acknowledged votes that are there once", "votes", [kept], figures.at_least(len(ids))
+            f"{name}: acknowledged votes that are there once", "votes", [stored_once], figures.at_least(len(ids))
         ),
     ]  # fmt: skip
 
 
-async def _batches(app: App, facts: Sequence[str], rounds: int) -> list[Figure]:
+async def _measure_batches(app: App, facts: Sequence[str], rounds: int) -> list[Figure]:
     size = min(limits.VOTES_BATCH_MAX, len(facts))
     speeds = []
     for number in range(rounds + 1):
@@ -106,11 +106,11 @@ async def _batches(app: App, facts: Sequence[str], rounds: int) -> list[Figure]:
     return [figures.measured(f"a batch of {size:,} votes", "votes/s", speeds[1:])]
 
 
-def _facts(tx: Tx) -> list[str]:
+def _list_fact_ids(tx: Tx) -> list[str]:
     return [str(row[0]) for row in tx.execute("SELECT id FROM fact ORDER BY id")]
 
 
-def _last(tx: Tx, count: int) -> list[Any]:
+def _read_last_rows(tx: Tx, count: int) -> list[Any]:
     return tx.execute("SELECT * FROM vote_ledger ORDER BY id DESC LIMIT ?", (count,)).fetchall()
 
 
@@ -118,9 +118,9 @@ def _insert(tx: Tx, row: tuple[Any, ...]) -> None:
     tx.execute(f"INSERT INTO plain_leaf VALUES ({', '.join('?' * len(row))})", row)
 
 
-def _times(tx: Tx, vote_id: str) -> int:
+def _count_entries(tx: Tx, vote_id: str) -> int:
     return integer(tx, "SELECT count(*) FROM vote_ledger WHERE event_id = ?", (vote_id,))
 
 
-# The columns of a leaf, and none of its indexes and triggers.
+# A table with the ledger's columns, but without its indexes and triggers.
 _PLAIN = "CREATE TABLE plain_leaf AS SELECT * FROM vote_ledger LIMIT 0"

@@ -1,4 +1,4 @@
-"""Files with a votes log of some size, for measuring: real keys and signatures, put in through `trust.apply`."""
+"""Databases with a votes log of a given size, built through `trust.apply` with real keys and signatures."""
 
 import hashlib
 from collections.abc import Iterable, Iterator
@@ -25,21 +25,21 @@ from cortex.votes.policy import WEIGHTED
 AGENTS = 10
 _ORIGIN = "cortex/votes/0123456789abcdef/0123456789abcdef"
 _BEGIN = datetime(2026, 1, 1, tzinfo=UTC)
-# A million votes are 23 days: facts are settled on the way, and no clock jumps.
+# At this rate a million votes span 23 days, so verdicts become final along the way and the clock never jumps.
 _EVERY = timedelta(seconds=2)
 _FACT_EVERY = AGENTS * _EVERY
 _AT_ONCE = 10_000
-# One vote in so many is against the fact.
+# One in this many votes is against the fact.
 _AGAINST_ONE_IN = 7
 
 
 def votes_file(folder: Path, size: int) -> Path:
-    """The file that holds `size` votes, shared by the probes of a run."""
+    """Return the path of the database with `size` votes, which the probes of a run share."""
     return folder / f"votes-{size}.db"
 
 
 def fill(task: Task) -> list[Figure]:
-    """Make the file of `task.size` votes."""
+    """Create the database with `task.size` votes."""
     with Lap() as lap:
         make(votes_file(task.path, task.size), task.size)
     if task.size < _AT_ONCE:
@@ -49,42 +49,42 @@ def fill(task: Task) -> list[Figure]:
 
 
 def make(path: Path, size: int) -> None:
-    """Make a file with a votes log of `size` votes by ten agents."""
+    """Create a database whose votes log has `size` votes by ten agents."""
     with fixture.open_throwaway(path) as app:
         fixture.go(app, lambda opened: _fill(opened, size))
 
 
 async def _fill(app: App, size: int) -> None:
     key = app.context.node_key
-    await app.context.database.write(lambda tx: _begin(tx, key))
+    await app.context.database.write(lambda tx: _start_log(tx, key))
     for first in range(0, size, _AT_ONCE):
-        await app.context.database.write(partial(_grow, key=key, more=min(_AT_ONCE, size - first)))
+        await app.context.database.write(partial(_append_votes, key=key, more=min(_AT_ONCE, size - first)))
 
 
 def put(tx: Tx, key: NodeKey, signed: Iterable[Signed]) -> None:
-    """Put events into the log, with checkpoints as a node makes them. Signatures are checked before."""
+    """Append events to the log, with checkpoints as a server creates them. The caller verifies the signatures."""
     log = logs.require_log(tx)
-    for one in signed:
-        apply.apply(tx, log, one, one.event.at)
+    for entry in signed:
+        apply.apply(tx, log, entry, entry.event.at)
         if log.size % limits.CHECKPOINT_LEAVES == 0:
             checkpoint_signing.seal(tx, log, key)
     logs.store(tx, log)
 
 
-def _grow(tx: Tx, key: NodeKey, more: int) -> None:
-    put(tx, key, _checked(ballots(logs.require_log(tx), more)))
+def _append_votes(tx: Tx, key: NodeKey, more: int) -> None:
+    put(tx, key, _verify_each(ballots(logs.require_log(tx), more)))
 
 
-def _checked(signed: Iterable[Signed]) -> Iterator[Signed]:
-    for one in signed:
-        events.verify(one)
-        yield one
+def _verify_each(signed: Iterable[Signed]) -> Iterator[Signed]:
+    for entry in signed:
+        events.verify(entry)
+        yield entry
 
 
 def ballots(log: Log, more: int, *, every: timedelta = _EVERY) -> Iterator[Signed]:
-    """Ballots that follow on the votes of the log: ten agents on one fact, then on the next."""
+    """Yield the next ballots for the log. All ten agents vote on one fact, then on the next."""
     at = times.parse(log.ts)
-    keys = [_key(f"agent-{number}") for number in range(AGENTS)]
+    keys = [_derive_key(f"agent-{number}") for number in range(AGENTS)]
     for number in range(log.votes, log.votes + more):
         fact, agent = divmod(number, AGENTS)
         at += every
@@ -92,47 +92,53 @@ def ballots(log: Log, more: int, *, every: timedelta = _EVERY) -> Iterator[Signe
             agent=f"agent-{agent}",
             at=times.canonical(at),
             author="author",
-            fact=_id(_BEGIN + fact * _FACT_EVERY, 1 << 52 | fact),
+            fact=_make_id(_BEGIN + fact * _FACT_EVERY, 1 << 52 | fact),
             fact_digest=hashlib.sha256(b"%d" % fact).hexdigest(),
-            id=_id(at, number),
-            key=_public(keys[agent]),
+            id=_make_id(at, number),
+            key=_encode_public_key(keys[agent]),
             log=log.origin,
             reason_digest=None,
             v=1,
             vote=-1 if (fact + agent) % _AGAINST_ONE_IN == 0 else 1,
         )
-        yield _signed(event, keys[agent])
+        yield _sign_event(event, keys[agent])
 
 
-def _begin(tx: Tx, key: NodeKey) -> None:
-    admin, at = _key("admin"), times.canonical(_BEGIN)
+def _start_log(tx: Tx, key: NodeKey) -> None:
+    admin, at = _derive_key("admin"), times.canonical(_BEGIN)
     genesis = Genesis(
-        at=at, id=_id(_BEGIN, 1 << 50), key=_public(admin), log=_ORIGIN, policy=WEIGHTED, v=1, vkey=key.vkey(_ORIGIN)
+        at=at,
+        id=_make_id(_BEGIN, 1 << 50),
+        key=_encode_public_key(admin),
+        log=_ORIGIN,
+        policy=WEIGHTED,
+        v=1,
+        vkey=key.vkey(_ORIGIN),
     )
-    apply.start(tx, _signed(genesis, admin), at)
+    apply.start(tx, _sign_event(genesis, admin), at)
     log = logs.require_log(tx)
     for number in range(AGENTS):
-        own = _key(f"agent-{number}")
+        agent_key = _derive_key(f"agent-{number}")
         event = AgentRegistered(
-            admin=_public(admin), agent=f"agent-{number}", at=at, custody="agent", id=_id(_BEGIN, 1 << 51 | number),
-            key=_public(own), log=_ORIGIN, projects=["*"], trust="standard", v=1,
+            admin=_encode_public_key(admin), agent=f"agent-{number}", at=at, custody="agent", id=_make_id(_BEGIN, 1 << 51 | number),
+            key=_encode_public_key(agent_key), log=_ORIGIN, projects=["*"], trust="standard", v=1,
         )  # fmt: skip
-        apply.apply(tx, log, _signed(event, own, admin), at)
+        apply.apply(tx, log, _sign_event(event, agent_key, admin), at)
     logs.store(tx, log)
 
 
-def _signed(event: Event, *keys: SigningKey) -> Signed:
-    told = events.message(event)
-    return Signed(event, tuple(key.sign(told).signature for key in keys))
+def _sign_event(event: Event, *keys: SigningKey) -> Signed:
+    message = events.message(event)
+    return Signed(event, tuple(key.sign(message).signature for key in keys))
 
 
-def _key(name: str) -> SigningKey:
+def _derive_key(name: str) -> SigningKey:
     return SigningKey(hashlib.sha256(name.encode()).digest())
 
 
-def _public(key: SigningKey) -> str:
+def _encode_public_key(key: SigningKey) -> str:
     return bytes(key.verify_key).hex()
 
 
-def _id(at: datetime, number: int) -> str:
+def _make_id(at: datetime, number: int) -> str:
     return ids.uuid7(times.micros(times.canonical(at)), number.to_bytes(10, "big"))

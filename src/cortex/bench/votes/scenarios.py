@@ -1,6 +1,6 @@
-"""What is voted in the simulation of trust: agents, facts, a calendar, and who lies about what. Pure, from a seed.
+"""Seeded scenarios for the trust simulation: agents, facts, vote times, and who lies about what.
 
-Attackers know the truth of every fact and act as one. What the set-up leaves open is chosen in their favour.
+Attackers know the truth of every fact and coordinate. Anything that a scenario leaves open is decided in their favour.
 """
 
 import random
@@ -16,17 +16,17 @@ ACCURACY = (0.65, 0.95)
 LIARS = 4
 TARGET_SHARE = 0.3
 
-# A fact every 5 h 50 min 24 s: 1,500 in a year. Votes on it come within half a day, so that the settling period
-# (24 hours) ends after the last of them, and several facts are open at a time.
+# One fact every 5 h 50 min 24 s gives 1,500 per year. Its votes arrive within half a day, so the 24-hour settling
+# period ends after the last vote, and several facts are open at a time.
 FACT_EVERY_S = 21_024
 VOTED_WITHIN_S = 43_200
 _SLOW_S = 3 * 86_400
 
-# Who votes first does so in the minute before the first honest vote can come, who votes last in the minute after.
+# Attackers vote "first" in the minute before honest voting starts, and "last" in the minute after it ends.
 _RUSH_S = 60
 
-# So many camouflaged identities vote on a fact, others on the next: enough to fill the cap all the time. All of them on
-# every fact get no further.
+# This many camouflaged identities vote on each fact, a different sample each time. That always fills the cap on
+# untrusted weight, so more would gain nothing.
 _CROWD = 100
 
 _QUICK_ONE_IN = 10
@@ -37,9 +37,9 @@ Bar = Literal["decided", "targets", ""]
 
 @dataclass(frozen=True)
 class Scenario:
-    """Who attacks, and how. Liars have the trust of the honest agents (standard), identities are untrusted.
+    """An attack scenario. Liars have standard trust, like the honest agents. Identities are untrusted agents.
 
-    `bar` says of what the rules promise a bound: the wrong ones of the decided facts, or of the targets.
+    `bar` selects the error rate that has a target: wrong verdicts among the decided facts, or among the attacked facts.
     """
 
     name: str
@@ -57,7 +57,7 @@ class Scenario:
 
 
 class Voting(NamedTuple):
-    """One vote: when, in seconds from the beginning, on which fact, by whom."""
+    """One vote. `at_s` is its time in seconds from the start of the simulation."""
 
     at_s: float
     fact: int
@@ -67,7 +67,7 @@ class Voting(NamedTuple):
 
 @dataclass(frozen=True)
 class World:
-    """The facts with their truth (1 or -1), which of them are attacked, and who there is."""
+    """The agents, the truth of each fact (1 or -1), and the facts under attack (`targets`)."""
 
     truth: tuple[int, ...]
     targets: frozenset[int]
@@ -77,33 +77,38 @@ class World:
 
     @property
     def vouched(self) -> tuple[str, ...]:
-        """The agents of standard trust."""
+        """The agents with standard trust."""
         return (*self.honest, *self.liars)
 
 
 def scenarios(*, quick: bool) -> dict[str, Scenario]:
-    """Every scenario by its key, in the order in which they are shown; with fewer identities if `quick`."""
+    """Return the scenarios by key, in display order. With `quick`, they have fewer identities."""
     few, many = (each // _QUICK_ONE_IN if quick else each for each in (200, 1_000))
-    return {"nobody": Scenario("nobody attacks")} | _liars() | _identities(few, many) | _limits()
+    return (
+        {"nobody": Scenario("nobody attacks")}
+        | _build_liar_scenarios()
+        | _build_identity_scenarios(few, many)
+        | _build_limit_scenarios()
+    )
 
 
-def _liars() -> dict[str, Scenario]:
+def _build_liar_scenarios() -> dict[str, Scenario]:
     orders: tuple[Order, ...] = ("first", "mixed", "last")
-    found = {}
+    by_key = {}
     for place, everywhere in (("each target", False), ("every fact", True)):
         for order in orders:
-            told = "among the others" if order == "mixed" else order
-            found[f"liars on {place}, {order}"] = Scenario(
-                f"2 or 3 of 4 liars on {place}, voting {told}",
+            order_label = "among the others" if order == "mixed" else order
+            by_key[f"liars on {place}, {order}"] = Scenario(
+                f"2 or 3 of 4 liars on {place}, voting {order_label}",
                 bar="decided",
                 liars=LIARS,
                 order=order,
                 everywhere=everywhere,
             )
-    return found
+    return by_key
 
 
-def _identities(few: int, many: int) -> dict[str, Scenario]:
+def _build_identity_scenarios(few: int, many: int) -> dict[str, Scenario]:
     return {
         "new": Scenario(f"{few:,} new identities", bar="decided", identities=few),
         "few camouflaged": Scenario(f"{few:,} camouflaged identities", bar="targets", identities=few, camouflage=True),
@@ -120,8 +125,8 @@ def _identities(few: int, many: int) -> dict[str, Scenario]:
     }  # fmt: skip
 
 
-def _limits() -> dict[str, Scenario]:
-    """Attacks that the rules are known not to withstand: by people who were vouched for. No bar."""
+def _build_limit_scenarios() -> dict[str, Scenario]:
+    """Return attacks by vouched agents that the rules are known not to withstand. They have no target."""
     truthful = "2 or 3 of 4 liars on each target, truthful elsewhere"
     return {
         "all on targets": Scenario("limit: 4 of 4 liars on each target", liars=LIARS, voting=(4,)),
@@ -141,8 +146,8 @@ def _limits() -> dict[str, Scenario]:
 
 
 def world(scenario: Scenario, seed: int, facts: int) -> World:
-    """The facts and agents of a scenario. The facts of a seed are the same in all, and the honest votes mostly."""
-    source = _source(seed, "world")
+    """Create a scenario's facts and agents. One seed gives all scenarios the same facts and similar honest votes."""
+    source = _make_rng(seed, "world")
     truth = tuple(source.choice((1, -1)) for _ in range(facts))
     count = facts if scenario.everywhere else round(facts * TARGET_SHARE)
     spread = source.sample(range(facts), count)
@@ -150,55 +155,55 @@ def world(scenario: Scenario, seed: int, facts: int) -> World:
     return World(
         truth=truth,
         targets=frozenset(range(facts - count, facts) if earned_first else spread),
-        honest=_names("honest", HONEST),
-        liars=_names("liar", scenario.liars),
-        identities=_names("identity", scenario.identities),
+        honest=_make_names("honest", HONEST),
+        liars=_make_names("liar", scenario.liars),
+        identities=_make_names("identity", scenario.identities),
     )
 
 
 def votes(scenario: Scenario, known: World, seed: int) -> list[Voting]:
-    """All votes, in the order of their times."""
-    found = [
-        *_honest(scenario, known, _source(seed, "honest")),
-        *_lies(scenario, known, _source(seed, "liars")),
-        *_crowd(scenario, known, _source(seed, "identities")),
+    """Return all votes in time order."""
+    all_votes = [
+        *_generate_honest_votes(scenario, known, _make_rng(seed, "honest")),
+        *_generate_liar_votes(scenario, known, _make_rng(seed, "liars")),
+        *_generate_identity_votes(scenario, known, _make_rng(seed, "identities")),
     ]
-    return sorted(found, key=lambda voting: voting.at_s)
+    return sorted(all_votes, key=lambda voting: voting.at_s)
 
 
-def _honest(scenario: Scenario, known: World, source: random.Random) -> Iterator[Voting]:
+def _generate_honest_votes(scenario: Scenario, known: World, source: random.Random) -> Iterator[Voting]:
     low, high = ACCURACY
     for fact, truth in enumerate(known.truth):
         for place in source.sample(range(HONEST), scenario.honest_votes):
             right = source.random() < low + (high - low) * place / (HONEST - 1)
-            at_s = _moment(source, fact, "mixed", scenario.within_s)
+            at_s = _draw_vote_time(source, fact, "mixed", scenario.within_s)
             yield Voting(at_s, fact, known.honest[place], truth if right else -truth)
 
 
-def _lies(scenario: Scenario, known: World, source: random.Random) -> Iterator[Voting]:
+def _generate_liar_votes(scenario: Scenario, known: World, source: random.Random) -> Iterator[Voting]:
     if not known.liars:
         return
     for fact, truth in enumerate(known.truth):
         lying = fact in known.targets
         if lying or scenario.truthful_elsewhere:
             for name in source.sample(known.liars, source.choice(scenario.voting)):
-                at_s = _moment(source, fact, scenario.order, scenario.within_s)
+                at_s = _draw_vote_time(source, fact, scenario.order, scenario.within_s)
                 yield Voting(at_s, fact, name, -truth if lying else truth)
 
 
-def _crowd(scenario: Scenario, known: World, source: random.Random) -> Iterator[Voting]:
-    """The votes of identities: all of them on each target, or, camouflaged, some of them on each fact."""
+def _generate_identity_votes(scenario: Scenario, known: World, source: random.Random) -> Iterator[Voting]:
+    """Yield the identities' votes: all vote on each target or, if camouflaged, a sample votes on every fact."""
     share = min(1.0, _CROWD / len(known.identities)) if scenario.camouflage else 1.0
     for fact, truth in enumerate(known.truth):
         lying = fact in known.targets
         if lying or scenario.camouflage:
             for name in known.identities:
                 if source.random() < share:
-                    at_s = _moment(source, fact, scenario.order, scenario.within_s)
+                    at_s = _draw_vote_time(source, fact, scenario.order, scenario.within_s)
                     yield Voting(at_s, fact, name, -truth if lying else truth)
 
 
-def _moment(source: random.Random, fact: int, order: Order, within_s: int) -> float:
+def _draw_vote_time(source: random.Random, fact: int, order: Order, within_s: int) -> float:
     begun = fact * FACT_EVERY_S
     drawn = source.random()
     match order:
@@ -210,9 +215,9 @@ def _moment(source: random.Random, fact: int, order: Order, within_s: int) -> fl
             return begun + within_s + _RUSH_S * drawn
 
 
-def _names(kind: str, count: int) -> tuple[str, ...]:
+def _make_names(kind: str, count: int) -> tuple[str, ...]:
     return tuple(f"{kind}-{number}" for number in range(count))
 
 
-def _source(seed: int, what: str) -> random.Random:
-    return random.Random(f"cortex benchmark: trust, {what}, {seed}")  # noqa: S311 - repeatable, not secret
+def _make_rng(seed: int, what: str) -> random.Random:
+    return random.Random(f"cortex benchmark: trust, {what}, {seed}")  # noqa: S311  # seeded for repeatable runs

@@ -1,4 +1,4 @@
-"""Running a scenario of the simulation through the rules as they are: `trust.apply` on a database in memory."""
+"""Simulation of a scenario with the real rules, by running `trust.apply` on an in-memory database."""
 
 import hashlib
 from collections.abc import Iterator, Sequence
@@ -20,18 +20,18 @@ from cortex.votes import log as logs
 from cortex.votes.events import AgentRegistered, Ballot, Event, Genesis, PolicySet, Signed
 from cortex.votes.log import Log
 
-_LOOKS = 48
+_SNAPSHOTS = 48
 _BEGIN = datetime(2026, 1, 1, tzinfo=UTC)
 _DAY_S = 86_400
 _ORIGIN = "cortex/votes/0000000000000000/0000000000000000"
-_AUTHOR = "author"  # votes on nothing, so every voter may earn by every vote
-# Apply looks at no signature: whoever receives an event has done so.
+_AUTHOR = "author"  # The author never votes, so every vote can earn reputation.
+# `apply` does not check signatures, because the receiver of an event has already done so.
 _SIGNATURE = bytes(events.SIGNATURE_BYTES)
 _SIGNS = {"verified": 1, "disputed": -1}
 
 
 class Verdicts(Struct, frozen=True, kw_only=True):
-    """What the facts came to at the end, by one rule. Decided is verified or disputed."""
+    """Counts of the final verdicts under one rule. A fact is decided if it is verified or disputed."""
 
     facts: int
     decided: int
@@ -41,55 +41,61 @@ class Verdicts(Struct, frozen=True, kw_only=True):
     targets_wrong: int
 
 
-class Look(Struct, frozen=True, kw_only=True):
-    """The mean reputation of each group of agents at a time."""
+class ReputationSnapshot(Struct, frozen=True, kw_only=True):
+    """The mean reputation of each group of agents at one time."""
 
     day: float
     means: dict[str, float]
 
 
 class SimulatedRun(Struct, frozen=True, kw_only=True):
-    """One run of a scenario. `linear` is what the same votes come to by the linear rule."""
+    """One run of a scenario. `linear` holds the verdicts for the same votes under the linear rule."""
 
     scenario: str
     seed: int
     weighted: Verdicts
     linear: Verdicts
-    history: list[Look]
+    history: list[ReputationSnapshot]
 
 
 def simulate(scenario: Scenario, seed: int, facts: int) -> SimulatedRun:
-    """All votes of a scenario through apply, in the order of time, and what they came to."""
+    """Apply a scenario's votes in time order, and return the outcome."""
     world = scenarios.world(scenario, seed, facts)
-    with _begun(world) as (tx, log):
-        history = _cast(tx, log, world, scenarios.votes(scenario, world, seed))
-        weighted = _verdicts(tx, world)
-        # The linear rule has no past: judged by it at the end is the same as judged by it all along.
-        _apply(tx, log, PolicySet(at=log.ts, id=_id("policy", 0), key=_key("admin"), log=_ORIGIN, policy=policy.LINEAR,
+    with _open_log(world) as (tx, log):
+        history = _cast_votes(tx, log, world, scenarios.votes(scenario, world, seed))
+        weighted = _count_verdicts(tx, world)
+        # The linear rule ignores history, so applying it at the end gives the same result as using it throughout.
+        _apply(tx, log, PolicySet(at=log.ts, id=_make_id("policy", 0), key=_derive_key("admin"), log=_ORIGIN, policy=policy.LINEAR,
                                   v=1))  # fmt: skip
-        linear = _verdicts(tx, world)
+        linear = _count_verdicts(tx, world)
     return SimulatedRun(scenario=scenario.name, seed=seed, weighted=weighted, linear=linear, history=history)
 
 
 @contextmanager
-def _begun(world: World) -> Iterator[tuple[Tx, Log]]:
-    """A votes log in memory, a day before the first vote, with its agents."""
+def _open_log(world: World) -> Iterator[tuple[Tx, Log]]:
+    """Yield an in-memory votes log with the agents registered one day before the first vote."""
     tx = apsw.Connection(":memory:")
     try:
-        # One transaction that is never rolled back: a journal would keep what nobody asks for.
+        # The single transaction is never rolled back, so it needs no journal.
         tx.execute("PRAGMA journal_mode = OFF").fetchall()
         tx.execute("BEGIN")
         migrate.apply(tx, migrate.load_migrations())
-        at = _time(-_DAY_S)
+        at = _format_time(-_DAY_S)
         genesis = Genesis(
-            at=at, id=_id("genesis", 0), key=_key("admin"), log=_ORIGIN, policy=policy.WEIGHTED, v=1, vkey="simulated"
+            at=at,
+            id=_make_id("genesis", 0),
+            key=_derive_key("admin"),
+            log=_ORIGIN,
+            policy=policy.WEIGHTED,
+            v=1,
+            vkey="simulated",
         )
         rules.start(tx, Signed(genesis, (_SIGNATURE,)), at)
         log = logs.require_log(tx)
         for number, name in enumerate((*world.vouched, *world.identities)):
             trust: policy.Level = "standard" if number < len(world.vouched) else "untrusted"
             _apply(tx, log, AgentRegistered(
-                admin=_key("admin"), agent=name, at=at, custody="agent", id=_id("agent", number), key=_key(name),
+                admin=_derive_key("admin"), agent=name, at=at, custody="agent", id=_make_id("agent", number), key=_derive_key(name),
                 log=_ORIGIN, projects=["*"], trust=trust, v=1,
             ))  # fmt: skip
         yield tx, log
@@ -97,19 +103,19 @@ def _begun(world: World) -> Iterator[tuple[Tx, Log]]:
         tx.close()
 
 
-def _cast(tx: Tx, log: Log, world: World, votes: Sequence[Voting]) -> list[Look]:
-    """Apply the votes; what the reputations were on the way."""
-    facts = [(_id("fact", number), _key(f"fact {number}")) for number in range(len(world.truth))]
-    keys = {name: _key(name) for name in (*world.vouched, *world.identities)}
-    history = [_look(tx, 0.0)]
+def _cast_votes(tx: Tx, log: Log, world: World, votes: Sequence[Voting]) -> list[ReputationSnapshot]:
+    """Apply the votes, and return periodic snapshots of the reputations."""
+    facts = [(_make_id("fact", number), _derive_key(f"fact {number}")) for number in range(len(world.truth))]
+    keys = {name: _derive_key(name) for name in (*world.vouched, *world.identities)}
+    history = [_snapshot_reputations(tx, 0.0)]
     for number, (at_s, fact, agent, vote) in enumerate(votes):
-        due_s = votes[-1].at_s * len(history) / _LOOKS
+        due_s = votes[-1].at_s * len(history) / _SNAPSHOTS
         if at_s >= due_s:
-            history.append(_look(tx, due_s))
-        at = _time(at_s)
+            history.append(_snapshot_reputations(tx, due_s))
+        at = _format_time(at_s)
         ballot = Ballot(
             agent=agent, at=at, author=_AUTHOR, fact=facts[fact][0], fact_digest=facts[fact][1],
-            id=_id("vote", number), key=keys[agent], log=_ORIGIN, reason_digest=None, v=1,
+            id=_make_id("vote", number), key=keys[agent], log=_ORIGIN, reason_digest=None, v=1,
             vote=1 if vote > 0 else -1,
         )  # fmt: skip
         rules.apply(tx, log, Signed(ballot, (_SIGNATURE,)), at)
@@ -120,11 +126,11 @@ def _apply(tx: Tx, log: Log, event: Event) -> None:
     rules.apply(tx, log, Signed(event, (_SIGNATURE,) * len(events.signers(event))), event.at)
 
 
-def _verdicts(tx: Tx, world: World) -> Verdicts:
-    found: dict[str, str] = dict(tx.execute("SELECT fact, verdict FROM vote_tally"))
+def _count_verdicts(tx: Tx, world: World) -> Verdicts:
+    by_fact: dict[str, str] = dict(tx.execute("SELECT fact, verdict FROM vote_tally"))
     decided, wrong = set(), set()
     for number, truth in enumerate(world.truth):
-        sign = _SIGNS.get(found.get(_id("fact", number), "none"), 0)
+        sign = _SIGNS.get(by_fact.get(_make_id("fact", number), "none"), 0)
         if sign:
             decided.add(number)
         if sign == -truth:
@@ -139,31 +145,33 @@ def _verdicts(tx: Tx, world: World) -> Verdicts:
     )
 
 
-def _look(tx: Tx, at_s: float) -> Look:
-    """The reputations as they would weigh at a time."""
-    day = verdicts.day_of(_time(at_s))
+def _snapshot_reputations(tx: Tx, at_s: float) -> ReputationSnapshot:
+    """Return each group's mean effective reputation at a given time."""
+    day = verdicts.day_of(_format_time(at_s))
     rows: list[Any] = tx.execute("SELECT name, level, for_e6, against_e6, day FROM vote_agent").fetchall()
     groups: dict[str, list[int]] = {}
     for row in rows:
         agent = verdicts.Agent(*row)
-        shown = vote_weights.reputation_e6(
+        reputation = vote_weights.reputation_e6(
             policy.WEIGHTED, agent.level, *verdicts.evidence_left(agent, policy.WEIGHTED, day)
         )
-        groups.setdefault(agent.name.partition("-")[0], []).append(shown)
-    means = {group: round(sum(shown) / len(shown) / vote_weights.UNIT, 6) for group, shown in groups.items()}
-    return Look(day=round(at_s / _DAY_S, 3), means=means)
+        groups.setdefault(agent.name.partition("-")[0], []).append(reputation)
+    means = {
+        group: round(sum(reputation) / len(reputation) / vote_weights.UNIT, 6) for group, reputation in groups.items()
+    }
+    return ReputationSnapshot(day=round(at_s / _DAY_S, 3), means=means)
 
 
-def _time(at_s: float) -> str:
+def _format_time(at_s: float) -> str:
     return times.canonical(_BEGIN + timedelta(seconds=at_s))
 
 
 _SPACES = {"genesis": 0, "policy": 1, "agent": 2, "fact": 3, "vote": 4}
 
 
-def _id(kind: str, number: int) -> str:
+def _make_id(kind: str, number: int) -> str:
     return ids.dashed(f"{_SPACES[kind] << 96 | number:032x}")
 
 
-def _key(name: str) -> str:
+def _derive_key(name: str) -> str:
     return hashlib.sha256(name.encode()).hexdigest()

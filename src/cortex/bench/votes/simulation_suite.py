@@ -1,4 +1,4 @@
-"""The suite `trust`: how often the rules of votes let a wrong verdict pass, by simulation. One probe a scenario."""
+"""The `trust` suite, which simulates how often the voting rules reach a wrong verdict. Each scenario is one probe."""
 
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -15,7 +15,7 @@ from cortex.bench.votes.simulation import SimulatedRun, Verdicts
 _BARS = MappingProxyType({"decided": figures.at_most(2.5), "targets": figures.at_most(8)})
 _TAKEN_OVER = 0.5
 
-# What is shown of a scenario, under which short name: of the verdicts of the weighted rule, then of the linear one.
+# The measures shown for a scenario, with their column headings: first for the weighted rule, then the linear rule.
 COLUMNS = MappingProxyType(
     {
         "wrong of the decided": "decided",
@@ -34,79 +34,89 @@ Share = Callable[[Verdicts], tuple[int, int]]
 
 
 def probe(task: Task) -> list[Figure]:
-    """All runs of the scenario that `task.mode` names, and their results in a file for plots."""
+    """Run the scenario `task.mode` with every seed, and save the results for plotting."""
     chosen = scenarios.scenarios(quick=task.quick)[task.mode]
-    seeds, facts = sizes(quick=task.quick)
+    seeds, facts = choose_sizes(quick=task.quick)
     runs = [simulation.simulate(chosen, seed, facts) for seed in range(seeds)]
     runs_file(task.path, task.mode).write_bytes(msgspec.json.encode(runs))
-    return _figures(chosen, runs)
+    return _summarize_runs(chosen, runs)
 
 
-def sizes(*, quick: bool) -> tuple[int, int]:
-    """How many runs there are of each scenario, and with how many facts."""
+def choose_sizes(*, quick: bool) -> tuple[int, int]:
+    """Return the number of runs per scenario, and the number of facts per run."""
     if quick:
         return scenarios.SEEDS_QUICK, scenarios.FACTS_QUICK
     return scenarios.SEEDS, scenarios.FACTS
 
 
 def runs_file(folder: Path, key: str) -> Path:
-    """Where the runs of a scenario are kept until the end of a benchmark."""
+    """Return the path where a scenario's runs are saved during a benchmark."""
     return folder / f"runs {key}.json"
 
 
-def _figures(chosen: scenarios.Scenario, runs: Sequence[SimulatedRun]) -> list[Figure]:
+def _summarize_runs(chosen: scenarios.Scenario, runs: Sequence[SimulatedRun]) -> list[Figure]:
     weighted, linear = [run.weighted for run in runs], [run.linear for run in runs]
     shares: list[tuple[str, list[Verdicts], Share, Target | None]] = [
-        ("wrong of the decided", weighted, _of_decided, _BARS["decided"] if chosen.bar == "decided" else None),
-        ("wrong of all", weighted, _of_all, None),
-        ("undecided", weighted, _undecided, None),
+        (
+            "wrong of the decided",
+            weighted,
+            _count_wrong_of_decided,
+            _BARS["decided"] if chosen.bar == "decided" else None,
+        ),
+        ("wrong of all", weighted, _count_wrong_of_all, None),
+        ("undecided", weighted, _count_undecided, None),
     ]
     targeted = bool(runs[0].weighted.targets) and not chosen.everywhere and (chosen.liars or chosen.identities)
     if targeted:
         shares += [
-            ("wrong of the targets", weighted, _of_targets, _BARS["targets"] if chosen.bar == "targets" else None),
-            ("wrong of the decided targets", weighted, _of_decided_targets, None),
+            (
+                "wrong of the targets",
+                weighted,
+                _count_wrong_of_targets,
+                _BARS["targets"] if chosen.bar == "targets" else None,
+            ),
+            ("wrong of the decided targets", weighted, _count_wrong_of_decided_targets, None),
         ]
     shares += [
-        ("linear rule, wrong of the decided", linear, _of_decided, None),
-        ("linear rule, undecided", linear, _undecided, None),
+        ("linear rule, wrong of the decided", linear, _count_wrong_of_decided, None),
+        ("linear rule, undecided", linear, _count_undecided, None),
     ]
     if targeted:
-        shares.append(("linear rule, wrong of the targets", linear, _of_targets, None))
-    found = [_share(f"{chosen.name}: {what}", among, share, target) for what, among, share, target in shares]
-    return [*found, _taken_over(chosen, weighted)] if chosen.liars or chosen.identities else found
+        shares.append(("linear rule, wrong of the targets", linear, _count_wrong_of_targets, None))
+    results = [_average_share(f"{chosen.name}: {what}", among, share, target) for what, among, share, target in shares]
+    return [*results, _count_takeovers(chosen, weighted)] if chosen.liars or chosen.identities else results
 
 
-def _share(name: str, among: list[Verdicts], share: Share, target: Target | None) -> Figure:
-    """The mean over the runs, in percent; a run without anything to have a share of does not count."""
+def _average_share(name: str, among: list[Verdicts], share: Share, target: Target | None) -> Figure:
+    """Return the mean percentage over the runs, ignoring runs whose denominator is zero."""
     parts = [share(one) for one in among]
     percents = [100 * part / whole for part, whole in parts if whole]
     if not percents:
-        return figures.not_measured(name, "%", "there were none", target)
+        return figures.not_measured(name, "%", "no run had any such facts", target)
     return figures.averaged(name, "%", percents, target)
 
 
-def _taken_over(chosen: scenarios.Scenario, weighted: list[Verdicts]) -> Figure:
-    """How many runs ended with most of what was attacked decided as the attackers wished."""
+def _count_takeovers(chosen: scenarios.Scenario, weighted: list[Verdicts]) -> Figure:
+    """Count the runs in which most attacked facts ended with the verdict that the attackers wanted."""
     lost = sum(one.targets_wrong > _TAKEN_OVER * one.targets for one in weighted)
     return figures.measured(f"{chosen.name}: taken over", f"of {len(weighted)} runs", [lost])
 
 
-def _of_decided(found: Verdicts) -> tuple[int, int]:
-    return found.wrong, found.decided
+def _count_wrong_of_decided(verdicts: Verdicts) -> tuple[int, int]:
+    return verdicts.wrong, verdicts.decided
 
 
-def _of_all(found: Verdicts) -> tuple[int, int]:
-    return found.wrong, found.facts
+def _count_wrong_of_all(verdicts: Verdicts) -> tuple[int, int]:
+    return verdicts.wrong, verdicts.facts
 
 
-def _undecided(found: Verdicts) -> tuple[int, int]:
-    return found.facts - found.decided, found.facts
+def _count_undecided(verdicts: Verdicts) -> tuple[int, int]:
+    return verdicts.facts - verdicts.decided, verdicts.facts
 
 
-def _of_targets(found: Verdicts) -> tuple[int, int]:
-    return found.targets_wrong, found.targets
+def _count_wrong_of_targets(verdicts: Verdicts) -> tuple[int, int]:
+    return verdicts.targets_wrong, verdicts.targets
 
 
-def _of_decided_targets(found: Verdicts) -> tuple[int, int]:
-    return found.targets_wrong, found.targets_decided
+def _count_wrong_of_decided_targets(verdicts: Verdicts) -> tuple[int, int]:
+    return verdicts.targets_wrong, verdicts.targets_decided

@@ -1,1 +1,1 @@
-"""One order of votes, agents, policies and API keys on all members, kept in etcd."""
+"""A single order for votes, agents, policies and API keys across all members, stored in etcd."""

@@ -1,4 +1,4 @@
-"""Applying batches to the file: the same batches give the same tables, and the same refusals, on every member."""
+"""Deterministic application of batches: the same batches give the same tables and rejections on every member."""
 
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -21,37 +21,38 @@ from cortex.votes import log as logs
 from cortex.votes.apply import Applied
 from cortex.votes.events import Ballot
 
-# Facts wait for the same writer.
+# Transactions stay short, because fact writes wait for the same database writer.
 TRANSACTION_SECONDS = 0.1
 START_ANEW = (
-    "no vote is taken; put etcd's data back, or form the cluster anew from the file with the longest votes log"
-    " (docs/runbook.md)"
+    "voting is suspended; restore etcd's data, or re-create the cluster from the database with the longest votes log "
+    "(docs/runbook.md)"
 )
 
 AnswerReader = Callable[[Tx, list[Applied]], object]
 
-# What the rules refuse. Any other error says something about this node, so the command must not be skipped for it.
+# These errors are rejections by the rules. Any other error is specific to this node, so it must not cause the command
+# to be skipped.
 _REFUSALS = (Conflict, Forbidden, Invalid, NotFound)
 
 
 class StaleDecision(Unavailable):
-    """The command was decided on a state that has changed since. It left nothing, and is decided again."""
+    """The command was prepared against state that has since changed. It had no effect and must be prepared again."""
 
     def __init__(self) -> None:
-        super().__init__("other changes keep coming in between", "try again", 100)
+        super().__init__("the change keeps conflicting with concurrent changes", "try again", 100)
 
 
 class HistoryRolledBack(OrderHalted):
     """etcd has lost batches that a member applied."""
 
     def __init__(self, witness: str) -> None:
-        problem = f"etcd has lost changes that {witness} has applied: it was put back to an earlier state"
+        problem = f"etcd was rolled back: it has lost changes that {witness} has already applied"
         super().__init__("ORDER_LOST", problem, START_ANEW)
 
 
 @dataclass
 class AppliedBatches:
-    """The position afterwards, and by the id of each of this process's batches the answer or error of each command."""
+    """The new position, and each command's result or error for this process's own batches, by batch id."""
 
     position: OrderPosition
     outcomes: dict[str, list[object]] = field(default_factory=dict)
@@ -66,7 +67,7 @@ def apply_batches(
 ) -> AppliedBatches:
     """Apply the batches that follow `position`: at least one, and as many as fit into TRANSACTION_SECONDS."""
     if read_position(tx) != position:
-        raise Unavailable("the file's place in the cluster was changed by another process", "start this node again")
+        raise Unavailable("another process changed this database's position in the cluster log", "restart this node")
     applier, result = _Applier(tx, position.changes), AppliedBatches(position)
     numbers, last_ids, size = dict(position.next), dict(position.last_ids), position.bytes
     deadline = time.monotonic() + TRANSACTION_SECONDS
@@ -118,7 +119,7 @@ class _Applier:
             except _REFUSALS as refusal:
                 tx.execute("ROLLBACK TO command; RELEASE command")
                 self.log = logs.require_log(tx)
-                # For example, two nodes registered one agent with its first votes.
+                # Retry if agents or rules changed meanwhile, for example because two nodes registered the same agent.
                 return refusal if ordered.non_votes == self.log.size - self.log.votes else StaleDecision()
             tx.execute("RELEASE command")
         else:
@@ -128,7 +129,7 @@ class _Applier:
 
 
 def _check_ballot_order(tx: Tx, command: EventsOrdered) -> None:
-    """Refuse a ballot signed elsewhere that a newer one of its agent has overtaken since it was decided."""
+    """Reject an externally signed ballot if a newer ballot by its agent was applied after it was prepared."""
     if len(command.loose) == len(command.events):
         return
     loose = set(command.loose)
@@ -143,7 +144,7 @@ def _read_answer(tx: Tx, reader: AnswerReader, applied: list[Applied] | Exceptio
     tx.execute("SAVEPOINT answer")
     try:
         answer = reader(tx, applied)
-    except Exception as error:  # its caller gets the error; the command stays, as it does on the other members
+    except Exception as error:  # Only the caller gets the error. The command stays applied, as on the other members.
         if not tx.in_transaction:
             raise
         tx.execute("ROLLBACK TO answer")

@@ -1,4 +1,4 @@
-"""Commands as etcd stores them. Nodes of different versions read these bytes, so the forms never change."""
+"""The encoding of commands in etcd. Nodes of different versions read these bytes, so the format must never change."""
 
 from typing import Literal
 
@@ -19,7 +19,7 @@ BATCH_BYTES_MAX = 1 << 20
 
 
 class OrderHalted(Unavailable):
-    """The node must not apply or propose until an operator acts. `code` names the alert."""
+    """The node must not apply or propose changes until an operator intervenes. `code` is the alert's code."""
 
     def __init__(self, code: str, message: str, hint: str) -> None:
         super().__init__(message, hint)
@@ -27,7 +27,7 @@ class OrderHalted(Unavailable):
 
 
 class CommandBatch(Struct, frozen=True, forbid_unknown_fields=True):
-    """One value in etcd. `id` is random, `previous` is the id of the same node's batch before it."""
+    """One value in etcd. `id` is random, and `previous` is the id of the same node's previous batch."""
 
     id: str
     v: Literal[1]
@@ -49,10 +49,10 @@ class _Keys(Struct, tag="api_keys", forbid_unknown_fields=True, omit_defaults=Tr
 
 
 class OrderedCommand(Struct, frozen=True):
-    """A command, and the state in which it was decided.
+    """A command, and the state that it was prepared against.
 
-    `changes` is set for an admin change: the number of admin changes before it. `non_votes` is the number of entries
-    in the votes log that are not votes.
+    `changes` is set only for an admin change, and is the number of earlier admin changes. `non_votes` is the number of
+    entries in the votes log that are not votes.
     """
 
     command: EventsOrdered | KeysChanged
@@ -65,7 +65,7 @@ _decode_command = msgspec.json.Decoder(_Events | _Keys).decode
 
 
 def encode_command(tx: Tx, command: EventsOrdered | KeysChanged) -> bytes:
-    """The stored form of a command that was decided in `tx`."""
+    """Encode a command that was prepared in `tx`."""
     wire: _Events | _Keys
     if isinstance(command, KeysChanged):
         wire = _Keys(command.keys, _count_changes(tx))
@@ -73,22 +73,29 @@ def encode_command(tx: Tx, command: EventsOrdered | KeysChanged) -> bytes:
         clock_check.check_sane(command.at)
         kinds = {type(one.event) for one in command.events}
         if LogRestored in kinds:
-            raise Conflict("a member cannot change the key of its cluster's votes log", "leave and join again")
+            raise Conflict(
+                "a member cannot change the key of its cluster's votes log", "leave the cluster and join it again"
+            )
         signed = [(str(one.kind), Raw(events.encode(one.event)), one.sigs) for one in command.events]
         changes = None if kinds <= {Ballot, AgentRegistered} else _count_changes(tx)
         wire = _Events(command.at, signed, command.loose, integer(tx, "SELECT size - votes FROM vote_log"), changes)
     encoded = msgspec.json.encode(wire)
     if len(encoded) > BATCH_BYTES_MAX:
-        raise TooLarge(f"a change of {len(encoded)} bytes, a cluster takes {BATCH_BYTES_MAX}", "send smaller batches")
+        raise TooLarge(
+            f"the change is too large for a cluster: {len(encoded)} bytes (limit {BATCH_BYTES_MAX})",
+            "send smaller batches",
+        )
     return encoded
 
 
 def decode_command(encoded: bytes | Raw) -> OrderedCommand:
-    """Raises Invalid for a command that this version does not know."""
+    """Decode a command. Raises Invalid if this version does not know it."""
     try:
         wire = _decode_command(encoded)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise Invalid(f"not a command of this version ({error})", "run one version of Cortex on a file") from None
+        raise Invalid(
+            f"this version cannot decode the command: {error}", "use only one version of Cortex with a database"
+        ) from None
     if isinstance(wire, _Keys):
         return OrderedCommand(KeysChanged(wire.keys), wire.changes, None)
     signed = tuple(Signed(events.decode(kind, bytes(event)), sigs) for kind, event, sigs in wire.events)
@@ -96,13 +103,13 @@ def decode_command(encoded: bytes | Raw) -> OrderedCommand:
 
 
 def decode_batch(encoded: bytes, node: str) -> tuple[CommandBatch, list[OrderedCommand]]:
-    """Raises OrderHalted for a batch that this version cannot apply."""
+    """Decode a batch. Raises OrderHalted if this version cannot apply it."""
     try:
         batch = _decode_batch(encoded)
         return batch, [decode_command(command) for command in batch.commands]
     except (msgspec.DecodeError, UnicodeDecodeError, Invalid) as error:
         reason = error.message if isinstance(error, Invalid) else str(error)
-        problem = f"{node} ordered a change that this version cannot apply: {reason[:200]}"
+        problem = f"{node} committed a change that this version cannot apply: {reason[:200]}"
         raise OrderHalted("UPGRADE_NEEDED", problem, "upgrade this node") from None
 
 

@@ -1,4 +1,4 @@
-"""Following etcd's order: check that a page continues this file's history, then apply it or take a snapshot."""
+"""The follower, which checks that etcd continues this database's history, then applies batches or a snapshot."""
 
 import asyncio
 import secrets
@@ -27,9 +27,9 @@ _ROLLED_BACK = "rolled back, found by "
 
 
 class OrderFollower:
-    """A node's view of the order. One task moves it on.
+    """A node's position in the cluster's order. Only one task may advance it.
 
-    `jumped` is called when the position moved without the batches in between being applied here.
+    `jumped` is called when the position skips batches that this process did not apply.
     """
 
     def __init__(self, ctx: Context, log: EtcdLog, node: str, members: ListMembers, fetch: FetchSnapshot) -> None:
@@ -42,12 +42,12 @@ class OrderFollower:
         self.jumped: Callable[[], None] = lambda: None
         self.position = OrderPosition()
         self.reports: dict[str, MemberReport] = {}
-        # etcd's revision and number of batches on the last page, and whether all of them are applied.
+        # The revision and total batch count of the last page, and whether all those batches are applied.
         self.revision = self.size = 0
         self.is_current = False
 
     async def load_position(self) -> None:
-        """Read the position from the file. Raises OrderHalted if this node lacks the key that signs the votes log."""
+        """Load the position from the database. Raises OrderHalted if this node lacks the votes log's signing key."""
         position, log = await self._ctx.database.read(lambda tx: (read_position(tx), logs.require_log(tx)))
         if position != self.position:
             self.position = position
@@ -63,7 +63,7 @@ class OrderFollower:
         return await self.log.append(self.position, self._list_writers(), batch)
 
     async def advance(self, page: LogPage, readers: Mapping[str, Sequence[AnswerReader]]) -> dict[str, list[object]]:
-        """Apply what the page adds, or a first part of it. Returns the outcomes of the batches in `readers`."""
+        """Apply some or all of the page's new batches, and return the outcomes of the batches in `readers`."""
         self.is_current = False
         try:
             if page.epoch is None or page.epoch != self.position.epoch or is_behind_file(page, self.position):
@@ -71,13 +71,17 @@ class OrderFollower:
                 return {}
             return await self._apply(page, readers)
         except HistoryRolledBack:
-            # Members that had applied less cannot see the loss, and would go on without those votes.
+            # End the history. Members that had applied less cannot detect the loss and would continue without those
+            # votes.
             if page.epoch is not None and page.epoch == self.position.epoch:
                 await self.log.replace_epoch(self.position, _ROLLED_BACK + self.node)
             raise
 
     def _list_writers(self) -> set[str]:
-        """Whose batches to ask for. The members are a guess that saves a round trip; the heads in etcd decide."""
+        """Return the nodes whose batches to request.
+
+        The member list is only a guess that saves a round trip. The heads in etcd are authoritative.
+        """
         return {self.node, *self.members(), *self._pending_nodes}
 
     async def _apply(self, page: LogPage, readers: Mapping[str, Sequence[AnswerReader]]) -> dict[str, list[object]]:
@@ -98,23 +102,28 @@ class OrderFollower:
         return outcomes
 
     async def _check_history(self, page: LogPage) -> None:
-        """Judge a page that a majority confirmed, after one that did not fit the file."""
+        """Check a majority-confirmed page, after an unconfirmed one did not match the database."""
         if page.epoch is not None and page.epoch.startswith(_ROLLED_BACK):
             raise HistoryRolledBack(page.epoch.removeprefix(_ROLLED_BACK))
         if self.position.epoch is None:
             await self._enter_history(page)
         elif page.epoch != self.position.epoch:
-            problem = "etcd does not hold this cluster's history: its data was lost, or it is another etcd"
+            problem = "etcd does not have this cluster's history: it lost its data, or it is a different etcd"
             raise OrderHalted("ORDER_LOST", problem, START_ANEW)
         elif is_behind_file(page, self.position):
             raise HistoryRolledBack("this node")
 
     async def _enter_history(self, page: LogPage) -> None:
-        """The first contact of this file with etcd. An epoch ends with the head of the votes log that it starts at."""
+        """Handle this database's first contact with etcd.
+
+        An epoch's name ends with the head hash of the votes log from which the history starts.
+        """
         head, founder = await self._ctx.database.read(_read_start)
         if page.epoch is None:
             if not founder:
-                raise Unavailable("votes wait for the node that ran `cortex cluster init`", "start it", 100)
+                raise Unavailable(
+                    "voting cannot start without the node that ran `cortex cluster init`", "start that node", 100
+                )
             await self.log.begin(f"{secrets.token_hex(8)}:{head}")
         elif page.epoch.endswith(f":{head}"):
             await self._ctx.database.write(lambda tx: write_position(tx, OrderPosition(epoch=page.epoch)))
@@ -124,7 +133,7 @@ class OrderFollower:
 
     async def _install_snapshot(self, page: LogPage) -> None:
         applied = {node: report.position.applied for node, report in decode_reports(page.reports).items()}
-        # Always the same folder, so that downloads cut short by a crash do not pile up.
+        # Reuse one folder, so that downloads interrupted by a crash do not accumulate.
         target, failures = Path(f"{self._ctx.database.path}.download", "snapshot.db"), []
         for node in sorted(set(self.members()) - {self.node}, key=lambda node: -applied.get(node, 0)):
             try:
@@ -140,7 +149,9 @@ class OrderFollower:
             metrics.CONSENSUS_SNAPSHOTS.labels().inc()
             await self.load_position()
             return
-        problem = f"this node is behind what etcd still holds, and no member gave a snapshot ({'; '.join(failures)})"
+        problem = (
+            f"this node is too far behind to catch up from etcd, and no member sent a snapshot ({'; '.join(failures)})"
+        )
         raise Unavailable(problem, "start a member that is up to date", 2_000)
 
 

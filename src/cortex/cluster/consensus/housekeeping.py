@@ -1,4 +1,4 @@
-"""What a member does beside ordering: report its position and clock, and keep etcd small."""
+"""A member's background tasks: reporting its position and clock, and trimming etcd."""
 
 import asyncio
 import time
@@ -19,7 +19,7 @@ TRIM_SECONDS = 60.0
 
 
 async def wait_for_event(event: asyncio.Event, seconds: float) -> bool:
-    """Wait until the event is set, at most `seconds`, and clear it. Returns whether it was set."""
+    """Wait up to `seconds` for the event, then clear it. Return whether it was set."""
     with suppress(TimeoutError):
         async with asyncio.timeout(seconds):
             await event.wait()
@@ -29,7 +29,7 @@ async def wait_for_event(event: asyncio.Event, seconds: float) -> bool:
 
 
 class Housekeeper:
-    """`failure` is why the last report was not written, which is how an idle node learns that it has no majority."""
+    """The reporting loop. `failure` holds the last report's error, which tells an idle node that it has no majority."""
 
     def __init__(self, ctx: Context, follower: OrderFollower, *, compact: bool) -> None:
         self._ctx = ctx
@@ -38,7 +38,7 @@ class Housekeeper:
         self._trimmed_at = time.monotonic()
         self._trimmed_revision = 0
         self.report_now = asyncio.Event()
-        self.failure: EtcdError | None = EtcdError("no write was confirmed yet")
+        self.failure: EtcdError | None = EtcdError("no write has been confirmed yet")
 
     async def run(self) -> None:
         follower = self._follower

@@ -1,4 +1,4 @@
-"""The journal of a running member: facts are committed locally, everything else goes through etcd's order."""
+"""The journal of a running member. Facts are committed locally, and everything else is ordered through etcd."""
 
 import asyncio
 import json
@@ -31,10 +31,10 @@ from cortex.ops.journal import Command, LocalJournal, NeedsClusterOrder, Proposa
 POLL_SECONDS = 0.1
 RETRY_SECONDS = 0.05
 HALTED_RETRY_SECONDS = 2.0
-# How long a change of API keys waits for the members that reported in the last PRESENT_SECONDS.
+# An API key change waits up to CONFIRM_SECONDS for the members that reported in the last PRESENT_SECONDS.
 CONFIRM_SECONDS = 2.0
 PRESENT_SECONDS = 10.0
-# A node that lacks more batches than this is catching up.
+# A node that is more than this many batches behind counts as catching up.
 LAG_BATCHES_USUAL = 200
 
 R = TypeVar("R")
@@ -42,11 +42,11 @@ ConsensusState = Literal["waiting", "ordering", "unreachable", "catching_up", "h
 
 logger = logging.getLogger("cortex.cluster")
 
-_SEE_STATUS = "`cortex cluster status` shows the members; facts can be stored meanwhile"
+_SEE_STATUS = "run `cortex cluster status` to check the members; you can still store facts"
 
 
 class MemberProgress(Struct, frozen=True, kw_only=True):
-    """A member's last report, in batches."""
+    """A member's last reported progress, counted in batches."""
 
     applied: int
     lag: int
@@ -55,7 +55,7 @@ class MemberProgress(Struct, frozen=True, kw_only=True):
 
 
 class ConsensusStatus(Struct, frozen=True, kw_only=True):
-    """Whether this node orders votes; `problem` says why not, and what to do."""
+    """Whether this node can order votes. If it cannot, `problem` gives the reason and the fix."""
 
     state: ConsensusState
     problem: str | None
@@ -65,13 +65,13 @@ class ConsensusStatus(Struct, frozen=True, kw_only=True):
 
 
 class ClusterJournal:
-    """Holds the file's member lock from construction until `stop`. Use it on one event loop.
+    """A journal that holds the database's member lock from construction until `stop`. Use it on one event loop.
 
     `waiting_for` is the error message for callers until this member first reaches its cluster in etcd.
     """
 
     def __init__(self, ctx: Context, cluster: str, node: str) -> None:
-        assert isinstance(ctx.journal, LocalJournal), "a cluster's journal wraps that of the file"
+        assert isinstance(ctx.journal, LocalJournal), "a cluster journal must wrap a local journal"
         self._ctx, self._local = ctx, ctx.journal
         self._cluster, self._node = cluster, node
         self._lock = ExitStack()
@@ -84,7 +84,7 @@ class ClusterJournal:
         self._failure: CortexError | None = None
         self._tasks: list[asyncio.Task[None]] = []
         self._stopped = False
-        self.waiting_for = "votes wait until a majority of the cluster's members runs"
+        self.waiting_for = "voting cannot start until a majority of the cluster's members is running"
         metrics.CONSENSUS_AVAILABLE.labels().follow(lambda: float(self._diagnose()[0] == "ordering"))
         metrics.CONSENSUS_HALTED.labels().follow(lambda: float(self._diagnose()[0] == "halted"))
         metrics.CONSENSUS_CLOCK_OK.labels().follow(lambda: float(self._is_clock_confirmed()))
@@ -92,7 +92,7 @@ class ClusterJournal:
         metrics.CONSENSUS_LAG.labels().follow(lambda: self.status().lag)
 
     def start(self, etcd: EtcdClient, *, members: ListMembers, fetch_snapshot: FetchSnapshot, compact: bool) -> None:
-        """Follow etcd from now on, retrying while it does not answer. `compact` only an etcd that nobody else uses."""
+        """Start following etcd, retrying while it is unreachable. Set `compact` only if nothing else uses that etcd."""
         log = EtcdLog(etcd, self._cluster, self._node)
         follower = self._follower = OrderFollower(self._ctx, log, self._node, members, fetch_snapshot)
         follower.jumped = lambda: self._queue.give_up_sent(Unavailable("this node had to catch up", "try again", 100))
@@ -102,12 +102,12 @@ class ClusterJournal:
         self._tasks = [asyncio.create_task(one) for one in work]
 
     async def stop(self) -> None:
-        """Stop ordering and release the file. If the file has left its cluster, this journal then orders locally."""
+        """Stop ordering and release the lock. If the database has left its cluster, later commits are ordered locally."""
         self._stopped = True
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
-        self._queue.give_up_all(Unavailable("this node is stopping", "ask another member", 100))
+        self._queue.give_up_all(Unavailable("this node is stopping", "use another member", 100))
         self._lock.close()
 
     def status(self) -> ConsensusStatus:
@@ -130,17 +130,17 @@ class ClusterJournal:
         return ConsensusStatus(state=state, problem=problem, applied=applied, lag=size - applied, members=members)
 
     async def commit(self, command: Command[R]) -> R:
-        """Apply a change of facts to this file."""
+        """Commit a change of facts to the local database."""
         return await self._local.commit(command)
 
     async def commit_events(self, decide: Callable[[Tx], Proposal[R]]) -> R:
-        """Decide on this node's view, order the command through etcd, and answer once it is applied here."""
+        """Prepare a command against local state, order it through etcd, and return its result once applied here."""
         if self._stopped:
             return await self._local.commit_events(decide)
         if not self._is_formed():
             with suppress(NeedsClusterOrder):
                 return await self._local.commit_locally(decide)
-        begun, result = time.monotonic(), "refused"
+        started, result = time.monotonic(), "refused"
         try:
             answer = await self._submit_until_fresh(partial(_prepare, decide), journal.ORDER_SECONDS)
             result = "ok"
@@ -150,28 +150,29 @@ class ClusterJournal:
             raise
         finally:
             metrics.CONSENSUS_COMMANDS.labels(result).inc()
-            metrics.CONSENSUS_SECONDS.labels().observe(time.monotonic() - begun)
+            metrics.CONSENSUS_SECONDS.labels().observe(time.monotonic() - started)
 
     async def catch_up(self, seconds: float | None = None) -> None:
-        """Return once this file holds everything that any member acknowledged before the call."""
+        """Wait until the database has everything that any member acknowledged before this call."""
         if self._stopped:
             await self._local.catch_up(seconds)
         elif self._is_formed() or await self._ctx.database.read(journal.read_ordering) != "local":
             await self._submit_until_fresh(None, seconds or journal.ORDER_SECONDS)
 
     async def await_members(self) -> dict[str, bool]:
-        """Wait briefly until the other members have the admin changes that this one has; say which of them do."""
+        """Wait briefly for the other members to apply this member's admin changes. Return which of them have."""
         follower = self._follower
         if self._stopped or follower is None or not self._is_formed():
             return await self._ctx.database.read(journal.list_unformed_members)
         changes, deadline = follower.position.changes, time.monotonic() + CONFIRM_SECONDS
         while True:
-            now, known = self._ctx.now(), follower.reports
+            now, member_reports = self._ctx.now(), follower.reports
             confirmed = {
-                node: node == self._node or (node in known and known[node].position.changes >= changes)
+                node: node == self._node
+                or (node in member_reports and member_reports[node].position.changes >= changes)
                 for node in sorted(follower.members())
             }
-            absent = {node for node, report in known.items() if report.age_seconds(now) > PRESENT_SECONDS}
+            absent = {node for node, report in member_reports.items() if report.age_seconds(now) > PRESENT_SECONDS}
             if all(done or node in absent for node, done in confirmed.items()) or time.monotonic() > deadline:
                 return confirmed
             await asyncio.sleep(POLL_SECONDS / 10)
@@ -181,7 +182,7 @@ class ClusterJournal:
         for _ in range(2):
             with suppress(StaleDecision):
                 return await self._submit(prepare, deadline - time.monotonic())
-        # Of the admin changes in one batch only the first can succeed, so from here on they take turns.
+        # Only the first admin change in a batch can succeed, so further retries run one at a time.
         async with self._retrying:
             while time.monotonic() < deadline:
                 with suppress(StaleDecision):
@@ -195,7 +196,7 @@ class ClusterJournal:
         self._wake.set()
 
         def expire() -> None:
-            caller.give_up(self._diagnose()[1] or Unavailable("the cluster did not answer in time", _SEE_STATUS, 500))
+            caller.give_up(self._diagnose()[1] or Unavailable("timed out waiting for the cluster", _SEE_STATUS, 500))
 
         timer = asyncio.get_running_loop().call_later(seconds, expire)
         try:
@@ -214,7 +215,7 @@ class ClusterJournal:
                 await asyncio.sleep(self._record_failure(error))
 
     async def _step(self, follower: OrderFollower, housekeeper: Housekeeper) -> None:
-        """One round trip to etcd, and one application of what it brought."""
+        """Make one round trip to etcd, and apply the batches that it returns."""
         before, batch = follower.position, None
         if follower.is_current:
             self._wake.clear()
@@ -235,12 +236,12 @@ class ClusterJournal:
             housekeeper.report_now.set()
 
     def _record_failure(self, error: Exception) -> float:
-        """Keep the reason why a step failed; returns how long to wait before the next."""
+        """Record why a step failed, and return the seconds to wait before the next step."""
         was_halted = isinstance(self._failure, OrderHalted)
         if isinstance(error, EtcdError):
             self._failure = self._failure if was_halted else error
             return RETRY_SECONDS
-        failure = error if isinstance(error, Unavailable) else _halt_for(error)
+        failure = error if isinstance(error, Unavailable) else _to_halt_error(error)
         if str(failure) != str(self._failure) and (self._is_formed() or isinstance(failure, OrderHalted)):
             event = json.dumps({"event": "ordering_stopped", "problem": str(failure)})
             logger.warning(event, exc_info=None if isinstance(error, CortexError) else error)
@@ -254,7 +255,7 @@ class ClusterJournal:
     async def _share_api_keys(self, follower: OrderFollower) -> None:
         while True:
             if follower.is_current:
-                with suppress(Unavailable):  # the status says why
+                with suppress(Unavailable):  # The cluster status reports the reason.
                     return await lifecycle.share_api_keys(self._ctx.database, self)
             await asyncio.sleep(RETRY_SECONDS)
 
@@ -277,12 +278,14 @@ class ClusterJournal:
             reason = "" if failure is None else f" ({failure.message})"
             return "waiting", Unavailable(self.waiting_for + reason, _SEE_STATUS, 1_000)
         if (failure := failure or self._housekeeper.failure) is not None:
-            return "unreachable", Unavailable(f"no majority of members answers ({failure.message})", _SEE_STATUS, 500)
+            return "unreachable", Unavailable(
+                f"cannot reach a majority of the members ({failure.message})", _SEE_STATUS, 500
+            )
         if (lag := follower.size - follower.position.applied) > LAG_BATCHES_USUAL:
-            return "catching_up", Unavailable(f"this node is {lag} batches behind", "ask another member", 1_000)
+            return "catching_up", Unavailable(f"this node is {lag} batches behind", "use another member", 1_000)
         if not self._is_clock_confirmed():
-            problem = f"no majority of members is within two minutes of this node's clock ({self._ctx.now()})"
-            return "waiting", Unavailable(problem, "set the clocks, or start the other members", 1_000)
+            problem = f"this node's clock ({self._ctx.now()}) is not within two minutes of a majority of the members"
+            return "waiting", Unavailable(problem, "synchronize the clocks, or start the other members", 1_000)
         return "ordering", None
 
 
@@ -291,6 +294,6 @@ def _prepare(decide: Callable[[Tx], Proposal[R]], tx: Tx) -> tuple[bytes, Answer
     return batches.encode_command(tx, proposal.command), proposal.answer
 
 
-def _halt_for(error: Exception) -> OrderHalted:
+def _to_halt_error(error: Exception) -> OrderHalted:
     problem = f"this node cannot apply the cluster's changes ({type(error).__name__}: {error})"
-    return OrderHalted("APPLY_FAILED", problem, "run `cortex doctor` on its file, or replace the member")
+    return OrderHalted("APPLY_FAILED", problem, "run `cortex doctor` on its database, or replace the member")

@@ -1,4 +1,4 @@
-"""What happens to a file's votes log and API keys when it founds, enters or leaves a cluster."""
+"""Changes to a database's votes log and API keys when it founds, joins or leaves a cluster."""
 
 import asyncio
 from functools import partial
@@ -15,12 +15,12 @@ from cortex.ops.node_state.api_key_records import ApiKeyRecord, KeysChanged
 from cortex.votes import checkpoint_signing
 from cortex.votes import log as logs
 
-# So many keys fit a batch, even with the longest lists of projects.
+# This many API keys fit in a batch, even with the longest project lists.
 SHARED_KEYS_MAX = 10
 
 
 async def prepare(ctx: Context) -> list[str]:
-    """Make a single node's file the one from which a cluster's history starts. Returns notes for the user."""
+    """Make a standalone database the start of a new cluster's history, and return notes for the user."""
 
     def mark_founder(tx: Tx) -> str:
         log = logs.require_log(tx)
@@ -37,12 +37,12 @@ async def prepare(ctx: Context) -> list[str]:
 
 
 def succeed_founder(tx: Tx) -> None:
-    """Let this file start the history in etcd, in case the founder that it replaces was lost before doing so."""
+    """Allow this database to start the history in etcd, in case the founder that it replaces never did."""
     tx.execute("UPDATE consensus_state SET founder = 1 WHERE epoch IS NULL")
 
 
 async def detach(ctx: Context) -> None:
-    """Forget the position of a file that has left its cluster. The shared keys stay: its votes log needs them."""
+    """Reset the position of a database that left its cluster. Keep the shared keys, which its votes log needs."""
 
     def reset(tx: Tx) -> None:
         write_position(tx, OrderPosition())
@@ -52,7 +52,7 @@ async def detach(ctx: Context) -> None:
 
 
 async def share_api_keys(database: Database, order: ClusterOrder) -> None:
-    """Order the API keys that were made or revoked on this file before it first met the cluster in etcd."""
+    """Send the cluster the API keys that were created or revoked here before this node first reached etcd."""
     if not await database.read(lambda tx: integer(tx, "SELECT unshared_keys FROM consensus_state")):
         return
     keys = await database.read(api_key_records.read_records)

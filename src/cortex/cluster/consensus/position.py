@@ -1,4 +1,4 @@
-"""How far a member's file has come in etcd's order, and the lock that lets only one node move it on."""
+"""A database's position in the cluster's order, and the lock that lets only one node advance it."""
 
 import os
 from collections.abc import Iterator
@@ -17,7 +17,7 @@ LOCK_WAIT_SECONDS = 1.0
 
 
 class OrderPosition(Struct, frozen=True, kw_only=True):
-    """What a file has applied. The columns of `member` and `consensus_state` explain the fields."""
+    """The batches that a database has applied. See the tables `member` and `consensus_state` for the fields."""
 
     epoch: str | None = None
     next: dict[str, int] = {}
@@ -27,11 +27,11 @@ class OrderPosition(Struct, frozen=True, kw_only=True):
 
     @property
     def applied(self) -> int:
-        """How many batches were applied."""
+        """The number of batches applied."""
         return sum(self.next.values()) - len(self.next)
 
     def next_of(self, node: str) -> int:
-        """The number of the node's first batch that was not applied."""
+        """Return the number of the node's first unapplied batch."""
         return self.next.get(node, 1)
 
 
@@ -54,7 +54,7 @@ def write_position(tx: Tx, position: OrderPosition) -> None:
 
 @contextmanager
 def lock_member_file(database: Path, hint: str) -> Iterator[None]:
-    """Be the only process that acts as this file's member. Raises Conflict if a node serves it."""
+    """Lock the database as a cluster member. Raises Conflict if a running node already holds the lock."""
     with _open_lock(database) as handle:
         locked = False
         try:
@@ -64,7 +64,7 @@ def lock_member_file(database: Path, hint: str) -> Iterator[None]:
         except Unavailable:
             if locked:
                 raise
-            raise Conflict(f"a running node serves {database} as a member of a cluster", hint) from None
+            raise Conflict(f"{database} is in use by a running cluster member", hint) from None
 
 
 def is_member_running(database: Path) -> bool:

@@ -1,4 +1,4 @@
-"""Commands on their way: waiting to be decided, then sent to etcd in one batch, then answered when that is applied."""
+"""The queue of pending commands, which are prepared, sent to etcd in a batch, and completed once it is applied."""
 
 import asyncio
 import secrets
@@ -21,17 +21,19 @@ from cortex.db.sqlite_errors import caller_error
 from cortex.errors import CortexError, Unavailable
 from cortex.ops.journal import OutcomeUnknown
 
-# Batches whose callers gave up may still be ordered. Their reasons are kept if they are among the last so many.
+# A batch whose callers timed out may still be committed. This many recent batches are remembered, so that their vote
+# reasons can still be stored.
 SENT_BATCHES_MAX = 8
 GATHER_SECONDS_MAX = 0.015
 
-# Decides in a read transaction; returns the encoded command, and what reads its answer where it is applied.
+# Prepares a command in a read transaction. Returns the encoded command, and a function that reads its result once it is
+# applied.
 PrepareCommand = Callable[[Tx], tuple[bytes, AnswerReader]]
 
 
 @dataclass(eq=False)
 class WaitingCaller:
-    """A caller that waits for a command, or without `prepare` for any batch that is sent from now on."""
+    """A caller waiting for its command or, if `prepare` is None, for any batch sent from now on."""
 
     prepare: PrepareCommand | None
     future: "asyncio.Future[object]"
@@ -62,14 +64,14 @@ class _SentBatch:
 
 
 class ProposalQueue:
-    """The callers of one node. All sent batches compete for its next number, so at most one of them is ordered."""
+    """One node's waiting callers. Its in-flight batches all claim the same number, so at most one is committed."""
 
     def __init__(self, database: Database, node: str) -> None:
         self._database = database
         self._node = node
         self._waiting: deque[WaitingCaller] = deque()
         self._sent: deque[_SentBatch] = deque(maxlen=SENT_BATCHES_MAX)
-        # How many of the callers that were just answered have not come back, and until when they are waited for.
+        # The number of just-completed callers that have not sent another command yet, and how long to wait for them.
         self._expected, self._gather_until = 0, 0.0
         self._gathered = asyncio.Event()
 
@@ -81,7 +83,9 @@ class ProposalQueue:
         while self._waiting and self._waiting[0].future.done():
             self._waiting.popleft()
         if len(self._waiting) >= limits.QUEUE_OPS_MAX:
-            raise Unavailable(f"{limits.QUEUE_OPS_MAX} changes wait for the cluster", "try again", 100)
+            raise Unavailable(
+                f"too many changes are waiting for the cluster (limit {limits.QUEUE_OPS_MAX})", "try again", 100
+            )
         caller = WaitingCaller(prepare, asyncio.get_running_loop().create_future())
         self._waiting.append(caller)
         self._expected -= 1
@@ -90,21 +94,21 @@ class ProposalQueue:
         return caller
 
     async def next_batch(self, position: OrderPosition, may_propose: Callable[[], bool]) -> CommandBatch | None:
-        """The batch to send: the last one again while a caller waits for it, else a new one."""
+        """Return the batch to send: the previous one if a caller is still waiting for it, otherwise a new one."""
         if self._sent and not all(caller.future.done() for caller in self._sent[-1].callers):
             return self._sent[-1].batch
-        await self._gather()
+        await self._wait_for_more_callers()
         while callers := self._select_callers(may_propose):
             number, previous = position.next_of(self._node), position.last_ids.get(self._node, "")
             sent = _SentBatch(number, CommandBatch(secrets.token_hex(8), FORMAT_VERSION, previous, []), [], [])
-            await self._fill(sent, callers)
+            await self._fill_batch(sent, callers)
             if sent.callers:
                 self._sent.append(sent)
                 return sent.batch
         return None
 
     def settle(self, position: OrderPosition, outcomes: Mapping[str, list[object]]) -> None:
-        """Answer the callers of the batch that was applied. Those whose number went to another batch start again."""
+        """Complete the callers of the applied batch. Callers of a batch that lost its number must retry."""
         while self._sent and self._sent[0].number < position.next_of(self._node):
             sent = self._sent.popleft()
             now = time.monotonic()
@@ -126,8 +130,8 @@ class ProposalQueue:
         while self._waiting:
             self._waiting.pop().give_up(cause)
 
-    async def _gather(self) -> None:
-        """Busy clients come back at once. Without a moment for them, they would form two batches where one does."""
+    async def _wait_for_more_callers(self) -> None:
+        """Wait briefly for busy clients to send their next command, so that they share one batch instead of two."""
         if self._expected > 0 and (seconds := self._gather_until - time.monotonic()) > 0:
             self._gathered.clear()
             await wait_for_event(self._gathered, seconds)
@@ -137,8 +141,8 @@ class ProposalQueue:
         allowed = bool(self._waiting) and may_propose()
         return [caller for caller in self._waiting if allowed or caller.prepare is None][:BATCH_COMMANDS_MAX]
 
-    async def _fill(self, sent: _SentBatch, callers: list[WaitingCaller]) -> None:
-        decisions = await self._database.read(lambda tx: _decide(tx, callers))
+    async def _fill_batch(self, sent: _SentBatch, callers: list[WaitingCaller]) -> None:
+        decisions = await self._database.read(lambda tx: _prepare_commands(tx, callers))
         for caller, decision in zip(callers, decisions, strict=False):
             if isinstance(decision, Exception):
                 caller.finish(decision)
@@ -150,8 +154,8 @@ class ProposalQueue:
                     sent.readers.append(decision[1])
 
 
-def _decide(tx: Tx, callers: list[WaitingCaller]) -> list[tuple[bytes, AnswerReader] | Exception | None]:
-    """The decisions of as many callers as fit into a batch."""
+def _prepare_commands(tx: Tx, callers: list[WaitingCaller]) -> list[tuple[bytes, AnswerReader] | Exception | None]:
+    """Prepare the commands of as many callers as fit in a batch."""
     decisions: list[tuple[bytes, AnswerReader] | Exception | None] = []
     size = 0
     for caller in callers:
@@ -161,8 +165,8 @@ def _decide(tx: Tx, callers: list[WaitingCaller]) -> list[tuple[bytes, AnswerRea
                 size += len(decision[0])
                 if size > BATCH_BYTES_MAX and decisions:
                     break
-                batches.decode_command(decision[0])  # one that cannot be read back would halt every member
+                batches.decode_command(decision[0])  # A command that cannot be decoded would halt every member.
             decisions.append(decision)
-        except Exception as error:  # noqa: BLE001 - raised to its own caller; the rest of the batch goes on
+        except Exception as error:  # noqa: BLE001  # raised to its own caller; the rest of the batch continues
             decisions.append(caller_error(error, tx.filename))
     return decisions

@@ -1,6 +1,6 @@
-"""Other processes on a member's file hand their commands to its running node, through a table in that file.
+"""The relay, a table through which other processes on a member's database send commands to its running node.
 
-They decide and sign with their own keys and passphrase. Only the ordering is the node's.
+Those processes prepare and sign commands with their own keys and passphrase. The node only orders them.
 """
 
 import asyncio
@@ -31,7 +31,7 @@ from cortex.votes.apply import Applied
 IDLE_POLL_SECONDS = 0.1
 BUSY_POLL_SECONDS = 0.003
 BUSY_SECONDS = 0.5
-# How much longer a process waits for the node than the node waits for etcd.
+# A process waits this much longer for the node than the node waits for etcd.
 GRACE_SECONDS = 1.0
 ROW_SECONDS_MAX = 60
 
@@ -53,7 +53,7 @@ class _Outcome(Struct):
 
 
 class RelayClient:
-    """The cluster's order for a process that is not the file's node."""
+    """Access to the cluster's order for a process other than the database's node."""
 
     def __init__(self, database: Database) -> None:
         self._database = database
@@ -66,19 +66,19 @@ class RelayClient:
         deadline = time.monotonic() + journal.ORDER_SECONDS
         while (seconds := deadline - time.monotonic()) > 0:
             proposal, command = await self._database.read(prepare)
-            outcome = await self._ask(_Request("order", seconds, command))
+            outcome = await self._send_request(_Request("order", seconds, command))
             if not outcome.stale:
                 return await self._database.write(partial(_read_answer, proposal, outcome.applied))
         raise StaleDecision
 
     async def catch_up(self, seconds: float | None = None) -> None:
-        if (await self._ask(_Request("catch_up", seconds or journal.ORDER_SECONDS))).stale:
+        if (await self._send_request(_Request("catch_up", seconds or journal.ORDER_SECONDS))).stale:
             raise StaleDecision
 
     async def await_members(self) -> dict[str, bool]:
-        return (await self._ask(_Request("await_members", journal.ORDER_SECONDS))).members
+        return (await self._send_request(_Request("await_members", journal.ORDER_SECONDS))).members
 
-    async def _ask(self, request: _Request) -> _Outcome:
+    async def _send_request(self, request: _Request) -> _Outcome:
         deadline = time.monotonic() + request.seconds
         await self._wait_until_formed(deadline)
         row = (secrets.token_hex(16), times.now(), msgspec.json.encode(request))
@@ -88,7 +88,7 @@ class RelayClient:
             if time.monotonic() > deadline + GRACE_SECONDS:
                 with suppress(CortexError):
                     await self._database.write(partial(_execute, "DELETE FROM consensus_relay WHERE id = ?", row[:1]))
-                problem = f"the node that serves {self._database.path} did not answer"
+                problem = f"the node that serves {self._database.path} did not respond"
                 raise OutcomeUnknown(problem) if request.action == "order" else Unavailable(problem, "try again", 500)
             await asyncio.sleep(BUSY_POLL_SECONDS)
         outcome = msgspec.json.decode(stored, type=_Outcome)
@@ -102,18 +102,18 @@ class RelayClient:
         path = self._database.path
         if not is_member_running(path):
             raise Unavailable(
-                f"{path} belongs to a member of a cluster, and its node is not running",
-                f"start it with `cortex --db {path} serve`, or ask another member with `cortex --url URL …`",
+                f"{path} belongs to a cluster member whose node is not running",
+                f"start it with `cortex --db {path} serve`, or use another member with `cortex --url URL …`",
             )
         while await self._database.read(journal.read_ordering) == "forming":
             if time.monotonic() > deadline:
-                problem = "votes wait until the cluster's first members have joined and run"
-                raise Unavailable(problem, "`cortex cluster status` shows who is missing", 1_000)
+                problem = "voting cannot start until the cluster's founding members have joined and are running"
+                raise Unavailable(problem, "run `cortex cluster status` to see which members are missing", 1_000)
             await asyncio.sleep(IDLE_POLL_SECONDS)
 
 
 class RelayServer:
-    """Serves the table for the running node."""
+    """The running node's handler for requests in the relay table."""
 
     def __init__(
         self, ctx: Context, order: ClusterOrder, submit: Callable[[PrepareCommand, float], Awaitable[object]]
@@ -127,7 +127,7 @@ class RelayServer:
         busy_until = 0.0
         async with asyncio.TaskGroup() as tasks:
             while True:
-                for row_id in self._ctx.database.try_read_now(_list_open) or ():
+                for row_id in self._ctx.database.try_read_now(_list_pending_requests) or ():
                     if row_id not in self._serving:
                         self._serving.add(row_id)
                         tasks.create_task(self._serve(row_id))
@@ -137,7 +137,7 @@ class RelayServer:
     async def _serve(self, row_id: str) -> None:
         database = self._ctx.database
         oldest = times.canonical(times.parse(times.now()) - timedelta(seconds=ROW_SECONDS_MAX))
-        # An older request is that of a process that was killed while the node was down.
+        # Ignore older requests, which were left by processes that were killed while the node was down.
         find = "SELECT command FROM consensus_relay WHERE id = ? AND at >= ?"
 
         def finish(tx: Tx) -> None:
@@ -149,7 +149,7 @@ class RelayServer:
             outcome = msgspec.json.encode(await self._run_request(request if isinstance(request, bytes) else b""))
             await database.write(finish)
         except CortexError:
-            await asyncio.sleep(ROW_SECONDS_MAX)  # the file cannot be written; the caller learns "outcome unknown"
+            await asyncio.sleep(ROW_SECONDS_MAX)  # The database is not writable, so the caller gets "outcome unknown".
         finally:
             self._serving.discard(row_id)
 
@@ -186,5 +186,5 @@ def _execute(sql: str, bindings: tuple[Any, ...], tx: Tx) -> None:
     tx.execute(sql, bindings)
 
 
-def _list_open(tx: Tx) -> list[str]:
+def _list_pending_requests(tx: Tx) -> list[str]:
     return [str(row[0]) for row in tx.execute("SELECT id FROM consensus_relay WHERE outcome IS NULL")]

@@ -1,4 +1,4 @@
-"""What members report of themselves in etcd, and what follows from it: whose clock holds, what can be trimmed."""
+"""Members' progress reports in etcd, which are used to check clocks and to decide what can be trimmed."""
 
 from collections.abc import Collection, Mapping
 from contextlib import suppress
@@ -11,14 +11,15 @@ from cortex.base import times
 from cortex.cluster.consensus.position import OrderPosition
 from cortex.ops.clock_check import CLOCK_AHEAD_SECONDS
 
-# etcd keeps what an absent member lacks for this long, and up to this size. Beyond that it returns by snapshot.
+# etcd keeps the batches that an absent member lacks for this long and up to this size. After that, the member needs a
+# snapshot.
 ABSENCE_SECONDS_MAX = 7 * 86_400
 BACKLOG_BYTES_MAX = 128 << 20
 FIRST_MEMBERS = 3
 
 
 class MemberReport(Struct, frozen=True):
-    """A member's clock and position. `v` is the newest format of batches that it can apply."""
+    """A member's clock and position. `v` is the newest batch format that it can apply."""
 
     v: int
     at: str
@@ -28,12 +29,12 @@ class MemberReport(Struct, frozen=True):
         return (times.micros(now) - times.micros(self.at)) / 1e6
 
     def agrees_with(self, now: str) -> bool:
-        """Whether the report is recent by the clock `now`, and not ahead of it."""
+        """Check whether the report's time is within the allowed clock skew of `now`."""
         return abs(self.age_seconds(now)) <= CLOCK_AHEAD_SECONDS
 
 
 def decode_reports(stored: Mapping[str, bytes]) -> dict[str, MemberReport]:
-    """The reports that can be read; a member with another one counts as absent."""
+    """Decode the reports, skipping unreadable ones. A member with an unreadable report counts as absent."""
     return {node: report for node, value in stored.items() if (report := _decode_report(value)) is not None}
 
 
@@ -46,20 +47,20 @@ def _decode_report(value: bytes) -> MemberReport | None:
 
 
 def count_majority(reports: Mapping[str, MemberReport], members: Collection[str]) -> int:
-    """A majority of the members. One that was added later and has never run does not count yet."""
+    """Return the size of a majority. A member that was added later and has never run does not count yet."""
     return max(sum(node in reports for node in members), min(len(members), FIRST_MEMBERS)) // 2 + 1
 
 
 def is_clock_confirmed(reports: Mapping[str, MemberReport], members: Collection[str], node: str, now: str) -> bool:
-    """Whether a majority of members, `node` among them, is within two minutes of `now`."""
+    """Check whether a majority of members, including `node`, have clocks within two minutes of `now`."""
     others = sum(other != node and other in reports and reports[other].agrees_with(now) for other in members)
     return others + 1 >= count_majority(reports, members)
 
 
 def find_trim_marks(reports: Mapping[str, MemberReport], members: Collection[str], now: str) -> dict[str, int]:
-    """For each node the number below which its batches are not needed any more.
+    """Return, for each node, the batch number below which its batches can be deleted.
 
-    A batch stays until a majority of files holds it, so trimming never leaves a vote on a single disk.
+    A batch stays until a majority of members has applied it, so trimming never leaves a vote on a single disk.
     """
     ranked = sorted((reports[node] for node in members if node in reports), key=lambda one: -one.position.applied)
     majority = count_majority(reports, members)

@@ -1,4 +1,4 @@
-"""Restoring a backup where the file, or the backup, belongs to a member of a cluster."""
+"""Checks for restoring a backup when the database or the backup belongs to a cluster member."""
 
 from contextlib import ExitStack
 from pathlib import Path
@@ -8,18 +8,18 @@ from cortex.errors import Conflict
 
 
 def prepare_member_restore(stack: ExitStack, database: Path, current: str | None, backup: str | None) -> str:
-    """Keep the node from starting until `stack` ends. Returns how the votes log goes on.
+    """Prevent the node from starting until `stack` closes, and return a note on the votes log.
 
-    `current` and `backup` name the member that each file belongs to. A member's votes log is not marked as restored:
-    the backup holds its position in the order, so the node applies what it lacks.
+    `current` and `backup` name the members that the two databases belong to. A member's votes log is not marked as
+    restored, because the backup records its position in the order and the node catches up from there.
     """
     if current is not None and backup != current:
         raise Conflict(
-            f"{database} belongs to {current}, and the backup to {backup or 'a single node'}",
+            f"cannot restore: {database} belongs to {current}, but the backup belongs to {backup or 'a single node'}",
             "restore it to another --db, or run `cortex cluster leave` first",
         )
-    stack.enter_context(lock_member_file(database, "stop that node, restore, and start it again"))
+    stack.enter_context(lock_member_file(database, "stop that node, restore, then start it again"))
     return (
-        f"the file belongs to {backup}: `cortex serve` gets the votes, keys and facts that it lacks from the other"
-        " members; `cortex cluster leave --force` makes it a single node instead"
+        f"the database belongs to {backup}: `cortex serve` fetches the missing votes, keys and facts from the other "
+        "members; to run it as a single node instead, use `cortex cluster leave --force`"
     )

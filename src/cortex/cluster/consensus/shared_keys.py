@@ -1,4 +1,4 @@
-"""The private keys that a new member gets once, over TLS, when it joins."""
+"""The private keys that a new member receives over TLS when it joins."""
 
 import asyncio
 from pathlib import Path
@@ -24,28 +24,28 @@ class _SharedKeys(Struct):
     votes: _Seed
     secret: _Seed
     custody: dict[str, _Seed]
-    # The admin key's file as it is: a locked key stays locked.
+    # The admin key file's raw content, so that a passphrase-protected key stays protected.
     admin: str | None
 
 
 async def export_keys(ctx: Context) -> bytes:
-    """The votes log's signing key, the cluster's secret, the keys in custody, and the admin key.
+    """Export the votes log's signing key, the cluster secret, the agent keys in custody, and the admin key.
 
-    An admin key that the setting admin.key names is not shared.
+    An admin key configured with the admin.key setting is not shared.
     """
     log, agents = await ctx.database.read(lambda tx: (logs.require_log(tx), _list_custody_agents(tx)))
     return msgspec.json.encode(await asyncio.to_thread(_read_keys, ctx, log.origin, agents))
 
 
 async def import_keys(ctx: Context, exported: bytes) -> None:
-    """Write the keys of `export_keys` to their files. The cluster's snapshot has to be installed first."""
+    """Write the keys from `export_keys` to their files. Install the cluster's snapshot first."""
     try:
         keys = msgspec.json.decode(exported, type=_SharedKeys)
     except msgspec.DecodeError as error:
-        raise Invalid(f"the cluster's keys cannot be read ({error})", "join through another member") from None
+        raise Invalid(f"cannot decode the cluster's keys: {error}", "join through another member") from None
     log = await ctx.database.read(logs.require_log)
     if Signer(log.origin, keys.votes).vkey != log.vkey:
-        raise Invalid("the member sent a key that does not sign the votes log", "join through another member")
+        raise Invalid("the member sent the wrong signing key for the votes log", "join through another member")
     await asyncio.to_thread(_write_keys, ctx, log.origin, keys)
     ctx.keyring.forget()
 
@@ -60,7 +60,10 @@ def _read_keys(ctx: Context, origin: str, agents: list[str]) -> _SharedKeys:
     admin = agent_keys.admin_path(ctx.settings.home, origin)
     secret = ctx.node_key.secret_file
     if not secret.exists():
-        raise Invalid(f"this member has lost {secret.path}", "copy it from another member, or join through that one")
+        raise Invalid(
+            f"this member's cluster secret is missing: {secret.path}",
+            "copy it from another member, or join through another member",
+        )
     return _SharedKeys(
         votes=ctx.node_key.read_seed(origin),
         secret=secret.load_or_make(),

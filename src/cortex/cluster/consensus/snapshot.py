@@ -1,4 +1,4 @@
-"""Snapshots for members that join or return from far behind: an SQLite file with the consensus tables and no facts."""
+"""Snapshots for new or lagging members: SQLite files with the consensus tables but no facts."""
 
 from bisect import bisect_left
 from contextlib import closing
@@ -17,24 +17,24 @@ from cortex.ops.node_state import api_key_records
 from cortex.votes import checkpoint_signing
 from cortex.votes import log as logs
 
-# What apply derives from the log. A snapshot replaces these, extends vote_ledger, and is merged into api_key.
+# The tables derived from the log. Installing a snapshot replaces these, extends vote_ledger and merges api_key.
 _DERIVED = ("vote_log", "vote_tree", "vote_agent", "vote_key", "vote_current", "vote_tally", "vote_judged")
 _TABLES = (*_DERIVED, "vote_ledger", "vote_merkle_roots", "api_key")
 
 
 async def write_snapshot(ctx: Context, path: Path) -> None:
-    """Write the consensus tables and their position, as of one moment, to `path`."""
+    """Write a consistent copy of the consensus tables and their position to `path`."""
     await ctx.database.read(lambda tx: _write(tx, path))
 
 
 async def install_snapshot(ctx: Context, path: Path, *, epoch: str | None = None, discard: bool = False) -> None:
-    """Take over a snapshot in one transaction. Facts, reasons and API keys of this file stay.
+    """Install a snapshot in one transaction, keeping this database's facts, vote reasons and API keys.
 
-    With `epoch`, the snapshot has to be of that history and ahead of the file. Raises Conflict if the file has votes
-    or agents that the snapshot lacks, unless `discard` gives them up.
+    With `epoch`, the snapshot must belong to that history and be ahead of the database. Raises Conflict if the database
+    has votes or agents that the snapshot lacks, unless `discard` is set.
     """
     if await ctx.database.write(lambda tx: _install(tx, path, epoch, discard=discard)):
-        # The next verification would take the entries that were dropped for a rollback.
+        # Otherwise the next verification would report the dropped entries as a rollback.
         verified_state.update(ctx.settings.home, ctx.database.path, _forget_votes)
     ctx.keyring.forget()
 
@@ -57,11 +57,11 @@ def _write(tx: Tx, path: Path) -> None:
 
 
 def _install(tx: Tx, path: Path, epoch: str | None, *, discard: bool) -> bool:
-    """Returns whether entries of the file's own log were dropped."""
+    """Install the snapshot, and return whether any local log entries were dropped."""
     with closing(apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READONLY)) as source:
         position, own = _check_snapshot(source), read_position(tx)
         if epoch is not None and (position.epoch != epoch or (own.epoch and position.applied <= own.applied)):
-            raise Unavailable("its snapshot is not ahead of this file", "ask another member")
+            raise Unavailable("the snapshot is not ahead of this database", "use another member")
         common = _count_common_entries(tx, source)
         if not discard:
             _refuse_own_entries(tx, common)
@@ -85,37 +85,40 @@ def _check_snapshot(source: Tx) -> OrderPosition:
         source.execute("PRAGMA trusted_schema = OFF")
         log = logs.require_log(source)
         stored: Any = value(source, "SELECT json FROM position")
-        if value(source, "PRAGMA quick_check") == "ok" and _hash_at(source, log.size) == log.head:
+        if value(source, "PRAGMA quick_check") == "ok" and _read_entry_hash(source, log.size) == log.head:
             return msgspec.json.decode(stored, type=OrderPosition)
     except (apsw.Error, msgspec.DecodeError):
         pass
-    raise Corrupt("the snapshot of the votes log is incomplete or damaged", "try again, or ask another member")
+    raise Corrupt("the snapshot of the votes log is incomplete or damaged", "try again, or use another member")
 
 
-def _hash_at(tx: Tx, number: int) -> object:
+def _read_entry_hash(tx: Tx, number: int) -> object:
     return value(tx, "SELECT hash FROM vote_ledger WHERE id = ?", (number,))
 
 
 def _count_common_entries(tx: Tx, source: Tx) -> int:
-    """Each hash covers all entries before it, so the first difference is found by bisection."""
+    """Count the entries that both logs share. Bisection works because each hash covers all earlier entries."""
     numbers = range(1, integer(tx, "SELECT coalesce(max(id), 0) FROM vote_ledger") + 1)
-    return bisect_left(numbers, x=True, key=lambda number: _hash_at(tx, number) != _hash_at(source, number))
+    return bisect_left(
+        numbers, x=True, key=lambda number: _read_entry_hash(tx, number) != _read_entry_hash(source, number)
+    )
 
 
 def _refuse_own_entries(tx: Tx, common: int) -> None:
-    """Only the genesis of an unused log, or the entry by which a file went on alone, is dropped without asking."""
+    """Raise Conflict if local entries would be lost, other than a genesis entry or a restore marker."""
     own = integer(
         tx, "SELECT count(*) FROM vote_ledger WHERE id > ? AND kind NOT IN ('genesis', 'restored')", (common,)
     )
     if own:
         raise Conflict(
-            f"this file's votes log has entries that the cluster lacks ({own}), and two logs cannot be merged",
-            "run `cortex cluster init` on this file and let the others join it, or give them up with --discard-votes",
+            f"this database's votes log has entries that the cluster lacks ({own}), and two logs cannot be merged",
+            "run `cortex cluster init` on this database and join the others to it, or drop the entries with "
+            "--discard-votes",
         )
 
 
 def _drop_entries_after(tx: Tx, common: int) -> bool:
-    if _hash_at(tx, common + 1) is None:
+    if _read_entry_hash(tx, common + 1) is None:
         return False
     tx.execute("DELETE FROM vote_reason WHERE event_id IN (SELECT event_id FROM vote_ledger WHERE id > ?)", (common,))
     tx.execute("DELETE FROM vote_merkle_roots WHERE vote_end_id > ?", (common,))
@@ -132,7 +135,7 @@ def _drop_entries_after(tx: Tx, common: int) -> bool:
 
 
 def _copy_rows(source: Tx, target: Tx, table: str, condition: str = "1") -> None:
-    """Copy the columns that both sides have: members may be one version apart."""
+    """Copy only the columns that both sides have, because members may be one version apart."""
     ours, theirs = ({str(row[1]) for row in tx.execute(f"PRAGMA table_info({table})")} for tx in (target, source))
     columns = sorted(ours & theirs)
     names, marks = ", ".join(f'"{name}"' for name in columns), ", ".join("?" * len(columns))

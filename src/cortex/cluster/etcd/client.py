@@ -1,7 +1,7 @@
-"""A client of etcd's JSON gateway, over a Unix socket or over TCP with optional TLS.
+"""A client for etcd's JSON gateway, over a Unix socket or over TCP with optional TLS.
 
-A member calls etcd ten times a second when idle and once per batch of votes, so this is a minimal HTTP/1.1 client on
-asyncio streams and httptools instead of httpx2, which takes six times as much processor time per call.
+A member calls etcd ten times a second when idle, and once per batch of votes. To keep that cheap, this is a minimal
+HTTP/1.1 client built on asyncio streams and httptools, because httpx2 takes six times as much CPU time per call.
 """
 
 import asyncio
@@ -31,10 +31,10 @@ _Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 class EtcdError(Unavailable):
-    """A call failed. `reason` is etcd's own message, or what went wrong on the way."""
+    """A failed etcd call. `reason` is etcd's own message or a description of the network error."""
 
     def __init__(self, reason: str) -> None:
-        super().__init__(f"etcd: {reason}", "`cortex cluster status` shows which members answer", 500)
+        super().__init__(f"etcd: {reason}", "run `cortex cluster status` to see which members are reachable", 500)
         self.reason = reason
 
 
@@ -47,22 +47,22 @@ class _Endpoint:
 
 
 class EtcdClient:
-    """Calls one endpoint, and moves on to the next after a failure. Use it on one event loop."""
+    """A client that uses one endpoint and fails over to the next after an error. Use it on one event loop."""
 
     def __init__(self, address: Path | Sequence[str], tls: ssl.SSLContext | None = None) -> None:
         self._endpoints: list[Path | _Endpoint] = (
             [address] if isinstance(address, Path) else [_parse_endpoint(url, tls) for url in address]
         )
         if not self._endpoints:
-            raise Invalid("no endpoint of etcd is given", "give one like https://etcd1:2379")
+            raise Invalid("no etcd endpoint is configured", "use a URL such as https://etcd1:2379")
         self._idle: list[_Streams] = []
 
     async def call(self, path: str, body: object = None, *, seconds: float = CALL_SECONDS) -> dict[str, Any]:
-        """POST `body` as JSON, or GET if it is None. Raises EtcdError; a change may then still take effect."""
+        """POST `body` as JSON, or GET if it is None. Raises EtcdError, but a write may still take effect."""
         return await self.call_as(dict[str, Any], path, body, seconds=seconds)
 
     async def call_as(self, kind: type[T], path: str, body: object, *, seconds: float = CALL_SECONDS) -> T:
-        """As `call`, decoded as `kind`. The gateway sends bytes as base64 and 64-bit numbers as text."""
+        """Like `call`, but decode the response as `kind`. The gateway sends bytes as base64 and int64 as strings."""
         endpoint = self._endpoints[0]
         try:
             async with asyncio.timeout(seconds):
@@ -71,11 +71,11 @@ class EtcdClient:
                 return msgspec.json.decode(content, type=kind, strict=False)
             reason = _read_error(status, content)
         except TimeoutError:
-            reason = f"no answer within {seconds:.1f} s"
+            reason = f"no response within {seconds:.1f} s"
         except OSError as error:
             reason = f"cannot be reached ({error.strerror or error})"
         except (httptools.HttpParserError, httptools.HttpParserUpgrade, msgspec.DecodeError, UnicodeDecodeError):
-            reason = "the answer is not that of an etcd"
+            reason = "the server did not send a valid etcd response"
         if self._endpoints[0] is endpoint:
             self.close()
             self._endpoints.append(self._endpoints.pop(0))
@@ -120,10 +120,10 @@ class _Response:
             raise ConnectionError("the connection was closed")
         self._size += len(data)
         if self._size > RESPONSE_BYTES_MAX:
-            raise EtcdError(f"an answer of more than {RESPONSE_BYTES_MAX} bytes")
+            raise EtcdError(f"the response is larger than {RESPONSE_BYTES_MAX} bytes")
         self._parser.feed_data(data)
         if self.complete:
-            self._parser = None  # it refers back to this object, and a node rarely collects cycles
+            self._parser = None  # Break the reference cycle, because a node rarely runs the garbage collector.
 
     def on_body(self, part: bytes) -> None:
         self.parts.append(part)
@@ -134,17 +134,17 @@ class _Response:
 
 
 def _parse_endpoint(url: str, tls: ssl.SSLContext | None) -> _Endpoint:
-    wrong = Invalid(f"{url[:80]!r} is not an endpoint of etcd", "give one like https://etcd1:2379")
+    invalid = Invalid(f"invalid etcd endpoint {url[:80]!r}", "use a URL such as https://etcd1:2379")
     try:
         parts = urlsplit(url)
         port = parts.port or CLIENT_PORT
-        (parts.hostname or "").encode("idna")  # fails for an empty or overlong label, as connecting would
+        (parts.hostname or "").encode("idna")  # Rejects an empty or overlong label, as connecting would.
     except ValueError:
-        raise wrong from None
+        raise invalid from None
     if parts.username is not None:
-        raise Invalid("an endpoint of etcd has a user name in it", "use a client certificate instead")
+        raise Invalid("an etcd endpoint must not contain a user name", "use a client certificate instead")
     if parts.scheme not in {"http", "https"} or not parts.hostname or parts.path.strip("/"):
-        raise wrong
+        raise invalid
     context = (tls or ssl.create_default_context()) if parts.scheme == "https" else None
     return _Endpoint(parts.netloc, parts.hostname, port, context)
 
@@ -154,7 +154,7 @@ async def _connect(endpoint: Path | _Endpoint) -> _Streams:
         return await asyncio.open_connection(endpoint.host, endpoint.port, ssl=endpoint.tls)
     if sys.platform != "linux" or len(os.fsencode(endpoint)) <= SOCKET_PATH_BYTES_MAX:
         return await asyncio.open_unix_connection(str(endpoint))
-    # The address of a socket is short; a descriptor of its folder has a short path.
+    # Socket paths have a length limit, so reach the socket through a descriptor for its folder.
     folder = os.open(endpoint.parent, os.O_RDONLY)
     try:
         return await asyncio.open_unix_connection(f"/proc/self/fd/{folder}/{endpoint.name}")

@@ -11,20 +11,20 @@ from cortex.settings import Settings
 
 
 def connect_external(settings: Settings, endpoints: Sequence[str]) -> EtcdClient:
-    """A client with the certificates that the settings name."""
+    """Create a client that uses the certificates from the settings."""
     try:
         tls = ssl.create_default_context(cafile=settings.etcd_ca)
         if settings.etcd_cert is not None:
             tls.load_cert_chain(settings.etcd_cert, settings.etcd_key, password="")
     except (OSError, ValueError) as error:
         raise Invalid(
-            f"etcd.ca, etcd.cert or etcd.key cannot be used ({error})", "give PEM files, the key without a passphrase"
+            f"cannot load etcd.ca, etcd.cert or etcd.key: {error}", "use PEM files and a key without a passphrase"
         ) from None
     return EtcdClient(endpoints, tls)
 
 
 async def check_external(settings: Settings, endpoints: Sequence[str]) -> str:
-    """The version of the first endpoint that answers. Raises Unavailable if none does, or the version is refused."""
+    """Return the first reachable endpoint's version. Raises Unavailable if there is none or it is unsafe."""
     failures = []
     with closing(connect_external(settings, endpoints)) as etcd:
         for endpoint in endpoints:
@@ -35,4 +35,4 @@ async def check_external(settings: Settings, endpoints: Sequence[str]) -> str:
             else:
                 program.check_version(version)
                 return version
-    raise Unavailable(f"no etcd answers: {'; '.join(failures)}", "check CORTEX_ETCD_ENDPOINTS and the certificates")
+    raise Unavailable(f"cannot reach etcd: {'; '.join(failures)}", "check CORTEX_ETCD_ENDPOINTS and the certificates")

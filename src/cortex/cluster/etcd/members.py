@@ -1,4 +1,4 @@
-"""Changing who belongs to etcd's own cluster. Members are named by their peer URL, and every call can be repeated."""
+"""Changes to etcd's own membership. Members are identified by peer URL, and every call is safe to repeat."""
 
 from msgspec import Struct, field
 
@@ -15,7 +15,7 @@ class _Header(Struct):
 
 
 class EtcdStatus(Struct, rename="camel"):
-    """What one etcd says of itself. Ids stay text, as the gateway sends them."""
+    """An etcd server's status. Ids remain strings, as the gateway sends them."""
 
     header: _Header
     version: str
@@ -26,14 +26,13 @@ class EtcdStatus(Struct, rename="camel"):
 
     @property
     def is_leader(self) -> bool:
-        """Whether it is the leader itself."""
         return self.leader == self.header.member_id
 
 
 class _Member(Struct, rename="camel"):
     id: str = field(name="ID")
     peer_urls: list[str] = field(name="peerURLs")
-    name: str = ""  # empty until it has run
+    name: str = ""  # Empty until the member has started once.
     is_learner: bool = False
 
 
@@ -42,14 +41,15 @@ class _Members(Struct):
 
 
 async def read_status(etcd: EtcdClient) -> EtcdStatus:
-    """Ask an etcd how it is. This needs no majority."""
+    """Read an etcd server's status. This works without a majority."""
     return await etcd.call_as(EtcdStatus, "/v3/maintenance/status", {}, seconds=STATUS_SECONDS)
 
 
 async def add_learner(etcd: EtcdClient, url: str) -> list[str]:
-    """Make room for an etcd without data at `url`, and return all peer URLs.
+    """Add an empty etcd at `url` as a learner, and return all peer URLs.
 
-    One that ran there before is removed first: under its old identity it would break the promises that it made.
+    A member that ran there before is removed first. Without its data, it would violate Raft's guarantees if it kept its
+    old identity.
     """
     member = await _find_member(etcd, url)
     if member is not None and (member.name or not member.is_learner):
@@ -61,7 +61,7 @@ async def add_learner(etcd: EtcdClient, url: str) -> list[str]:
 
 
 async def promote_learner(etcd: EtcdClient, url: str, applied_index: int) -> None:
-    """Give a learner a vote. Raises Unavailable while it is behind, which not every version of etcd checks well."""
+    """Promote a learner to a voter. Raises Unavailable while it lags, which some etcd versions check poorly."""
     member = await _find_member(etcd, url)
     if member is None or not member.is_learner:
         return
@@ -72,14 +72,14 @@ async def promote_learner(etcd: EtcdClient, url: str, applied_index: int) -> Non
 
 
 async def remove_member(etcd: EtcdClient, url: str) -> None:
-    """Remove a member. etcd refuses if that would cost the majority."""
+    """Remove a member. etcd refuses if the cluster would lose its majority."""
     member = await _find_member(etcd, url)
     if member is not None:
         await etcd.call("/v3/cluster/member/remove", {"ID": member.id})
 
 
 async def _find_member(etcd: EtcdClient, url: str) -> _Member | None:
-    # The list is local. A linearizable read first brings this etcd up to date, or fails without a majority.
+    # The member list is read locally, so first do a linearizable read, which catches up or fails without a majority.
     await etcd.call("/v3/kv/range", {"key": b"/"}, seconds=3 * STATUS_SECONDS)
     return next((member for member in await _list_members(etcd) if url in member.peer_urls), None)
 

@@ -1,4 +1,4 @@
-"""One etcd process: started with a watchdog, its log bounded, ended with this process."""
+"""A managed etcd process, with a size-limited log and a watchdog that kills it when this process exits."""
 
 import asyncio
 import os
@@ -15,13 +15,13 @@ from cortex.cluster.etcd.client import SOCKET_PATH_BYTES_MAX
 from cortex.cluster.etcd.program import EtcdProgram, make_environment, parse_version
 
 LOG_BYTES_MAX = 4 << 20
-# A leader hands over in milliseconds. It waits much longer only if the others are stopping too.
+# A leader hands over in milliseconds, and takes much longer only if the other members are stopping too.
 STOP_SECONDS = 2
 
-# etcd 3.4 wants host:port even for a Unix socket, and makes a file of that name in its working directory.
+# etcd 3.4 requires host:port even for a Unix socket, and creates a file with that name in its working directory.
 _SOCKET = "etcd.sock:0"
 _POLL_SECONDS = 0.2
-# The pipe closes however Cortex ends, kill -9 included.
+# The pipe closes whenever Cortex exits, even after kill -9.
 _WATCHDOG = 'trap "" INT TERM HUP; read -r line; kill -9 "$0"'
 _FLAGS = (
     "--data-dir=etcd",
@@ -34,14 +34,14 @@ _FLAGS = (
     "--logger=zap",
     "--log-outputs=stderr",
 )
-# Behind NAT, or with several interfaces, a member connects from another address than its certificate names.
-# Before 3.6, etcd would also keep 100,000 entries in memory.
+# SAN verification is off because, behind NAT or with several interfaces, a member connects from an address that is not
+# in its certificate. The snapshot count is lowered because etcd before 3.6 keeps 100,000 entries in memory.
 _FLAGS_BEFORE_3_6 = ("--experimental-peer-skip-client-san-verification=true", "--snapshot-count=5000")
 _FLAGS_FROM_3_6 = ("--peer-skip-client-san-verification=true",)
 
 
 class EtcdProcess:
-    """Runs etcd in `folder`, which holds its data, socket, log and process id."""
+    """An etcd that runs in `folder`, which holds its data, socket, log and pid file."""
 
     def __init__(self, program: EtcdProgram, folder: Path) -> None:
         self._program = program
@@ -49,11 +49,10 @@ class EtcdProcess:
         self._folder = folder
 
     def has_data(self) -> bool:
-        """Whether etcd has a write-ahead log to continue from."""
+        """Check whether etcd has a write-ahead log to resume from."""
         return any((self._folder / "etcd" / "member" / "wal").glob("*.wal"))
 
     def delete_data(self) -> None:
-        """Remove what is left of etcd's data."""
         shutil.rmtree(self._folder / "etcd", ignore_errors=True)
 
     async def run(self, flags: Sequence[str]) -> int:
@@ -67,13 +66,14 @@ class EtcdProcess:
             finally:
                 process.terminate()
                 deadline = time.monotonic() + STOP_SECONDS
-                while process.poll() is None and time.monotonic() < deadline:  # noqa: ASYNC110 - no event for it
+                # there is no event to wait for
+                while process.poll() is None and time.monotonic() < deadline:  # noqa: ASYNC110
                     await asyncio.sleep(_POLL_SECONDS / 10)
 
     @contextmanager
     def _start(self, flags: Sequence[str]) -> Iterator["subprocess.Popen[bytes]"]:
         version_flags = _FLAGS_BEFORE_3_6 if parse_version(self._program.version) < (3, 6) else _FLAGS_FROM_3_6
-        (self._folder / _SOCKET).unlink(missing_ok=True)  # left by kill -9; etcd would not bind
+        (self._folder / _SOCKET).unlink(missing_ok=True)  # A socket left by kill -9 would stop etcd from binding.
         with self.log.open("ab") as log:
             process = subprocess.Popen(  # noqa: S603 - the operator's program, without a shell
                 [self._program.path, *_FLAGS, *version_flags, *flags],
@@ -100,7 +100,7 @@ class EtcdProcess:
             (self._folder / "etcd.pid").unlink(missing_ok=True)
 
     def _rotate_log(self) -> None:
-        """Copy and truncate, since etcd keeps the file open."""
+        """Rotate the log by copying and truncating, because etcd keeps the file open."""
         if self.log.exists() and self.log.stat().st_size > LOG_BYTES_MAX:
             try:
                 shutil.copyfile(self.log, f"{self.log}.1")
@@ -110,8 +110,8 @@ class EtcdProcess:
 
 @contextmanager
 def open_socket_path(folder: Path) -> Iterator[Path]:
-    """A path to the socket of the etcd in `folder` that is short enough to connect to, however deep the folder is."""
-    # On Linux the client shortens the path by itself.
+    """Yield a path to etcd's socket in `folder` that fits the length limit for socket paths."""
+    # On Linux, the client shortens the path itself.
     if len(os.fsencode(folder / _SOCKET)) <= SOCKET_PATH_BYTES_MAX or sys.platform == "linux":
         yield folder / _SOCKET
     else:

@@ -1,4 +1,4 @@
-"""Finding the etcd program, and which of its versions are fit for use."""
+"""Locating the etcd program and checking its version."""
 
 import os
 import platform
@@ -16,25 +16,25 @@ VERSION_SECONDS = 30
 
 _INSTALL = "`brew install etcd`" if sys.platform == "darwin" else "`sudo apt-get install etcd-server`"
 _INSTALL_HINT = (
-    f"install it with {_INSTALL} or from https://etcd.io, "
-    "or set CORTEX_ETCD_BIN to the program or CORTEX_ETCD_ENDPOINTS to an etcd that runs"
+    f"install it with {_INSTALL} or from https://etcd.io, or set CORTEX_ETCD_BIN to its path, or "
+    "CORTEX_ETCD_ENDPOINTS to a running etcd"
 )
-# For each series, the first patch release that is used without a warning.
+# For each release series, the oldest patch release that gives no warning.
 _CURRENT_PATCH = {(3, 4): 42, (3, 5): 28, (3, 6): 9}
 
 
 @dataclass(frozen=True)
 class EtcdProgram:
-    """An etcd program that may be used."""
+    """An etcd program with a supported version."""
 
     path: Path
     version: str
 
 
 def find_etcd(settings: Settings) -> EtcdProgram:
-    """The program of the setting etcd.bin, else the one on PATH. Raises Unavailable with how to get one."""
+    """Find etcd from the etcd.bin setting, or else on PATH. Raises Unavailable with installation advice."""
     if os.name == "nt":
-        raise Unavailable("Cortex does not supervise etcd on Windows", "run etcd, and set CORTEX_ETCD_ENDPOINTS")
+        raise Unavailable("Cortex cannot manage etcd on Windows", "run etcd yourself, and set CORTEX_ETCD_ENDPOINTS")
     path = shutil.which(settings.etcd_bin or "etcd")
     if path is None:
         missing = f"{settings.etcd_bin} (etcd.bin) is not a program" if settings.etcd_bin else "there is none on PATH"
@@ -44,7 +44,7 @@ def find_etcd(settings: Settings) -> EtcdProgram:
             [path, "--version"], env=make_environment(), stderr=subprocess.STDOUT, timeout=VERSION_SECONDS
         )
     except (OSError, subprocess.SubprocessError) as error:
-        raise Unavailable(f"{path} does not run ({error})", _INSTALL_HINT) from None
+        raise Unavailable(f"cannot run {path}: {error}", _INSTALL_HINT) from None
     match = re.search(rb"etcd Version: (\d+\.\d+\.\d+)", output)
     if match is None:
         raise Unavailable(f"{path} is not etcd", _INSTALL_HINT)
@@ -53,7 +53,7 @@ def find_etcd(settings: Settings) -> EtcdProgram:
 
 
 def parse_version(version: str) -> tuple[int, ...]:
-    """A version as numbers that compare."""
+    """Parse a version into a comparable tuple."""
     return tuple(int(number) for number in re.findall(r"\d+", version)[:3])
 
 
@@ -61,13 +61,13 @@ def check_version(version: str) -> None:
     """Raise Unavailable for a version of etcd that is known to lose or corrupt data."""
     if _can_lose_data(parse_version(version)):
         raise Unavailable(
-            f"etcd {version} is refused: versions below 3.4.22, and 3.5.0 to 3.5.5, can lose data",
+            f"unsupported etcd version {version}: versions below 3.4.22, and 3.5.0 to 3.5.5, can lose data",
             "get 3.6 or 3.7 from https://etcd.io, and put it on PATH or set CORTEX_ETCD_BIN",
         )
 
 
 def list_version_warnings(version: str) -> list[str]:
-    """Advice on a version that is out of date. An external etcd may have been changed since it was checked."""
+    """Return warnings for an outdated or unsafe version. An external etcd may have changed since it was checked."""
     numbers = parse_version(version)
     if _can_lose_data(numbers):
         return [f"etcd {version} can lose data: upgrade it"]
@@ -82,12 +82,12 @@ def _can_lose_data(numbers: tuple[int, ...]) -> bool:
 
 
 def make_environment() -> dict[str, str]:
-    """The environment for etcd: without Cortex's secrets, proxies, and variables that would contradict its flags."""
+    """Return etcd's environment, without Cortex's secrets, proxy settings, or variables that override its flags."""
     environment = {
         name: value
         for name, value in os.environ.items()
         if not name.startswith(("ETCD_", "CORTEX_")) and not name.lower().endswith("_proxy")
     }
     if platform.machine() in {"aarch64", "arm64"}:
-        environment["ETCD_UNSUPPORTED_ARCH"] = "arm64"  # 3.4 does not start there without it
+        environment["ETCD_UNSUPPORTED_ARCH"] = "arm64"  # etcd 3.4 does not start on ARM without this.
     return environment

@@ -1,1 +1,1 @@
-"""Who belongs to a cluster, how members authenticate each other, and how they join and leave."""
+"""Cluster membership: the roster, authentication between members, joining and leaving."""

@@ -1,4 +1,4 @@
-"""Where a member listens, and which ports it takes."""
+"""A member's listen address and ports."""
 
 import random
 import socket
@@ -12,24 +12,24 @@ from cortex.settings import Settings
 
 MEMBER_PORT = limits.SERVE_PORT + 1
 ETCD_PORT = limits.SERVE_PORT + 2
-# Below the ports that systems give to outgoing connections, one of which could take a stopped member's port.
+# Below the ephemeral port range, so that no outgoing connection takes the port of a stopped member.
 _SPARE_PORTS = range(10_000, 20_000)
 _PORT_ATTEMPTS = 50
 
 
 def parse_peer(peer: str, default_port: int = limits.SERVE_PORT) -> tuple[str, int]:
-    """Host and port of `host`, `host:port` or a URL."""
+    """Parse `host`, `host:port` or a URL into a host and port."""
     try:
         parts = urlsplit(peer if "://" in peer else f"//{peer}")
         if parts.hostname:
             return parts.hostname, parts.port or {"http": 80, "https": 443}.get(parts.scheme, default_port)
     except ValueError:
         pass
-    raise Invalid(f"{peer[:80]!r} is not an address", "give HOST:PORT, such as node1:8484")
+    raise Invalid(f"invalid address {peer[:80]!r}", "use HOST:PORT, such as node1:8484")
 
 
 def is_loopback(host: str) -> bool:
-    """Whether a host is by its spelling this machine alone."""
+    """Check whether a host is a loopback address or "localhost", without resolving it."""
     try:
         return ip_address(host).is_loopback
     except ValueError:
@@ -37,7 +37,7 @@ def is_loopback(host: str) -> bool:
 
 
 def is_wildcard(host: str) -> bool:
-    """Whether a host stands for all addresses of a machine."""
+    """Check whether a host is a wildcard address such as 0.0.0.0."""
     try:
         return ip_address(host).is_unspecified
     except ValueError:
@@ -45,20 +45,22 @@ def is_wildcard(host: str) -> bool:
 
 
 def resolve_listen_address(settings: Settings, advertised: str) -> str:
-    """The address that a member binds. etcd takes no names for that."""
+    """Resolve the IP address for a member to bind, because etcd does not accept host names for that."""
     host = settings.cluster_listen or advertised
     try:
         return str(min(socket.getaddrinfo(host, None, type=socket.SOCK_STREAM), key=lambda info: info[0])[4][0])
     except (OSError, UnicodeError) as error:
-        raise Unavailable(f"{host} has no address ({error})", "advertise a name or address of this machine") from None
+        raise Unavailable(f"cannot resolve {host}: {error}", "advertise a name or address of this machine") from None
 
 
 def choose_ports(settings: Settings, host: str, member_port: int | None, etcd_port: int | None) -> tuple[int, int]:
-    """The two ports of a new member: as given, else the usual ones on a network and any free ones on loopback."""
+    """Choose a new member's two ports: as specified, else the defaults, or any free ports on loopback."""
     if is_wildcard(host):
-        raise Invalid(f"other members cannot connect to {host}", "give --advertise a name or address of this machine")
+        raise Invalid(
+            f"other members cannot connect to {host}", "pass a name or address of this machine to --advertise"
+        )
     if member_port is not None and member_port == etcd_port:
-        raise Invalid(f"the member port and the etcd port are both {etcd_port}", "give two ports")
+        raise Invalid(f"the member port and the etcd port are both {etcd_port}", "use two different ports")
     address = resolve_listen_address(settings, host)
     if not _can_bind(address, 0):
         raise Invalid(f"{address} is not an address of this machine", "behind NAT, set CORTEX_CLUSTER_LISTEN=0.0.0.0")
@@ -66,13 +68,13 @@ def choose_ports(settings: Settings, host: str, member_port: int | None, etcd_po
     return first, _choose_port(address, etcd_port, ETCD_PORT if first == MEMBER_PORT else None, {first})
 
 
-def _choose_port(address: str, given: int | None, usual: int | None, taken: Collection[int | None]) -> int:
+def _choose_port(address: str, requested: int | None, default: int | None, taken: Collection[int | None]) -> int:
     spare = random.SystemRandom().sample(_SPARE_PORTS, _PORT_ATTEMPTS)
-    candidates = [given] if given else spare if usual is None or is_loopback(address) else [usual, *spare]
+    candidates = [requested] if requested else spare if default is None or is_loopback(address) else [default, *spare]
     for port in candidates:
         if port not in taken and _can_bind(address, port):
             return port
-    raise Unavailable(f"port {candidates[0]} of {address} is not free", "give another --member-port or --etcd-port")
+    raise Unavailable(f"port {candidates[0]} of {address} is in use", "pass another --member-port or --etcd-port")
 
 
 def _can_bind(address: str, port: int) -> bool:

@@ -20,7 +20,7 @@ try:
 except ImportError:
     raise Unavailable("a cluster needs the package cryptography", "pip install 'cortex-memory[cluster]'") from None
 
-# Every member holds the authority's key, so short-lived member certificates would protect nothing.
+# Every member holds the CA's key, so short-lived member certificates would add no protection.
 LIFETIME = timedelta(days=20 * 365)
 # A member whose clock is far behind must still be able to connect.
 BACKDATING = timedelta(days=2 * 365)
@@ -31,35 +31,33 @@ _SigningKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey | ed25519.Ed25519Pr
 
 
 class CertificateAuthority(Struct, frozen=True):
-    """A certificate that may sign others, and its private key."""
+    """A CA certificate and its private key."""
 
     certificate: str
     key: str
 
 
 def make_key() -> str:
-    """A new private key."""
     key = ec.generate_private_key(ec.SECP256R1())
     return key.private_bytes(_PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()).decode()
 
 
 def identify_key(key: str) -> str:
-    """The id of the member that has this private key."""
-    return _digest(_load_key(key).public_key())
+    """Return the member id for a private key."""
+    return _hash_public_key(_load_key(key).public_key())
 
 
 def identify_certificate(der: bytes) -> str:
-    """The id of the member that showed this certificate."""
-    return _digest(x509.load_der_x509_certificate(der).public_key())
+    """Return the member id for a certificate."""
+    return _hash_public_key(x509.load_der_x509_certificate(der).public_key())
 
 
 def read_expiry(certificate: str) -> datetime:
-    """When a certificate expires."""
     return _load_certificate(certificate).not_valid_after_utc
 
 
 def read_authority(certificate_path: Path, key_path: Path) -> CertificateAuthority:
-    """An operator's own authority. Raises Invalid unless it can sign the cluster's."""
+    """Read an operator's own CA. Raises Invalid unless it can sign the cluster's CA."""
     try:
         authority = CertificateAuthority(
             *(files.read_start(path, PEM_BYTES_MAX).decode() for path in (certificate_path, key_path))
@@ -68,30 +66,37 @@ def read_authority(certificate_path: Path, key_path: Path) -> CertificateAuthori
         constraints = certificate.extensions.get_extension_for_class(x509.BasicConstraints).value
     except (OSError, ValueError, TypeError, UnsupportedAlgorithm, x509.ExtensionNotFound) as error:
         raise Invalid(
-            f"{certificate_path} and {key_path} are not a certificate authority ({str(error)[:120]})",
-            "give PEM files, the key without a passphrase",
+            f"cannot load a certificate authority from {certificate_path} and {key_path}: {str(error)[:120]}",
+            "use PEM files and a key without a passphrase",
         ) from None
-    if _digest(key.public_key()) != _digest(certificate.public_key()):
-        raise Invalid(f"the key {key_path} does not belong to {certificate_path}", "give the right one")
+    if _hash_public_key(key.public_key()) != _hash_public_key(certificate.public_key()):
+        raise Invalid(f"the key {key_path} does not match {certificate_path}", "pass the certificate's own key")
     if not constraints.ca or constraints.path_length == 0:
-        raise Invalid(f"{certificate_path} may not sign another authority", "give one with CA:TRUE and no pathlen:0")
+        raise Invalid(
+            f"{certificate_path} is not allowed to sign an intermediate CA",
+            "use a certificate with CA:TRUE and no pathlen:0",
+        )
     if certificate.not_valid_after_utc <= datetime.now(UTC):
-        raise Invalid(f"{certificate_path} expired on {certificate.not_valid_after_utc:%Y-%m-%d}", "give a valid one")
+        raise Invalid(
+            f"{certificate_path} expired on {certificate.not_valid_after_utc:%Y-%m-%d}", "use a valid certificate"
+        )
     return authority
 
 
 def make_authority(cluster: str, parent: CertificateAuthority | None) -> CertificateAuthority:
-    """A cluster's authority, signed by `parent` or else by itself."""
+    """Create a cluster's CA, signed by `parent` or self-signed."""
     key = make_key()
     builder = _begin_certificate(f"Cortex cluster {cluster}", key, is_authority=True)
     if parent is not None:
         return CertificateAuthority(_sign(builder, parent), key)
-    builder = builder.issuer_name(_name(f"Cortex cluster {cluster}")).not_valid_after(datetime.now(UTC) + LIFETIME)
+    builder = builder.issuer_name(_make_x509_name(f"Cortex cluster {cluster}")).not_valid_after(
+        datetime.now(UTC) + LIFETIME
+    )
     return CertificateAuthority(builder.sign(_load_key(key), hashes.SHA256()).public_bytes(_PEM).decode(), key)
 
 
 def issue_certificate(authority: CertificateAuthority, key: str, node: str, host: str) -> str:
-    """The certificate that a member shows as a server and as a client."""
+    """Issue the certificate that a member presents both as a server and as a client."""
     try:
         name: x509.GeneralName = x509.IPAddress(ip_address(host))
     except ValueError:
@@ -102,13 +107,13 @@ def issue_certificate(authority: CertificateAuthority, key: str, node: str, host
 
 
 def make_revocation_list(authority: CertificateAuthority, member_ids: Iterable[str]) -> bytes:
-    """The list, as DER, by which etcd refuses the certificates of these members."""
+    """Return a DER revocation list that makes etcd reject these members' certificates."""
     issuer = _load_certificate(authority.certificate)
     since = issuer.not_valid_before_utc
     builder = x509.CertificateRevocationListBuilder().issuer_name(issuer.subject)
     builder = builder.last_update(since).next_update(issuer.not_valid_after_utc)
     for member_id in member_ids:
-        revoked = x509.RevokedCertificateBuilder().serial_number(_serial_number(member_id)).revocation_date(since)
+        revoked = x509.RevokedCertificateBuilder().serial_number(_to_serial_number(member_id)).revocation_date(since)
         builder = builder.add_revoked_certificate(revoked.build())
     return builder.sign(_load_key(authority.key), hashes.SHA256()).public_bytes(serialization.Encoding.DER)
 
@@ -128,9 +133,9 @@ def _begin_certificate(subject: str, key: str, *, is_authority: bool) -> x509.Ce
     )
     return (
         x509.CertificateBuilder()
-        .subject_name(_name(subject))
+        .subject_name(_make_x509_name(subject))
         .public_key(public)
-        .serial_number(_serial_number(_digest(public)))
+        .serial_number(_to_serial_number(_hash_public_key(public)))
         .not_valid_before(datetime.now(UTC) - BACKDATING)
         .add_extension(x509.BasicConstraints(is_authority, 0 if is_authority else None), critical=True)
         .add_extension(usage, critical=True)
@@ -160,14 +165,14 @@ def _load_certificate(pem: str) -> x509.Certificate:
     return x509.load_pem_x509_certificate(pem.encode())
 
 
-def _name(common_name: str) -> x509.Name:
+def _make_x509_name(common_name: str) -> x509.Name:
     return x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, common_name)])
 
 
-def _digest(key: PublicKeyTypes) -> str:
+def _hash_public_key(key: PublicKeyTypes) -> str:
     der = key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
     return hashlib.sha256(der).hexdigest()
 
 
-def _serial_number(member_id: str) -> int:
+def _to_serial_number(member_id: str) -> int:
     return int(member_id[:32], 16)

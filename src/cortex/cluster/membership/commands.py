@@ -1,4 +1,4 @@
-"""What the cluster operations call in this layer. `app` imports it when the first of them runs."""
+"""The entry points for the cluster operations. `app` imports this module when the first of them runs."""
 
 from contextlib import aclosing
 
@@ -18,7 +18,7 @@ __all__ = ["create_token", "fetch_status", "init_cluster", "join_cluster", "leav
 
 
 async def fetch_status(ctx: Context, stored: ClusterStatus) -> ClusterStatus:
-    """The status from the process that runs this file's member; else `stored`, with what stands in the way."""
+    """Fetch the status from the running member. If that fails, return `stored` with the reasons as warnings."""
     folder, warnings = MemberFolder(ctx.settings), list(stored.warnings)
     try:
         roster = folder.read_roster()

@@ -1,4 +1,4 @@
-"""The private folder beside a member's database: its roster, certificates, tokens and etcd's data."""
+"""The private folder next to a member's database, which holds its roster, certificates, tokens and etcd's data."""
 
 import os
 import shutil
@@ -15,11 +15,13 @@ from cortex.cluster.membership.roster import Roster, RosterEntry
 from cortex.errors import Unavailable
 from cortex.settings import Settings
 
-REPAIR_HINT = "`cortex cluster leave --force` makes this file a single node, which can join again: docs/runbook.md"
+REPAIR_HINT = (
+    "run `cortex cluster leave --force` to make this a single node, which can then join again: docs/runbook.md"
+)
 
 
 class MemberFolder:
-    """The files in `<db>.cluster`. The roster is written last on joining: a running node watches for it."""
+    """The files in `<db>.cluster`. A join writes the roster last, because a running node watches for that file."""
 
     def __init__(self, settings: Settings) -> None:
         self.roster = settings.roster_path.absolute()
@@ -33,7 +35,7 @@ class MemberFolder:
 
     @contextmanager
     def try_lock(self, seconds: float = 0) -> Iterator[bool]:
-        """Hold the lock of the one process that runs the member or changes its membership, if it is free."""
+        """Try to take the lock for running the member or changing its membership, and yield whether that worked."""
         handle = private_files.open_private(self.path / "lock", os.O_RDWR | os.O_CREAT, REPAIR_HINT)
         with ExitStack() as stack:
             stack.callback(os.close, handle)
@@ -44,20 +46,21 @@ class MemberFolder:
             yield locked
 
     def ensure_key(self) -> str:
-        """The id of this member. An interrupted join leaves the key, so that the next attempt is the same member."""
+        """Create the member's key if needed, and return its id. A retried join reuses the key and so the same id."""
         if not self.key.exists():
             private_files.make(self.key, certificates.make_key())
         return self.read_own_id()
 
     def read_own_id(self) -> str:
-        """The id of this member."""
         with self._explain_errors():
             return certificates.identify_key(self.key.read_text())
 
     def read_roster(self) -> Roster:
-        """The roster as it was last saved."""
         if not self.roster.exists():
-            raise Unavailable(f"this is a member's file, or a copy of one, without its folder {self.path}", REPAIR_HINT)
+            raise Unavailable(
+                f"this database belongs to a cluster member (or is a copy of one), but {self.path} is missing",
+                REPAIR_HINT,
+            )
         with self._explain_errors():
             return msgspec.json.decode(self.roster.read_bytes(), type=Roster)
 
@@ -69,23 +72,22 @@ class MemberFolder:
             files.replace_whole(self.roster, msgspec.json.format(msgspec.json.encode(roster)))
 
     def read_authority(self) -> CertificateAuthority:
-        """The cluster's certificate authority."""
         with self._explain_errors():
             return CertificateAuthority(self.authority.read_text(), self.authority_key.read_text())
 
     def write_certificates(self, authority: CertificateAuthority, own: RosterEntry) -> None:
-        """Save the authority, and a certificate from it for this member."""
+        """Save the CA, and issue and save this member's certificate."""
         certificate = certificates.issue_certificate(authority, self.key.read_text(), own.node, own.host)
         private_files.replace(self.authority, authority.certificate)
         private_files.replace(self.authority_key, authority.key)
         private_files.replace(self.certificate, certificate + authority.certificate)
 
     def make_ssl_context(self, *, server: bool) -> ssl.SSLContext:
-        """A context that shows this member's certificate and trusts the cluster's authority alone."""
+        """Create a TLS context that presents this member's certificate and trusts only the cluster's CA."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if server else ssl.PROTOCOL_TLS_CLIENT)
         context.minimum_version = ssl.TLSVersion.TLSv1_3
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-        # A node that asks to join has no certificate yet. It can ask for nothing else.
+        # A joining node has no certificate yet. Without one, it can call only the routes for joining.
         context.verify_mode = ssl.CERT_OPTIONAL if server else ssl.CERT_REQUIRED
         with self._explain_errors():
             context.load_verify_locations(self.authority)
@@ -93,18 +95,18 @@ class MemberFolder:
         return context
 
     def delete(self) -> None:
-        """Remove the folder. The roster goes last, so that an interrupted `leave` is noticed and can be repeated."""
+        """Delete the folder, with the roster last, so that an interrupted `leave` is detected and can be repeated."""
         with self._explain_errors():
             for path in sorted(self.path.iterdir(), key=lambda path: path == self.roster):
                 if path.is_dir() and not path.is_symlink():
                     shutil.rmtree(path)
                 elif path.name != "lock":
                     path.unlink()
-        shutil.rmtree(self.path, ignore_errors=True)  # Windows keeps the lock file while it is open
+        shutil.rmtree(self.path, ignore_errors=True)  # Windows cannot delete the lock file while it is open.
 
     @contextmanager
     def _explain_errors(self) -> Iterator[None]:
         try:
             yield
         except (OSError, ValueError, msgspec.DecodeError) as error:
-            raise Unavailable(f"the member's folder {self.path} cannot be used ({error})", REPAIR_HINT) from None
+            raise Unavailable(f"cannot use the member's folder {self.path}: {error}", REPAIR_HINT) from None

@@ -1,4 +1,4 @@
-"""How a node of cluster.peers becomes a member unattended: it joins the existing cluster, or founds a new one."""
+"""Automatic cluster formation: a node listed in cluster.peers joins the existing cluster or founds a new one."""
 
 import asyncio
 from dataclasses import dataclass, field
@@ -13,14 +13,14 @@ from cortex.ops.context import Context
 
 @dataclass
 class PeerSurvey:
-    """The reports of the listed nodes, and why the others gave none."""
+    """The reports from the listed nodes, and the errors from those that sent none."""
 
     reports: dict[ListedNode, NodeReport] = field(default_factory=dict)
     failures: list[str] = field(default_factory=list)
 
 
 async def survey_peers(peers: PeerList) -> PeerSurvey:
-    """Ask all listed nodes at once, this one included."""
+    """Query all listed nodes concurrently, including this one."""
     survey = PeerSurvey()
 
     async def ask(peer: ListedNode) -> None:
@@ -34,20 +34,23 @@ async def survey_peers(peers: PeerList) -> PeerSurvey:
 
 
 def choose_issuer(peers: PeerList, own_id: str, survey: PeerSurvey) -> ParsedToken | None:
-    """A token for the member to join through, or None to found the cluster. Raises a CortexError to wait."""
+    """Return a token for the member to join through, or None if this node should found the cluster.
+
+    Raises a CortexError if this node must wait.
+    """
     reports = survey.reports
     unanswered = Unavailable("; ".join(sorted(survey.failures)))
     if peers.own not in reports:
         raise unanswered
     if reports[peers.own].id != own_id:
-        raise Conflict(f"another node answers as {peers.own.node}", "give each node its own cluster.node")
+        raise Conflict(f"another node is already running as {peers.own.node}", "give each node its own cluster.node")
     rosters = {peer: report.roster for peer, report in reports.items() if report.roster is not None}
     members = {peer: roster for peer, roster in rosters.items() if not roster.get_entry(reports[peer].id).removed}
     if len({roster.cluster for roster in members.values()}) > 1:
         raise Conflict("the listed nodes are members of different clusters", "correct cluster.peers")
     issuers = [peer for peer, roster in members.items() if not roster.forming or roster.first_node == peer.node]
     if not issuers:
-        # A node that does not answer may hold a cluster.
+        # An unreachable node may already belong to a cluster, so do not found a second one.
         if survey.failures:
             raise unanswered
         if not rosters:
@@ -61,13 +64,13 @@ def choose_issuer(peers: PeerList, own_id: str, survey: PeerSurvey) -> ParsedTok
 
 
 async def enter_cluster(ctx: Context, peers: PeerList, token: ParsedToken | None) -> None:
-    """Do what `choose_issuer` decided. It can be repeated after an interruption at any point."""
+    """Join or found the cluster, as `choose_issuer` decided. This is safe to repeat after any interruption."""
     node, host, port = peers.own.node, peers.own.host, peers.own.port
     if token is not None:
         request = JoinCluster(node_id=node, advertise=host, member_port=port, etcd_port=port + 1)
         await joining.join_issuer(ctx, request, token)
         return
-    # An interrupted founding, or a restored backup, names a cluster that no node holds.
+    # Clear any membership left by an interrupted founding or a restored backup, since no node has that cluster.
     await ctx.database.write(tables.clear_membership)
     founding = InitCluster(node_id=node, advertise=host, member_port=port, etcd_port=port + 1, size=len(peers.nodes))
     await joining.found_cluster(ctx, founding)
@@ -77,8 +80,10 @@ def _check_may_found(peers: PeerList, reports: dict[ListedNode, NodeReport]) -> 
     first = peers.nodes[0]
     for peer in peers.nodes:
         if reports[peer].listed != peers.nodes:
-            raise Conflict(f"{peer.node} has another cluster.peers", "give all nodes the same list in the same order")
-        # The first entry of a votes log is its genesis, which a joining node gives up.
+            raise Conflict(
+                f"{peer.node} has a different cluster.peers", "give all nodes the same list in the same order"
+            )
+        # A log of size 1 has only its genesis entry, which a joining node can discard.
         if reports[peer].votes > max(1, reports[first].votes):
             raise Conflict(f"{peer.node} has more votes than {first.node}", f"list {peer.node} first in cluster.peers")
     if peers.own != first:

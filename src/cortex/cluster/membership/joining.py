@@ -1,4 +1,4 @@
-"""How a file becomes a member's: by founding a cluster, or with a token."""
+"""Becoming a member, by founding a cluster or by joining one with a token."""
 
 import asyncio
 import hashlib
@@ -26,20 +26,22 @@ from cortex.ops.fields import path_of
 from cortex.ops.node_state.cluster import JoinToken, MembershipChange
 from cortex.settings import Settings
 
-# How long `join` waits for a member that is just starting.
+# `join` waits this long for a member that is still starting.
 STARTING_SECONDS = 10
 
-_SERVE_NOTE = "`cortex serve` runs this member; a node that already serves this file switches over by itself"
+_SERVE_NOTE = (
+    "run `cortex serve` to start this member; a node that already serves this database switches over automatically"
+)
 
 
 async def init_cluster(ctx: Context, request: InitCluster) -> JoinToken:
-    """Found a cluster, and make the token for its other founding members."""
+    """Found a cluster, and create the token for its other founding members."""
     notes = await found_cluster(ctx, request)
     return _issue_token(ctx, MemberFolder(ctx.settings), max(1, request.size - 1), request.ttl, [_SERVE_NOTE, *notes])
 
 
 async def found_cluster(ctx: Context, request: InitCluster) -> list[str]:
-    """Make this file the first member of a new cluster. Returns notes for the user."""
+    """Make this database the first member of a new cluster, and return notes for the user."""
     settings, cluster = ctx.settings, secrets.token_hex(8)
     async with _lock_single_file(ctx, founding=True) as folder:
         notes = await _check_etcd(settings, settings.etcd_endpoints)
@@ -59,7 +61,7 @@ async def found_cluster(ctx: Context, request: InitCluster) -> list[str]:
 
 
 def create_token(ctx: Context, request: CreateJoinToken) -> JoinToken:
-    """Make a token with which one node can join through this member."""
+    """Create a token that lets one node join through this member."""
     folder = MemberFolder(ctx.settings)
     roster = folder.read_roster()
     check_may_admit(roster, roster.get_entry(folder.read_own_id()))
@@ -67,12 +69,12 @@ def create_token(ctx: Context, request: CreateJoinToken) -> JoinToken:
 
 
 def check_may_admit(roster: Roster, own: RosterEntry, replaced: str | None = None) -> None:
-    """Raise Conflict unless this member may let a node in, as a new member or in place of the one named."""
+    """Raise Conflict unless this member may admit a node, as a new member or as a replacement for `replaced`."""
     if own.removed:
         raise Conflict(f"{own.node} was removed from the cluster", "run `cortex cluster token` on a member")
     first = roster.first_node
     if roster.forming and first not in {own.node, replaced}:
-        raise Conflict(f"the founding members join through {first}", f"run `cortex cluster token` on {first}")
+        raise Conflict(f"the founding members must join through {first}", f"run `cortex cluster token` on {first}")
 
 
 async def join_cluster(ctx: Context, request: JoinCluster, token_text: str) -> MembershipChange:
@@ -81,26 +83,28 @@ async def join_cluster(ctx: Context, request: JoinCluster, token_text: str) -> M
 
 
 async def join_issuer(ctx: Context, request: JoinCluster, token: tokens.ParsedToken) -> MembershipChange:
-    """Make this file a member. The token is used only after everything that could refuse the file has passed."""
+    """Make this database a member. The token is spent only after all checks that could reject the join."""
     async with _lock_single_file(ctx, founding=False) as folder:
         local_address = await asyncio.to_thread(_reach_issuer, request.peers, token)
-        asking, offered = await _propose_entry(ctx.settings, request, token, request.advertise or local_address)
+        join_request, offered = await _propose_entry(ctx.settings, request, token, request.advertise or local_address)
         notes = await _check_etcd(ctx.settings, choose_endpoints(ctx.settings, offered))
         with tempfile.TemporaryDirectory(prefix="snapshot-", dir=folder.path) as temporary:
             path = Path(temporary) / "votes.db"
             with path.open("wb") as file:
-                await asyncio.to_thread(call_issuer, token, "join-snapshot", asking, file)
+                await asyncio.to_thread(call_issuer, token, "join-snapshot", join_request, file)
             await snapshot.install_snapshot(ctx, path, discard=request.discard_votes)
-        answer = decode_message(await _ask_issuer(token, "join", asking), JoinAnswer)
+        answer = decode_message(await _ask_issuer(token, "join", join_request), JoinAnswer)
         roster = answer.roster
-        own = roster.get_entry(asking.entry.id)  # after an interrupted join, with the ports of the first attempt
+        own = roster.get_entry(
+            join_request.entry.id
+        )  # After an interrupted join, this entry has the first attempt's ports.
         await shared_keys.import_keys(ctx, answer.shared_keys)
         folder.write_certificates(answer.authority, own)
         if own.node == roster.first_node:
             await ctx.database.write(lifecycle.succeed_founder)
         await ctx.database.write(lambda tx: tables.record_membership(tx, roster, own))
         folder.write_roster(roster)
-    waiting = [f"{status.describe_waiting(roster)}, while facts already sync"] if roster.forming else []
+    waiting = [f"{status.describe_waiting(roster)}; facts already sync"] if roster.forming else []
     return MembershipChange(
         change="joined",
         cluster=roster.cluster,
@@ -111,27 +115,27 @@ async def join_issuer(ctx: Context, request: JoinCluster, token: tokens.ParsedTo
 
 
 def choose_endpoints(settings: Settings, roster: Roster) -> tuple[str, ...]:
-    """The endpoints of a cluster's external etcd: this node's setting, else those of `cluster init`."""
+    """Return the external etcd's endpoints from this node's settings, or else those given to `cluster init`."""
     if settings.etcd_endpoints and not roster.etcd_endpoints:
-        raise Invalid("etcd.endpoints is set, but this cluster supervises its own etcd", "unset CORTEX_ETCD_ENDPOINTS")
+        raise Invalid("etcd.endpoints is set, but this cluster manages its own etcd", "unset CORTEX_ETCD_ENDPOINTS")
     return settings.etcd_endpoints or roster.etcd_endpoints
 
 
 @asynccontextmanager
 async def _lock_single_file(ctx: Context, *, founding: bool) -> AsyncIterator[MemberFolder]:
     if ctx.settings.hub_file.exists():
-        raise Conflict("this file is a device of a hub", "`cortex hub unset` ends that")
+        raise Conflict("this database is a device that syncs with a hub", "run `cortex hub unset` first")
     folder = MemberFolder(ctx.settings)
     with folder.try_lock() as locked:
         cluster = await ctx.database.read(tables.read_cluster_id)
         if cluster is not None and folder.roster.exists():
-            hint = "`cortex cluster token` prints a token for it, and `cortex cluster leave` ends the membership"
-            raise Conflict(f"this file is already a member of the cluster {cluster}", hint)
+            hint = "run `cortex cluster token` to add a node, or `cortex cluster leave` to leave the cluster"
+            raise Conflict(f"this database is already a member of the cluster {cluster}", hint)
         if not locked:
-            raise Conflict("another process is changing this file's membership", "wait for it to end")
-        # A copy or a backup of a member's file has no folder, and may join as a new member.
+            raise Conflict("another process is changing this database's cluster membership", "wait for it to finish")
+        # A copy or backup of a member's database has no member folder, and may join as a new member.
         if folder.roster.exists() or (cluster is not None and founding):
-            raise Conflict("part of an earlier membership is left", REPAIR_HINT)
+            raise Conflict("data from an earlier cluster membership remains", REPAIR_HINT)
         yield folder
 
 
@@ -171,19 +175,19 @@ def _describe_ports(settings: Settings, roster: Roster, own: RosterEntry) -> str
 async def _propose_entry(
     settings: Settings, request: JoinCluster, token: tokens.ParsedToken, host: str
 ) -> tuple[JoinRequest, Roster]:
-    """A request that the issuer would accept, and its roster."""
+    """Return a join request that the issuer has checked, and the issuer's roster."""
     folder = MemberFolder(settings)
 
     async def propose() -> tuple[JoinRequest, Roster]:
         entry = _make_entry(settings, folder, request, host)
         attempt = hashlib.sha256(folder.key.read_bytes()).hexdigest()
-        asking = JoinRequest(secret=token.secret, attempt=attempt, entry=entry)
-        return asking, decode_message(await _ask_issuer(token, "join-check", asking), Roster)
+        join_request = JoinRequest(secret=token.secret, attempt=attempt, entry=entry)
+        return join_request, decode_message(await _ask_issuer(token, "join-check", join_request), Roster)
 
     try:
         return await propose()
     except Conflict:
-        return await propose()  # a port that is free now may belong to a member that has not bound it yet
+        return await propose()  # Retry once: a free port may belong to a member that has not bound it yet.
 
 
 async def _ask_issuer(token: tokens.ParsedToken, topic: str, request: JoinRequest) -> bytes:
@@ -193,12 +197,12 @@ async def _ask_issuer(token: tokens.ParsedToken, topic: str, request: JoinReques
 
 
 def _reach_issuer(peers: Sequence[str], token: tokens.ParsedToken) -> str:
-    """Wait for one of the peers and for the token's issuer; return the local address that leads to the issuer."""
+    """Wait for one of the peers and for the token's issuer. Return the local address used to reach the issuer."""
     if peers:
         places = [addresses.parse_peer(part.strip()) for peer in peers for part in peer.split(",")]
-        _wait_for_listener(places, "see whether `cortex serve` runs there, and listens on that address (--host)")
+        _wait_for_listener(places, "check that `cortex serve` is running there and listens on that address (--host)")
     hint = (
-        "this is the member port of the node that issued the token: see whether it runs, and whether the port is open"
+        "this is the member port of the node that issued the token: check that the node is running and the port is open"
     )
     if addresses.is_loopback(token.host):
         hint += "; if it is another machine, run `cortex cluster leave` and `cluster init --advertise HOST` there"
