@@ -5,7 +5,7 @@
 ARG BASE=debian:trixie-slim
 
 FROM $BASE AS system
-# More Debian packages, such as git for code memory.
+# Additional Debian packages, such as git for code memory.
 ARG PACKAGES=""
 # Python cannot cache bytecode on a read-only root, so every stage compiles what it adds.
 RUN apt-get update \
@@ -23,7 +23,7 @@ RUN python3 -m venv --without-pip /opt/cortex && apt-get update \
     && { python3 -m pip --version 2>/dev/null || apt-get install --yes --no-install-recommends python3-pip; }
 WORKDIR /source
 COPY pyproject.toml ./
-# The base install and the extra edge, without the grammars and the large parts that Cortex never loads.
+# The base install and the `edge` extra, without the grammars and the large parts that Cortex never loads.
 RUN python3 -c 'import tomllib; project = tomllib.load(open("pyproject.toml", "rb"))["project"]; \
         print(*project["dependencies"], *project["optional-dependencies"].get("edge", []), sep="\n")' > requirements.txt \
     && grep -v '^tree-sitter-' requirements.txt > libraries.txt \
@@ -38,10 +38,10 @@ COPY pyproject.toml README.md LICENSE ./
 COPY src src
 RUN python3 -m pip install --no-compile --no-deps --no-warn-script-location --root /package . \
     && python3 -m compileall -q --invalidation-mode unchecked-hash -s /package -p / /package
-# Any of english, multilingual and reranker, or none. The default model is pulled without its name, as older versions need.
+# Any of english, multilingual and reranker, or none. The default model is pulled without a name, for older versions.
 ARG MODELS=english
 ARG HF_ENDPOINT
-# Builds share this cache. `*` leaves out the hidden folders of their unfinished downloads.
+# Builds share this cache. `*` skips the hidden folders that hold unfinished downloads.
 RUN --mount=type=cache,target=/models \
     export PYTHONPATH="$(echo /package/opt/cortex/lib/python3*/site-packages)" HF_HUB_DISABLE_XET=1 \
     && for model in $MODELS; do \
@@ -82,7 +82,7 @@ USER 10001:10001
 WORKDIR /data
 VOLUME /data
 EXPOSE 8484
-# Bash needs a tenth of Python's memory. A certificate is not verified here: it names the node as its clients know it.
+# Bash uses a tenth of the memory that Python would. TLS is not verified, because the certificate is for the public name.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s CMD ["bash", "-ec", "\
     host=${CORTEX_SERVE_HOST:-localhost} port=${CORTEX_SERVE_PORT:-8484}; \
     ask() { printf 'GET /health/ready HTTP/1.0\\r\\nHost: localhost\\r\\n\\r\\n'; }; \

@@ -5,18 +5,18 @@ PYTHON ?= $(shell for p in python3 python3.13 python3.12 python3.11; do \
 	$$p -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && { echo $$p; break; }; done)
 BIN := .venv/bin
 MADE := src/cortex/methods.py src/cortex/requests.py src/cortex/mcp/reading_tools.py
-# Tests start hundreds of processes, and each would compile all of Cortex anew.
+# Tests start hundreds of processes, and each would otherwise recompile all of Cortex.
 export PYTHONDONTWRITEBYTECODE =
-# For the programs that the targets below unpack.
+# Find the programs that the targets below unpack.
 export PATH := $(PATH):$(CURDIR)/$(BIN)
-# One more than there are cores, since tests wait as well; more than four are in each other's way.
+# Use one worker more than there are cores, because tests also wait. More than four slow each other down.
 WORKERS = $(shell $(BIN)/python -c 'import os; print(min(4, (os.cpu_count() or 1) + 1))')
 PYTEST = $(BIN)/python -m pytest -q -n $(WORKERS) --dist loadgroup
 
 test: environment model
 	$(PYTEST) -m "not (system or slow or soak)"
 
-# The tests that need other programs, and the slow ones. make/ adds to this list. Under CI, a test that lacks its program fails.
+# Slow tests and tests that need other programs. The files in make/ add to this list. In CI, a missing program fails its test.
 test-system: environment model large-models browser redis etcd clients
 	$(PYTEST) -m "(system or slow) and not soak"
 
@@ -34,12 +34,12 @@ check: environment
 	$(BIN)/python scripts/generate_commands.py --check
 	$(BIN)/python -m pytest -q -p no:randomly tests/test_tidy.py
 
-# Known holes in what Cortex depends on. Asks PyPI, so that it needs a network.
+# Check the dependencies for known vulnerabilities. This queries PyPI, so it needs network access.
 audit: environment
 	$(BIN)/pip-audit --skip-editable
 
-# What takes minutes: 1,000 rounds of kill -9, ten minutes and a million requests of load, and the like;
-# and all random tests with their full number of examples.
+# Tests that take minutes, such as 1,000 rounds of kill -9 and a ten-minute load of a million requests,
+# and all randomized tests with their full number of examples.
 soak: environment model large-models etcd
 	CORTEX_TESTS=full $(BIN)/python -m pytest -m "soak or hypothesis" --timeout 7200
 
@@ -110,5 +110,5 @@ unpack_program = command -v $(1) >/dev/null || scripts/unpack_debian.sh $(1) $(2
 conda_create = echo "Installing $(2) into $(1) with micromamba" >&2; for try in 1 2; do rm -rf $(1) && \
 	micromamba create --quiet --yes --prefix "$(CURDIR)/$(1)" --channel conda-forge $(2) && exit; done; exit 1
 
-# What the tests of deployment need, a file for each subject.
+# The prerequisites of the deployment tests, one file per subject.
 include $(wildcard make/*.mk)

@@ -12,13 +12,13 @@ services:
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges"]
-    # With 128 the model is not loaded, and searches go by words.
+    # With a limit of 128 MB, the model is not loaded and search is full-text only.
     mem_limit: ${CORTEX_MAX_MEMORY_MB:-256}m
     memswap_limit: ${CORTEX_MAX_MEMORY_MB:-256}m
     environment:
       CORTEX_MAX_MEMORY_MB: ${CORTEX_MAX_MEMORY_MB:-256}
       CORTEX_SERVE_NAMES: edge,${CORTEX_SERVE_NAMES:-localhost}
-      # Without these the device works alone.
+      # If these are not set, the device runs without a hub.
       CORTEX_HUB_URL: ${CORTEX_HUB_URL:-}
       CORTEX_HUB_KEY: ${CORTEX_HUB_KEY:-}
     ports:

@@ -8,7 +8,7 @@ x-node: &node
   restart: unless-stopped
   stop_grace_period: 30s
   healthcheck:
-    # Forming, catching up or migrating a large file can take longer than the image allows.
+    # Forming, catching up or migrating a large database can outlast the image's health check start period.
     start_period: 10m
   read_only: true
   cap_drop: [ALL]

@@ -13,8 +13,8 @@ containers: environment
 		{ apt-get -qq update && $(MAKE) --silent .venv/containers/ready >/dev/null; } || \
 		echo "warning: continuing without podman and buildah: the images are tested as root on Debian" >&2
 
-# The packages, and the libraries that this machine lacks, are only unpacked: installing podman would enable services.
-# Both programs restart themselves with an empty environment, so the library path is written into them.
+# Unpack the packages and any missing libraries instead of installing them, because installing podman enables services.
+# Both programs restart themselves with an empty environment, so the library path is patched into the binaries.
 .venv/containers/ready: make/containers.mk
 	echo "Unpacking Debian's $(CONTAINER_PACKAGES) into $(@D); the tests keep images in ~/.cache/cortex-containers" >&2
 	rm -rf $(@D) && mkdir $(@D)

@@ -1,4 +1,4 @@
-# The test of the example load balancer starts HAProxy itself, and is skipped where it cannot be had.
+# The test of the example load balancer starts HAProxy itself, and is skipped if HAProxy is unavailable.
 .PHONY: haproxy
 
 soak: haproxy

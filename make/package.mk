@@ -1,4 +1,4 @@
-# What the tests of the package, of ARM and of the systemd unit need. All of it is unpacked into .venv.
+# The prerequisites of the package, ARM and systemd tests. Everything is unpacked into .venv.
 .PHONY: actionlint arm pythons
 
 test-system soak: actionlint arm

@@ -1,4 +1,4 @@
-# Tests of backups in S3 storage start SeaweedFS themselves, and are skipped where it cannot be had.
+# Tests of backups in S3 storage start SeaweedFS themselves, and are skipped if it is unavailable.
 .PHONY: seaweedfs
 
 test-system soak: seaweedfs

@@ -1,4 +1,4 @@
-# Three nodes that form a cluster by themselves. See docs/kubernetes.md.
+# Three nodes that form a cluster automatically. See docs/kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: cortex
@@ -11,7 +11,7 @@ resources:
   - disruption-budget.yaml
   - network-policy.yaml
 configMapGenerator:
-  # Any variable of docs/settings.md. A change restarts the pods one by one.
+  # Set any variable from docs/settings.md. A change restarts the pods one by one.
   - name: cortex-settings
     literals:
       - CORTEX_CLUSTER_PEERS=cortex-0.cortex-members,cortex-1.cortex-members,cortex-2.cortex-members

@@ -1,4 +1,4 @@
-# The client port is open to all, the other two only to members.
+# The client port is open to everyone. The member and etcd ports are open only to members.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -1,4 +1,4 @@
-# For create_secret.py. It may create Secrets in this namespace, and read or change none.
+# The account for create_secret.py. It can create Secrets in this namespace, but cannot read or change any.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

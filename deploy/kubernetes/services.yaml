@@ -6,7 +6,7 @@ metadata:
     app.kubernetes.io/name: cortex
     app.kubernetes.io/component: node
 spec:
-  # MCP and dashboard sessions live in one process.
+  # MCP and dashboard sessions are held in memory, so a client must stay on one pod.
   sessionAffinity: ClientIP
   selector:
     app.kubernetes.io/name: cortex

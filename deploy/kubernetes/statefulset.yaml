@@ -3,10 +3,10 @@ kind: StatefulSet
 metadata:
   name: cortex
 spec:
-  # As many as CORTEX_CLUSTER_PEERS lists in kustomization.yaml.
+  # This must match the number of nodes in CORTEX_CLUSTER_PEERS in kustomization.yaml.
   replicas: 3
   serviceName: cortex-members
-  # No pod is ready alone, so all must start together. Updates still go one by one.
+  # A pod cannot become ready without the others, so all must start together. Updates still roll one pod at a time.
   podManagementPolicy: Parallel
   minReadySeconds: 10
   selector:
@@ -56,7 +56,7 @@ spec:
             - -ec
             - |
               python /scripts/create_secret.py /account
-              # Applying fsGroup opens files to the group, and Cortex refuses such private keys.
+              # Applying fsGroup makes files group-readable, and Cortex rejects private keys with that mode.
               find /data -mindepth 1 ! -user "$(id -u)" -prune -o ! -type l -perm /077 -exec chmod go= {} +
           env:
             - name: CORTEX_CLUSTER_SECRET
@@ -90,7 +90,7 @@ spec:
             - {name: http, containerPort: 8484}
             - {name: members, containerPort: 8485}
             - {name: etcd, containerPort: 8486}
-          # Up to 30 minutes, for the migration of a large file.
+          # Allow up to 30 minutes for migrating a large database.
           startupProbe:
             httpGet: {path: /health/live, port: http}
             periodSeconds: 2

@@ -29,7 +29,7 @@ spec:
             fsGroup: 10001
             fsGroupChangePolicy: OnRootMismatch
             seccompProfile: {type: RuntimeDefault}
-          # A ReadWriteOnce volume, and SQLite's locks, can be shared only on one machine.
+          # Pods can share a ReadWriteOnce volume and SQLite's locks only on the same machine.
           affinity:
             podAffinity:
               requiredDuringSchedulingIgnoredDuringExecution:

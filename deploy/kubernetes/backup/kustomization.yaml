@@ -5,7 +5,7 @@ components: [../images]
 resources: [cronjob.yaml]
 configMapGenerator:
   - name: cortex-backup
-    # The restore job finds it by this name.
+    # The restore job refers to this name.
     options: {disableNameSuffixHash: true}
     literals:
       - CORTEX_BACKUP_TARGET=/backups/

@@ -1,10 +1,10 @@
-# A small node with its own file, which syncs with the cluster as its hub.
+# A small node with its own database. It uses the cluster as its hub.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: cortex-edge
 spec:
-  # One pod at a time on the one volume.
+  # Only one pod at a time may use the volume.
   replicas: 1
   strategy: {type: Recreate}
   selector:
@@ -28,7 +28,7 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
       initContainers:
-        # Applying fsGroup opens files to the group, and Cortex refuses such private keys.
+        # Applying fsGroup makes files group-readable, and Cortex rejects private keys with that mode.
         - name: restrict-files
           image: cortex-edge
           imagePullPolicy: IfNotPresent
@@ -64,7 +64,7 @@ spec:
           ports:
             - {name: http, containerPort: 8484}
             - {name: mcp, containerPort: 9999}
-          # Up to 30 minutes, for the migration of a large file.
+          # Allow up to 30 minutes for migrating a large database.
           startupProbe:
             httpGet: {path: /health/live, port: http}
             periodSeconds: 2

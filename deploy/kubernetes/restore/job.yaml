@@ -1,4 +1,4 @@
-# Puts the newest backup on a new volume for cortex-0, which then founds the cluster on it.
+# Restores the newest backup to a new volume for cortex-0, which then founds the cluster from it.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -34,7 +34,7 @@ spec:
             capabilities: {drop: [ALL]}
           command: [sh, -c, 'exec cortex restore "$CORTEX_BACKUP_TARGET$BACKUP_NAME"']
           env:
-            # Empty for the newest.
+            # Leave this empty to use the newest backup.
             - {name: BACKUP_NAME, value: ""}
           envFrom:
             - configMapRef: {name: cortex-backup}

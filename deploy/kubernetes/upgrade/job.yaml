@@ -24,7 +24,7 @@ spec:
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
-      # A ReadWriteOnce volume, and SQLite's locks, can be shared only on one machine.
+      # Pods can share a ReadWriteOnce volume and SQLite's locks only on the same machine.
       affinity:
         podAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -39,7 +39,7 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
-          # Unlike a plain backup, `backup --all` does not migrate the file that the old version is serving.
+          # Unlike a plain backup, `backup --all` does not migrate the database that the old version is serving.
           command:
             - sh
             - -ec

@@ -315,7 +315,7 @@ def _compare_with_replaced(settings: Settings, saved_copy: Path | None, *, was_i
         return RestoreDiff(forgotten=0)
     if not was_intact:
         # Opening a damaged database could modify it, so leave it untouched.
-        message = f"cannot check {saved_copy} for forgotten facts and revocations: it is damaged or was modified outside Cortex"
+        message = f"cannot check {saved_copy} for forgotten facts and revocations: it is damaged or was modified"
         return RestoreDiff(forgotten=None, untold=[message])
     try:
         with closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as restored:

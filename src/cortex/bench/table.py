@@ -82,7 +82,7 @@ def _format_attacks(rows: Sequence[AttackRow]) -> Iterator[str]:
     if not rows:
         return
     yield ""
-    yield "Attacks on a votes ledger: what its owner is told, and an outsider of what the owner hands out"
+    yield "Attacks on a votes ledger: the findings of its owner, and of an outsider with the exported bundle"
     table_rows: list[tuple[str, ...]] = [("", "attack", "level", "memory", "owner", "outsider")]
     baseline: AttackRow | None = None
     for row in rows:
@@ -141,7 +141,7 @@ def _format_simulation(figures: Sequence[Figure]) -> Iterator[str]:
             scenarios.setdefault(scenario, {})[measure] = figure
         else:
             others.append(figure)
-    yield "Wrong verdicts in percent of what the column says, mean of the runs (lowest to highest)"
+    yield "Wrong verdicts as a percentage of each column's facts: mean of the runs (lowest to highest)"
     head = ("", *COLUMNS.values(), "target", "")
     rows = [
         (scenario, *(_format_mean(found.get(measure)) for measure in COLUMNS), *_format_scenario_target(found))
@@ -175,8 +175,8 @@ def _format_machine(machine: Machine) -> str:
         for speed in (machine.loop, machine.sync)
     )
     return (
-        f"Cortex {machine.cortex}, Python {machine.python}, SQLite {machine.sqlite}, {machine.system}, {machine.cpus} CPUs, "
-        f"{', '.join(speeds)}"
+        f"Cortex {machine.cortex}, Python {machine.python}, SQLite {machine.sqlite}, {machine.system}, "
+        f"{machine.cpus} CPUs, {', '.join(speeds)}"
     )
 
 
@@ -184,7 +184,7 @@ def _format_peer(peer: PeerProduct) -> Iterator[str]:
     if peer.version is None:
         yield f"{peer.name}: {peer.note}"
         return
-    yield f"{peer.name} {peer.version}, and how many times the figure of Cortex that is"
+    yield f"{peer.name} {peer.version}, with each result as a multiple of Cortex's"
     ratios = {
         ratio.name: (f"{_format_number(ratio.value)} times", _format_ratio_target(ratio)) for ratio in peer.ratios
     }

@@ -1,6 +1,6 @@
-"""Connections to the servers of one SurrealDB: its RPC protocol, as CBOR over WebSocket.
+"""A connection pool for SurrealDB servers, which uses their RPC protocol (CBOR over WebSocket).
 
-The SDK's own WebSocket client has no time-out, so only its codec is used.
+Only the SDK's codec is used, because its WebSocket client has no timeout.
 """
 
 import logging
@@ -26,13 +26,13 @@ from cortex.settings import Settings
 ANSWER_BYTES_MAX = 256 << 20
 RETRY_SECONDS = 0.1
 RETRY_SECONDS_MAX = 5.0
-# How long an endpoint that failed is passed over, while another one works.
+# A failed endpoint is skipped for this long, provided that another one works.
 REST_SECONDS = 30.0
 
-# The network, and answers that are not SurrealDB's.
+# Network errors, and the errors from decoding a response that is not SurrealDB's.
 _FAILURES = (OSError, WebSocketException, EOFError, ValueError, LookupError, TypeError, BufferError)
 
-# At the level debug, websockets logs the frames, and with them the password.
+# At debug level, websockets would log the frames, including the password.
 _frame_logger = logging.getLogger("cortex.mirror.frames")
 _frame_logger.disabled = True
 
@@ -47,7 +47,7 @@ class _Session:
         rpc_url = ("ws" + url.removeprefix("http").removeprefix("ws")).rstrip("/").removesuffix("/rpc") + "/rpc"
         address = parse_uri(rpc_url)
         with ExitStack() as stack:
-            # With a socket of our own, neither a proxy nor a redirect can take the password elsewhere.
+            # Open the socket here, so that no proxy or redirect can send the password elsewhere.
             stream = stack.enter_context(socket.create_connection((address.host, address.port), self._seconds))
             stream.settimeout(None)
             self._websocket = stack.enter_context(
@@ -76,7 +76,7 @@ class _Session:
         return response["result"] if method == "query" else None
 
     def _exchange(self, request: bytes) -> bytes:
-        # `send` has no time-out of its own, and blocks if the server stops reading.
+        # `send` has no timeout, and blocks if the server stops reading.
         watchdog = threading.Timer(self._seconds, self._abort)
         watchdog.start()
         try:
@@ -102,7 +102,7 @@ class _Session:
             credentials["db"] = settings.surreal_database
         try:
             self.call("signin", credentials)
-        except Invalid:  # the server's message is dropped, since it may quote the request
+        except Invalid:  # Drop the server's message, because it may quote the credentials.
             hint = "check surreal.user, surreal.password and surreal.auth_level"
             raise Unauthenticated(f"{url} refused the user {settings.surreal_user}", hint) from None
 
@@ -120,7 +120,7 @@ class _Endpoint:
 
 
 class SurrealPool:
-    """A `SurrealConnection` that keeps a session with each endpoint and uses them in turn. For one thread."""
+    """A `SurrealConnection` that keeps a session per endpoint and uses them round-robin. It is not thread-safe."""
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
@@ -128,7 +128,7 @@ class SurrealPool:
 
     def query(self, text: str, parameters: Mapping[str, Any], *, repeatable: bool = True) -> list[Any]:
         bound, failures = bind_value(parameters), {}
-        # Every endpoint gets its chance before the retries begin to count.
+        # Try every endpoint once before counting retries.
         for retry in range(-len(self._endpoints), self._settings.surreal_retries):
             if retry >= 0:
                 time.sleep(compute_backoff(RETRY_SECONDS, retry, RETRY_SECONDS_MAX))
@@ -148,14 +148,14 @@ class SurrealPool:
                 if was_sent and not repeatable:
                     break
         hint = "check the server, surreal.url and surreal.timeout_ms"
-        raise Unavailable(f"SurrealDB gave no usable answer ({'; '.join(sorted(failures.values()))})", hint)
+        raise Unavailable(f"no valid response from SurrealDB ({'; '.join(sorted(failures.values()))})", hint)
 
     def close(self) -> None:
         for endpoint in self._endpoints:
             endpoint.disconnect()
 
     def _choose_endpoint(self) -> _Endpoint:
-        """The next in turn that is not resting; if all are, the one that failed longest ago."""
+        """Return the next endpoint that has not failed recently, or else the one that failed longest ago."""
         now = time.monotonic()
         chosen = min(self._endpoints, key=lambda endpoint: max(endpoint.resting_until, now))
         self._endpoints.remove(chosen)

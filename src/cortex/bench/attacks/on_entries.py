@@ -82,7 +82,8 @@ ATTACKS = (
     Attack("4", "another agent", _edit_vote("agent_id = 'cay'")),
     Attack("4", "an agent that does not exist", _edit_vote("agent_id = 'nobody'")),
     Attack("5", "a signature of zeros", _edit_vote("signature = zeroblob(64)")),
-    Attack("5", "a signature for another one", _edit_vote("signature = (SELECT signature FROM vote_ledger WHERE id = 8)")),
+    Attack("5", "a signature for another one",
+           _edit_vote("signature = (SELECT signature FROM vote_ledger WHERE id = 8)")),
     Attack("6", "another digest", _edit_vote("fact_digest = zeroblob(32)")),
     Attack("6", "another fact", _edit_vote("(fact_id, fact_digest) = (SELECT fact_id, fact_digest FROM vote_ledger"
                                       " WHERE id = 8)")),

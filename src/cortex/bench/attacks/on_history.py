@@ -121,7 +121,8 @@ ATTACKS = (
     *(Attack("13", f"an event by a stranger's key: {kind}", _append_event(partial(forgeries.usurped, kind=kind)))
       for kind in forgeries.KINDS),
     Attack("13", "a resolution that was signed for another log", _append_event(forgeries.elsewhere)),
-    *(Attack("16" if kind == "vote" else "13", f"an old event again: {kind}", _replay_event(kind)) for kind in _OLD_KINDS),
+    *(Attack("16" if kind == "vote" else "13", f"an old event again: {kind}", _replay_event(kind))
+      for kind in _OLD_KINDS),
     Attack("13", "a trusted agent without the admin key", _append_event(forgeries.unvouched)),
     Attack("13", "an agent whose name differs by case alone", _append_event(forgeries.lookalike)),
     Attack("13", "an untrusted agent that nobody asked for", _append_event(forgeries.newcomer), allowed=True),

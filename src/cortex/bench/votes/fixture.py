@@ -120,8 +120,9 @@ def _start_log(tx: Tx, key: NodeKey) -> None:
     for number in range(AGENTS):
         agent_key = _derive_key(f"agent-{number}")
         event = AgentRegistered(
-            admin=_encode_public_key(admin), agent=f"agent-{number}", at=at, custody="agent", id=_make_id(_BEGIN, 1 << 51 | number),
-            key=_encode_public_key(agent_key), log=_ORIGIN, projects=["*"], trust="standard", v=1,
+            admin=_encode_public_key(admin), agent=f"agent-{number}", at=at, custody="agent",
+            id=_make_id(_BEGIN, 1 << 51 | number), key=_encode_public_key(agent_key), log=_ORIGIN,
+            projects=["*"], trust="standard", v=1,
         )  # fmt: skip
         apply.apply(tx, log, _sign_event(event, agent_key, admin), at)
     logs.store(tx, log)

@@ -65,8 +65,8 @@ def simulate(scenario: Scenario, seed: int, facts: int) -> SimulatedRun:
         history = _cast_votes(tx, log, world, scenarios.votes(scenario, world, seed))
         weighted = _count_verdicts(tx, world)
         # The linear rule ignores history, so applying it at the end gives the same result as using it throughout.
-        _apply(tx, log, PolicySet(at=log.ts, id=_make_id("policy", 0), key=_derive_key("admin"), log=_ORIGIN, policy=policy.LINEAR,
-                                  v=1))  # fmt: skip
+        _apply(tx, log, PolicySet(at=log.ts, id=_make_id("policy", 0), key=_derive_key("admin"), log=_ORIGIN,
+                                  policy=policy.LINEAR, v=1))  # fmt: skip
         linear = _count_verdicts(tx, world)
     return SimulatedRun(scenario=scenario.name, seed=seed, weighted=weighted, linear=linear, history=history)
 
@@ -95,8 +95,8 @@ def _open_log(world: World) -> Iterator[tuple[Tx, Log]]:
         for number, name in enumerate((*world.vouched, *world.identities)):
             trust: policy.Level = "standard" if number < len(world.vouched) else "untrusted"
             _apply(tx, log, AgentRegistered(
-                admin=_derive_key("admin"), agent=name, at=at, custody="agent", id=_make_id("agent", number), key=_derive_key(name),
-                log=_ORIGIN, projects=["*"], trust=trust, v=1,
+                admin=_derive_key("admin"), agent=name, at=at, custody="agent", id=_make_id("agent", number),
+                key=_derive_key(name), log=_ORIGIN, projects=["*"], trust=trust, v=1,
             ))  # fmt: skip
         yield tx, log
     finally:

@@ -54,7 +54,7 @@ class OrderFollower:
             self.jumped()
         if self._ctx.node_key.vkey(log.origin) != log.vkey:
             problem = f"{self._ctx.node_key.votes_file.path} is not the key that signs the cluster's votes log"
-            raise OrderHalted("SHARED_KEY_MISSING", problem, "copy that file from another member and start again")
+            raise OrderHalted("SHARED_KEY_MISSING", problem, "copy that file from another member, then restart")
 
     async def read(self, *, confirmed: bool = False) -> LogPage:
         return await self.log.read(self.position, self._list_writers(), confirmed=confirmed)

@@ -102,7 +102,7 @@ class ClusterJournal:
         self._tasks = [asyncio.create_task(one) for one in work]
 
     async def stop(self) -> None:
-        """Stop ordering and release the lock. If the database has left its cluster, later commits are ordered locally."""
+        """Stop ordering and release the lock. If the database left its cluster, later commits are ordered locally."""
         self._stopped = True
         for task in self._tasks:
             task.cancel()

@@ -1,4 +1,4 @@
-"""Calling members: with a member's certificate, or with a token before there is one."""
+"""Calls to members, authenticated by a member certificate or, while joining, by a token."""
 
 import http.client
 import shutil
@@ -22,27 +22,26 @@ from cortex.errors import Unauthenticated, Unavailable
 
 CONNECT_SECONDS = 3
 CALL_SECONDS = 10
-# For answers that take longer the more the file holds.
+# The timeout for calls whose duration grows with the size of the database.
 SLOW_CALL_SECONDS = 300
 
 
 class MemberClient:
-    """Calls other members over mutual TLS. Their errors are raised as they raised them."""
+    """A mutual TLS client for calling other members. A member's error is re-raised here with the same type."""
 
     def __init__(self, folder: MemberFolder) -> None:
         self._http = open_client(folder.make_ssl_context(server=False))
 
     async def aclose(self) -> None:
-        """Close the connections."""
         await self._http.aclose()
 
     async def call(self, member: RosterEntry, topic: str, body: object = None, seconds: float = CALL_SECONDS) -> bytes:
-        """A member's answer."""
+        """Call a member and return the response body."""
         async with self._post(member, topic, body, seconds) as response:
             return await response.aread()
 
     async def call_any(self, members: Iterable[RosterEntry], topic: str, body: object = None) -> bytes:
-        """The answer of the first member that is able to give one."""
+        """Try the members in order, and return the first successful response."""
         failures = []
         for member in members:
             try:
@@ -52,7 +51,7 @@ class MemberClient:
         raise Unavailable("; ".join(dict.fromkeys(failures)) or "there is no other member")
 
     async def download(self, member: RosterEntry, topic: str, target: Path) -> None:
-        """Write a member's answer to a file."""
+        """Write a member's response to a file."""
         async with self._post(member, topic, None, SLOW_CALL_SECONDS) as response:
             with target.open("wb") as file:
                 async for part in response.aiter_bytes():
@@ -71,24 +70,24 @@ class MemberClient:
                 yield response
         except (httpx2.HTTPError, OSError) as error:
             why = str(error) or type(error).__name__
-            raise Unavailable(f"{member.node} at {member.address} does not answer ({why})") from None
+            raise Unavailable(f"cannot reach {member.node} at {member.address} ({why})") from None
 
 
 def call_issuer(token: ParsedToken, topic: str, request: JoinRequest, answer: BinaryIO) -> None:
-    """Ask the member that issued a token. Nothing is sent until the server has proved to hold the pinned key.
+    """Call the member that issued a token. Nothing is sent until the server proves that it holds the pinned key.
 
     This uses http.client, because httpx2 offers only a tracing hook between the handshake and the request.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE  # the pin below takes their place
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE  # The pinned key is checked below instead.
     address = format_address(token.host, token.port)
     try:
         with closing(http.client.HTTPSConnection(address, timeout=CALL_SECONDS, context=context)) as connection:
             connection.connect()
             assert isinstance(connection.sock, ssl.SSLSocket)
             if certificates.identify_certificate(connection.sock.getpeercert(binary_form=True) or b"") != token.issuer:
-                raise Unauthenticated(f"{address} is not the member that issued this token", "ask for a new token")
+                raise Unauthenticated(f"{address} is not the member that issued this token", "create a new token")
             connection.sock.settimeout(SLOW_CALL_SECONDS)
             connection.request("POST", PATH_PREFIX + topic, msgspec.json.encode(request))
             response = connection.getresponse()
@@ -98,4 +97,6 @@ def call_issuer(token: ParsedToken, topic: str, request: JoinRequest, answer: Bi
             if response.length:
                 raise http.client.IncompleteRead(b"", response.length)
     except (OSError, ValueError, http.client.HTTPException) as error:
-        raise Unavailable(f"joining through {address} broke off ({error})", "run the same command again") from None
+        raise Unavailable(
+            f"the join through {address} was interrupted ({error})", "run the same command again"
+        ) from None

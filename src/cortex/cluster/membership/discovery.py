@@ -1,4 +1,4 @@
-"""The nodes of the setting cluster.peers, and how they ask each other for their membership with the shared secret."""
+"""Discovery among the nodes in cluster.peers, which query each other's membership using the shared secret."""
 
 import codecs
 import hmac
@@ -22,7 +22,7 @@ from cortex.errors import Conflict, Invalid, Unauthenticated, Unavailable
 from cortex.settings import Settings
 
 TOPIC = "discover"
-# Anyone who sees a signed message can try guesses offline.
+# The secret must be long, because anyone who sees a signed message can try guesses offline.
 SECRET_CHARS_MIN = 32
 SECRET_BYTES_MAX = 4 << 10
 REPORT_BYTES_MAX = 1 << 20
@@ -31,7 +31,7 @@ _SIGNATURE_BYTES = 32
 
 
 class ListedNode(Struct, frozen=True):
-    """One entry of cluster.peers. `port` is its member port; its etcd takes the next one."""
+    """One entry of cluster.peers. `port` is the member port, and etcd uses the next port."""
 
     node: str
     host: str
@@ -39,7 +39,7 @@ class ListedNode(Struct, frozen=True):
 
 
 class NodeReport(Struct, frozen=True, kw_only=True):
-    """What a node says of itself. `roster` is None unless it is a member; `votes` is the size of its votes log."""
+    """A node's report on itself. `roster` is None unless it is a member. `votes` is the size of its votes log."""
 
     id: str
     node: str
@@ -50,30 +50,30 @@ class NodeReport(Struct, frozen=True, kw_only=True):
 
 @dataclass(frozen=True)
 class PeerList:
-    """The nodes that are to form a cluster, this one among them, and their secret."""
+    """The nodes that should form a cluster, including this one, and their shared secret."""
 
     nodes: tuple[ListedNode, ...]
     own: ListedNode
     secret: bytes = field(repr=False)
 
     def derive_join_secret(self, issuer_id: str) -> bytes:
-        """What a listed node shows to this member instead of a token's secret."""
+        """Return the secret that a listed node presents to the member `issuer_id` in place of a token."""
         return self._sign(b"join", issuer_id.encode())
 
     def answer_question(self, question: bytes, member_id: str, votes: int, roster: Roster | None) -> bytes:
-        """The node's report, signed for this one question. Raises Unauthenticated."""
+        """Return this node's report, signed for this challenge only. Raises Unauthenticated for a bad signature."""
         self._verify(b"question", question)
         report = NodeReport(id=member_id, node=self.own.node, listed=self.nodes, votes=votes, roster=roster)
         body = msgspec.json.encode(report)
         return self._sign(b"report" + question, body) + body
 
     async def fetch_report(self, peer: ListedNode) -> NodeReport:
-        """Ask a node. The question is random, so that an earlier answer cannot be replayed."""
+        """Fetch a node's report, using a random challenge so that an earlier response cannot be replayed."""
         nonce = secrets.token_bytes(16)
         question = self._sign(b"question", nonce) + nonce
         report = decode_message(self._verify(b"report" + question, await _post_question(peer, question)), NodeReport)
         if report.node != peer.node:
-            raise Unavailable(f"its address leads to {report.node}")
+            raise Unavailable(f"its address belongs to {report.node}")
         return report
 
     def _sign(self, purpose: bytes, body: bytes) -> bytes:
@@ -87,19 +87,19 @@ class PeerList:
 
 
 def read_peer_list(settings: Settings) -> PeerList:
-    """The list that the settings give. Raises Invalid."""
+    """Read and validate the peer list from the settings. Raises Invalid."""
     nodes = tuple(map(_parse_entry, settings.cluster_peers))
     by_name = {entry.node: entry for entry in nodes}
     if len(nodes) not in {1, 3, 5}:
-        raise Invalid(f"cluster.peers lists {len(nodes)} nodes", "list 1, 3 or 5, this one among them")
+        raise Invalid(f"cluster.peers lists {len(nodes)} nodes", "list 1, 3 or 5 nodes, including this one")
     if len(by_name) < len(nodes):
         raise Invalid("two nodes of cluster.peers have the same name", "write each as NAME=HOST or NAME=HOST:PORT")
     if len({(entry.host, port) for entry in nodes for port in (entry.port, entry.port + 1)}) < 2 * len(nodes):
-        raise Invalid("two nodes of cluster.peers share a port", "each takes its own port and the next one")
+        raise Invalid("two nodes of cluster.peers share a port", "each node uses its listed port and the next one")
     own = by_name.get((settings.cluster_node or "").lower())
     if own is None:
         hint = f"set CORTEX_CLUSTER_NODE to one of {', '.join(by_name)}"
-        raise Invalid("cluster.node names none of cluster.peers", hint)
+        raise Invalid("cluster.node does not match any node in cluster.peers", hint)
     return PeerList(nodes, own, _read_secret(settings))
 
 
@@ -107,7 +107,9 @@ def _parse_entry(text: str) -> ListedNode:
     name, _, address = text.rpartition("=")
     host, port = addresses.parse_peer(address, addresses.MEMBER_PORT)
     if port == 65_535 or addresses.is_wildcard(host):
-        raise Invalid(f"other nodes cannot use {address}", "give cluster.peers the node's host and a port below 65535")
+        raise Invalid(
+            f"other nodes cannot use {address}", "list the node's host and a port below 65535 in cluster.peers"
+        )
     return ListedNode(name or host.partition(".")[0], host, port)
 
 
@@ -115,12 +117,12 @@ def _read_secret(settings: Settings) -> bytes:
     secret, path = (settings.cluster_secret or "").encode(), settings.cluster_secret_file
     if not secret and path is not None:
         if files.stat_or_none(path) is None:
-            with suppress(Conflict):  # another node that shares the folder was first
+            with suppress(Conflict):  # Another node that shares the folder created it first.
                 private_files.make(path, secrets.token_hex(32) + "\n")
         try:
             secret = files.read_start(path, SECRET_BYTES_MAX).removeprefix(codecs.BOM_UTF8).strip()
         except OSError as error:
-            raise Unavailable(f"{path} cannot be read ({error.strerror})", "check who owns it") from None
+            raise Unavailable(f"cannot read {path}: {error.strerror}", "check its owner and permissions") from None
     if len(secret) < SECRET_CHARS_MIN:
         raise Invalid(
             f"cluster.peers needs a secret of at least {SECRET_CHARS_MIN} characters, the same on all nodes",
@@ -131,7 +133,8 @@ def _read_secret(settings: Settings) -> bytes:
 
 async def _post_question(peer: ListedNode, question: bytes) -> bytes:
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE  # there is no common authority yet; answers are signed
+    # No shared CA exists yet, so responses are signed instead.
+    tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
     address = format_address(peer.host, peer.port)
     try:
         async with (
@@ -140,7 +143,7 @@ async def _post_question(peer: ListedNode, question: bytes) -> bytes:
         ):
             answer = await read_body(response.aiter_raw(), REPORT_BYTES_MAX, f"the response of {address}")
     except (httpx2.HTTPError, OSError, UnicodeError) as error:
-        raise Unavailable(f"{address} does not answer ({str(error) or type(error).__name__})") from None
+        raise Unavailable(f"cannot reach {address} ({str(error) or type(error).__name__})") from None
     if response.status_code != HTTPStatus.OK:
         raise decode_error(answer)
     return answer

@@ -1,4 +1,4 @@
-"""How a member leaves or is removed. It works the same from any process, whether or not the member runs."""
+"""Leaving a cluster and removing a member. Both work from any process, whether or not the member is running."""
 
 import asyncio
 import time
@@ -19,17 +19,24 @@ from cortex.ops.context import Context
 from cortex.ops.node_state.cluster import MembershipChange
 from cortex.votes import checkpoint_signing
 
-# etcd changes its members only after they have been connected for five seconds.
+# etcd allows membership changes only after its members have been connected for five seconds.
 PATIENCE_SECONDS = 15
 RETRY_SECONDS = 0.3
 
-_MAJORITY_HINT = "this needs a majority of the members; if that is lost for good, see --force in docs/runbook.md"
-_FROZEN_NOTE = "the cluster continues the votes log; to vote on this file alone, run `cortex vote-ledger init`"
-_FORCED_NOTE = "the other members were not told: if they still run, remove this one there by `cluster leave --node-id`"
+_MAJORITY_HINT = (
+    "this needs a majority of the members; if the majority is permanently lost, see --force in docs/runbook.md"
+)
+_FROZEN_NOTE = (
+    "the votes log stays with the cluster; to vote in this database on its own, run `cortex vote-ledger init`"
+)
+_FORCED_NOTE = (
+    "the other members were not notified: if they are still running, run `cluster leave --node-id` on one of them to "
+    "remove this node"
+)
 
 
 async def leave_cluster(ctx: Context, request: LeaveCluster) -> MembershipChange:
-    """Take this node, or the one named, out of the cluster."""
+    """Remove this node, or the named one, from the cluster."""
     folder = MemberFolder(ctx.settings)
     if request.force:
         return await _leave_by_force(ctx, folder, request.node_id)
@@ -37,21 +44,21 @@ async def leave_cluster(ctx: Context, request: LeaveCluster) -> MembershipChange
     own = roster.get_entry(folder.read_own_id())
     leaver = own if request.node_id in {None, own.node} else roster.find_member(request.node_id or "")
     if leaver is None:
-        raise NotFound(f"there is no member {request.node_id}", "`cortex cluster nodes` lists them")
+        raise NotFound(f"unknown member {request.node_id}", "run `cortex cluster nodes` to list the members")
     remaining = [member for member in roster.members if member != leaver]
     if remaining and not leaver.removed:
         async with aclosing(MemberClient(folder)) as client:
-            await _ask_for_removal(ctx, client, roster, own, leaver)
+            await _request_removal(ctx, client, roster, own, leaver)
     if leaver == own:
-        notes = await _detach_anywhere(ctx, folder, freeze_votes=bool(remaining))
+        notes = await _detach_here_or_in_member(ctx, folder, freeze_votes=bool(remaining))
     else:
-        notes = [f"if {leaver.node} comes back, it is refused; `cortex cluster leave` there makes it a single node"]
+        notes = [f"{leaver.node} can no longer connect; run `cortex cluster leave` on it to make it a single node"]
     names = [member.node for member in remaining]
     return MembershipChange(change="left", cluster=roster.cluster, node=leaver.node, members=names, notes=notes)
 
 
 async def detach_file(ctx: Context, folder: MemberFolder, *, freeze_votes: bool) -> list[str]:
-    """Make the file a single node's. `freeze_votes` keeps it from forking a log that the cluster continues."""
+    """Make the database standalone. `freeze_votes` stops it from forking a log that the cluster continues."""
 
     def clear(tx: Tx) -> None:
         tables.clear_membership(tx)
@@ -61,20 +68,23 @@ async def detach_file(ctx: Context, folder: MemberFolder, *, freeze_votes: bool)
     await ctx.database.write(clear)
     await lifecycle.detach(ctx)
     folder.delete()
-    return ["this file is a single node again, with all its facts and votes", *([_FROZEN_NOTE] if freeze_votes else [])]
+    return [
+        "this database is a single node again, with all its facts and votes",
+        *([_FROZEN_NOTE] if freeze_votes else []),
+    ]
 
 
 async def _leave_by_force(ctx: Context, folder: MemberFolder, node: str | None) -> MembershipChange:
     stored = await ctx.database.read(read_stored_status)
     if node not in {None, stored.node}:
-        raise Conflict("--force takes only this node out", f"leave it out to remove {node}")
-    notes = [*await _detach_anywhere(ctx, folder, freeze_votes=False), _FORCED_NOTE]
+        raise Conflict("--force can remove only this node", f"omit --force to remove {node}")
+    notes = [*await _detach_here_or_in_member(ctx, folder, freeze_votes=False), _FORCED_NOTE]
     return MembershipChange(
         change="left", cluster=stored.cluster or "", node=stored.node or "", members=[], notes=notes
     )
 
 
-async def _ask_for_removal(
+async def _request_removal(
     ctx: Context, client: MemberClient, roster: Roster, own: RosterEntry, leaver: RosterEntry
 ) -> None:
     helpers = sorted((member for member in roster.members if member != leaver), key=lambda member: member != own)
@@ -84,24 +94,28 @@ async def _ask_for_removal(
         helpers = [member for member in helpers if member.node == roster.first_node]
     try:
         if leaver == own:
-            await _hand_over(ctx, client, roster, helpers)
+            await _hand_over_data(ctx, client, roster, helpers)
         await _retry(lambda: client.call_any(helpers, "remove", leaver.id))
     except Forbidden:
-        if leaver != own:  # otherwise the others have removed this node already
+        if leaver != own:  # When this node is leaving, Forbidden means that it was already removed.
             raise
 
 
-async def _hand_over(ctx: Context, client: MemberClient, roster: Roster, others: list[RosterEntry]) -> None:
-    """Wait until another member holds everything that this file holds now."""
+async def _hand_over_data(ctx: Context, client: MemberClient, roster: Roster, others: list[RosterEntry]) -> None:
+    """Wait until another member has all the facts and votes in this database."""
     progress = await ctx.database.read(lambda tx: tables.read_progress(tx, roster))
 
     async def check_handed_over() -> None:
         theirs = decode_message(await client.call_any(others, "progress"), Heartbeat)
         if missing := status.count_missing_facts(theirs, [progress]):
             await ctx.sync.confirm_changes()
-            raise Unavailable(f"{missing} ledger entries are on this node alone", "`cortex cluster check` says more")
+            raise Unavailable(
+                f"{missing} ledger entries exist only on this node", "run `cortex cluster check` for details"
+            )
         if theirs.votes < progress.votes:
-            raise Unavailable("the other members have not applied all votes yet", "`cortex cluster status` says why")
+            raise Unavailable(
+                "the other members have not applied all votes yet", "run `cortex cluster status` for details"
+            )
 
     await _retry(check_handed_over)
 
@@ -118,8 +132,8 @@ async def _retry(attempt: Callable[[], Awaitable[object]]) -> None:
         await asyncio.sleep(RETRY_SECONDS)
 
 
-async def _detach_anywhere(ctx: Context, folder: MemberFolder, *, freeze_votes: bool) -> list[str]:
-    """Detach the file here, or in the process that runs the member, which has to stop first."""
+async def _detach_here_or_in_member(ctx: Context, folder: MemberFolder, *, freeze_votes: bool) -> list[str]:
+    """Detach the database in this process or, if the member is running, ask its process to stop and detach."""
     with folder.try_lock() as locked:
         if locked:
             return await detach_file(ctx, folder, freeze_votes=freeze_votes)

@@ -1,4 +1,4 @@
-"""A running member: etcd, the order of votes, the exchange of facts and the heartbeats."""
+"""A running member, which ties together etcd, vote ordering, fact sync and heartbeats."""
 
 import asyncio
 import logging
@@ -31,9 +31,9 @@ from cortex.ops.context import Context
 from cortex.ops.node_state.cluster import ClusterStatus, MemberRole
 
 HEARTBEAT_SECONDS = 1
-# How often `cluster_nodes` is written while only its counts and times change.
+# The interval for writing `cluster_nodes` if only its counts and timestamps change.
 RECORD_SECONDS = 30
-# `status` does not wait longer for a member that hangs.
+# The longest time that `status` waits for a hung member.
 REFRESH_SECONDS = 0.5
 EXPIRY_WARNING_SECONDS = 60 * 86_400
 
@@ -41,7 +41,7 @@ logger = logging.getLogger("cortex.cluster")
 
 
 class ClusterMember:
-    """The member in a serving node. `context` replaces the application's; `url` is where clients reach the node."""
+    """The cluster member in a serving node. `context` replaces the application's. `url` is the node's client URL."""
 
     def __init__(self, ctx: Context, peers: PeerDirectory, url: str) -> None:
         self.peers = peers
@@ -67,7 +67,10 @@ class ClusterMember:
         self.left = asyncio.Event()
 
     async def start(self) -> None:
-        """Begin a new origin, so that a restored or copied file never continues another's, and start the parts."""
+        """Start the member's tasks.
+
+        A new origin is started first, so that a restored or copied database never continues another database's log.
+        """
         ctx = self.context
         await ctx.database.write(
             lambda tx: checkpoint_signing.begin_origin(
@@ -98,11 +101,14 @@ class ClusterMember:
         await self._cleanup.aclose()
 
     def is_ready(self) -> bool:
-        """Whether it has caught up since its start. Losing the majority later does not count: facts still work."""
+        """Check whether the member has caught up since it started.
+
+        It stays ready if the majority is lost later, because facts still work without one.
+        """
         return self._caught_up and not self.peers.own.removed
 
     def get_status(self) -> ClusterStatus:
-        """The status after the last heartbeats."""
+        """Return the cluster status as of the last heartbeats."""
         peers = self.peers
         peers.contacts[peers.own.id].received = time.monotonic()
         current = status.build_status(peers.roster, peers.own, peers.contacts)
@@ -114,7 +120,7 @@ class ClusterMember:
         return structs.replace(current, etcd_version=version, warnings=warnings)
 
     async def refresh_status(self) -> ClusterStatus:
-        """Ask the members and etcd now."""
+        """Exchange heartbeats now, and return the updated status."""
         await self.spread_heartbeat()
         stored, current = await self.context.database.read(read_stored_status), self.get_status()
         if stored.cluster is None:
@@ -122,7 +128,7 @@ class ClusterMember:
         return structs.replace(current, conflicts=stored.conflicts, warnings=[*stored.warnings, *current.warnings])
 
     async def make_heartbeat(self) -> Heartbeat:
-        """What this member says of itself now."""
+        """Build and record this member's current heartbeat."""
         progress = await self.context.database.read(lambda tx: tables.read_progress(tx, self.peers.roster))
         etcd, consensus = self._etcd_status, self._journal.status()
         has_leader = etcd is not None and etcd.leader is not None and not etcd.is_learner
@@ -139,7 +145,7 @@ class ClusterMember:
         return heartbeat
 
     async def spread_heartbeat(self) -> None:
-        """Exchange heartbeats with all members, waiting briefly for the answers."""
+        """Exchange heartbeats with all members, waiting briefly for their responses."""
         await self._mark_if_removed()
         heartbeat = await self.make_heartbeat()
         others = self.peers.list_others()
@@ -149,7 +155,7 @@ class ClusterMember:
             await asyncio.wait([self._tasks[member.id] for member in others], timeout=REFRESH_SECONDS)
 
     def receive_heartbeat(self, member: RosterEntry, heartbeat: Heartbeat) -> None:
-        """Record a member's heartbeat. One that is back gets its facts at once."""
+        """Record a member's heartbeat. If the member was unreachable until now, sync facts with it immediately."""
         if not self.peers.is_reachable(member):
             self._sync.wake(member.node)
         self.peers.record_heartbeat(member, heartbeat)
@@ -159,9 +165,9 @@ class ClusterMember:
         self._caught_up = True
 
     async def _exchange_heartbeats(self, member: RosterEntry, heartbeat: Heartbeat) -> None:
-        answer = await self.peers.send_heartbeat(member, heartbeat)
-        if answer is not None:
-            self.receive_heartbeat(member, answer)
+        response = await self.peers.send_heartbeat(member, heartbeat)
+        if response is not None:
+            self.receive_heartbeat(member, response)
         await self._mark_if_removed()
 
     async def _mark_if_removed(self) -> None:
@@ -177,7 +183,7 @@ class ClusterMember:
         return EtcdClient(self._cleanup.enter_context(open_socket_path(self.peers.folder.path)))
 
     def _spawn(self, name: str, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        """Start a task, unless the last one of this name still runs."""
+        """Start a task, unless the previous task with this name is still running."""
         if not self.stopped and (name not in self._tasks or self._tasks[name].done()):
             self._tasks[name] = asyncio.create_task(work())
 
@@ -187,7 +193,7 @@ class ClusterMember:
                 await step()
             except CortexError as error:
                 logger.warning("%s", error)
-            except Exception:  # logged; a member that stopped watching would look healthy for ever
+            except Exception:  # Keep going: a member that stopped checking would look healthy forever.
                 logger.exception("a periodic step of the cluster member failed")
             await asyncio.sleep(HEARTBEAT_SECONDS)
 
@@ -206,13 +212,13 @@ class ClusterMember:
         try:
             self._etcd_status = await members.read_status(self.etcd)
         except EtcdError:
-            self._etcd_status = None  # the supervisor or the journal says why
+            self._etcd_status = None  # The supervisor or the journal reports the reason.
             return
         if self._supervisor is not None:
             await self._supervisor.follow_status(self._etcd_status)
 
     async def _follow_roster(self) -> None:
-        """Order votes from when the cluster has formed until this member is removed."""
+        """Start ordering votes once the cluster has formed, and stop if this member is removed."""
         if self.peers.own.removed:
             self._journal.waiting_for = "this node was removed from the cluster"
             await self._mark_if_removed()
@@ -226,7 +232,7 @@ class ClusterMember:
         elif not self._ordering_started:
             await self.context.database.write(tables.end_local_ordering)
             self._ordering_started = True
-            self._journal.waiting_for = "votes wait until a majority of etcd's members runs"
+            self._journal.waiting_for = "voting cannot start until a majority of etcd's members is running"
             if self._supervisor is not None:
                 self._spawn("etcd", self._supervisor.run)
             self._journal.start(

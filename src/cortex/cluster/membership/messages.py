@@ -1,4 +1,4 @@
-"""What members send each other, as JSON on the member port. New fields need defaults: versions differ in an upgrade."""
+"""The JSON messages on the member port. New fields need defaults, because versions differ during an upgrade."""
 
 from typing import TypeVar
 
@@ -16,7 +16,7 @@ T = TypeVar("T")
 
 
 class Heartbeat(Struct, frozen=True, kw_only=True):
-    """A member's roster and progress; request and answer alike. `logs` has the size of each ledger that it holds."""
+    """A member's roster and progress, sent as both request and response. `logs` has the size of each ledger."""
 
     roster: Roster
     version: str
@@ -31,7 +31,7 @@ class Heartbeat(Struct, frozen=True, kw_only=True):
 
 
 class JoinRequest(Struct, frozen=True, kw_only=True):
-    """A node asks to become `entry`. Only that node knows `attempt`, by which it may repeat an interrupted join."""
+    """A request to join as `entry`. Only the joining node knows `attempt`, which lets it retry an interrupted join."""
 
     secret: bytes
     attempt: str
@@ -39,7 +39,7 @@ class JoinRequest(Struct, frozen=True, kw_only=True):
 
 
 class JoinAnswer(Struct, frozen=True, kw_only=True):
-    """What a new member needs."""
+    """The response to a join: the roster, the CA and the shared keys."""
 
     roster: Roster
     authority: CertificateAuthority
@@ -54,14 +54,16 @@ class _Problem(Struct):
 
 
 def decode_message(body: bytes, kind: type[T]) -> T:
-    """Read a message. Raises Invalid."""
+    """Decode a message. Raises Invalid if it is malformed."""
     try:
         return msgspec.json.decode(body, type=kind)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise Invalid(f"a member's message cannot be read ({error})", "compare the versions of Cortex") from None
+        raise Invalid(
+            f"cannot decode a member's message: {error}", "check that the members run compatible versions of Cortex"
+        ) from None
 
 
 def decode_error(body: bytes) -> CortexError:
-    """The error that a member answered with."""
+    """Decode a member's error response."""
     problem = decode_message(body, _Problem)
     return BY_KIND.get(problem.kind, Unavailable)(problem.detail, problem.hint, problem.retry_after_ms)

@@ -1,4 +1,4 @@
-"""A running member's roster, and what it last heard from each of the others."""
+"""A running member's roster, and the last heartbeat from each member."""
 
 import logging
 import time
@@ -12,7 +12,7 @@ from cortex.cluster.membership.roster import Roster, RosterEntry
 from cortex.errors import CortexError, Forbidden, Unauthenticated
 
 HEARTBEAT_TIMEOUT_SECONDS = 2
-# A member not heard for this long counts as unreachable.
+# A member with no heartbeat for this long counts as unreachable.
 SILENCE_SECONDS = 5
 
 logger = logging.getLogger("cortex.cluster")
@@ -20,7 +20,7 @@ logger = logging.getLogger("cortex.cluster")
 
 @dataclass
 class PeerContact:
-    """A member's last heartbeat, and when it came by the wall clock and by the monotonic one."""
+    """A member's last heartbeat, with its arrival time on the wall clock and on the monotonic clock."""
 
     heartbeat: Heartbeat
     seen_at: str
@@ -29,12 +29,12 @@ class PeerContact:
 
     @property
     def reachable(self) -> bool:
-        """Whether it is recent, and no attempt has failed since."""
+        """True if the heartbeat is recent and no call has failed since."""
         return not self.failed and time.monotonic() - self.received < SILENCE_SECONDS
 
 
 class PeerDirectory:
-    """Keeps the roster, and the contacts by member id."""
+    """The roster, and the contacts by member id."""
 
     def __init__(self, folder: MemberFolder) -> None:
         self.folder = folder
@@ -45,44 +45,47 @@ class PeerDirectory:
 
     @property
     def own(self) -> RosterEntry:
-        """The entry of this member."""
+        """The roster entry of this member."""
         return self.roster.get_entry(self._own_id)
 
     def list_others(self) -> list[RosterEntry]:
-        """The other members, reachable ones first; none once this one is removed."""
+        """Return the other members, reachable ones first. A removed member has none."""
         others = [] if self.own.removed else [member for member in self.roster.members if member.id != self._own_id]
         return sorted(others, key=lambda member: not self.is_reachable(member))
 
     def is_reachable(self, member: RosterEntry) -> bool:
-        """Whether a member answered its last heartbeat."""
+        """Check whether a member responded to the last heartbeat."""
         return member.id in self.contacts and self.contacts[member.id].reachable
 
     def authenticate(self, member_id: str | None) -> RosterEntry:
-        """The member with this key. Forbidden is reserved for removed members, which learn of their removal by it."""
+        """Return the member with this id.
+
+        Forbidden is raised only for removed members, because that error is how they learn of their removal.
+        """
         entry = next((entry for entry in self.roster.entries if entry.id == member_id), None)
         if entry is None:
-            raise Unauthenticated(f"{self.own.node} does not know this node as a member")
+            raise Unauthenticated(f"{self.own.node} does not recognize this node as a member")
         if entry.removed and entry.id != self._own_id:
             raise Forbidden(f"{entry.node} was removed from the cluster", "run `cortex cluster leave` on it")
         return entry
 
     def save_roster(self, roster: Roster) -> None:
-        """Take a changed roster."""
+        """Save the roster if it has changed."""
         if roster != self.roster:
             self.folder.write_roster(roster)
             self.roster = roster
             logger.info("the members are now %s", ", ".join(member.node for member in roster.members))
 
     def record_heartbeat(self, member: RosterEntry, heartbeat: Heartbeat) -> None:
-        """Note what a member says of itself and of the roster."""
+        """Record a member's heartbeat, and merge its roster into this one."""
         self.contacts[member.id] = PeerContact(heartbeat, times.now(), time.monotonic())
         self.save_roster(self.roster.merge(heartbeat.roster))
 
     async def send_heartbeat(self, member: RosterEntry, own: Heartbeat) -> Heartbeat | None:
-        """Send this member's heartbeat and return the other's, or record that there was none."""
+        """Send this member's heartbeat and return the response. On failure, record that and return None."""
         try:
-            answer = await self.client.call(member, "heartbeat", own, HEARTBEAT_TIMEOUT_SECONDS)
-            return decode_message(answer, Heartbeat)
+            response = await self.client.call(member, "heartbeat", own, HEARTBEAT_TIMEOUT_SECONDS)
+            return decode_message(response, Heartbeat)
         except Forbidden:
             self.save_roster(self.roster.remove_member(self.own))
         except CortexError as error:

@@ -1,4 +1,4 @@
-"""When a member that has just started should get clients."""
+"""The readiness check, which decides when a newly started member can serve clients."""
 
 import asyncio
 import math
@@ -11,12 +11,12 @@ from cortex.errors import Unavailable
 from cortex.ops.node_state.cluster import ClusterStatus
 
 POLL_SECONDS = 0.2
-# Under constant writes, or with a forked ledger, the lag of facts never reaches zero.
+# Stop waiting once the fact lag stops shrinking: with constant writes or a forked ledger, it never reaches zero.
 STALLED_SECONDS = 30
 
 
 async def wait_until_caught_up(journal: ClusterJournal, get_status: Callable[[], ClusterStatus]) -> None:
-    """Return once the member counts toward the majority and has the others' API keys, votes and facts."""
+    """Wait until the member is part of a majority and has the other members' API keys, votes and facts."""
     smallest_lag, improved = math.inf, time.monotonic()
     while True:
         await asyncio.sleep(POLL_SECONDS)
@@ -28,5 +28,5 @@ async def wait_until_caught_up(journal: ClusterJournal, get_status: Callable[[],
         if lag < smallest_lag:
             smallest_lag, improved = lag, time.monotonic()
         if lag == 0 or time.monotonic() - improved > STALLED_SECONDS:
-            with suppress(Unavailable):  # the status says why
+            with suppress(Unavailable):  # The cluster status reports the reason.
                 return await journal.catch_up()

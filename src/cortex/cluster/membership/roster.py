@@ -1,4 +1,7 @@
-"""The list of members, which heartbeats spread. Entries are only added or marked removed, so lists always merge."""
+"""The roster: the member list that heartbeats spread.
+
+Entries are only added or marked as removed, so any two rosters can be merged.
+"""
 
 from collections.abc import Iterable
 
@@ -8,7 +11,7 @@ MEMBERS_MAX = 7
 
 
 class RosterEntry(Struct, frozen=True, kw_only=True):
-    """One member. `id` is the SHA-256 of its public key: a node that joins again under its old name has a new one."""
+    """One member. `id` is the SHA-256 of its public key, so a node that rejoins under its old name gets a new id."""
 
     id: str
     node: str
@@ -20,20 +23,21 @@ class RosterEntry(Struct, frozen=True, kw_only=True):
 
     @property
     def address(self) -> str:
-        """Where other members reach this one."""
+        """The host and port at which other members reach this one."""
         return format_address(self.host, self.port)
 
     @property
     def etcd_url(self) -> str:
-        """Where other members' etcd reaches this one's."""
+        """The peer URL of this member's etcd."""
         return f"https://{format_address(self.host, self.etcd_port)}"
 
 
 class Roster(Struct, frozen=True, kw_only=True):
-    """A cluster and all members that it ever had.
+    """A cluster and every member that it has ever had.
 
-    The member `first` ran `cluster init`. It alone changes the roster until there are `size` members, and then names
-    them as the `founders`, with which etcd starts. `etcd_endpoints` is empty where Cortex supervises etcd.
+    `first` is the member that ran `cluster init`. Only that member changes the roster until there are `size` members.
+    It then records them as the `founders`, which are etcd's initial members. `etcd_endpoints` is empty if Cortex
+    manages etcd.
     """
 
     cluster: str
@@ -45,40 +49,40 @@ class Roster(Struct, frozen=True, kw_only=True):
 
     @property
     def members(self) -> list[RosterEntry]:
-        """The current members, by name."""
+        """The current members, sorted by name."""
         return sorted((entry for entry in self.entries if not entry.removed), key=lambda entry: entry.node)
 
     @property
     def forming(self) -> bool:
-        """Whether etcd still waits for founding members."""
+        """True while etcd is still waiting for founding members."""
         return not self.founders and not self.etcd_endpoints
 
     @property
     def first_node(self) -> str:
-        """The name of the first member. A node that replaces it under that name goes on forming the cluster."""
+        """The first member's name. A node that replaces it under this name continues forming the cluster."""
         return self.get_entry(self.first).node
 
     def get_entry(self, member_id: str) -> RosterEntry:
-        """The entry with an id that is known to be listed."""
+        """Return the entry for an id, which must be in the roster."""
         return next(entry for entry in self.entries if entry.id == member_id)
 
     def find_member(self, node: str) -> RosterEntry | None:
-        """The current member of this name."""
+        """Return the current member with this name, if any."""
         return next((entry for entry in self.members if entry.node == node), None)
 
     def add_member(self, entry: RosterEntry) -> "Roster":
-        """The roster with one more member, and with its founders if that was the last one missing."""
+        """Return a roster with the new member. If it was the last one needed, also record the founders."""
         roster = self._merge_entries([entry])
         if roster.forming and len(roster.members) >= roster.size:
             return structs.replace(roster, founders=tuple(member.id for member in roster.members))
         return roster
 
     def remove_member(self, entry: RosterEntry) -> "Roster":
-        """The roster in which this member is removed for good."""
+        """Return a roster in which this member is permanently removed."""
         return self._merge_entries([structs.replace(entry, removed=True)])
 
     def merge(self, other: "Roster") -> "Roster":
-        """What this roster and another member's say together."""
+        """Return the union of this roster and another member's."""
         return structs.replace(self._merge_entries(other.entries), founders=self.founders or other.founders)
 
     def _merge_entries(self, entries: Iterable[RosterEntry]) -> "Roster":
@@ -86,7 +90,7 @@ class Roster(Struct, frozen=True, kw_only=True):
         by_id |= {entry.id: entry for entry in entries if entry.removed or entry.id not in by_id}
         merged, names = [], set()
         for _, entry in sorted(by_id.items()):
-            # Two members may admit the same name at the same moment: the smaller id stays.
+            # If two members admitted the same name concurrently, the entry with the smaller id wins.
             merged.append(structs.replace(entry, removed=True) if entry.node in names else entry)
             if not entry.removed:
                 names.add(entry.node)
@@ -94,5 +98,5 @@ class Roster(Struct, frozen=True, kw_only=True):
 
 
 def format_address(host: str, port: int) -> str:
-    """Host and port as they stand in a URL."""
+    """Format a host and port for a URL, with brackets around an IPv6 address."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

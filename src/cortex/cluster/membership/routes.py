@@ -1,4 +1,4 @@
-"""What a member answers on its member port."""
+"""The request handlers for the member port."""
 
 import asyncio
 import hashlib
@@ -17,12 +17,12 @@ from cortex.cluster.membership.messages import Heartbeat, JoinAnswer, JoinReques
 from cortex.cluster.membership.roster import MEMBERS_MAX, Roster, RosterEntry
 from cortex.errors import Conflict, Invalid, NotFound, Unavailable
 
-# The steps of a join, which a token or cluster.secret authenticates instead of a certificate.
+# The steps of a join, which are authenticated by a token or cluster.secret instead of a certificate.
 JOIN_TOPICS = (discovery.TOPIC, "join-check", "join-snapshot", "join")
 
 
 class MemberRoutes:
-    """Answers by topic: bytes, or an open file that the caller sends and closes."""
+    """The handlers by topic. Each returns bytes, or an open file that the caller sends and closes."""
 
     def __init__(self, member: ClusterMember) -> None:
         self._member = member
@@ -41,22 +41,22 @@ class MemberRoutes:
         }
 
     async def answer_member(self, caller: RosterEntry, topic: str, body: bytes) -> bytes | BinaryIO:
-        """Answer an authenticated member."""
+        """Handle a request from an authenticated member."""
         if topic == "snapshot":
             return await self._open_snapshot()
         if topic not in self._topics:
-            raise NotFound(f"{self._peers.own.node} does not know {topic[:40]!r}", "upgrade that member")
+            raise NotFound(f"{self._peers.own.node} does not support the request {topic[:40]!r}", "upgrade that member")
         return msgspec.json.encode(await self._topics[topic](caller, body))
 
     async def answer_joiner(self, topic: str, body: bytes) -> bytes | BinaryIO:
-        """Answer a node that has a token or cluster.secret."""
+        """Handle a request from a joining node that has a token or cluster.secret."""
         if topic == discovery.TOPIC:
             return await self._report_membership(body)
         request, peers = decode_message(body, JoinRequest), self._peers
         joiner = hashlib.sha256(f"{request.entry.id} {request.attempt}".encode()).hexdigest()
         has_secret = self._listed and hmac.compare_digest(request.secret, self._listed.derive_join_secret(peers.own.id))
         if has_secret:
-            roster = self._make_room(request.entry)
+            roster = self._drop_replaced_member(request.entry)
         else:
             tokens.check_token(peers.folder.tokens, request.secret, joiner, self._ctx.now())
             joining.check_may_admit(peers.roster, peers.own)
@@ -66,7 +66,7 @@ class MemberRoutes:
             return msgspec.json.encode(peers.roster)
         if topic == "join-snapshot":
             return await self._open_snapshot()
-        # Nothing is awaited between the checks and here, so two joins cannot take one name or one use.
+        # Nothing is awaited between the checks and this point, so two joins cannot claim the same name or token use.
         if not has_secret:
             tokens.redeem_token(peers.folder.tokens, request.secret, joiner, self._ctx.now())
         peers.save_roster(roster.add_member(request.entry))
@@ -77,14 +77,14 @@ class MemberRoutes:
 
     async def _report_membership(self, question: bytes) -> bytes:
         if self._listed is None:
-            raise Conflict("it is a member of a cluster, but has no cluster.peers")
+            raise Conflict("it is a cluster member, but cluster.peers is not set on it")
         votes = await self._ctx.database.read(tables.count_vote_entries)
         return self._listed.answer_question(question, self._peers.own.id, votes, self._peers.roster)
 
-    def _make_room(self, entry: RosterEntry) -> Roster:
-        """The roster without the member that had this name and address before its disk was lost.
+    def _drop_replaced_member(self, entry: RosterEntry) -> Roster:
+        """Return the roster without any member that had this name and address before it lost its disk.
 
-        etcd's old member goes when the new one asks to be added at the same URL.
+        The old etcd member is removed later, when the new one asks to be added at the same URL.
         """
         peers = self._peers
         joining.check_may_admit(peers.roster, peers.own, replaced=entry.node)
@@ -92,7 +92,7 @@ class MemberRoutes:
         if old is None or old.id == entry.id or (old.address, old.etcd_url) != (entry.address, entry.etcd_url):
             return peers.roster
         if peers.is_reachable(old):
-            raise Unavailable(f"the earlier {old.node} still answers")
+            raise Unavailable(f"the previous {old.node} is still reachable")
         return peers.roster.remove_member(old)
 
     async def _open_snapshot(self) -> BinaryIO:
@@ -119,7 +119,7 @@ class MemberRoutes:
         async with self._changing:
             leaver = next((entry for entry in peers.roster.entries if entry.id == member_id), None)
             if leaver is None:
-                raise Unavailable(f"{peers.own.node} has not heard of that member yet")
+                raise Unavailable(f"{peers.own.node} does not know that member yet")
             if peers.roster.founders and not leaver.removed:
                 await members.remove_member(self._member.etcd, leaver.etcd_url)
             peers.save_roster(peers.roster.remove_member(leaver))
@@ -127,7 +127,7 @@ class MemberRoutes:
 
     async def _detach(self, caller: RosterEntry, body: bytes) -> list[str]:
         if caller != self._peers.own:
-            raise Invalid("only a member's own command line detaches its file")
+            raise Invalid("a member can be detached only from its own command line")
         freeze_votes = decode_message(body, bool)
         await self._member.stop()
         try:
@@ -137,20 +137,26 @@ class MemberRoutes:
 
 
 def _check_entry(roster: Roster, entry: RosterEntry) -> None:
-    """Raise unless a node can become this member."""
+    """Raise an error unless a node may join with this entry."""
     if any(known.id == entry.id and known.removed for known in roster.entries):
-        raise Conflict("this node's key is that of a removed member", "delete its folder <db>.cluster, and join again")
+        raise Conflict("this node's key belongs to a removed member", "delete its folder <db>.cluster, and join again")
     others = [member for member in roster.members if member.id != entry.id]
     if len(others) >= MEMBERS_MAX:
-        raise Conflict(f"a cluster has at most {MEMBERS_MAX} members", "connect further nodes by `cortex hub set`")
+        raise Conflict(
+            f"the cluster is full (limit {MEMBERS_MAX} members)", "connect more nodes as devices with `cortex hub set`"
+        )
     for member in others:
-        replace = f"if it is lost, first run `cortex cluster leave --node-id {member.node}` on a member"
+        replace = f"if that member is lost, first run `cortex cluster leave --node-id {member.node}` on another member"
         if member.node == entry.node:
-            raise Conflict(f"{entry.node} is a member already", f"give another --node-id; {replace}")
+            raise Conflict(f"{entry.node} is already a member", f"pass another --node-id; {replace}")
         if member.host == entry.host and {member.port, member.etcd_port} & {entry.port, entry.etcd_port}:
-            raise Conflict(f"{member.node} has one of these ports", f"give --member-port and --etcd-port; {replace}")
+            raise Conflict(
+                f"{member.node} already uses one of these ports",
+                f"pass another --member-port and --etcd-port; {replace}",
+            )
         if addresses.is_loopback(member.host) != addresses.is_loopback(entry.host):
             raise Invalid(
-                f"{member.node} advertises {member.host} and this node {entry.host}",
-                "all members advertise loopback, or none does: see --advertise",
+                f"cannot mix loopback and network addresses: {member.node} advertises {member.host}, and this node "
+                f"advertises {entry.host}",
+                "use --advertise to give all members the same kind of address",
             )

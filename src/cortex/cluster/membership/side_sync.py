@@ -1,4 +1,4 @@
-"""Sync on request for other processes on a member's file: to pull a fact, confirm a `forget`, or compare members."""
+"""On-demand sync for other processes on a member's database: to pull a fact, confirm a `forget`, or compare members."""
 
 from functools import cache
 
@@ -9,11 +9,12 @@ from cortex.ops.context import Context
 
 
 def open_side_loop(ctx: Context) -> SyncLoop:
-    """A loop that is never started: the serving node sends what this process writes."""
+    """Return a sync loop that is never started, because the serving node sends this process's writes."""
 
     @cache
     def list_peers() -> list[Peer]:
-        from cortex.cluster.membership.folder import MemberFolder  # most commands need no peer, and no cryptography
+        # Imported here because most commands need no peer and should not load cryptography.
+        from cortex.cluster.membership.folder import MemberFolder
 
         folder = MemberFolder(ctx.settings)
         own_id, tls = folder.read_own_id(), folder.make_ssl_context(server=False)

@@ -1,4 +1,4 @@
-"""From the members' last heartbeats to the status of the cluster."""
+"""The cluster status, computed from the members' last heartbeats."""
 
 from collections.abc import Mapping, Sequence
 
@@ -10,37 +10,37 @@ from cortex.ops.node_state.cluster import ClusterNode, ClusterState, ClusterStat
 
 
 def build_status(roster: Roster, own: RosterEntry, contacts: Mapping[str, PeerContact]) -> ClusterStatus:
-    """The status as `own` sees it. `contacts` includes its own heartbeat."""
-    heard = {member.node: contacts[member.id] for member in roster.members if member.id in contacts}
-    live = {node: contact.heartbeat for node, contact in heard.items() if contact.reachable}
+    """Build the status from the viewpoint of `own`. `contacts` must include its own heartbeat."""
+    known = {member.node: contacts[member.id] for member in roster.members if member.id in contacts}
+    live = {node: contact.heartbeat for node, contact in known.items() if contact.reachable}
     newest_term = max((beat.term for beat in live.values()), default=0)
     leader = next((node for node, beat in live.items() if beat.role == "leader" and beat.term == newest_term), None)
-    everyone = [contact.heartbeat for contact in heard.values()]
+    heartbeats = [contact.heartbeat for contact in known.values()]
     state, summary = _judge_state(roster, own, live, leader)
     warnings = [f"{node}: {beat.problem}" for node, beat in live.items() if beat.problem]
     if len(roster.members) < 3 and roster.founders:
-        warnings.append("with fewer than three members, the loss of one stops the votes")
+        warnings.append("with fewer than three members, losing one member stops voting")
     return ClusterStatus(
         state=state,
         summary=summary,
         cluster=roster.cluster,
         node=own.node,
         leader=leader,
-        members=[_describe_member(member, heard.get(member.node), everyone, leader) for member in roster.members],
+        members=[_describe_member(member, known.get(member.node), heartbeats, leader) for member in roster.members],
         vote_entries=contacts[own.id].heartbeat.votes,
         warnings=warnings,
     )
 
 
 def describe_waiting(roster: Roster) -> str:
-    """What a cluster that is still forming waits for."""
+    """Describe the members that a forming cluster still needs."""
     missing = roster.size - len(roster.members)
     last = "a third member" if roster.size == 3 else "one more member"
-    return f"votes wait for {last if missing == 1 else f'{missing} more members'}"
+    return f"voting needs {last if missing == 1 else f'{missing} more members'}"
 
 
 def count_missing_facts(member: Heartbeat, others: Sequence[Heartbeat]) -> int:
-    """How many ledger entries one of the others holds and this member does not."""
+    """Count the ledger entries that this member lacks and at least one other member has."""
     origins = {origin for other in others for origin in other.logs}
     longest = {origin: max(other.logs.get(origin, 0) for other in others) for origin in origins}
     return sum(max(0, size - member.logs.get(origin, 0)) for origin, size in longest.items())
@@ -58,7 +58,7 @@ def publish_metrics(status: ClusterStatus) -> None:
 
 
 def clear_metrics() -> None:
-    """Withdraw a member's gauges: a node that has left must not raise the alerts of a cluster."""
+    """Clear the member's gauges, so that a node that has left does not trigger cluster alerts."""
     for name, metric in metrics.METRICS.items():
         if metric.kind == "gauge" and name.startswith(("cortex_cluster_", "cortex_consensus_")):
             metric.clear()
@@ -68,24 +68,24 @@ def _judge_state(
     roster: Roster, own: RosterEntry, live: Mapping[str, Heartbeat], leader: str | None
 ) -> tuple[ClusterState, str]:
     if own.removed:
-        return "removed", "this node was removed from the cluster; `cortex cluster leave` makes it a single node"
+        return "removed", "this node was removed from the cluster; run `cortex cluster leave` to make it a single node"
     if roster.forming:
         joined = f"{len(roster.members)} of {roster.size} members have joined"
         if len(roster.entries) == 1:
             return "forming", f"{joined}; the others join with `cortex cluster join`"
-        return "forming", f"{joined}: {describe_waiting(roster)}, while facts already sync"
-    answering = f"{len(live)} of {len(roster.members)} members answer"
+        return "forming", f"{joined}: {describe_waiting(roster)}; facts already sync"
+    reachable = f"{len(live)} of {len(roster.members)} members are reachable"
     if not live[own.node].ordering:
-        return "no_majority", f"{answering}: votes wait here until a majority of etcd orders them, while facts work"
+        return "no_majority", f"{reachable}: facts work, but voting on this node needs an etcd majority"
     if len(live) < len(roster.members):
-        return "degraded", f"{answering}: votes and facts work"
+        return "degraded", f"{reachable}: votes and facts work"
     if not all(beat.ordering for beat in live.values()) or not (leader or roster.etcd_endpoints):
-        return "degraded", f"{answering}: votes and facts work here, but not every member takes votes"
-    return "ok", f"{answering}: votes and facts work"
+        return "degraded", f"{reachable}: votes and facts work here, but not every member accepts votes"
+    return "ok", f"{reachable}: votes and facts work"
 
 
 def _describe_member(
-    member: RosterEntry, contact: PeerContact | None, everyone: Sequence[Heartbeat], leader: str | None
+    member: RosterEntry, contact: PeerContact | None, heartbeats: Sequence[Heartbeat], leader: str | None
 ) -> ClusterNode:
     if contact is None:
         return ClusterNode(
@@ -102,7 +102,7 @@ def _describe_member(
         region=member.region,
         version=beat.version,
         applied=beat.applied,
-        vote_lag=max(other.votes for other in everyone) - beat.votes,
-        fact_lag=count_missing_facts(beat, everyone),
+        vote_lag=max(other.votes for other in heartbeats) - beat.votes,
+        fact_lag=count_missing_facts(beat, heartbeats),
         seen_at=contact.seen_at,
     )

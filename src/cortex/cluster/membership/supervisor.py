@@ -1,4 +1,4 @@
-"""Keeps a member's etcd running: as a founder, from its own data, or as a learner where it has none."""
+"""The supervisor of a member's etcd, which starts it as a founder, from its own data, or as an empty learner."""
 
 import asyncio
 import logging
@@ -21,14 +21,14 @@ logger = logging.getLogger("cortex.cluster")
 
 
 class EtcdSupervisor:
-    """Starts etcd again whenever it exits. `problem` says why it does not run."""
+    """A loop that restarts etcd whenever it exits. `problem` gives the reason if etcd is not running."""
 
     def __init__(self, process: EtcdProcess, peers: PeerDirectory, listen_address: str) -> None:
         self.problem: str | None = None
         self._process = process
         self._peers = peers
         self._listen_address = listen_address
-        # Distinguishes a founder that lost etcd's data from one that never had any.
+        # This file distinguishes a founder that lost etcd's data from one that never had any.
         self._started = peers.folder.path / "etcd.started"
 
     async def run(self) -> None:
@@ -42,13 +42,13 @@ class EtcdSupervisor:
                 self._report(str(error))
             else:
                 metrics.ETCD_RESTARTS.labels().inc()
-                self._report(f"etcd exited with code {code} and is started again; see {self._process.log}")
+                self._report(f"etcd exited with code {code} and will be restarted; see {self._process.log}")
                 ran_well = time.monotonic() - began > RESTART_SECONDS_MAX
                 early_exits = 0 if ran_well else early_exits + 1
             await asyncio.sleep(compute_backoff(RETRY_SECONDS, early_exits, RESTART_SECONDS_MAX))
 
     async def follow_status(self, status: EtcdStatus) -> None:
-        """Note that etcd answers, and ask for its promotion while it is a learner."""
+        """Record that etcd is responding, and request its promotion if it is a learner."""
         self.problem = None
         if not self._started.exists():
             private_files.replace(self._started, "")
@@ -66,7 +66,7 @@ class EtcdSupervisor:
     async def _list_cluster_flags(self) -> list[str]:
         roster, own = self._peers.roster, self._peers.own
         if self._process.has_data():
-            state, urls = "existing", [own.etcd_url]  # etcd takes the members from its data
+            state, urls = "existing", [own.etcd_url]  # etcd reads the members from its data.
         elif own.id in roster.founders and not self._started.exists():
             state, urls = "new", [roster.get_entry(founder).etcd_url for founder in roster.founders]
         else:
@@ -78,14 +78,14 @@ class EtcdSupervisor:
 
     async def _ask_to_be_added(self) -> list[str]:
         try:
-            answer = await self._peers.client.call_any(self._peers.list_others(), "add-learner")
+            response = await self._peers.client.call_any(self._peers.list_others(), "add-learner")
         except Unavailable as error:
-            state = "etcd's data is lost, and it" if self._started.exists() else "etcd"
+            state = "etcd lost its data and" if self._started.exists() else "etcd"
             raise Unavailable(
-                f"{state} waits to be added by the other members ({error.message})",
-                "that takes a few seconds and needs all of them; if it lasts, see docs/runbook.md",
+                f"{state} is waiting for the other members to add it ({error.message})",
+                "this takes a few seconds and needs all other members; if it persists, see docs/runbook.md",
             ) from None
-        return decode_message(answer, list[str])
+        return decode_message(response, list[str])
 
     def _list_peer_flags(self) -> list[str]:
         folder, own = self._peers.folder, self._peers.own

@@ -1,4 +1,4 @@
-"""What the database records of membership."""
+"""The database tables that record cluster membership."""
 
 from collections.abc import Sequence
 
@@ -9,18 +9,21 @@ from cortex.db.connect import Tx, integer
 from cortex.ops.node_state.cluster import ClusterNode
 from cortex.votes import log as votes_log
 
-# The random end of an origin is enough to tell it from the others.
+# An origin's random suffix is enough to identify it.
 _ORIGIN_CHARS = 16
 
 
 def read_cluster_id(tx: Tx) -> str | None:
-    """The cluster that this file belongs to."""
+    """Return the id of the database's cluster, or None if it is standalone."""
     [(cluster,)] = tx.execute("SELECT cluster FROM member")
     return None if cluster is None else str(cluster)
 
 
 def record_membership(tx: Tx, roster: Roster, own: RosterEntry) -> None:
-    """Make this a member's file. The first member is `alone`: it orders votes itself until its file is copied."""
+    """Mark the database as a member's.
+
+    The first member gets the role `alone`, and orders votes itself until another node takes a snapshot of it.
+    """
     tx.execute("UPDATE member SET cluster = ?, node = ?, removed = 0", (roster.cluster, own.node))
     tx.execute("DELETE FROM cluster_nodes")
     role = "alone" if own.id == roster.first else "waiting"
@@ -29,23 +32,23 @@ def record_membership(tx: Tx, roster: Roster, own: RosterEntry) -> None:
 
 
 def end_local_ordering(tx: Tx) -> None:
-    """From now on only etcd orders this file's votes."""
+    """End local ordering, so that only etcd orders this database's votes from now on."""
     tx.execute("UPDATE cluster_nodes SET role = 'waiting' WHERE role = 'alone'")
 
 
 def mark_removed(tx: Tx) -> None:
-    """Make every process that uses this file refuse writes and API keys."""
+    """Make every process that uses this database reject writes and API keys."""
     tx.execute("UPDATE member SET removed = 1 WHERE cluster IS NOT NULL")
 
 
 def clear_membership(tx: Tx) -> None:
-    """Make this the file of a single node."""
+    """Mark the database as standalone."""
     tx.execute("UPDATE member SET cluster = NULL, node = NULL, url = NULL, removed = 0")
     tx.execute("DELETE FROM cluster_nodes")
 
 
 def record_nodes(tx: Tx, nodes: Sequence[ClusterNode]) -> None:
-    """Bring `cluster_nodes` up to date, keeping what was last known of members that were not heard."""
+    """Update `cluster_nodes`, keeping the last known values for members that sent no heartbeat."""
     names = [node.node for node in nodes]
     tx.execute(f"DELETE FROM cluster_nodes WHERE node NOT IN ({', '.join('?' * len(names))})", names)
     tx.executemany(
@@ -58,13 +61,13 @@ def record_nodes(tx: Tx, nodes: Sequence[ClusterNode]) -> None:
 
 
 def count_vote_entries(tx: Tx) -> int:
-    """The size of the votes log."""
+    """Return the size of the votes log."""
     log = votes_log.state(tx)
     return 0 if log is None else log.size
 
 
 def read_progress(tx: Tx, roster: Roster) -> Heartbeat:
-    """The part of a heartbeat that the file gives."""
+    """Return the heartbeat fields that come from the database."""
     return Heartbeat(
         roster=roster,
         version=__version__,

@@ -1,4 +1,4 @@
-"""Join tokens. Each pins the key of the member that issued it, and only that member knows and redeems it."""
+"""Join tokens. A token pins the key of the member that issued it, and only that member can redeem it."""
 
 import base64
 import hashlib
@@ -16,13 +16,13 @@ from cortex.errors import Invalid, TooLarge, Unauthenticated, Unavailable
 TOKENS_MAX = 100
 
 _PREFIX = "ctxjoin_"
-# The issuer's id, the secret, the issuer's port and the length of its host, which follows.
+# The issuer's id, the secret, the issuer's port, and the length of the host name that follows.
 _HEAD = struct.Struct("!32s16sHB")
-_HINT = "`cortex cluster token` on a member prints a new one"
+_HINT = "run `cortex cluster token` on a member to get a new token"
 
 
 class ParsedToken(Struct, frozen=True):
-    """What a token holds."""
+    """The fields of a join token."""
 
     issuer: str
     secret: bytes
@@ -30,27 +30,27 @@ class ParsedToken(Struct, frozen=True):
     port: int
 
 
-class _Issued(Struct):
+class _IssuedToken(Struct):
     expires_at: str
     uses: int
     used_by: list[str] = []
 
 
 def issue_token(path: Path, issuer: RosterEntry, *, uses: int, now: str, expires_at: str) -> str:
-    """Make a token, and record its digest in the file `path`."""
+    """Create a token, and record its digest in the file `path`."""
     secret, host = secrets.token_bytes(16), issuer.host.encode()
     with private_files.exclusive(path):
-        issued = {digest: token for digest, token in _read(path).items() if token.expires_at > now}
+        issued = {digest: token for digest, token in _read_issued_tokens(path).items() if token.expires_at > now}
         if len(issued) >= TOKENS_MAX:
-            raise TooLarge(f"{TOKENS_MAX} tokens have not expired yet", f"delete {path} to withdraw them all")
-        issued[hashlib.sha256(secret).hexdigest()] = _Issued(expires_at, uses)
+            raise TooLarge(f"too many unexpired join tokens (limit {TOKENS_MAX})", f"delete {path} to revoke them all")
+        issued[hashlib.sha256(secret).hexdigest()] = _IssuedToken(expires_at, uses)
         private_files.replace(path, msgspec.json.encode(issued).decode())
     packed = _HEAD.pack(bytes.fromhex(issuer.id), secret, issuer.port, len(host)) + host
     return _PREFIX + base64.urlsafe_b64encode(packed).decode().rstrip("=")
 
 
 def parse_token(text: str) -> ParsedToken:
-    """Read a token. Raises Invalid, without repeating the text."""
+    """Parse a token. Raises Invalid, without quoting the token."""
     text = text.strip()
     try:
         packed = base64.urlsafe_b64decode(text.removeprefix(_PREFIX) + "==")
@@ -59,38 +59,38 @@ def parse_token(text: str) -> ParsedToken:
             return ParsedToken(issuer.hex(), secret, packed[_HEAD.size :].decode("ascii"), port)
     except (ValueError, struct.error):
         pass
-    raise Invalid(f"this is not a whole join token, which begins with {_PREFIX}", _HINT)
+    raise Invalid(f"the join token is malformed or incomplete (it must start with {_PREFIX})", _HINT)
 
 
 def check_token(path: Path, secret: bytes, joiner: str, now: str) -> None:
-    """Raise Unauthenticated unless the token admits this node. A node may repeat its own interrupted join."""
-    _find_valid(_read(path), secret, joiner, now)
+    """Raise Unauthenticated unless the token admits this node. A node may retry its own interrupted join."""
+    _find_valid_token(_read_issued_tokens(path), secret, joiner, now)
 
 
 def redeem_token(path: Path, secret: bytes, joiner: str, now: str) -> None:
-    """As `check_token`, and count the use."""
+    """Check the token as `check_token` does, and record this use."""
     with private_files.exclusive(path):
-        issued = _read(path)
-        token = _find_valid(issued, secret, joiner, now)
+        issued = _read_issued_tokens(path)
+        token = _find_valid_token(issued, secret, joiner, now)
         token.used_by = sorted({*token.used_by, joiner})
         private_files.replace(path, msgspec.json.encode(issued).decode())
 
 
-def _find_valid(issued: dict[str, _Issued], secret: bytes, joiner: str, now: str) -> _Issued:
+def _find_valid_token(issued: dict[str, _IssuedToken], secret: bytes, joiner: str, now: str) -> _IssuedToken:
     token = issued.get(hashlib.sha256(secret).hexdigest())
     if token is None:
-        raise Unauthenticated("the token is unknown, or has expired", _HINT)
+        raise Unauthenticated("the token is unknown or has expired", _HINT)
     if token.expires_at <= now:
         raise Unauthenticated(f"the token expired at {token.expires_at}", _HINT)
     if joiner not in token.used_by and len(token.used_by) >= token.uses:
-        raise Unauthenticated("the token is used up", _HINT)
+        raise Unauthenticated("the token has no uses left", _HINT)
     return token
 
 
-def _read(path: Path) -> dict[str, _Issued]:
+def _read_issued_tokens(path: Path) -> dict[str, _IssuedToken]:
     try:
-        return msgspec.json.decode(path.read_bytes(), type=dict[str, _Issued])
+        return msgspec.json.decode(path.read_bytes(), type=dict[str, _IssuedToken])
     except FileNotFoundError:
         return {}
     except (OSError, ValueError, msgspec.DecodeError):
-        raise Unavailable(f"the member's {path.name} cannot be read", f"delete it; {_HINT}") from None
+        raise Unavailable(f"cannot read the member's {path.name}", f"delete it, then {_HINT}") from None

@@ -1,1 +1,1 @@
-"""The running side of the exchange: rounds with peers, when they happen, and what a device adds to them."""
+"""The sync runtime: rounds with peers, their scheduling, and the extra steps for devices."""

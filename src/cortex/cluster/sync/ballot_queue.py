@@ -1,4 +1,4 @@
-"""The table `hub_ballot`: votes cast on a device, which wait until the hub has counted them."""
+"""The `hub_ballot` table, which queues a device's votes until the hub has counted them."""
 
 import asyncio
 from collections.abc import Sequence
@@ -25,12 +25,12 @@ from cortex.ops.votes.vote_checker import NewVote, name_item_in_errors
 from cortex.votes.keys.keyring import EventSigner
 
 WAITING_MAX = 100_000
-# Votes sent in one request; a larger batch still goes whole.
+# The number of votes per request. A larger batch is not split.
 SEND_VOTES = 100
 
 
 class QueuedVote(Struct, frozen=True, kw_only=True):
-    """A vote and the text that it is on. `may_sign`: its caller may use the agent's key on this machine."""
+    """A queued vote and the fact revision that it is for. `may_sign` allows signing with the agent's local key."""
 
     vote_id: str
     agent: str
@@ -45,19 +45,21 @@ _decode = msgspec.json.Decoder(QueuedVote).decode
 async def queue_votes(
     ctx: Context, votes: Sequence[NewVote], key_file: str | None, hub: HubInfo | None
 ) -> list[QueuedVote]:
-    """Check votes as far as a device can, sign those whose key is here, and store them as one batch."""
+    """Validate votes as far as a device can, sign those with a local key, and queue them as one batch."""
     origin = None if hub is None else hub.votes_log
     key = None if key_file is None else await asyncio.to_thread(vote_checker.key_from_file, key_file, votes[0].agent)
     if key is not None and origin is None:
-        raise Unavailable("the hub's votes log, which a ballot names, is not known yet", "run `cortex hub sync` first")
+        raise Unavailable("cannot sign a ballot: the hub's votes log is not known yet", "run `cortex hub sync` first")
     names = ballots.name_voters(ctx, votes, [vote_checker.ballot_of(vote) for vote in votes], key)
     if hub is not None and hub.agent is not None and (others := set(names) - {hub.agent}):
-        raise Forbidden(f"the hub's key acts as {hub.agent!r}, and not as {min(others)!r}", f"vote as {hub.agent}")
+        raise Forbidden(
+            f"cannot vote as {min(others)!r}: the API key for the hub acts as {hub.agent!r}", f"vote as {hub.agent}"
+        )
     unsigned = {name for name, vote in zip(names, votes, strict=True) if vote.ballot is None}
     keys = {key.name: key} if key is not None else await _load_keys(ctx, origin, unsigned)
     if keys and key is None and ctx.caller.claimed:
         raise Forbidden(
-            f"agent {min(keys)} has a key of its own here, and the client only says that this is its name",
+            f"cannot vote as {min(keys)}: that agent has its own key here, and the client's name is not authenticated",
             "set CORTEX_AGENT for this server, or use an API key of that agent",
         )
 
@@ -66,11 +68,11 @@ async def queue_votes(
         for number, (vote, name) in enumerate(zip(votes, names, strict=True)):
             with name_item_in_errors(number, len(votes)):
                 queued = _check_vote(tx, ctx, vote, name)
-                decided.append(_sign(ctx, queued, origin, keys, repeatable=vote.vote_id is not None))
+                decided.append(_sign_vote(ctx, queued, origin, keys, repeatable=vote.vote_id is not None))
         return decided
 
     decided = await ctx.database.read(decide)
-    return await ctx.database.write(lambda tx: _insert(tx, ctx, decided))
+    return await ctx.database.write(lambda tx: _insert_votes(tx, ctx, decided))
 
 
 async def _load_keys(ctx: Context, origin: str | None, names: set[str]) -> dict[str, EventSigner]:
@@ -89,7 +91,7 @@ def _check_vote(tx: Tx, ctx: Context, vote: NewVote, name: str) -> QueuedVote:
     )
 
 
-def _sign(
+def _sign_vote(
     ctx: Context, queued: QueuedVote, origin: str | None, keys: dict[str, EventSigner], *, repeatable: bool = False
 ) -> QueuedVote:
     key, vote, target = keys.get(queued.agent), queued.vote, queued.target
@@ -100,54 +102,54 @@ def _sign(
     return structs.replace(queued, vote=signed)
 
 
-def _insert(tx: Tx, ctx: Context, votes: list[QueuedVote]) -> list[QueuedVote]:
+def _insert_votes(tx: Tx, ctx: Context, votes: list[QueuedVote]) -> list[QueuedVote]:
     """Queue the votes. For a vote_id that is already queued, return the earlier vote with its signature."""
     if integer(tx, "SELECT count(*) FROM hub_ballot") + len(votes) > WAITING_MAX:
-        raise Unavailable(f"at most {WAITING_MAX:,} votes can wait for the hub", "run `cortex hub sync`")
+        raise Unavailable(f"too many votes are waiting for the hub (limit {WAITING_MAX:,})", "run `cortex hub sync`")
     stored = []
-    for one in votes:
-        vote_target.find_target(tx, one.target.fact, ctx.reach)  # it may have been forgotten just now
-        earlier = value(tx, "SELECT vote FROM hub_ballot WHERE vote_id = ? AND error IS NULL", (one.vote_id,))
-        stored.append(one if earlier is None else _decode(str(earlier)))
-        if _describe_choice(stored[-1]) != _describe_choice(one):
-            raise IdConflict(f"the vote_id {one.vote_id} stands for another vote that waits", "give a new id")
+    for queued in votes:
+        vote_target.find_target(tx, queued.target.fact, ctx.reach)  # The fact may have just been forgotten.
+        earlier = value(tx, "SELECT vote FROM hub_ballot WHERE vote_id = ? AND error IS NULL", (queued.vote_id,))
+        stored.append(queued if earlier is None else _decode(str(earlier)))
+        if _describe_choice(stored[-1]) != _describe_choice(queued):
+            raise IdConflict(f"the vote_id {queued.vote_id} belongs to another queued vote", "use a new vote_id")
         if earlier is None:
-            place = (one.target.fact, one.agent)
+            place = (queued.target.fact, queued.agent)
             tx.execute("DELETE FROM hub_ballot WHERE fact = ? AND agent = ? AND error IS NOT NULL", place)
-            encoded = msgspec.json.encode(one).decode()
+            encoded = msgspec.json.encode(queued).decode()
             tx.execute(
                 "INSERT OR REPLACE INTO hub_ballot (id, fact, agent, vote_id, batch, digest, vote)"
                 " VALUES (?, ?, ?, ?, ?, ?, ?)",
-                (_allocate_row(tx), *place, one.vote_id, votes[0].vote_id, one.target.digest, encoded),
+                (_allocate_row(tx), *place, queued.vote_id, votes[0].vote_id, queued.target.digest, encoded),
             )
     return stored
 
 
 def _allocate_row(tx: Tx) -> int:
-    """A row number that was never used. With a reused one, a running round would send the vote before its fact."""
+    """Return a row id that was never used. With a reused id, a running round could send a vote before its fact."""
     highest = integer(tx, "SELECT ifnull(max(id), 0) FROM hub_ballot")
     row = max(highest, int(hub_state.read_value(tx, "last_ballot") or 0)) + 1
     hub_state.write_value(tx, "last_ballot", str(row))
     return row
 
 
-def _describe_choice(one: QueuedVote) -> tuple[object, ...]:
-    return one.target.fact, one.agent, one.vote.vote, one.vote.reason
+def _describe_choice(queued: QueuedVote) -> tuple[object, ...]:
+    return queued.target.fact, queued.agent, queued.vote.vote, queued.vote.reason
 
 
 def last_waiting(tx: Tx) -> int:
-    """The row of the newest vote that waits; 0 if none does."""
+    """Return the row id of the newest queued vote, or 0 if there is none."""
     return integer(tx, "SELECT ifnull((SELECT id FROM hub_ballot WHERE error IS NULL ORDER BY id DESC LIMIT 1), 0)")
 
 
 async def next_batches(ctx: Context, origin: str | None, last_row: int) -> list[list[QueuedVote]]:
-    """The oldest batches up to a row. Votes cast before the hub's votes log was known are signed now."""
+    """Return the oldest batches up to `last_row`, signing any votes cast before the hub's votes log was known."""
     batches = await ctx.database.read(lambda tx: _read_batches(tx, last_row))
     unsigned = [one for batch in batches for one in batch if one.may_sign and one.vote.ballot is None]
     keys = await _load_keys(ctx, origin, {one.agent for one in unsigned})
     if not keys:
         return batches
-    signed = [(msgspec.json.encode(_sign(ctx, one, origin, keys)).decode(), one.vote_id) for one in unsigned]
+    signed = [(msgspec.json.encode(_sign_vote(ctx, one, origin, keys)).decode(), one.vote_id) for one in unsigned]
 
     def store(tx: Tx) -> list[list[QueuedVote]]:
         tx.executemany("UPDATE hub_ballot SET vote = ? WHERE vote_id = ? AND vote ->> '$.vote.sig' IS NULL", signed)
@@ -171,7 +173,10 @@ def _read_batches(tx: Tx, last_row: int) -> list[list[QueuedVote]]:
 
 
 def to_request(tx: Tx, queued: QueuedVote) -> NewVote:
-    """The vote as the hub gets it. An unsigned one names its revision, whose number a merge may have changed."""
+    """Return the vote to send to the hub.
+
+    An unsigned vote names its revision by number, which is looked up again because a merge may have changed it.
+    """
     if queued.vote.ballot is not None:
         return queued.vote
     number = value(
@@ -184,12 +189,11 @@ def to_request(tx: Tx, queued: QueuedVote) -> NewVote:
 
 
 def remove_votes(tx: Tx, votes: list[QueuedVote]) -> None:
-    """Take votes out of the queue."""
     tx.executemany("DELETE FROM hub_ballot WHERE vote_id = ?", [(one.vote_id,) for one in votes])
 
 
 def mark_refused(tx: Tx, votes: list[QueuedVote], error: CortexError) -> None:
-    """Keep the latest refusals for `cortex hub status`; they are not sent again."""
+    """Mark votes as refused, so that they are not resent. The latest ones are kept for `cortex hub status`."""
     problem = msgspec.json.encode({"kind": error.kind, "detail": error.message, "hint": error.hint}).decode()
     tx.executemany("UPDATE hub_ballot SET error = ? WHERE vote_id = ?", [(problem, one.vote_id) for one in votes])
     tx.execute(
@@ -200,7 +204,7 @@ def mark_refused(tx: Tx, votes: list[QueuedVote], error: CortexError) -> None:
 
 
 def describe_waiting(tx: Tx, queued: QueuedVote, origin: str | None, at: str) -> CountedVote:
-    """The answer to a vote that the hub has not counted yet, with the last verdict known."""
+    """Return the response for a vote that the hub has not counted yet, with the last known verdict."""
     fact = lookup.current(tx, queued.target.fact)
     sigma_e6 = integer(
         tx,
@@ -234,5 +238,5 @@ def describe_waiting(tx: Tx, queued: QueuedVote, origin: str | None, at: str) ->
         origin=origin or "",
         repeated=False,
         promise=None,
-        notes=["the vote waits on this device and goes to the hub with the next sync"],
+        notes=["the vote is queued on this device and will be sent to the hub with the next sync"],
     )

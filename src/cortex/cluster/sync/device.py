@@ -1,4 +1,4 @@
-"""The sync loop of a device: one peer, the hub, which also counts its votes and tells it the verdicts."""
+"""A device's sync loop. Its only peer is the hub, which also counts the device's votes and sends it the verdicts."""
 
 import asyncio
 import ssl
@@ -49,21 +49,21 @@ from cortex.ops.votes.ballots import CastVote, CastVotes, CountedVote, CountedVo
 from cortex.ops.votes.fact_votes import ReadVotes
 from cortex.ops.votes.vote_checker import NewVote
 
-# How long a vote waits for the hub's answer before it is reported as queued.
+# A vote is reported as queued if the hub has not responded within this time.
 VOTE_SECONDS = 3
-# How often a process checks whether the one that syncs this file has ended.
+# The interval at which a process checks whether it should take over syncing from one that has exited.
 TAKE_OVER_SECONDS = 1
 
-# Reads of the votes log, which the hub answers.
-_ASKED_OF_HUB = {"vote.read", "agent.list", "agent.show", "agent.history", "vote_ledger.history", "hub.verdicts"}
-# Changes of the votes log that need the hub's admin. Made on a device, they would reach no other node.
-_MADE_ON_HUB = ("agent.", "policy.", "vote.resolve", "event.submit")
-# Errors that are about a vote itself: sending it again would not help.
+# Reads of the votes log, which are forwarded to the hub.
+_HUB_READS = {"vote.read", "agent.list", "agent.show", "agent.history", "vote_ledger.history", "hub.verdicts"}
+# Changes to the votes log that need the hub's admin. If a device made them, they would reach no other node.
+_HUB_ONLY_PREFIXES = ("agent.", "policy.", "vote.resolve", "event.submit")
+# Errors caused by the vote itself, which a retry would not fix.
 _VOTE_REFUSALS = (Invalid, BadSignature, Forbidden, NotFound, Conflict)
 
 
 class DeviceLoop(SyncLoop):
-    """Of the processes that have a device's file open, one syncs by itself; each can on request."""
+    """A device's sync loop. Only one process per database syncs automatically, but any can sync on request."""
 
     backoff_seconds_max = 300
 
@@ -72,30 +72,30 @@ class DeviceLoop(SyncLoop):
         self._hub: Peer | None = None
         self._identity = hub_file.identify_database(ctx.settings)
         self._has_own_origin = False
-        # The hub's answers, for each caller that waits: by vote_id.
+        # The hub's responses by vote_id, for each waiting caller.
         self._awaited: dict[object, dict[str, CountedVote | CortexError]] = {}
 
     def _read_hub(self) -> Peer:
         if self._hub is None:
             address = hub_file.read_address(self._ctx.settings)
             if address is None:
-                raise Unavailable("the hub was unset just now", "try again")
+                raise Unavailable("the hub has just been unset", "try again")
             try:
                 tls = ssl.create_default_context(cadata=address.ca) if address.url[:6].lower() == "https:" else None
             except ssl.SSLError:
-                raise Unavailable("the hub's CA cannot be read", "run `cortex hub set` again") from None
+                raise Unavailable("cannot load the hub's CA certificate", "run `cortex hub set` again") from None
             self._hub = Peer(HUB, address.url, tls, address.key)
         return self._hub
 
     async def _watch(self) -> None:
         while self._started:
-            with claim(self._ctx.settings.hub_folder / "loop.lock") as mine:
-                if mine:
+            with claim(self._ctx.settings.hub_folder / "loop.lock") as has_lock:
+                if has_lock:
                     await asyncio.gather(super()._watch(), self._watch_hooks())
             await asyncio.sleep(TAKE_OVER_SECONDS)
 
     async def _watch_hooks(self) -> None:
-        """A hook asks for a round by touching a file: a session that starts should not wait out a backoff."""
+        """Start a round whenever a hook touches the stamp file, so that a new session does not wait for a backoff."""
         seen = 0
         while self._started:
             with suppress(OSError):
@@ -116,7 +116,7 @@ class DeviceLoop(SyncLoop):
         try:
             await self._exchange_with_hub(round_)
         except (Forbidden, Unauthenticated) as error:
-            # Stored, so that a write in any process can report it without the network.
+            # Store the error, so that a write in any process can report it without a network call.
             refusal = partial(hub_state.write_value, name=hub_state.REFUSAL, text=error.message)
             await self._ctx.database.write(refusal)
             raise
@@ -124,7 +124,7 @@ class DeviceLoop(SyncLoop):
     async def _exchange_with_hub(self, round_: SyncRound) -> None:
         ctx = self._ctx
         await self._ensure_own_origin()
-        # Only votes cast before the round began: the facts of later ones may not have left.
+        # Send only votes cast before this round, because the facts of later votes may not have been sent yet.
         last_vote = await ctx.database.read(ballot_queue.last_waiting)
         info = await round_.connection.call(ReadHubInfo())
         round_.side.actor = info.agent or round_.side.actor
@@ -145,7 +145,7 @@ class DeviceLoop(SyncLoop):
         return await device_log.prepare_message(self._ctx, await withhold_user_facts(self._ctx, message))
 
     async def _send_votes(self, round_: SyncRound, batches: list[list[QueuedVote]]) -> bool:
-        """Send batches in one request, and in halves if the hub refuses that. False if they have to wait."""
+        """Send batches in one request, splitting it in half if the hub rejects it. Return False if they must wait."""
         ctx, votes = self._ctx, [one for batch in batches for one in batch]
         requests = await ctx.database.read(lambda tx: [ballot_queue.to_request(tx, one) for one in votes])
         answers: list[CountedVote | CortexError] = []
@@ -157,7 +157,7 @@ class DeviceLoop(SyncLoop):
                 return await self._send_votes(round_, batches[:half]) and await self._send_votes(round_, batches[half:])
             lacks_text = isinstance(error, NotFound | RevisionConflict) and not isinstance(error, Forgotten)
             if lacks_text and round_.side.skipped:
-                return False  # the text may be in a log that the hub has not taken yet
+                return False  # The fact may be in a log that the hub has not accepted yet.
             answers += [error] * len(votes)
             await ctx.database.write(partial(ballot_queue.mark_refused, votes=votes, error=error))
             round_.result.votes_refused += len(votes)
@@ -186,7 +186,7 @@ class DeviceLoop(SyncLoop):
                 page = await round_.connection.call(verdicts.ListHubVerdicts(after=cursor))
             except Unavailable:
                 if len(info.route) > 1:
-                    return  # the hub is cut off from its own hub, which must not slow down the exchange of facts
+                    return  # The hub cannot reach its own hub, which must not slow down fact sync.
                 raise
             await database.write(partial(verdicts.store_page, page=page, after=cursor))
             more = page.more and page.cursor != cursor
@@ -200,12 +200,12 @@ class DeviceLoop(SyncLoop):
         is_vote = isinstance(request, CastVote | CastVotes)
         if (
             is_vote
-            or operation.name in _ASKED_OF_HUB
-            or operation.name.startswith(_MADE_ON_HUB)
+            or operation.name in _HUB_READS
+            or operation.name.startswith(_HUB_ONLY_PREFIXES)
             or is_linearizable(request)
         ):
             info = await ctx.database.read(hub_state.read_info)
-            # Of two nodes that have each other as their hub, one has to count the votes.
+            # If two nodes have each other as their hub, one of them must count the votes.
             if info is None or self._identity not in info.route:
                 return await self._run_through_hub(ctx, operation, request, info)
         return await operation.run(ctx, request)
@@ -214,38 +214,45 @@ class DeviceLoop(SyncLoop):
         self, ctx: Context, operation: Operation, request: Request[Any], info: HubInfo | None
     ) -> Struct:
         if isinstance(request, CastVote):
-            return (await self._cast(ctx, [request], request.key, info))[0]
+            return (await self._cast_votes(ctx, [request], request.key, info))[0]
         if isinstance(request, CastVotes):
-            return CountedVotes(votes=await self._cast(ctx, request.votes, None, info))
-        if operation.name in _ASKED_OF_HUB:
+            return CountedVotes(votes=await self._cast_votes(ctx, request.votes, None, info))
+        if operation.name in _HUB_READS:
             return await self._ask_hub(ctx, request)
         usage = operation.cli[0].usage if operation.cli else operation.name
         raise Conflict(
-            "this needs the votes log, which the hub keeps and its devices do not",
-            f"with a key of the hub ({operation.scope}) in CORTEX_KEY: `cortex --url {self._read_hub().url} {usage}`",
+            "this operation needs the votes log, which only the hub has",
+            f"set CORTEX_KEY to one of the hub's API keys (scope {operation.scope}), and run `cortex --url "
+            f"{self._read_hub().url} {usage}`",
         )
 
     async def _ask_hub(self, ctx: Context, request: Request[Any]) -> Struct:
         if isinstance(request, ReadVotes):
-            # Here, because the hub's key reaches projects that this caller may not.
+            # Check access here, because the API key for the hub may cover projects that this caller cannot access.
             fact_id = await ctx.database.read(partial(lookup.resolve, name=request.id, reach=ctx.reach, forgotten=True))
             request = structs.replace(request, id=fact_id)
         elif ctx.reach.limited:
-            raise Forbidden("the hub's answer would cover all projects", "ask the hub itself")
-        answer: Struct | CortexError = (await self._ask_all(lambda hub: hub.call(request)))[HUB]
-        if isinstance(request, ReadVotes) and type(answer) is NotFound:
+            raise Forbidden(
+                "this caller is limited to some projects, but the hub's response would cover all",
+                "query the hub directly",
+            )
+        response: Struct | CortexError = (await self._ask_all(lambda hub: hub.call(request)))[HUB]
+        if isinstance(request, ReadVotes) and type(response) is NotFound:
             await self._thread.run(self._sync_all(VOTE_SECONDS))
-            answer = (await self._ask_all(lambda hub: hub.call(request)))[HUB]
-        if isinstance(answer, Unavailable):
-            raise Unavailable(answer.message, "votes and agents are kept there; `cortex show ID` has the last verdict")
-        if isinstance(answer, CortexError):
-            raise answer
-        return answer
+            response = (await self._ask_all(lambda hub: hub.call(request)))[HUB]
+        if isinstance(response, Unavailable):
+            raise Unavailable(
+                response.message,
+                "votes and agents are stored on the hub; `cortex show ID` shows the last known verdict",
+            )
+        if isinstance(response, CortexError):
+            raise response
+        return response
 
-    async def _cast(
+    async def _cast_votes(
         self, ctx: Context, votes: Sequence[NewVote], key_file: str | None, info: HubInfo | None
     ) -> list[CountedVote]:
-        """Queue first, so that votes reach the hub in their order and survive a crash; then try to deliver."""
+        """Queue the votes, then try to send them. Queuing first preserves their order and survives a crash."""
         if key_file is not None and (info is None or info.votes_log is None):
             await self._thread.run(self._sync_all(VOTE_SECONDS))
             info = await ctx.database.read(hub_state.read_info)
@@ -253,7 +260,7 @@ class DeviceLoop(SyncLoop):
         answers = self._awaited[caller] = {}
         try:
             queued = await ballot_queue.queue_votes(ctx, votes, key_file, info)
-            with suppress(Unavailable):  # the answer says that the votes wait
+            with suppress(Unavailable):  # The response reports the votes as queued.
                 await self._thread.run(self._sync_all(VOTE_SECONDS))
         finally:
             del self._awaited[caller]
@@ -275,10 +282,13 @@ def _record_success(tx: Tx, at: str) -> None:
 
 
 def _check_rename(tx: Tx, ctx: Context, request: RenameProject) -> None:
-    """Refuse now what the hub would refuse later, when it would hold up every entry behind it."""
+    """Reject a rename that the hub would reject later, when it would block all the entries after it."""
     own = chain.active_log(tx)
     if own is not None and own.ts > times.later(ctx.now(), seconds=limits.CLOCK_STEP_SECONDS):
-        raise Forbidden(f"cannot rename: the ledger is dated {own.ts}", "run `cortex doctor --repair-clock` first")
+        raise Forbidden(
+            f"cannot rename: the ledger's last entry is dated in the future ({own.ts})",
+            "run `cortex doctor --repair-clock` first",
+        )
     info = hub_state.read_info(tx)
     if info is None or info.admin or not ctx.reach.includes(request.old):
         return
@@ -286,6 +296,7 @@ def _check_rename(tx: Tx, ctx: Context, request: RenameProject) -> None:
         uses_it = "SELECT 1 FROM transactions WHERE log = ? AND project = ? LIMIT 1"
         if ctx.node_key.vkey(log.origin) != log.vkey and value(tx, uses_it, (log.id, request.old)):
             raise Forbidden(
-                f"others use the project {request.old!r} too, and the hub's key may not rename it",
+                f"cannot rename {request.old!r}: other nodes use this project, and the API key for the hub is not an "
+                "admin key",
                 "rename it on the hub",
             )

@@ -1,4 +1,4 @@
-"""A device's own log: a new origin when the file was copied or put back, and a signature for each range sent."""
+"""A device's own log, which gets a new origin after a copy or restore, and a signature for each range sent."""
 
 import json
 
@@ -13,33 +13,33 @@ from cortex.ops.context import Context
 from cortex.ops.node_state import hub_state
 from cortex.ops.sync import hub_file
 
-# Beside the database, so that putting an older database back does not take it along.
+# This is stored outside the database, so that restoring an older database does not roll it back.
 _POSITION_FILE = "position.json"
 
 
 async def ensure_own_origin(ctx: Context) -> None:
-    """Begin a new origin unless this is the very file that has written the active one, and it has lost nothing.
+    """Start a new origin, unless this same database file wrote the active one and has lost no entries.
 
-    Otherwise two files would append different entries to one log. This has to happen before the first write.
+    Otherwise two databases would append different entries to one log. Call this before the first write.
     """
     identity, sent = hub_file.identify_database(ctx.settings), _read_position(ctx)
 
-    def is_own(tx: Tx) -> bool:
+    def is_origin_ours(tx: Tx) -> bool:
         if hub_state.read_value(tx, "file") != identity:
             return False
         sizes = {log.origin: log.size for log in chain.logs(tx)}
         return sent is None or sizes.get(sent[0], 0) >= sent[1] or hub_state.read_value(tx, "lost") == str(sent)
 
-    def begin(tx: Tx) -> None:
-        if not is_own(tx):
+    def begin_new_origin(tx: Tx) -> None:
+        if not is_origin_ours(tx):
             checkpoint_signing.begin_origin(
                 tx, chain.active_log(tx), ctx.node_key, at=ctx.now(), actor=ctx.caller.actor
             )
             hub_state.write_value(tx, "file", identity)
             hub_state.write_value(tx, "lost", str(sent))
 
-    if not await ctx.database.read(is_own):
-        await ctx.database.write(begin)
+    if not await ctx.database.read(is_origin_ours):
+        await ctx.database.write(begin_new_origin)
 
 
 def _read_position(ctx: Context) -> tuple[str, int] | None:
@@ -47,11 +47,14 @@ def _read_position(ctx: Context) -> tuple[str, int] | None:
         origin, size = json.loads(private_files.read(ctx.settings.hub_folder / _POSITION_FILE, ""))
         return str(origin), int(size)
     except (CortexError, ValueError, TypeError):
-        return None  # nothing was sent yet; a fork that this misses is found by the hub
+        return None  # Nothing was sent yet. The hub detects any fork that this misses.
 
 
 async def prepare_message(ctx: Context, message: SyncMessage) -> SyncMessage:
-    """Sign each range of this device to its end, which lets any key bring it, and note how far the log has left."""
+    """Sign a checkpoint at the end of each of this device's ranges, and record how far the log has been sent.
+
+    With that signature, the hub accepts the range regardless of which API key delivers it.
+    """
 
     def sign(tx: Tx) -> SyncMessage:
         logs, ranges = {log.origin: log for log in chain.logs(tx)}, []

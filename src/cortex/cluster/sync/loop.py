@@ -1,4 +1,4 @@
-"""When rounds happen: after commits, at intervals, after failures, and when an operation needs one."""
+"""The scheduler of sync rounds, which run after commits, at intervals, after failures, and on demand."""
 
 import asyncio
 import json
@@ -31,7 +31,7 @@ from cortex.ops.sync_handle import Confirmations, PeerState, RoundResult
 POLL_SECONDS = 0.05
 PEER_LIST_SECONDS = 1
 BACKOFF_SECONDS_MIN = 1
-# How long an operation waits for peers, and a closing process for its last changes to leave.
+# The times that an operation waits for peers, and that a closing process waits to send its last changes.
 PULL_SECONDS = 2
 CONFIRM_SECONDS = 5
 FLUSH_SECONDS = 1
@@ -50,14 +50,14 @@ Outcome = RoundResult | CortexError
 
 @dataclass
 class _Link:
-    """One peer: at most one round runs, and all who ask meanwhile share the next."""
+    """The sync state of one peer. At most one round runs, and all requests during that round share the next one."""
 
     connection: PeerConnection
     state: PeerState
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     next_round: asyncio.Task[Outcome] | None = None
     progress: Progress = silent
-    # How many entries of each origin the peer is known to share with this node.
+    # The number of entries of each origin that the peer is known to share with this node.
     shared: dict[str, int] = field(default_factory=dict)
     due: bool = True
     failures: int = 0
@@ -65,9 +65,9 @@ class _Link:
 
 
 class SyncLoop:
-    """Keeps a file in step with its peers, on a thread of its own. Until `start` it works only on request."""
+    """A loop that syncs a database with its peers on a separate thread. Before `start`, it syncs only on request."""
 
-    # Members are expected back soon, and have to agree quickly once they are.
+    # The limit is short, because members usually come back soon and must then converge quickly.
     backoff_seconds_max = 8
 
     def __init__(self, ctx: Context, node: str, peers: Callable[[], Sequence[Peer]]) -> None:
@@ -81,17 +81,17 @@ class SyncLoop:
         self._position_at_start: object = None
 
     def start(self) -> None:
-        """Sync from now on without being asked."""
+        """Start syncing automatically."""
         self._started = True
         self._position_at_start = self._ctx.database.try_read_now(self._read_position)
         self._thread.submit(self._watch())
 
     def close(self) -> None:
-        """Give the last changes a moment to leave, then end the rounds under way."""
+        """Wait briefly for the last changes to be sent, then cancel the running rounds."""
         self._thread.close()
 
     def wake(self, name: str | None = None) -> None:
-        """Ask for a round with all peers, or with the named one, whose backoff ends."""
+        """Request a round with all peers, or with the named one. Naming a peer also ends its backoff."""
         for link in list(self._links.values()):
             if name == link.state.name:
                 link.retry_at = 0
@@ -99,11 +99,11 @@ class SyncLoop:
                 link.due = True
 
     def peer_states(self) -> list[PeerState]:
-        """The outcome of the last round with each peer."""
+        """Return the outcome of the last round with each peer."""
         return [link.state for link in list(self._links.values())]
 
     async def run_operation(self, ctx: Context, operation: Operation, request: Request[Any]) -> Struct:
-        """Run an operation. If it names by full id a fact or revision that is not here, pull once and try again."""
+        """Run an operation. If it fails on a missing fact (named by full id) or revision, pull once and retry."""
         try:
             return await self._run_once(ctx, operation, request)
         except (NotFound, RevisionConflict) as error:
@@ -114,11 +114,11 @@ class SyncLoop:
         return await self._run_once(ctx, operation, request)
 
     async def sync_now(self, progress: Progress = silent) -> dict[str, Outcome]:
-        """Run a round with every peer; the outcomes by peer."""
+        """Run a round with every peer, and return the outcomes by peer name."""
         return await self._thread.run(self._sync_all(None, progress))
 
     async def ask_peers(self, message: SyncMessage) -> dict[str, SyncMessage | CortexError]:
-        """Each peer's answer to one message, or the error. Nothing of the answers is taken in."""
+        """Send a message to every peer and return each reply or error, without storing anything."""
         return await self._ask_all(lambda connection: send_message(connection, message))
 
     async def _ask_all(self, ask: Callable[[PeerConnection], Awaitable[R]]) -> dict[str, R | CortexError]:
@@ -134,11 +134,11 @@ class SyncLoop:
         return await self._thread.run(call_all())
 
     async def confirm_changes(self) -> Confirmations:
-        """Send this node's changes now, and say which peers have them after a few seconds at most."""
+        """Send this node's changes now, wait a few seconds at most, and report which peers have them."""
         own = await self._ctx.database.read(chain.active_log)
         try:
             await self._thread.run(self._sync_all(CONFIRM_SECONDS))
-        except CortexError as error:  # the change itself is made
+        except CortexError as error:  # The local change has already succeeded.
             return Confirmations(unconfirmed=[f"any peer ({error.message})"])
         links = dict(self._links)
         lacking = {name for name, link in links.items() if own and link.shared.get(own.origin, 0) < own.size}
@@ -155,9 +155,9 @@ class SyncLoop:
         return bool(result.received or result.sent)
 
     def _read_position(self, tx: Tx) -> object:
-        """A value that changes when this node has news, or has applied a vote whose reason has to travel.
+        """Return a value that changes when this node writes an entry, or applies a vote whose reason must be synced.
 
-        Entries received from one member are not passed on at once: that member sends them to the others itself.
+        Entries received from a member do not trigger a round, because that member sends them to the others itself.
         """
         row: Any = tx.execute(_POSITION, (self._votes_seen,)).fetchone()
         own_head, self._votes_seen, has_reason = row
@@ -165,7 +165,7 @@ class SyncLoop:
         return own_head, self._reasons_seen
 
     async def _watch(self) -> None:
-        """Poll the file, which shows the commits of every process alike."""
+        """Poll the database for changes, which detects the commits of every process."""
         position, list_at = None, 0.0
         interval_at = time.monotonic() + self._ctx.settings.sync_seconds
         while self._started:
@@ -210,7 +210,7 @@ class SyncLoop:
         return link.next_round
 
     async def _sync_all(self, seconds: float | None, progress: Progress = silent) -> dict[str, Outcome]:
-        """The outcomes of the rounds that end in time. The others go on."""
+        """Run a round with every peer, and return the outcomes of those that finish in time. The rest continue."""
         rounds = {}
         for link in self._update_links():
             if progress is not silent:
@@ -221,12 +221,12 @@ class SyncLoop:
         return {name: task.result() for name, task in rounds.items() if task.done()}
 
     async def _pull(self, is_missing: Callable[[Tx], bool]) -> None:
-        ends = time.monotonic() + PULL_SECONDS
+        deadline = time.monotonic() + PULL_SECONDS
         if not await self._ctx.database.read(is_missing):
             return
         rounds = {self._request_round(link) for link in self._update_links()}
-        while rounds and (left := ends - time.monotonic()) > 0 and await self._ctx.database.read(is_missing):
-            _, rounds = await asyncio.wait(rounds, timeout=left, return_when=asyncio.FIRST_COMPLETED)
+        while rounds and (remaining := deadline - time.monotonic()) > 0 and await self._ctx.database.read(is_missing):
+            _, rounds = await asyncio.wait(rounds, timeout=remaining, return_when=asyncio.FIRST_COMPLETED)
 
     async def _run_round(self, link: _Link) -> Outcome:
         async with link.lock:
@@ -237,14 +237,14 @@ class SyncLoop:
                 await self._exchange(round_)
             except CortexError as error:
                 failure = error
-            except Exception as error:  # logged here and shown in the status; the loop has to go on
+            except Exception as error:  # Report it in the log and the status, and keep the loop running.
                 logger.exception("a round with %s failed", link.state.name)
-                failure = Internal(f"the round failed ({type(error).__name__})", "the log has the details")
+                failure = Internal(f"the sync round failed ({type(error).__name__})", "see the log for details")
             round_.result.ms = round((time.monotonic() - started) * 1_000)
-            await self._record(link, round_, failure)
+            await self._record_outcome(link, round_, failure)
             return failure or round_.result
 
-    async def _record(self, link: _Link, round_: SyncRound, failure: CortexError | None) -> None:
+    async def _record_outcome(self, link: _Link, round_: SyncRound, failure: CortexError | None) -> None:
         name, error, before = link.state.name, str(failure) if failure else None, link.state
         link.state = structs.replace(before, error=error, synced_at=before.synced_at if failure else self._ctx.now())
         if round_.lag is not None:
@@ -265,7 +265,7 @@ class SyncLoop:
     async def _finish(self) -> None:
         started, self._started = self._started, False
         changed = started and self._ctx.database.try_read_now(self._read_position) != self._position_at_start
-        with suppress(CortexError):  # the changes leave with the next process
+        with suppress(CortexError):  # The next process sends any remaining changes.
             if changed and (rounds := [self._request_round(one) for one in self._update_links() if not one.failures]):
                 await asyncio.wait(rounds, timeout=FLUSH_SECONDS)
         for task in self._tasks:
@@ -275,9 +275,9 @@ class SyncLoop:
             await link.connection.close()
 
 
-def backoff_seconds(failures: int, most: float) -> float:
-    """The pause after so many failures in a row: it doubles up to `most`, and varies by half either way."""
-    return compute_backoff(BACKOFF_SECONDS_MIN, failures - 1, most) * random.uniform(0.5, 1.5)  # noqa: S311
+def backoff_seconds(failures: int, seconds_max: float) -> float:
+    """Return the delay after consecutive failures. It doubles up to `seconds_max`, with 50% jitter."""
+    return compute_backoff(BACKOFF_SECONDS_MIN, failures - 1, seconds_max) * random.uniform(0.5, 1.5)  # noqa: S311
 
 
 async def _close_link(link: _Link) -> None:

@@ -1,4 +1,4 @@
-"""An event loop on a thread of its own, started when it is first needed."""
+"""An event loop on its own thread, started on first use."""
 
 import asyncio
 import threading
@@ -15,7 +15,7 @@ T = TypeVar("T")
 
 
 class LoopThread:
-    """Runs coroutines for callers on any thread. `finish` is the last one to run."""
+    """A runner of coroutines for callers on any thread. `finish` runs last, on close."""
 
     def __init__(self, finish: Callable[[], Coroutine[Any, Any, None]]) -> None:
         self._finish = finish
@@ -29,7 +29,7 @@ class LoopThread:
         with self._lock:
             if self._closed:
                 work.close()
-                raise _stopped()
+                raise _make_stopped_error()
             if self._running is None:
                 loop = asyncio.new_event_loop()
                 thread = threading.Thread(target=self._run, args=(loop,), name="cortex-sync", daemon=True)
@@ -38,8 +38,8 @@ class LoopThread:
             return asyncio.run_coroutine_threadsafe(work, self._running[0])
 
     async def run(self, work: Coroutine[Any, Any, T]) -> T:
-        """The result of `work`. Raises Unavailable if the thread is closed first."""
-        if invocation.CURRENT.get().is_forwarded:  # the resident process does not use the network
+        """Run `work` and return its result. Raises Unavailable if the thread is closed first."""
+        if invocation.CURRENT.get().is_forwarded:  # The resident process never uses the network.
             work.close()
             raise invocation.RunLocally
         try:
@@ -48,7 +48,7 @@ class LoopThread:
             task = asyncio.current_task()
             if task is not None and task.cancelling():
                 raise
-            raise _stopped() from None
+            raise _make_stopped_error() from None
 
     def close(self) -> None:
         """Run `finish`, cancel everything else and end the thread. Safe to call twice."""
@@ -64,5 +64,5 @@ class LoopThread:
             runner.run(self._finish())
 
 
-def _stopped() -> Unavailable:
+def _make_stopped_error() -> Unavailable:
     return Unavailable("syncing has stopped: the node is closing, or its hub was changed", "try again", 1_000)

@@ -1,4 +1,4 @@
-"""Whether a request failed for want of a fact that a peer may hold."""
+"""Detection of requests that failed because of a missing fact that a peer may have."""
 
 import re
 from collections.abc import Callable
@@ -14,7 +14,7 @@ _FULL_ID = re.compile(r"[0-9a-f]{32}")
 
 
 def find_check(ctx: Context, request: Struct, error: CortexError) -> Callable[[Tx], bool] | None:
-    """A function that says whether something the request needs is still missing; None if no peer can help."""
+    """Return a function that checks whether the request's data is still missing, or None if no peer can help."""
     items = getattr(request, "votes", None) or [request]
     if isinstance(error, RevisionConflict):
         # The voter may have read a newer revision on another node.
@@ -26,7 +26,7 @@ def find_check(ctx: Context, request: Struct, error: CortexError) -> Callable[[T
         return None
 
     def is_missing(tx: Tx) -> bool:
-        # A fact out of reach counts as missing, or the time of the answer would reveal it.
+        # An inaccessible fact counts as missing. Otherwise the response time would reveal that it exists.
         query = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?"
         projects = (value(tx, query, (fact_id,)) for fact_id in fact_ids)
         return any(project is None or not ctx.reach.includes(str(project)) for project in projects)

@@ -19,7 +19,7 @@ from cortex.ops.operation import Request
 from cortex.ops.sync import compression
 
 CONNECT_SECONDS = 5
-# How long a peer may stay silent. A large message has to be stored before it is answered.
+# The read timeouts. A large message gets longer, because the peer stores it before it responds.
 SILENCE_SECONDS = 15
 LARGE_SILENCE_SECONDS = 120
 LARGE_BYTES = 32 << 10
@@ -29,7 +29,7 @@ R = TypeVar("R", bound=Struct)
 
 @dataclass(frozen=True)
 class Peer:
-    """Where a node answers. `tls` is required for https; a hub also wants an API `key`."""
+    """Another node's address. `tls` is required for https, and a hub also requires an API `key`."""
 
     name: str
     url: str
@@ -38,19 +38,19 @@ class Peer:
 
 
 class PeerConnection:
-    """Requests to one peer. To be used on one event loop."""
+    """A connection to one peer. Use it on one event loop."""
 
     def __init__(self, peer: Peer) -> None:
         self.peer = peer
         headers = {"user-agent": f"cortex/{__version__}", "accept-encoding": "deflate"}
         if peer.key is not None:
             headers["authorization"] = f"Bearer {peer.key}"
-        # Members reach each other directly; a device may need its network's proxy.
+        # Members connect to each other directly, but a device may need its network's proxy.
         use_proxy = peer.key is not None and not is_here(peer.url)
         self._http = open_client(peer.tls, use_proxy=use_proxy, base_url=peer.url, headers=headers)
 
     async def exchange(self, deflated: bytes) -> bytes:
-        """Send a compressed sync message; returns the answer as JSON."""
+        """Send a compressed sync message, and return the JSON response."""
         silence = LARGE_SILENCE_SECONDS if len(deflated) > LARGE_BYTES else SILENCE_SECONDS
         request = self._http.build_request(
             "POST",
@@ -83,10 +83,8 @@ class PeerConnection:
         await self._http.aclose()
 
     def unreadable(self, why: str) -> Unavailable:
-        """The error for an answer that this version cannot use."""
-        return Unavailable(
-            f"the answer of {self.peer.name} cannot be used: {why}", "check the URL and the version of Cortex there"
-        )
+        """Return the error for a response that this version cannot use."""
+        return Unavailable(f"invalid response from {self.peer.name}: {why}", "check its URL and its version of Cortex")
 
     async def _send(self, request: httpx2.Request) -> bytes:
         try:
@@ -96,21 +94,25 @@ class PeerConnection:
             finally:
                 await response.aclose()
         except (httpx2.HTTPError, OSError) as error:
-            why = str(error) or "no answer in time"
+            why = str(error) or "timed out"
             raise Unavailable(
-                f"{self.peer.name} cannot be reached ({why})", "changes wait here and are sent when it answers again"
+                f"{self.peer.name} cannot be reached ({why})",
+                "changes are kept here and will be sent when it is reachable again",
             ) from None
         except (Invalid, TooLarge) as error:
             raise self.unreadable(error.message) from None
         metrics.SYNC_BYTES.labels("sent").inc(len(request.content))
         if response.status_code == httpx2.codes.CONTENT_TOO_LARGE:
-            raise TooLarge(f"{self.peer.name} refuses a body of {len(request.content):,} bytes", "check its proxy")
+            raise TooLarge(
+                f"{self.peer.name} rejected a request of {len(request.content):,} bytes as too large",
+                "check its proxy's size limit",
+            )
         if response.is_server_error and "json" not in response.headers.get("content-type", ""):
-            problem = f"{self.peer.name} cannot be reached (its proxy answers with status {response.status_code})"
-            raise Unavailable(problem, "changes wait here and are sent when it answers again")
+            problem = f"{self.peer.name} cannot be reached (its proxy returned status {response.status_code})"
+            raise Unavailable(problem, "changes are kept here and will be sent when it is reachable again")
         if not response.is_success:
             refusal = http.error_of(body, self.peer.name)
-            # A full disk or a stopped votes log would otherwise read as this node's own.
+            # Name the peer, so that its full disk or halted votes log is not mistaken for this node's.
             if response.is_server_error and not refusal.message.startswith(f"{self.peer.name} "):
                 refusal.message = f"{self.peer.name} reports: {refusal.message}"
             raise refusal

@@ -1,4 +1,4 @@
-"""One round with a peer: messages go back and forth until each side has what the other had when it began."""
+"""One sync round with a peer, which exchanges messages until each side has what the other had at the start."""
 
 from collections.abc import Awaitable, Callable
 
@@ -11,14 +11,14 @@ from cortex.ledger.exchange.messages import SyncMessage
 from cortex.ops.context import Context
 from cortex.ops.sync.exchange import ExchangeSide, decode_message, encode_message, log_sizes
 
-# Messages in a row that may move nothing before the round is given up.
+# A round fails after this many consecutive messages without progress.
 IDLE_MESSAGES_MAX = 3
-# Further messages for the reasons of votes alone; the rest waits for the next round.
+# The limit on extra messages that carry only vote reasons. Remaining reasons wait for the next round.
 REASON_MESSAGES_MAX = 20
 
 
 async def send_message(connection: PeerConnection, message: SyncMessage) -> SyncMessage:
-    """The peer's reply."""
+    """Send a sync message and return the peer's reply."""
     body = await connection.exchange(await encode_message(message))
     try:
         return await decode_message(body)
@@ -27,9 +27,9 @@ async def send_message(connection: PeerConnection, message: SyncMessage) -> Sync
 
 
 class SyncRound:
-    """Keeps no state between rounds: the heads in the two files say where to go on, also after a crash.
+    """One round. No state is kept between rounds, because the two databases' log heads show where to resume.
 
-    `shared` is kept up to date with how many entries of each origin the peer holds.
+    `shared` is updated with the number of entries of each origin that the peer has.
     """
 
     def __init__(
@@ -44,7 +44,7 @@ class SyncRound:
         self._refused_by_peer: dict[str, str] = {}
 
     async def run(self, prepare: Callable[[SyncMessage], Awaitable[SyncMessage]] | None = None) -> None:
-        """Exchange entries. `prepare` gets each message that carries some, before it leaves."""
+        """Exchange entries. `prepare` can modify each outgoing message that contains entries."""
         reply = await send_message(self.connection, await self.side.compose())
         theirs: dict[str, int] | None = None
         ours: dict[str, int] = {}
@@ -53,11 +53,11 @@ class SyncRound:
             reasons_before, forks_before = self.side.reasons_received, len(self.result.forked)
             adopted_before = self.side.adopted
             await self._receive(reply)
-            held = log_sizes(await self._ctx.database.read(heads.read_heads))
-            # The goal is fixed, or a round would never end while either side keeps writing.
+            local_sizes = log_sizes(await self._ctx.database.read(heads.read_heads))
+            # Fix the goal at the start. Otherwise a round would never end while either side keeps writing.
             if theirs is None or self.side.adopted > adopted_before:
-                theirs, ours = log_sizes(reply.have), held
-            done = self._covers(held, theirs) and self._covers(self._shared, ours)
+                theirs, ours = log_sizes(reply.have), local_sizes
+            done = self._has_reached(local_sizes, theirs) and self._has_reached(self._shared, ours)
             has_news = self.side.reasons_received > reasons_before or len(self.result.forked) > forks_before
             if done and not (has_news or reply.reasons):
                 return
@@ -65,25 +65,27 @@ class SyncRound:
             for_reasons += done
             if done and (not (has_news or message.reason_texts) or for_reasons > REASON_MESSAGES_MAX):
                 return
-            standing = [(held.get(origin), self._shared.get(origin)) for origin in (*theirs, *ours)]
-            idle, before = idle + 1 if standing == before and not done else 0, standing
+            progress = [(local_sizes.get(origin), self._shared.get(origin)) for origin in (*theirs, *ours)]
+            idle, before = idle + 1 if progress == before and not done else 0, progress
             if idle >= IDLE_MESSAGES_MAX:
                 raise Unavailable(
-                    f"the exchange with {self.connection.peer.name} makes no progress",
+                    f"the sync with {self.connection.peer.name} is making no progress",
                     "run `cortex ledger verify` on both sides",
                 )
             reply = await self._send(await prepare(message) if prepare and message.logs else message)
 
     def check_refusals(self) -> None:
-        """Raise if either side did not accept an origin. All others were exchanged."""
+        """Raise an error if either side rejected an origin. All other origins have been synced."""
         name = self.connection.peer.name
         for origin, cause in self._refused_by_peer.items():
-            raise Forbidden(f"{name} refuses entries: {cause}", f"those of {origin} wait here; the rest is exchanged")
+            raise Forbidden(
+                f"{name} rejected entries: {cause}", f"the entries of {origin} stay here; everything else was synced"
+            )
         for origin, cause in self.side.refused.items():
-            raise Corrupt(f"{name} sent bad entries of {origin}: {cause}", "run `cortex ledger verify` there")
+            raise Corrupt(f"{name} sent invalid entries of {origin}: {cause}", "run `cortex ledger verify` there")
 
-    def _covers(self, held: dict[str, int], goal: dict[str, int]) -> bool:
-        return all(held.get(origin, 0) >= size for origin, size in goal.items() if origin not in self.side.skipped)
+    def _has_reached(self, sizes: dict[str, int], goal: dict[str, int]) -> bool:
+        return all(sizes.get(origin, 0) >= size for origin, size in goal.items() if origin not in self.side.skipped)
 
     async def _send(self, message: SyncMessage) -> SyncMessage:
         total = self.result.sent + (self.lag.to_send if self.lag else 0)
