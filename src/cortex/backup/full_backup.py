@@ -90,7 +90,6 @@ def _copy_database(settings: Settings, extend: Callable[[Tx], None]) -> Iterator
 
 
 def setting_path(settings: Settings, name: str) -> Path | None:
-    """Return the path that a setting points to."""
     if name in MEMBER_KEYS:
         return Path(f"{settings.node_key_path}{Path(name).suffix}")
     return settings.node_key_path if name == "node_key" else getattr(settings, name)

@@ -43,7 +43,6 @@ class Migrated(Struct, frozen=True, kw_only=True):
 
     @property
     def exit_code(self) -> int:
-        """The exit code of the import, if there was one."""
         return 0 if self.imported is None else self.imported.exit_code
 
 

@@ -113,7 +113,6 @@ def measured(name: str, unit: str, samples: Sequence[float], target: Target | No
 
 
 def averaged(name: str, unit: str, samples: Sequence[float], target: Target | None = None, note: str = "") -> Figure:
-    """Return a figure whose value is the mean of the samples."""
     return _build_figure(name, unit, statistics.fmean(samples), samples, target, note)
 
 

@@ -57,12 +57,10 @@ def run(path: Path, work: Callable[[App], Coroutine[Any, Any, T]], **flags: obje
 
 
 def go(app: App, work: Callable[[App], Coroutine[Any, Any, T]]) -> T:
-    """Run `work` in a new event loop."""
     return asyncio.run(work(app))
 
 
 async def store(app: App, texts: Iterable[Text]) -> None:
-    """Store texts in batches of the maximum size."""
     source = iter(texts)
     while batch := list(islice(source, limits.BATCH_FACTS_MAX)):
         await app.call(StoreFacts(facts=new_facts(batch)))

@@ -17,7 +17,6 @@ Published = dict[str, dict[str, dict[str, float]]]
 
 
 def read() -> Published:
-    """Load the published scores."""
     data = importlib.resources.files("cortex.bench").joinpath("data", FILE).read_bytes()
     return msgspec.json.decode(data, type=Published)
 

@@ -60,7 +60,6 @@ class Counted:
         self._done = 0
 
     def step(self) -> None:
-        """Report that one more step is complete."""
         self._done += 1
         self._progress(self._done, self._total, "measurements")
 
@@ -88,7 +87,7 @@ def throwaway(needed: int) -> Iterator[Path]:
             shutil.rmtree(folder, ignore_errors=True)
 
 
-def measured(steps: list[Step], folder: Path, told: Counted, *, quick: bool) -> list[Figure]:
+def measured(steps: list[Step], folder: Path, counter: Counted, *, quick: bool) -> list[Figure]:
     """Run the steps and return their figures. A failed step yields a placeholder with the reason."""
     results: list[Figure] = []
     for step in steps:
@@ -104,15 +103,15 @@ def measured(steps: list[Step], folder: Path, told: Counted, *, quick: bool) -> 
             )
         )
         results += [figures.not_measured(step.name, "", answer.failed)] if answer.failed else answer.figures
-        told.step()
+        counter.step()
     return results
 
 
-def run_in_own_folder(steps: list[Step], folder: Path, told: Counted, *, quick: bool) -> list[Figure]:
+def run_in_own_folder(steps: list[Step], folder: Path, counter: Counted, *, quick: bool) -> list[Figure]:
     """Run the steps in a folder that is then deleted, to free the space for the next peer."""
     folder.mkdir()
     try:
-        return measured(steps, folder, told, quick=quick)
+        return measured(steps, folder, counter, quick=quick)
     finally:
         shutil.rmtree(folder, ignore_errors=True)
 

@@ -19,7 +19,6 @@ _MONTH_HEAD = (
 
 
 def lines(result: Benchmark | Retrieval | RetrievalSets | MonthResult) -> Iterator[str]:
-    """Yield the lines of a complete report."""
     yield f"Suite {result.suite}, {result.started_at[:10]}, {result.seconds:g} s"
     yield _format_machine(result.machine)
     match result:
@@ -124,7 +123,6 @@ def _format_value(figure: Figure | None) -> str:
 
 
 def _format_targets(figures: Iterable[Figure]) -> Iterator[str]:
-    """Yield each target of a load and whether it was met."""
     for figure in figures:
         if figure.target is not None:
             measure = figure.name.rpartition(": ")[2]

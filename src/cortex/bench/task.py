@@ -25,7 +25,6 @@ class Task(Struct, frozen=True, kw_only=True):
 
     @property
     def path(self) -> Path:
-        """The benchmark's temporary folder."""
         return Path(self.folder)
 
 

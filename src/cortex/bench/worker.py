@@ -92,7 +92,6 @@ _PROBES = MappingProxyType(
 
 
 def main() -> None:
-    """Run the probe that the argument names."""
     task = msgspec.json.decode(sys.argv[1], type=Task)
     if task.probe == "write":
         _load_probe(task.probe)(task)

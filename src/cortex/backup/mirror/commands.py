@@ -45,7 +45,6 @@ def open_deriver(settings: Settings, progress: Progress = silent) -> Iterator[Ca
 
 
 def embed_parameters(settings: Settings, texts: Mapping[str, str]) -> dict[str, list[float]]:
-    """Return the embedding of each text, by parameter name."""
     embedder = EmbedderHandle(settings)
     return {name: embedder.vectors([text])[0].tolist() for name, text in texts.items()}
 

@@ -17,7 +17,6 @@ class RecordKey(Struct, frozen=True, array_like=True):
     id: str | tuple[str | int, ...]
 
     def encode(self) -> str:
-        """Return the key in the form that the manifest stores."""
         return msgspec.json.encode(self).decode()
 
 

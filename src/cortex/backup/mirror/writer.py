@@ -70,7 +70,6 @@ class MirrorWriter:
         self._connection.query(schema.RESET_TABLES, {"writer": self._state.name, "batch": batch})
 
     def replace(self, scope: str, old_keys: Iterable[str], records: Sequence[MirrorRecord]) -> None:
-        """Replace the mirror's records under `old_keys` with `records`."""
         deleted_keys = sorted(set(old_keys) - {record.key.encode() for record in records})
         for start in range(0, len(deleted_keys), BATCH_RECORDS):
             self._send(scope, [], deleted_keys[start : start + BATCH_RECORDS])

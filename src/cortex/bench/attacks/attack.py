@@ -33,5 +33,4 @@ class Attack:
 
 
 def edits(*statements: str) -> Deed:
-    """Return an attack step that runs these SQL statements."""
     return lambda at: at.edit(*statements)

@@ -72,7 +72,6 @@ class Attacker:
         )
 
     def last(self, kind: str, where: str = "1") -> int:
-        """Return the row id of the last event of a kind."""
         return int(self.value(f"SELECT max(id) FROM vote_ledger WHERE kind = ? AND {where}", (kind,)))
 
     def signed(self, number: int) -> Signed:
@@ -88,14 +87,12 @@ class Attacker:
 
     @property
     def own_vkey(self) -> str:
-        """The verifier key of the attacker's own key."""
         return NodeKey(self.folder / "attacker.key").vkey(self.built.origin)
 
     # Editing.
 
     @contextmanager
     def unlocked(self) -> Iterator[Tx]:
-        """Drop the ledger's protective triggers during the block."""
         texts = [self.value("SELECT sql FROM sqlite_schema WHERE name = ?", (name,)) for name in TRIGGERS]
         for name in TRIGGERS:
             self.sql.execute(f"DROP TRIGGER {name}")
@@ -106,7 +103,6 @@ class Attacker:
                 self.sql.execute(text)
 
     def edit(self, *statements: str, bindings: Any = ()) -> None:
-        """Run SQL statements with the protective triggers suspended."""
         with self.unlocked() as tx:
             for sql in statements:
                 tx.execute(sql, bindings)
@@ -119,7 +115,6 @@ class Attacker:
             self.sql.execute(sql)
 
     def remove(self, number: int, *, renumber: bool) -> None:
-        """Delete an entry and its reason."""
         event_id = self.value("SELECT event_id FROM vote_ledger WHERE id = ?", (number,))
         self.sql.execute("DELETE FROM vote_reason WHERE event_id = ?", (event_id,))
         self.edit(f"DELETE FROM vote_ledger WHERE id = {number:d}")
@@ -163,7 +158,6 @@ class Attacker:
     # Recomputing.
 
     def go_on(self, level: str) -> None:
-        """Recompute as much as the attack level allows."""
         if level != EDIT:
             self.rebuild()
         if level in {OWN_KEY, LOG_KEY, WITNESS_KEYS}:

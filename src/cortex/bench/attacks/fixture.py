@@ -204,7 +204,6 @@ class _Script:
         return note
 
     async def _prove_receipts(self) -> None:
-        """Add inclusion proofs to the receipts of the PROVED agents."""
         rows: Iterable[Any] = await self._app.context.database.read(
             lambda tx: tx.execute("SELECT event_id, agent_id FROM vote_ledger WHERE kind = 'vote'").fetchall()
         )

@@ -82,18 +82,15 @@ def usurped_vote(at: Attacker) -> Signed:
 
 
 def unknown_vote(at: Attacker) -> Signed:
-    """Return a vote by an agent that was never registered."""
     return _sign_event(_make_ballot(at, "nobody", public(STRANGER)))
 
 
 def borrowed_vote(at: Attacker) -> Signed:
-    """Return a vote by dan that is signed with ann's key."""
     ann = _load_agent_key(at, "ann")
     return _sign_event(_make_ballot(at, "dan", public(ann)), ann)
 
 
 def revoked_vote(at: Attacker) -> Signed:
-    """Return a vote by gil that is signed with gil's revoked key."""
     return _sign_vote(at, "gil", _load_agent_key(at, "gil"))
 
 
@@ -104,7 +101,6 @@ def rotated_vote(at: Attacker) -> Signed:
 
 
 def ended_vote(at: Attacker) -> Signed:
-    """Return a validly signed vote by the revoked agent hal."""
     return _sign_vote(at, "hal", _load_agent_key(at, "hal"))
 
 
@@ -115,7 +111,6 @@ def custody_vote(at: Attacker) -> Signed:
 
 
 def public(key: SigningKey) -> str:
-    """Return the public key in hex."""
     return bytes(key.verify_key).hex()
 
 

@@ -26,7 +26,6 @@ CROWD_FACTS = 130
 
 
 def table_file(folder: Path) -> Path:
-    """Return the path where the probe writes its table."""
     return folder / "attacks.json"
 
 

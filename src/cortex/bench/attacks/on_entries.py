@@ -35,7 +35,6 @@ def _raise_weight(at: Attacker) -> None:
 
 
 def _count_raised_weight(at: Attacker) -> None:
-    """Also add the raised weight to the tally."""
     at.edit(
         "UPDATE vote_tally SET vouched_sum = vouched_sum + 1000000, sigma_e6 = sigma_e6 + 1000000 WHERE"
         f" (fact, digest) = (SELECT fact_id, fact_digest FROM vote_ledger WHERE id = {at.target})",

@@ -9,7 +9,6 @@ _EDIT_ONLY = (EDIT,)
 
 
 def _remove_checkpoint(at: Attacker) -> None:
-    """Delete one checkpoint, and update `vote_seal` to match."""
     at.edit(
         "DELETE FROM vote_checkpoints WHERE id = 2",
         "UPDATE vote_checkpoints SET id = id - 1 WHERE id > 2",

@@ -63,7 +63,6 @@ def wait_until_equal(nodes: Sequence[LocalNode], seconds: float = WAIT_SECONDS) 
 
 
 def read_rows(node: LocalNode, query: str) -> list[tuple[Any, ...]]:
-    """Run a read-only query on a node's database."""
     with closing(apsw.Connection(str(node.db), flags=apsw.SQLITE_OPEN_READONLY)) as connection:
         connection.set_busy_timeout(_BUSY_MS)
         return connection.execute(query).fetchall()

@@ -147,7 +147,6 @@ class LocalNode:
             self.process = None
 
     def send_signal(self, number: int, *, node: bool = True, etcd: bool = True) -> None:
-        """Signal the node's process, its etcd, or both."""
         assert self.process is not None, "the node is not running"
         pids = self.find_etcd_pids() if etcd else []
         if node:

@@ -56,7 +56,6 @@ class CallScore(Struct, frozen=True):
 
 
 def list_languages() -> list[str]:
-    """Return the languages that have cases."""
     return sorted(file.name.removesuffix(".txt") for file in _FOLDER.iterdir() if file.name.endswith(".txt"))
 
 
@@ -81,7 +80,6 @@ def _read_labels(text: str, arrow: str) -> Calls:
 
 
 def build_tree(contents: Mapping[str, bytes]) -> MemoryTree:
-    """Parse files into an in-memory tree."""
     languages = {path: detect_language(path, data) or "" for path, data in contents.items()}
     return MemoryTree(
         contents, {path: lower_file(contents[path], one) for path, one in languages.items() if one in WITH_EDGES}
@@ -102,7 +100,6 @@ class _NumberingResolver(Resolver):
 
 
 def score_case(case: CallCase) -> CaseOutcome:
-    """Compare a case's call graph with its labels."""
     tree = build_tree(case.files)
     is_numbered = any(re.search(r"#\d+$", name) for call in case.calls | case.possible_calls for name in call)
     resolver = _NumberingResolver(tree) if is_numbered else Resolver(tree)

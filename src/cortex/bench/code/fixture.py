@@ -60,7 +60,6 @@ class ScratchClone(NamedTuple):
         return {**os.environ, "CORTEX_HOME": str(self.home)}
 
     def run_cortex(self, *words: str) -> bytes:
-        """Run a `cortex` command in the clone and return its output."""
         return _run_command([*CORTEX, *words], self.root, self.environ)
 
     def add_worktree(self, name: str) -> Path:

@@ -17,7 +17,6 @@ _QUESTION = "when do we deploy the server"
 
 
 def main() -> None:
-    """Open the database, load the model and run one search."""
     with fixture.meant(Path(sys.argv[1])) as app, asyncio.Runner() as loop:
         started = time.perf_counter()
         loop.run(app.context.semantic_index.embedder.query(_QUESTION))

@@ -31,9 +31,7 @@ _TOP_K = 10
 class Store(Protocol):
     """The interface to a peer: add facts with their vectors, and find the nearest ones."""
 
-    def add(self, ids: Sequence[str], texts: Sequence[Text], vectors: Any) -> None:
-        """Store facts."""
-        ...
+    def add(self, ids: Sequence[str], texts: Sequence[Text], vectors: Any) -> None: ...
 
     def search(self, vector: Any, project: str | None) -> Sequence[str]:
         """Return the ids of the ten nearest facts in `project`, or in all projects if it is None."""
@@ -49,7 +47,6 @@ def version(name: str) -> str | None:
 
 
 def measure_stores(task: Task) -> list[Figure]:
-    """Measure adding facts one by one and in batches."""
     adds, rounds = own_stores.sizes(quick=task.quick)
     batch = own_stores.BATCH
     store = open_store(task.peer, task.path / "stores")
@@ -76,7 +73,6 @@ def measure_stores(task: Task) -> list[Figure]:
 
 
 def measure_searches(task: Task) -> list[Figure]:
-    """Measure loading and searching `task.size` facts."""
     store = open_store(task.peer, task.path / f"facts-{task.size}")
     texts, supply, wall_ms = corpus.facts(task.size), _FactEncoder(), 0.0
     while batch := list(islice(texts, limits.BATCH_FACTS_MAX)):
@@ -114,7 +110,6 @@ class _FactEncoder:
         return [str(next(self._ids)) for _ in chosen], chosen, vectors
 
     def vector(self, text: str) -> Any:
-        """Return the unit vector of a text."""
         total = sum(self._embed_word(word) for word in text.rstrip(".").lower().split())
         return total / self._numpy.linalg.norm(total)
 
@@ -177,6 +172,5 @@ assert set(_STORES) == set(PEERS), "every peer needs a store"
 
 
 def open_store(name: str, folder: Path) -> Store:
-    """Create an empty store for a peer."""
     folder.mkdir()
     return _STORES[name](folder)

@@ -32,7 +32,6 @@ _CALLS: tuple[tuple[str, dict[str, Any]], ...] = (
 
 
 def measure_version(task: Task) -> list[Figure]:
-    """Time `cortex --version`, the cheapest command."""
     walls = []
     for _ in range(1 if task.quick else 10):
         with Lap() as lap:

@@ -35,7 +35,6 @@ _GROWTH_MAX = 1.15
 
 
 def probe(task: Task) -> list[Figure]:
-    """Run the store benchmarks on new databases."""
     adds, rounds = sizes(quick=task.quick)
     results = fixture.run(task.path / "stores.db", lambda app: _measure_sequential(app, adds, rounds))
     with (

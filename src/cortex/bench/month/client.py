@@ -52,7 +52,6 @@ class SimulatedClient:
         return reply, not result.get("isError")
 
     def stop_server(self) -> None:
-        """Close the MCP server's input and wait for its exit."""
         self._server.finish()
         self._user.run_background_commands()
 

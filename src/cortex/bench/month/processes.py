@@ -113,11 +113,9 @@ class SimulatedUser:
         self.shift_seconds = round(moment.timestamp() - time.time())
 
     def read_clock(self) -> datetime:
-        """Return the current time as this user's processes see it."""
         return datetime.fromtimestamp(time.time() + self.shift_seconds, UTC)
 
     def start(self, arguments: Sequence[str], folder: Path, env: Mapping[str, str]) -> CortexProcess:
-        """Start `cortex` with additional environment variables."""
         return CortexProcess(self, arguments, folder, {**self.env, **env})
 
     def run(self, arguments: Sequence[str], folder: Path, env: Mapping[str, str], data: bytes = b"") -> str:
@@ -127,7 +125,6 @@ class SimulatedUser:
         return output
 
     def run_background_commands(self) -> None:
-        """Run the queued background commands one at a time."""
         while self.spool.exists():
             lines = self.spool.read_text(encoding="utf-8").splitlines()
             self.spool.unlink()

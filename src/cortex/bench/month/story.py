@@ -67,11 +67,9 @@ class Story(Struct, frozen=True, kw_only=True):
     questions: Annotated[list[StoryQuestion], Meta(min_length=1)]
 
     def list_stores(self) -> list[StoryStore]:
-        """Return all stores in order."""
         return [store for session in self.sessions for turn in session.turns for store in turn.stores]
 
     def find_latest_versions(self) -> dict[str, int]:
-        """Return the latest version of each subject."""
         versions = sorted((store.version or 0, store.subject) for store in self.list_stores() if store.subject)
         return {subject: version for version, subject in versions}
 

@@ -71,12 +71,10 @@ class Slot:
         return values
 
     def values_in(self, body: bytes) -> set[int | None]:
-        """Return the values for this key in a response body."""
         matches = re.findall(rf"{self.word} is at (\d+)".encode(), body)
         return {int(value) for value in matches} or {None}
 
     def content(self, value: int) -> str:
-        """Return the text of a fact that sets this key to `value`."""
         return f"{self.text} {self.word} is at {value}."
 
 
@@ -199,7 +197,6 @@ def _generate_slots(projects: int) -> Iterator[Slot]:
 
 
 def _generate_unique_words() -> Iterator[str]:
-    """Yield words that appear in no other text."""
     for number in range(limits.BENCH_FACTS_MAX):
         yield "zq" + "".join(chr(ord("a") + int(digit)) for digit in f"{number:07}")
 

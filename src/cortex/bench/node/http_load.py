@@ -49,7 +49,6 @@ class Load:
 
     @property
     def per_second(self) -> float:
-        """Replies per second."""
         return len(self.times) / self.seconds
 
     @property
@@ -58,7 +57,6 @@ class Load:
         return self.broken + sum(count for status, count in self.statuses.items() if status >= 400)
 
     def ms(self, percent: int) -> float:
-        """Return a percentile of the response times, in ms."""
         return figures.percentile(self.times, percent) * 1e3
 
 
@@ -77,7 +75,6 @@ def http(held: bytes) -> tuple[int, LoadReply] | None:
 
 
 def request(method: str, path: str, key: str, body: bytes = b"", **headers: str) -> bytes:
-    """Return the bytes of one HTTP request."""
     more = "".join(f"{name.replace('_', '-')}: {value}\r\n" for name, value in headers.items())
     head = (
         f"{method} {path} HTTP/1.1\r\nhost: 127.0.0.1\r\nauthorization: Bearer {key}\r\n"
@@ -93,7 +90,6 @@ def drive(port: int, talks: Iterable[Talk], seconds: float, framing: Framing = h
 
 
 async def driven(port: int, talks: Iterable[Talk], seconds: float, framing: Framing = http) -> Load:
-    """Do the same as `drive`, on the running event loop."""
     load, loop = Load(), asyncio.get_running_loop()
     started = time.perf_counter()
     clients = [LoadClient(talk, framing, load, started + seconds) for talk in talks]

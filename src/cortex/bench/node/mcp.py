@@ -87,7 +87,6 @@ def _generate_calls(queries: list[str]) -> Talk:
 
 
 def _add_handshake(calls: Talk) -> Talk:
-    """Yield the MCP handshake, then the calls."""
     yield _encode_message("initialize", 0, _INITIALIZE) + b"\n"
     yield _encode_message("notifications/initialized", None) + b"\n" + next(calls)
     yield from calls

@@ -25,7 +25,6 @@ class ServedNode:
     key: str
 
     def request(self, method: str, path: str, body: bytes = b"", **headers: str) -> bytes:
-        """Return the bytes of an authenticated request to this server."""
         return http_load.request(method, path, self.key, body, **headers)
 
     def resident_mib(self) -> float | None:

@@ -47,7 +47,6 @@ def measure_searches(task: Task) -> list[Figure]:
 
 
 def measure_new_searches(served: ServedNode, task: Task, name: str, expected: Mapping[str, Target]) -> list[Figure]:
-    """Measure searches whose results are not in the cache."""
     requests = (search(served, query) for query in generate_new_queries(task.size))
     results = []
     for clients in list_client_counts(quick=task.quick):
@@ -119,13 +118,11 @@ def measure_store_rates(served: ServedNode, expected: Mapping[str, Target], wher
 
 
 def search(served: ServedNode, query: str, **more: object) -> bytes:
-    """Return a request that searches one project."""
     body = {"query": query, "project": corpus.project(1)} | more
     return served.request("POST", "/v1/search", msgspec.json.encode(body))
 
 
 def questions(size: int, count: int) -> list[str]:
-    """Return `count` distinct queries about the database's facts."""
     return list(dict.fromkeys(islice(generate_new_queries(size), 2 * count)))[:count]
 
 

@@ -42,7 +42,6 @@ def measure_during_verification(task: Task) -> list[Figure]:
 async def _search_while_verifying(
     served: ServedNode, requests: list[bytes], replies: list[LoadReply], seconds: float
 ) -> Load:
-    """Run searches until the verification finishes."""
     ended = False
 
     def verify() -> Talk:

@@ -53,7 +53,6 @@ def bound(intake: Intake, path: Path) -> None:
 
 
 def parsed(intake: Intake, where: str, line: bytes) -> dict[str, Any]:
-    """Parse a line as a JSON object."""
     try:
         value = decoded(line)
     except ValueError as error:

@@ -87,11 +87,9 @@ class Intake:
         self.questions.append(msgspec.structs.replace(question, relevant=known))
 
     def leave_out(self, what: str) -> None:
-        """Count a skipped item."""
         self.left_out[what] = self.left_out.get(what, 0) + 1
 
     def wrong(self, where: str, what: str) -> Invalid:
-        """Return an error for a location in the file."""
         return Invalid(f"{self.source}: {where}: {what}", "docs/benchmarks.md describes the supported formats")
 
     def collection(self, form: str) -> Collection:

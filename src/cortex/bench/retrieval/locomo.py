@@ -25,7 +25,6 @@ _PARTS = re.compile(r"[\s;,]+")
 
 
 def is_sample(value: Any) -> bool:
-    """Check whether a value is a LoCoMo conversation."""
     return isinstance(value, dict) and isinstance(value.get("conversation"), dict)
 
 

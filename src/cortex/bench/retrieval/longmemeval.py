@@ -46,7 +46,6 @@ class _Instance(Struct):
 
 
 def has_format(path: Path) -> bool:
-    """Check whether a file looks like LongMemEval data."""
     if not path.is_file():
         return False
     files.check_size(path)

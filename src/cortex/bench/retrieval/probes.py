@@ -43,7 +43,6 @@ def store(task: Task) -> list[Figure]:
 
 
 def embed(task: Task) -> list[Figure]:
-    """Embed the documents of every collection."""
     for folder in _list_folders(task):
         with fixture.meant(folder / _FILE) as app:
             pending = fixture.go(app, lambda app: app.call(EmbedFacts())).pending

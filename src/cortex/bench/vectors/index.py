@@ -54,7 +54,6 @@ _EXPECTED_RECALL = 0.97
 
 
 def measure_embedder(task: Task) -> list[Figure]:
-    """Time loading the model and embedding one text."""
     settings = fixture.chosen(task.path / "none.db", {})
     if (why := choose.why_unavailable(settings)) is not None:
         raise Unavailable(why)
@@ -232,7 +231,6 @@ async def _measure_index(app: App, task: Task, index: VectorIndex) -> list[Figur
 
 
 def format_content(number: int, text: corpus.Text) -> str:
-    """Return the content of the fact for vector `number`."""
     return f"{number}: {text.content}"
 
 

@@ -39,7 +39,6 @@ def votes_file(folder: Path, size: int) -> Path:
 
 
 def fill(task: Task) -> list[Figure]:
-    """Create the database with `task.size` votes."""
     with Lap() as lap:
         make(votes_file(task.path, task.size), task.size)
     if task.size < _AT_ONCE:

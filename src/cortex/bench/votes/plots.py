@@ -40,7 +40,6 @@ def form(target: Path) -> str:
 
 
 def plot_file(folder: Path) -> Path:
-    """Return the plot's temporary path during a benchmark."""
     return folder / "plot"
 
 

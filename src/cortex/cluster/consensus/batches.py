@@ -65,7 +65,6 @@ _decode_command = msgspec.json.Decoder(_Events | _Keys).decode
 
 
 def encode_command(tx: Tx, command: EventsOrdered | KeysChanged) -> bytes:
-    """Encode a command that was prepared in `tx`."""
     wire: _Events | _Keys
     if isinstance(command, KeysChanged):
         wire = _Keys(command.keys, _count_changes(tx))

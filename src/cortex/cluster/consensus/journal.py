@@ -55,7 +55,7 @@ class MemberProgress(Struct, frozen=True, kw_only=True):
 
 
 class ConsensusStatus(Struct, frozen=True, kw_only=True):
-    """Whether this node can order votes. If it cannot, `problem` gives the reason and the fix."""
+    """A node's ordering state. If the node cannot order votes, `problem` gives the reason and the fix."""
 
     state: ConsensusState
     problem: str | None

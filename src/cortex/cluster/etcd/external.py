@@ -11,7 +11,6 @@ from cortex.settings import Settings
 
 
 def connect_external(settings: Settings, endpoints: Sequence[str]) -> EtcdClient:
-    """Create a client that uses the certificates from the settings."""
     try:
         tls = ssl.create_default_context(cafile=settings.etcd_ca)
         if settings.etcd_cert is not None:

@@ -53,7 +53,6 @@ def find_etcd(settings: Settings) -> EtcdProgram:
 
 
 def parse_version(version: str) -> tuple[int, ...]:
-    """Parse a version into a comparable tuple."""
     return tuple(int(number) for number in re.findall(r"\d+", version)[:3])
 
 

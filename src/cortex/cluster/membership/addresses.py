@@ -37,7 +37,6 @@ def is_loopback(host: str) -> bool:
 
 
 def is_wildcard(host: str) -> bool:
-    """Check whether a host is a wildcard address such as 0.0.0.0."""
     try:
         return ip_address(host).is_unspecified
     except ValueError:

@@ -36,7 +36,6 @@ class MemberClient:
         await self._http.aclose()
 
     async def call(self, member: RosterEntry, topic: str, body: object = None, seconds: float = CALL_SECONDS) -> bytes:
-        """Call a member and return the response body."""
         async with self._post(member, topic, body, seconds) as response:
             return await response.aread()
 
@@ -51,7 +50,6 @@ class MemberClient:
         raise Unavailable("; ".join(dict.fromkeys(failures)) or "there is no other member")
 
     async def download(self, member: RosterEntry, topic: str, target: Path) -> None:
-        """Write a member's response to a file."""
         async with self._post(member, topic, None, SLOW_CALL_SECONDS) as response:
             with target.open("wb") as file:
                 async for part in response.aiter_bytes():

@@ -76,7 +76,6 @@ class MemberFolder:
             return CertificateAuthority(self.authority.read_text(), self.authority_key.read_text())
 
     def write_certificates(self, authority: CertificateAuthority, own: RosterEntry) -> None:
-        """Save the CA, and issue and save this member's certificate."""
         certificate = certificates.issue_certificate(authority, self.key.read_text(), own.node, own.host)
         private_files.replace(self.authority, authority.certificate)
         private_files.replace(self.authority_key, authority.key)

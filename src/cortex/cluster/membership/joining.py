@@ -78,7 +78,6 @@ def check_may_admit(roster: Roster, own: RosterEntry, replaced: str | None = Non
 
 
 async def join_cluster(ctx: Context, request: JoinCluster, token_text: str) -> MembershipChange:
-    """Join with a token that a member printed."""
     return await join_issuer(ctx, request, tokens.parse_token(token_text))
 
 

@@ -64,6 +64,5 @@ def decode_message(body: bytes, kind: type[T]) -> T:
 
 
 def decode_error(body: bytes) -> CortexError:
-    """Decode a member's error response."""
     problem = decode_message(body, _Problem)
     return BY_KIND.get(problem.kind, Unavailable)(problem.detail, problem.hint, problem.retry_after_ms)

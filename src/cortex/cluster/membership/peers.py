@@ -45,7 +45,6 @@ class PeerDirectory:
 
     @property
     def own(self) -> RosterEntry:
-        """The roster entry of this member."""
         return self.roster.get_entry(self._own_id)
 
     def list_others(self) -> list[RosterEntry]:
@@ -54,7 +53,6 @@ class PeerDirectory:
         return sorted(others, key=lambda member: not self.is_reachable(member))
 
     def is_reachable(self, member: RosterEntry) -> bool:
-        """Check whether a member responded to the last heartbeat."""
         return member.id in self.contacts and self.contacts[member.id].reachable
 
     def authenticate(self, member_id: str | None) -> RosterEntry:
@@ -70,7 +68,6 @@ class PeerDirectory:
         return entry
 
     def save_roster(self, roster: Roster) -> None:
-        """Save the roster if it has changed."""
         if roster != self.roster:
             self.folder.write_roster(roster)
             self.roster = roster

@@ -23,12 +23,10 @@ class RosterEntry(Struct, frozen=True, kw_only=True):
 
     @property
     def address(self) -> str:
-        """The host and port at which other members reach this one."""
         return format_address(self.host, self.port)
 
     @property
     def etcd_url(self) -> str:
-        """The peer URL of this member's etcd."""
         return f"https://{format_address(self.host, self.etcd_port)}"
 
 
@@ -49,7 +47,6 @@ class Roster(Struct, frozen=True, kw_only=True):
 
     @property
     def members(self) -> list[RosterEntry]:
-        """The current members, sorted by name."""
         return sorted((entry for entry in self.entries if not entry.removed), key=lambda entry: entry.node)
 
     @property
@@ -67,7 +64,6 @@ class Roster(Struct, frozen=True, kw_only=True):
         return next(entry for entry in self.entries if entry.id == member_id)
 
     def find_member(self, node: str) -> RosterEntry | None:
-        """Return the current member with this name, if any."""
         return next((entry for entry in self.members if entry.node == node), None)
 
     def add_member(self, entry: RosterEntry) -> "Roster":

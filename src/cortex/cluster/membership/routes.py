@@ -41,7 +41,6 @@ class MemberRoutes:
         }
 
     async def answer_member(self, caller: RosterEntry, topic: str, body: bytes) -> bytes | BinaryIO:
-        """Handle a request from an authenticated member."""
         if topic == "snapshot":
             return await self._open_snapshot()
         if topic not in self._topics:

@@ -47,7 +47,6 @@ def count_missing_facts(member: Heartbeat, others: Sequence[Heartbeat]) -> int:
 
 
 def publish_metrics(status: ClusterStatus) -> None:
-    """Set this member's gauges."""
     metrics.CLUSTER_MEMBERS.labels().set(len(status.members))
     metrics.CLUSTER_REACHABLE.labels().set(sum(member.reachable for member in status.members))
     metrics.CLUSTER_HAS_LEADER.labels().set(int(status.state in {"ok", "degraded"}))

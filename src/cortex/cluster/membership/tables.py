@@ -42,7 +42,6 @@ def mark_removed(tx: Tx) -> None:
 
 
 def clear_membership(tx: Tx) -> None:
-    """Mark the database as standalone."""
     tx.execute("UPDATE member SET cluster = NULL, node = NULL, url = NULL, removed = 0")
     tx.execute("DELETE FROM cluster_nodes")
 
@@ -61,7 +60,6 @@ def record_nodes(tx: Tx, nodes: Sequence[ClusterNode]) -> None:
 
 
 def count_vote_entries(tx: Tx) -> int:
-    """Return the size of the votes log."""
     log = votes_log.state(tx)
     return 0 if log is None else log.size
 

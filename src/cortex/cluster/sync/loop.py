@@ -99,7 +99,6 @@ class SyncLoop:
                 link.due = True
 
     def peer_states(self) -> list[PeerState]:
-        """Return the outcome of the last round with each peer."""
         return [link.state for link in list(self._links.values())]
 
     async def run_operation(self, ctx: Context, operation: Operation, request: Request[Any]) -> Struct:

@@ -83,7 +83,6 @@ class PeerConnection:
         await self._http.aclose()
 
     def unreadable(self, why: str) -> Unavailable:
-        """Return the error for a response that this version cannot use."""
         return Unavailable(f"invalid response from {self.peer.name}: {why}", "check its URL and its version of Cortex")
 
     async def _send(self, request: httpx2.Request) -> bytes:

@@ -18,7 +18,6 @@ REASON_MESSAGES_MAX = 20
 
 
 async def send_message(connection: PeerConnection, message: SyncMessage) -> SyncMessage:
-    """Send a sync message and return the peer's reply."""
     body = await connection.exchange(await encode_message(message))
     try:
         return await decode_message(body)
