@@ -1,1 +1,1 @@
-"""The SQLite file: connections, the one writer thread, readers, migrations, backup."""
+"""SQLite access: connections, the single writer thread, readers, migrations and backups."""

@@ -1,4 +1,4 @@
-"""Copies of a file while it is in use, and putting one back: both verified before they count."""
+"""Low-level copying of a database that is in use, for backup and restore."""
 
 import os
 import tempfile
@@ -13,25 +13,25 @@ from cortex.base.system.files import new_file_at
 from cortex.db.connect import Tx, value
 from cortex.errors import Corrupt
 
-# With the journal in the main file, a copy is one file.
+# With a rollback journal instead of a write-ahead log, the copy is a single file.
 _SINGLE_FILE = "PRAGMA journal_mode = DELETE"
-# Two bytes of the SQLite header say whether a file needs a write-ahead log.
+# Two bytes of the SQLite header specify whether the database uses a write-ahead log.
 _JOURNAL_MODE_OFFSET, _ROLLBACK_JOURNAL = 18, b"\1\1"
-# The tables that only backups have: the work files of code memory and the private file, in parts.
+# Only backups have these tables. They hold the workspace databases and the private database, in chunks.
 PACKED_WORK_FILES = "CREATE TABLE packed_work_file (workspace TEXT NOT NULL, data BLOB NOT NULL) STRICT"
 PACKED_PRIVATE_FILE = "CREATE TABLE packed_private_file (data BLOB NOT NULL) STRICT"
 
 
 def read_memory_id(tx: Tx) -> str:
-    """What a memory file has in common with its backups, and with no other file. Empty before schema 8."""
+    """Return the random ID that a database shares only with its backups, or "" before schema 8."""
     return str(value(tx, "SELECT hex(name) FROM answer_lock")) if tx.table_exists("main", "answer_lock") else ""
 
 
 def copy_to(tx: Tx, target: Path, extend: Callable[[Tx], None] | None = None) -> None:
-    """Write a consistent copy of the open file to `target` (mode 0600), synced and checked before it takes that name.
+    """Write a consistent copy of the database to `target`, with mode 0600.
 
-    `extend` may add to the copy.
-    Raises Conflict where `target` exists, Unavailable where it cannot be written, Corrupt where the copy is damaged.
+    The copy is synced and checked before it gets its final name. `extend` may add data to it. Raises Conflict if
+    `target` exists, Unavailable if it cannot be written, and Corrupt if the copy is damaged.
     """
     with new_file_at(target) as temporary:
         _copy(tx, temporary, extend)
@@ -52,7 +52,10 @@ def _copy(source: Tx, temporary: Path, extend: Callable[[Tx], None] | None) -> N
 
 @contextmanager
 def open_unnamed_copy(source: Tx, folder: Path, extend: Callable[[Tx], None] | None = None) -> Iterator[BinaryIO]:
-    """A copy of the open file, made in `folder` and unlinked while still empty, so that a kill leaves no plain text."""
+    """Yield a temporary copy of the database, created in `folder`.
+
+    The file is unlinked while still empty, so a killed process leaves no unencrypted copy behind.
+    """
     with ExitStack() as stack:
         handle, name = tempfile.mkstemp(prefix=".copy-", dir=folder)
         stack.callback(Path(name).unlink, missing_ok=True)
@@ -66,20 +69,20 @@ def open_unnamed_copy(source: Tx, folder: Path, extend: Callable[[Tx], None] | N
             file.write(_ROLLBACK_JOURNAL)
             file.flush()
             if extend:
-                target.release_memory()  # drops the cached header, which asks for a write-ahead log
+                target.release_memory()  # drops the cached header, which specifies a write-ahead log
                 extend(target)
         file.seek(0)
         yield file
 
 
 def overwrite(target: Tx, source: Tx) -> None:
-    """Replace the content of the open file `target` by that of `source`, in one transaction for other processes."""
+    """Replace the content of `target` with that of `source`. Other processes see this as one transaction."""
     with target.backup("main", source, "main") as backup:
         backup.step(-1)
 
 
 def check_integrity(tx: Tx, path: str) -> None:
-    """Raise Corrupt with SQLite's first findings if the file's structure is not sound."""
-    found = [row[0] for row in tx.execute("PRAGMA integrity_check(5)")]
-    if found != ["ok"]:
-        raise Corrupt(f"{path} is damaged: {'; '.join(found)}", "restore a backup with `cortex restore FROM`")
+    """Raise Corrupt with the first few problems if SQLite's integrity check fails."""
+    problems = [row[0] for row in tx.execute("PRAGMA integrity_check(5)")]
+    if problems != ["ok"]:
+        raise Corrupt(f"{path} is damaged: {'; '.join(problems)}", "restore a backup with `cortex restore FROM`")

@@ -1,4 +1,4 @@
-"""Recognising a file of CORTEX 4, which `cortex migrate` must take over before anything else can use it."""
+"""Detection of CORTEX 4 databases, which need `cortex migrate` before they can be used."""
 
 import shlex
 
@@ -7,14 +7,14 @@ from cortex.errors import Invalid
 
 
 def is_cortex4(tx: Tx) -> bool:
-    """Whether the file has the table `facts` of CORTEX 4 and its successors."""
+    """Check whether the database has the `facts` table of CORTEX 4 and its successors."""
     columns = "SELECT count(*) FROM pragma_table_info('facts') WHERE name IN ('id', 'content', 'fact_type')"
     return integer(tx, "PRAGMA application_id") != APPLICATION_ID and integer(tx, columns) == 3
 
 
 def migration_needed(path: str) -> Invalid:
-    """The error for such a file. The command is in the message too, since logs leave out hints."""
+    """Build the error for a CORTEX 4 database. The message repeats the command because logs omit hints."""
     return Invalid(
-        f"{path} is a file of the earlier CORTEX (V4) and needs `cortex migrate`",
-        f"`cortex migrate --db {shlex.quote(path)}` takes over its facts, agents and votes, and keeps a copy",
+        f"{path} is a CORTEX 4 database and needs `cortex migrate`",
+        f"`cortex migrate --db {shlex.quote(path)}` converts its facts, agents and votes, and keeps a copy",
     )

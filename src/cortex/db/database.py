@@ -1,4 +1,4 @@
-"""A Cortex file, open: one writer, several readers. `read(fn)` and `write(fn)` are all that the rest of Cortex sees."""
+"""An open database with one writer and several readers, used through `read(fn)` and `write(fn)`."""
 
 import asyncio
 import threading
@@ -29,27 +29,27 @@ S = TypeVar("S")
 
 
 class Database:
-    """One open file. Made by `Database.open`; `close` finishes what is queued."""
+    """An open database. Create one with `Database.open`."""
 
     def __init__(
         self,
         path: Path,
-        opened: Callable[[], apsw.Connection],
+        open_connection: Callable[[], apsw.Connection],
         writer: Writer,
         readers: Readers,
-        kept: Path | None,
+        schema_backup: Path | None,
     ) -> None:
         self.path = path
-        # The copy of the file as it was before its schema was changed; None where it was not.
-        self.kept = kept
-        self._opened = opened
+        # The backup taken before a schema migration, or None if no migration ran.
+        self.kept = schema_backup
+        self._open_connection = open_connection
         self._writer = writer
         self._readers = readers
-        # A connection that never writes: to it, every commit is somebody else's.
-        self._watch: apsw.Connection | None = opened()
+        # This connection never writes, so its `data_version` changes with every commit.
+        self._watch: apsw.Connection | None = open_connection()
         self._watch.set_busy_timeout(0)
-        self._watching = threading.Lock()
-        # The loop whose round this is, and the version in it.
+        self._watch_lock = threading.Lock()
+        # The event loop and the version cached for its current iteration.
         self._round: tuple[asyncio.AbstractEventLoop | None, int | None] = None, None
 
     @classmethod
@@ -65,45 +65,45 @@ class Database:
         pages_kib: int = limits.PAGES_KIB,
         migrations: tuple[migrate.Migration, ...] | None = None,
     ) -> "Database":
-        """Open `path`, made and migrated first where need be. An older file is copied beside itself before.
+        """Open `path`, creating or migrating it if needed. An older database is backed up before migration.
 
-        Raises Invalid for a foreign file, Unavailable for a missing (`create=False`), locked or newer one, Corrupt for
-        a damaged one.
+        Raises Invalid if the file is not a Cortex database, and Corrupt if it is damaged. Raises Unavailable if it is
+        locked, has a newer schema, or is missing and `create` is false.
         """
         known = migrations if migrations is not None else migrate.load_migrations()
         if create and stat_or_none(path) is None:
             create_file(path)
 
-        def opened() -> apsw.Connection:
+        def open_connection() -> apsw.Connection:
             return connect(path, busy_timeout_ms=busy_timeout_ms, vfs=vfs, pages_kib=pages_kib)
 
         try:
-            kept = _prepare(opened, path, known, busy_timeout_ms)
+            schema_backup = _prepare_schema(open_connection, path, known, busy_timeout_ms)
         except apsw.Error as error:
             raise translate(error, str(path)) from error
-        writer = Writer(str(path), opened, len(known), batch_ops)
+        writer = Writer(str(path), open_connection, len(known), batch_ops)
         writer.start()
-        return cls(path, opened, writer, Readers(str(path), opened, readers), kept)
+        return cls(path, open_connection, writer, Readers(str(path), open_connection, readers), schema_backup)
 
     async def write(self, run: Callable[[Tx], T]) -> T:
-        """Run `run` in the writer's next transaction; returns its result after COMMIT.
+        """Run `run` in the writer's next transaction, and return its result after COMMIT.
 
-        Once begun, a write cannot be taken back: a caller that is cancelled meanwhile leaves it to finish.
+        A write that has started runs to completion even if the caller is cancelled.
         """
         return await self.write_in_scope(nullcontext, run)
 
     async def write_in_scope(self, scope: Scope[S], run: Callable[[S], T]) -> T:
-        """As `write`, with what `scope` makes of the transaction.
+        """Write like `write`, but pass `run` the context that `scope` builds from the transaction.
 
-        Writes of one scope that follow each other in a transaction share it: it is entered before the first of them,
-        and left after the last, before anything else happens there.
+        Consecutive writes with the same scope in one transaction share that context. It is entered before the first of
+        them and exited after the last, before any other write runs.
         """
         with tracing.span("database.write"):
             result: T = await self._writer.submit(run, scope)
         return result
 
     async def read(self, run: Callable[[Tx], T]) -> T:
-        """Run `run` on a snapshot that sees every commit before it, of any process."""
+        """Run `run` on a snapshot that includes all earlier commits from every process."""
         with tracing.span("database.read"):
             reading = self._readers.submit(run)
             try:
@@ -114,49 +114,48 @@ class Database:
         return result
 
     async def read_with(self, other: "Database", run: Callable[[Tx, Tx], T]) -> T:
-        """Run `run` on a snapshot of this file and one of `other`. Always nest two files in the same order."""
+        """Run `run` on snapshots of this database and `other`. Always nest two databases in the same order."""
         result: T = await self.read(lambda tx: other._readers.submit(partial(run, tx)).future.result())  # noqa: SLF001
         return result
 
     def version(self) -> int | None:
-        """A number that changes with every commit of any process; None where it cannot be told without waiting.
+        """Return a number that changes with every commit from any process, or None if reading it would block.
 
-        Takes microseconds: it may be called on the event loop. There it is looked up once in each of the loop's rounds:
-        whoever asks in the same round waited for an answer before it began.
+        This takes microseconds, so it may be called on the event loop. There it is read once per loop iteration, which
+        is safe because every request handled in an iteration was already waiting when the iteration began.
         """
         try:
             loop = asyncio.get_running_loop()
         except RuntimeError:
-            return self.try_read_now(_version)
+            return self.try_read_now(_read_data_version)
         if self._round[0] is not loop:
-            self._round = loop, self.try_read_now(_version)
+            self._round = loop, self.try_read_now(_read_data_version)
             loop.call_soon(self._end_round)
         return self._round[1]
 
     def _end_round(self) -> None:
         self._round = None, None
 
-    def try_read_now(self, look: Callable[[Tx], T]) -> T | None:
-        """What `look` finds in microseconds, such as one row by its key; None where it would have to wait.
+    def try_read_now(self, lookup: Callable[[Tx], T]) -> T | None:
+        """Run a lookup that takes microseconds, such as one row by key. Return None if it would block.
 
-        May be called on the event loop.
+        This may be called on the event loop.
         """
-        with self._watching:
+        with self._watch_lock:
             if self._watch is None or is_outdated(self._watch):
                 return None
             try:
-                return look(self._watch)
+                return lookup(self._watch)
             except (apsw.Error, Unavailable):
-                return None  # whoever asks reads the file, and is told what is wrong there
+                return None  # the caller falls back to a normal read, which reports the error
 
     def empty_log(self) -> bool:
-        """Write the write-ahead log into the file and cut it to nothing.
+        """Checkpoint and truncate the write-ahead log.
 
-        False where somebody still reads from it, or the disk does not take it now.
-
-        Blocks for up to SCRUB_WAIT_MS; to be called off the event loop.
+        Returns False if a reader still uses the log or the disk write fails. Blocks for up to SCRUB_WAIT_MS, so call it
+        off the event loop.
         """
-        with self._alone() as connection:
+        with self._open_temporary_connection() as connection:
             connection.set_busy_timeout(SCRUB_WAIT_MS)
             try:
                 connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)
@@ -165,8 +164,8 @@ class Database:
         return True
 
     def is_locked(self, wait_ms: int) -> bool:
-        """Whether a writer still holds the file after `wait_ms`. Blocks; to be called off the event loop."""
-        with self._alone() as connection:
+        """Check whether a writer still holds the lock after `wait_ms`. Call this off the event loop."""
+        with self._open_temporary_connection() as connection:
             connection.set_busy_timeout(wait_ms)
             try:
                 connection.execute("BEGIN IMMEDIATE; ROLLBACK")
@@ -175,44 +174,40 @@ class Database:
         return False
 
     def rewrite(self) -> None:
-        """Write every page of the file anew, so that nothing that was deleted stays in unused parts of a page.
+        """Rewrite every page, so that no deleted data remains in unused space.
 
-        Blocks for as long as copying the file takes, and needs space for a second one; to be called off the event loop.
+        This needs the time and disk space of a full copy. Call it off the event loop.
         """
-        with self._alone() as connection:
-            # A whole file does not fit the memory of every machine. SQLite's temporary file has no name once it is
-            # open, and what it holds is what is kept.
+        with self._open_temporary_connection() as connection:
+            # The database may not fit in memory. A temporary file is safe here because SQLite unlinks it after opening
+            # it, and it holds only data that is being retained.
             connection.execute("PRAGMA temp_store = FILE")
             connection.execute("VACUUM")
 
     def check_structure(self) -> None:
-        """Raise Corrupt unless every page and index is sound. Blocks; to be called off the event loop.
+        """Raise Corrupt if any page or index is damaged. Call this off the event loop.
 
-        On a connection of its own: FTS5 checks a connection that has read the index before against what it remembers
-        of it, and takes another connection's change for damage.
+        The check uses a new connection. On one that has already read the index, FTS5 compares against cached state and
+        reports another connection's change as damage.
         """
-        with self._alone() as connection:
+        with self._open_temporary_connection() as connection:
             check_integrity(connection, str(self.path))
 
     @property
     def writes_waiting(self) -> int:
-        """How many writes have not begun."""
         return self._writer.waiting
 
     @property
     def reads_waiting(self) -> int:
-        """How many reads have not begun."""
         return self._readers.waiting
 
     @property
     def writable(self) -> bool:
-        """Whether this process may write to the file."""
         return writable(self.path)
 
     @contextmanager
-    def _alone(self) -> Iterator[apsw.Connection]:
-        """A connection for one purpose, closed afterwards."""
-        connection = self._opened()
+    def _open_temporary_connection(self) -> Iterator[apsw.Connection]:
+        connection = self._open_connection()
         try:
             yield connection
         except apsw.Error as error:
@@ -221,67 +216,75 @@ class Database:
             connection.close()
 
     def close(self) -> None:
-        """Finish what is queued and close every connection. Safe to call twice."""
+        """Finish queued work and close every connection. Safe to call twice."""
         self._writer.close()
         self._readers.close()
-        with self._watching:
+        with self._watch_lock:
             if self._watch is not None:
                 self._watch.close()
                 self._watch = None
 
 
-def _version(tx: Tx) -> int:
+def _read_data_version(tx: Tx) -> int:
     return integer(tx, "PRAGMA data_version")
 
 
-def _prepare(
-    opened: Callable[[], apsw.Connection], path: Path, known: tuple[migrate.Migration, ...], busy_timeout_ms: int
+def _prepare_schema(
+    open_connection: Callable[[], apsw.Connection],
+    path: Path,
+    known: tuple[migrate.Migration, ...],
+    busy_timeout_ms: int,
 ) -> Path | None:
-    """Bring the file to the newest schema; several processes may do this at once. Returns the copy that was kept."""
-    connection = opened()
-    kept = None
+    """Migrate to the newest schema, and return the path of the backup if one was made.
+
+    Several processes may call this at once.
+    """
+    connection = open_connection()
+    backup = None
     try:
-        connection.execute("BEGIN")  # one snapshot: another process may be making the file right now
-        waiting = migrate.pending_migrations(connection, str(path), known)
+        connection.execute("BEGIN")  # one snapshot, as another process may be creating the database
+        pending = migrate.pending_migrations(connection, str(path), known)
         connection.execute("COMMIT")
-        if not waiting and connection.readonly("main"):
+        if not pending and connection.readonly("main"):
             return None
         enable_wal(connection, busy_timeout_ms)
-        if not waiting:
+        if not pending:
             return None
         connection.execute("BEGIN IMMEDIATE")
-        # Looked up again inside: another process may have been first.
-        waiting = migrate.pending_migrations(connection, str(path), known)
-        if waiting and migrate.version(connection):
-            kept = _keep_copy(opened, path, migrate.version(connection))
-        _migrate(connection, waiting, kept)
+        # Check again under the write lock, because another process may have migrated first.
+        pending = migrate.pending_migrations(connection, str(path), known)
+        if pending and migrate.version(connection):
+            backup = _back_up_before_migration(open_connection, path, migrate.version(connection))
+        _migrate(connection, pending, backup)
         connection.execute("COMMIT")
     finally:
         connection.close()
-    return kept
+    return backup
 
 
-def _migrate(tx: Tx, waiting: tuple[migrate.Migration, ...], kept: Path | None) -> None:
+def _migrate(tx: Tx, pending: tuple[migrate.Migration, ...], backup: Path | None) -> None:
     try:
-        migrate.apply(tx, waiting)
+        migrate.apply(tx, pending)
     except apsw.Error:
-        # Nothing changed, and a program that is started again and again would fill the disk with copies.
-        if kept is not None:
-            kept.unlink(missing_ok=True)
+        # Nothing changed, so delete the backup. Otherwise a restart loop would fill the disk with copies.
+        if backup is not None:
+            backup.unlink(missing_ok=True)
         raise
 
 
-def _keep_copy(opened: Callable[[], apsw.Connection], path: Path, version: int) -> Path:
-    """Copy the file as it is before a migration, beside the copies that there may be of earlier times.
+def _back_up_before_migration(open_connection: Callable[[], apsw.Connection], path: Path, version: int) -> Path:
+    """Copy the database to the first unused backup name.
 
-    Through a connection of its own: SQLite copies nothing out of a connection that is about to write.
+    This opens a separate connection, because SQLite cannot back up from one that is in a write transaction.
     """
     first = path.with_name(f"{path.name}.schema-{version}.bak")
     names = (first, *(first.with_name(f"{first.name}.{number}") for number in range(1, SCHEMA_COPIES_MAX)))
     target = next((name for name in names if stat_or_none(name) is None and not name.is_symlink()), None)
     if target is None:
-        raise Unavailable(f"there are {SCHEMA_COPIES_MAX} copies {first}.* already", "remove those that are not needed")
-    reader = opened()
+        raise Unavailable(
+            f"cannot back up before migrating: {SCHEMA_COPIES_MAX} backups named {first}.* already exist", "remove the backups that you no longer need"
+        )
+    reader = open_connection()
     try:
         copy_to(reader, target)
     finally:

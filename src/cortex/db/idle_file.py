@@ -1,8 +1,8 @@
-"""Reading a file with an empty write-ahead log, without creating anything beside it.
+"""Read-only access to a database with an empty write-ahead log, without creating any files.
 
-SQLite needs -wal and -shm files to read a WAL database, which a user cannot create in another user's folder. Its option
-`immutable` avoids them, but gives stale or mixed pages once the owner writes. Here the file is read as if it had a
-rollback journal, and a page counts only if the file is still as it was when the connection was opened.
+SQLite needs -wal and -shm files to read a WAL database, and a user cannot create them in another user's folder. The
+`immutable` option avoids them, but returns stale or mixed pages once the owner writes. This module reads the database
+as if it had a rollback journal, and fails any page read if the file has changed since the connection was opened.
 """
 
 import os
@@ -49,9 +49,9 @@ class _IdleConnection(apsw.Connection):
 
 
 def open_if_idle(path: Path) -> apsw.Connection | None:
-    """A read-only connection to the file as it is now; None if there are commits in its write-ahead log."""
+    """Open a read-only connection, or return None if the write-ahead log contains commits."""
     path = path.resolve()
-    # The stamp comes first: a checkpoint that is under way shows in the log, a later one in the stamp.
+    # Read the stamp first. A checkpoint in progress then leaves a non-empty log, and a later one changes the stamp.
     stamp = _read_stamp(str(path))
     if _has_log(str(path)):
         return None
@@ -62,7 +62,7 @@ def open_if_idle(path: Path) -> apsw.Connection | None:
 
 
 def is_outdated(connection: apsw.Connection) -> bool:
-    """Whether the connection must be opened again to see the latest commit. An ordinary connection never must."""
+    """Check whether the connection must be reopened to see the latest commit. Always false for normal ones."""
     return isinstance(connection, _IdleConnection) and (
         _has_log(connection.filename) or _read_stamp(connection.filename) != connection.stamp
     )
@@ -77,7 +77,7 @@ def _has_log(path: str) -> bool:
 
 def _read_stamp(path: str) -> str:
     try:
-        status = os.stat(path)  # noqa: PTH116 - once for every page
+        status = os.stat(path)  # noqa: PTH116  # noqa: PTH116 - runs for every page
     except OSError:
         return "gone"
     return f"{status.st_ino}-{status.st_size}-{status.st_mtime_ns}"

@@ -1,4 +1,4 @@
-"""Whether tables and their indexes say the same: which rows a query reads is decided by an index, not by its table."""
+"""A check that indexes match their tables, since a tampered index can change which rows a query sees."""
 
 from collections.abc import Iterable, Iterator
 
@@ -13,15 +13,14 @@ HAVING count(*) > 1 OR rootpage = 1 ORDER BY rootpage LIMIT ?
 
 
 def find_damage(tx: Tx, tables: Iterable[str]) -> Iterator[str]:
-    """What is wrong with the pages of these tables and of their indexes, and with what objects of the file share.
+    """Yield descriptions of damage in these tables and their indexes, and of objects that share a root page.
 
-    Each row is looked for in each index, and the entries are counted: an index that leaves a row out, or has one more
-    or another than its table, is told of.
+    SQLite looks up each row in each index and counts the entries, so missing, extra and wrong entries are all reported.
     """
     for (names,) in tx.execute(_SHARED, (limits.FINDINGS_PER_CODE_MAX,)):
-        yield f"{names}: more than one object is stored at the same place"
+        yield f"{names}: several objects share the same root page"
     for table in ("sqlite_schema", *tables):
-        # SQLite tells at most 100 things of each.
-        for (said,) in tx.execute(f"PRAGMA integrity_check({table})"):
-            if said != "ok":
-                yield f"table {table}: {said}"
+        # SQLite reports at most 100 problems per table.
+        for (message,) in tx.execute(f"PRAGMA integrity_check({table})"):
+            if message != "ok":
+                yield f"table {table}: {message}"

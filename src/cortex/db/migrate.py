@@ -1,4 +1,4 @@
-"""Numbered SQL migrations, each applied once and recorded with its SHA-256; a changed file refuses to start."""
+"""Numbered SQL migrations. Each is applied once, and its SHA-256 is recorded to detect later edits."""
 
 import hashlib
 from contextlib import closing
@@ -16,7 +16,7 @@ from cortex.errors import Corrupt, Invalid, Unavailable
 
 @dataclass(frozen=True)
 class Migration:
-    """One numbered file of SQL."""
+    """A numbered SQL file."""
 
     number: int
     name: str
@@ -24,24 +24,27 @@ class Migration:
 
     @cached_property
     def digest(self) -> str:
-        """SHA-256 of the text, which the database file remembers."""
+        """The SHA-256 of the SQL text, as recorded in the database."""
         return hashlib.sha256(self.sql.encode()).hexdigest()
 
 
 @cache
 def load_migrations() -> tuple[Migration, ...]:
-    """The migrations of this version, in order."""
+    """Load this version's migrations, in order."""
     folder = Path(__file__).with_name("migrations")  # `importlib.resources` is slow to import
     names = sorted(entry.name for entry in folder.iterdir() if entry.name.endswith(".sql"))
-    found = tuple(Migration(int(name[:4]), name, folder.joinpath(name).read_text(encoding="utf-8")) for name in names)
-    assert [m.number for m in found] == list(range(1, len(found) + 1)), "migrations are numbered without gaps"
-    return found
+    migrations = tuple(
+        Migration(int(name[:4]), name, folder.joinpath(name).read_text(encoding="utf-8")) for name in names
+    )
+    assert [m.number for m in migrations] == list(range(1, len(migrations) + 1)), "migrations are numbered without gaps"
+    return migrations
 
 
 def pending_migrations(tx: Tx, path: str, migrations: tuple[Migration, ...]) -> tuple[Migration, ...]:
-    """What is still to be applied to this file; all of it for an empty one.
+    """Return the migrations that this database still needs.
 
-    Raises Invalid for another program's SQLite file, Unavailable for a newer schema, Corrupt for a changed migration.
+    Raises Invalid for another program's database, Unavailable for a newer schema, and Corrupt if an applied migration
+    differs from this version's.
     """
     application = integer(tx, "PRAGMA application_id")
     if application == 0 and integer(tx, "SELECT count(*) FROM sqlite_schema") == 0:
@@ -49,19 +52,19 @@ def pending_migrations(tx: Tx, path: str, migrations: tuple[Migration, ...]) -> 
     if application != APPLICATION_ID:
         if is_cortex4(tx):
             raise migration_needed(path)
-        raise Invalid(f"{path} is another program's SQLite file", "give the path of a Cortex file, or a new one")
+        raise Invalid(f"{path} is another program's SQLite file", "pass the path of a Cortex database, or a new path")
     if integer(tx, "PRAGMA user_version") > len(migrations):
         raise Unavailable(
-            f"{path} was written by a newer Cortex (schema {value(tx, 'PRAGMA user_version')}, "
-            f"this one knows {len(migrations)})",
+            f"{path} was written by a newer Cortex (schema {value(tx, 'PRAGMA user_version')}, this version supports "
+            f"{len(migrations)})",
             "upgrade cortex-memory",
         )
     applied = list(tx.execute("SELECT number, sha256 FROM migration ORDER BY number"))
     for migration, (number, digest) in zip(migrations, applied, strict=False):
         if (migration.number, migration.digest) != (number, digest):
             raise Corrupt(
-                f"{path} was made with another {migration.name} than this version has",
-                "install the version of Cortex that made it",
+                f"{path} was created with a different version of the migration {migration.name}",
+                "install the version of Cortex that created it",
             )
     return migrations[len(applied) :]
 
@@ -79,20 +82,20 @@ def apply(tx: Tx, migrations: tuple[Migration, ...]) -> None:
 
 
 def create_tables(connection: apsw.Connection) -> None:
-    """Give an empty database that is thrown away again what the migrations make, without running them each time."""
-    with closing(apsw.Connection(":memory:")) as made:
-        made.deserialize("main", _made(load_migrations()))
-        with connection.backup("main", made, "main") as copied:
-            copied.step()
+    """Copy the current schema into an empty temporary database, which is faster than running the migrations."""
+    with closing(apsw.Connection(":memory:")) as template:
+        template.deserialize("main", _serialize_schema(load_migrations()))
+        with connection.backup("main", template, "main") as backup:
+            backup.step()
 
 
 @cache
-def _made(migrations: tuple[Migration, ...]) -> bytes:
+def _serialize_schema(migrations: tuple[Migration, ...]) -> bytes:
     with closing(apsw.Connection(":memory:")) as connection:
         apply(connection, migrations)
         return connection.serialize("main")
 
 
 def version(tx: Tx) -> int:
-    """The number of the newest migration that was applied; 0 for an empty file."""
+    """Return the number of the last applied migration, or 0 for an empty database."""
     return integer(tx, "PRAGMA user_version")

@@ -1,4 +1,4 @@
-"""Read-only connections, one per thread of a small pool; each read sees one snapshot and can be interrupted."""
+"""A small pool of reader threads, each with a read-only connection. Each read sees one snapshot."""
 
 import threading
 from collections.abc import Callable
@@ -16,12 +16,12 @@ from cortex.errors import Unavailable
 
 READ_TURN_SECONDS = 0.02
 
-# How many steps of SQLite's machine (well under a millisecond) a read makes before it looks whether it is to stop.
-_STEPS_BETWEEN_LOOKS = 10_000
+# A read checks for interruption after this many SQLite VM steps, which take well under a millisecond.
+_STEPS_BETWEEN_CHECKS = 10_000
 
 
 class ReadJob:
-    """One read under way: its future, and whether it is to stop."""
+    """A queued or running read that can be interrupted."""
 
     def __init__(self) -> None:
         self.future: Future[Any] = Future()
@@ -29,8 +29,8 @@ class ReadJob:
 
     def run(self, connection: apsw.Connection, read: Callable[[Tx], Any]) -> Any:
         connection.execute("BEGIN")
-        # `connection.interrupt` would stop only what runs at that moment, not the read's next statement.
-        connection.set_progress_handler(lambda: self._stopped, _STEPS_BETWEEN_LOOKS)
+        # `connection.interrupt` would stop only the running statement, not the read's next one.
+        connection.set_progress_handler(lambda: self._stopped, _STEPS_BETWEEN_CHECKS)
         try:
             return read(connection)
         finally:
@@ -39,20 +39,20 @@ class ReadJob:
                 connection.execute("ROLLBACK")
 
     def interrupt(self) -> None:
-        """Stop the read: a queued one never starts, a running one ends with Unavailable."""
+        """Stop the read. A queued read never starts, and a running one raises Unavailable."""
         self.future.cancel()
         self._stopped = True
 
 
 class Readers:
-    """A bounded pool of readers; connections open when a thread first reads."""
+    """A bounded pool of reader threads. Each opens its connection on first use."""
 
     def __init__(self, path: str, connect: Callable[[], apsw.Connection], count: int) -> None:
         self._path = path
         self._connect = connect
         self._local = threading.local()
         self._pool = ThreadPoolExecutor(count, thread_name_prefix="cortex-reader")
-        # More reads at once than there are cores only take the interpreter's lock from each other, row by row.
+        # With more concurrent reads than cores, the threads only contend for the GIL on every row.
         self._turns = threading.Semaphore(machine.cores())
         self._slots = threading.BoundedSemaphore(limits.READ_QUEUE_MAX)
         self._open: list[apsw.Connection] = []
@@ -60,27 +60,27 @@ class Readers:
         self._waiting = 0
 
     def submit(self, read: Callable[[Tx], Any]) -> ReadJob:
-        """Queue `read` on its own snapshot. Raises Unavailable when too many wait or the pool is closed."""
+        """Queue `read` to run on its own snapshot. Raises Unavailable if the queue is full or the pool is closed."""
         if not self._slots.acquire(blocking=False):
-            raise Unavailable(f"{limits.READ_QUEUE_MAX} reads are waiting already", "try again", retry_after_ms=100)
+            raise Unavailable(f"the read queue is full ({limits.READ_QUEUE_MAX} reads are waiting)", "try again", retry_after_ms=100)
         reading = ReadJob()
-        self._count(1)
+        self._adjust_waiting(1)
         try:
             self._pool.submit(self._run, reading, read)
         except RuntimeError:
-            self._count(-1)
+            self._adjust_waiting(-1)
             self._slots.release()
             raise Unavailable(f"{self._path} is closed", "open it again") from None
         return reading
 
     @property
     def waiting(self) -> int:
-        """How many reads have not begun."""
+        """The number of reads that have not started."""
         return self._waiting
 
-    def _count(self, more: int) -> None:
+    def _adjust_waiting(self, delta: int) -> None:
         with self._lock:
-            self._waiting += more
+            self._waiting += delta
 
     def close(self) -> None:
         self._pool.shutdown(wait=True)
@@ -88,16 +88,16 @@ class Readers:
             connection.close()
 
     def _run(self, reading: ReadJob, read: Callable[[Tx], Any]) -> None:
-        self._count(-1)
+        self._adjust_waiting(-1)
         future = reading.future
         result: Any = None
         failure: Exception | None = None
-        # The place is free before the caller is told: what it does next may need it.
+        # Release the queue slot before waking the caller, whose next read may need it.
         try:
             if not future.set_running_or_notify_cancel():
                 return
-            result = self._in_turn(reading, read)
-        except Exception as error:  # noqa: BLE001 - whatever a read raises is told to its caller
+            result = self._run_throttled(reading, read)
+        except Exception as error:  # noqa: BLE001  # noqa: BLE001 - every exception goes to the caller
             failure = caller_error(error, self._path)
         finally:
             self._slots.release()
@@ -106,16 +106,16 @@ class Readers:
         else:
             future.set_exception(failure)
 
-    def _in_turn(self, reading: ReadJob, read: Callable[[Tx], Any]) -> Any:
-        """Run it when a core is free, or soon anyhow: those that take long keep nobody waiting."""
-        mine = self._turns.acquire(timeout=READ_TURN_SECONDS)
+    def _run_throttled(self, reading: ReadJob, read: Callable[[Tx], Any]) -> Any:
+        """Run the read once a core is free, or after a short wait, so that slow reads do not block others."""
+        acquired = self._turns.acquire(timeout=READ_TURN_SECONDS)
         try:
-            return reading.run(self._connection(), read)
+            return reading.run(self._get_connection(), read)
         finally:
-            if mine:
+            if acquired:
                 self._turns.release()
 
-    def _connection(self) -> apsw.Connection:
+    def _get_connection(self) -> apsw.Connection:
         connection: apsw.Connection | None = getattr(self._local, "connection", None)
         if connection is not None and is_outdated(connection):
             with self._lock:

@@ -1,8 +1,8 @@
-"""Replacing everything that an open file holds by what another holds, in one transaction.
+"""Replacement of a live database's content with another's, in one transaction.
 
-Other processes may go on using the file: before the commit they see and change the old content, after it the new, and
-nothing that they committed falls between. SQLite's own backup interface cannot give that: it takes the write lock only
-when it begins to overwrite, so that what is committed between a copy of the old content and that moment would be lost.
+Other processes may keep using the database. They see the old content until the commit and the new content after it.
+SQLite's backup API cannot do this safely: it takes the write lock only when it starts to overwrite, so commits made
+after the old content was saved would be lost.
 """
 
 from collections.abc import Callable
@@ -19,10 +19,10 @@ _TRIGGERS = "SELECT name, sql FROM main.sqlite_schema WHERE type = 'trigger'"
 
 
 def replace(target: Tx, source: Path, keep: Callable[[], None]) -> None:
-    """Replace the content of `target` by that of the file `source`, which has the same schema.
+    """Replace the content of `target` with that of the database `source`, which has the same schema.
 
-    `keep` is called while the write lock is held: what it copies through another connection is exactly what is
-    replaced. It may still change `source`.
+    `keep` is called while the write lock is held, so a copy that it makes through another connection is exactly the
+    content being replaced. It may still modify `source`.
     """
     target.execute("PRAGMA foreign_keys = OFF")
     try:
@@ -48,12 +48,12 @@ def _copy(tx: Tx) -> None:
     for index in _INDEXES:
         tx.execute(f"INSERT INTO {index} ({index}) VALUES ('delete-all')")
     for (name,) in tx.execute(_TABLES).fetchall():
-        # Generated columns are not in table_info: they make themselves.
+        # table_info omits generated columns, which SQLite computes itself.
         columns = ", ".join(str(row[0]) for row in tx.execute("SELECT name FROM pragma_table_info(?)", (name,)))
         tx.execute(f"DELETE FROM main.{name}")
         tx.execute(f"INSERT INTO main.{name} ({columns}) SELECT {columns} FROM source.{name}")
-    # The commit token is of this file: a commit that is looked up later must not find one of another.
-    # Who remembers this file's changes goes on counting from there, and what it knows of vectors is void.
+    # Reset the commit token, so that commit recovery cannot match a token from the source database. Keep change_seq
+    # increasing for processes that track it, and change the epoch to invalidate their cached vectors.
     tx.execute("UPDATE file_state SET change_seq = max(change_seq, ?) + 1, commit_token = randomblob(12)", (before,))
     tx.execute("UPDATE vector_epoch SET epoch = randomblob(8)")
     for index in _INDEXES:

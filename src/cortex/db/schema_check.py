@@ -1,4 +1,4 @@
-"""Whether a file's tables, indexes, views and triggers are exactly those that the migrations make."""
+"""A check that a database's tables, indexes, views and triggers match those that the migrations create."""
 
 from collections import Counter
 from contextlib import closing
@@ -13,8 +13,8 @@ from cortex.db.migrate import Migration, apply
 
 _OBJECTS = "SELECT type, name, tbl_name, sql FROM sqlite_schema"
 
-# SQLite's statistics and a backup's packed files are the only tables that may come and go. Their names say nothing:
-# a row of any kind can be given one.
+# SQLite's statistics and a backup's packed files are the only optional tables. The whole row is compared, because an
+# attacker could give any object one of these names.
 _OPTIONAL = {
     ("table", "packed_private_file", "packed_private_file", PACKED_PRIVATE_FILE),
     ("table", "packed_work_file", "packed_work_file", PACKED_WORK_FILES),
@@ -24,22 +24,22 @@ _OPTIONAL = {
 
 
 def differences(tx: Tx, migrations: tuple[Migration, ...]) -> list[str]:
-    """What differs, one line each; empty for a file as the migrations make it."""
-    expected = {(kind, name): rest for kind, name, *rest in _made(migrations)}
+    """Return one line for each difference from the expected schema."""
+    expected = {(kind, name): rest for kind, name, *rest in _build_expected_schema(migrations)}
     rows = [row for row in tx.execute(_OBJECTS) if row not in _OPTIONAL]
-    found = {(kind, name): rest for kind, name, *rest in rows}
-    times = Counter((row[0], row[1]) for row in rows)
+    actual = {(kind, name): rest for kind, name, *rest in rows}
+    counts = Counter((row[0], row[1]) for row in rows)
     return [
-        *(f"{kind} {name} is missing" for kind, name in expected.keys() - found.keys()),
-        *(f"{kind} {name} is not of Cortex" for kind, name in found.keys() - expected.keys()),
-        *(f"{kind} {name} was changed" for kind, name in expected.keys() & found.keys()
-          if expected[kind, name] != found[kind, name]),
-        *(f"{kind} {name} is there {count} times" for (kind, name), count in times.items() if count > 1),
+        *(f"{kind} {name} is missing" for kind, name in expected.keys() - actual.keys()),
+        *(f"{kind} {name} is not part of the Cortex schema" for kind, name in actual.keys() - expected.keys()),
+        *(f"{kind} {name} was changed" for kind, name in expected.keys() & actual.keys()
+          if expected[kind, name] != actual[kind, name]),
+        *(f"{kind} {name} is defined {count} times" for (kind, name), count in counts.items() if count > 1),
     ]  # fmt: skip
 
 
 @cache
-def _made(migrations: tuple[Migration, ...]) -> tuple[tuple[Any, ...], ...]:
+def _build_expected_schema(migrations: tuple[Migration, ...]) -> tuple[tuple[Any, ...], ...]:
     with closing(apsw.Connection(":memory:")) as fresh:
         apply(fresh, migrations)
         return tuple(fresh.execute(_OBJECTS))

@@ -1,4 +1,4 @@
-"""What SQLite's errors mean to a caller: one table from SQLite's result to our error tree."""
+"""Translation of SQLite errors into Cortex errors."""
 
 import apsw
 
@@ -6,87 +6,91 @@ from cortex.errors import Conflict, Corrupt, CortexError, Internal, Invalid, Too
 
 
 def caller_error(error: Exception, path: str) -> Exception:
-    """What the caller of a function of a transaction on the file `path` gets for what that raised."""
+    """Convert an exception raised inside a transaction into the error that the caller should see."""
     if isinstance(error, apsw.Error):
         return translate(error, path)
     if isinstance(error, UnicodeDecodeError):
-        # Text is only ever stored whole: bytes that are no UTF-8 were not written by us.
-        return Corrupt(f"{path} is damaged (text in it is not UTF-8)", "restore a backup with `cortex restore FROM`")
+        # Cortex stores only valid UTF-8, so these bytes come from damage or another program.
+        return Corrupt(f"{path} is damaged (it contains text that is not UTF-8)", "restore a backup with `cortex restore FROM`")
     if isinstance(error, StopIteration):
-        return Internal("a StopIteration got out of a transaction", "report this")  # no future takes one
+        # a future cannot carry StopIteration
+        return Internal("a transaction raised StopIteration", "report this")
     return error
 
 
 def translate(error: apsw.Error, path: str) -> CortexError:
-    """What an error of SQLite on the file `path` means."""
     for kind, build in _TABLE:
         if isinstance(error, kind):
             return build(error, path)
-    return Internal(f"SQLite said {error} on {path}", "run `cortex doctor`")
+    return Internal(f"unexpected SQLite error in {path}: {error}", "run `cortex doctor`")
 
 
-def _busy(_: apsw.Error, path: str) -> CortexError:
+def _make_busy_error(_: apsw.Error, path: str) -> CortexError:
     return Unavailable(
-        f"another process keeps {path} locked",
-        "try again; if it stays so, find the process that holds it open",
+        f"{path} is locked by another process",
+        "try again; if it stays locked, find the process that has it open",
         retry_after_ms=1_000,
     )
 
 
-def _full(_: apsw.Error, path: str) -> CortexError:
-    return Unavailable(f"no space left to write {path}; nothing of this was stored", "free some space")
+def _make_disk_full_error(_: apsw.Error, path: str) -> CortexError:
+    return Unavailable(f"no space left to write {path}; the change was not stored", "free some space")
 
 
-def _io(error: apsw.Error, path: str) -> CortexError:
+def _make_io_error(error: apsw.Error, path: str) -> CortexError:
     if getattr(error, "extendedresult", None) == apsw.SQLITE_IOERR_SHMSIZE:
-        # The memory that processes share is a file beside the database, which could not be made large enough.
-        return _full(error, path)
-    return Unavailable(f"the disk answered with an error on {path} ({error})", "check the disk, then `cortex doctor`")
+        # SQLite could not grow the -shm file that backs its shared memory.
+        return _make_disk_full_error(error, path)
+    return Unavailable(
+        f"disk I/O error on {path} ({error})", "check the disk, then run `cortex doctor`"
+    )
 
 
-def _read_only(_: apsw.Error, path: str) -> CortexError:
-    return Unavailable(f"{path} is read-only here", "make the file and its folder writable, or give another --db")
+def _make_read_only_error(_: apsw.Error, path: str) -> CortexError:
+    return Unavailable(f"{path} is read-only", "make the file and its folder writable, or pass another --db")
 
 
-def _corrupt(error: apsw.Error, path: str) -> CortexError:
+def _make_corrupt_error(error: apsw.Error, path: str) -> CortexError:
     return Corrupt(f"{path} is damaged ({error})", "restore a backup with `cortex restore FROM`")
 
 
-def _foreign(_: apsw.Error, path: str) -> CortexError:
-    return Invalid(f"{path} is not an SQLite file", "give the path of a Cortex file, or one that does not exist yet")
+def _make_not_sqlite_error(_: apsw.Error, path: str) -> CortexError:
+    return Invalid(f"{path} is not an SQLite file", "pass the path of a Cortex database, or a new path")
 
 
-def _cannot_open(error: apsw.Error, path: str) -> CortexError:
-    return Unavailable(f"{path} cannot be opened ({error})", "check that its folder exists and may be read and written")
+def _make_open_error(error: apsw.Error, path: str) -> CortexError:
+    return Unavailable(
+        f"cannot open {path} ({error})", "check that its folder exists and is readable and writable"
+    )
 
 
-def _interrupted(_: apsw.Error, path: str) -> CortexError:
+def _make_interrupted_error(_: apsw.Error, path: str) -> CortexError:
     return Unavailable(f"the read of {path} was interrupted", "try again")
 
 
-def _too_big(error: apsw.Error, path: str) -> CortexError:
+def _make_too_large_error(error: apsw.Error, path: str) -> CortexError:
     return TooLarge(f"a value is too large for {path} ({error})", "store less text in one fact")
 
 
-def _schema(error: apsw.Error, path: str) -> CortexError:
-    return Unavailable(f"the schema of {path} changed meanwhile ({error})", "start this process again")
+def _make_schema_error(error: apsw.Error, path: str) -> CortexError:
+    return Unavailable(f"the schema of {path} changed while it was open ({error})", "restart this process")
 
 
-def _constraint(error: apsw.Error, path: str) -> CortexError:
-    return Conflict(f"{path} refused the change ({error})", "read the current state and try again")
+def _make_constraint_error(error: apsw.Error, path: str) -> CortexError:
+    return Conflict(f"the change violates a constraint in {path} ({error})", "read the current state and try again")
 
 
 _TABLE = (
-    (apsw.BusyError, _busy),
-    (apsw.LockedError, _busy),
-    (apsw.FullError, _full),
-    (apsw.ReadOnlyError, _read_only),
-    (apsw.CorruptError, _corrupt),
-    (apsw.NotADBError, _foreign),
-    (apsw.IOError, _io),
-    (apsw.CantOpenError, _cannot_open),
-    (apsw.InterruptError, _interrupted),
-    (apsw.TooBigError, _too_big),
-    (apsw.SchemaChangeError, _schema),
-    (apsw.ConstraintError, _constraint),
+    (apsw.BusyError, _make_busy_error),
+    (apsw.LockedError, _make_busy_error),
+    (apsw.FullError, _make_disk_full_error),
+    (apsw.ReadOnlyError, _make_read_only_error),
+    (apsw.CorruptError, _make_corrupt_error),
+    (apsw.NotADBError, _make_not_sqlite_error),
+    (apsw.IOError, _make_io_error),
+    (apsw.CantOpenError, _make_open_error),
+    (apsw.InterruptError, _make_interrupted_error),
+    (apsw.TooBigError, _make_too_large_error),
+    (apsw.SchemaChangeError, _make_schema_error),
+    (apsw.ConstraintError, _make_constraint_error),
 )

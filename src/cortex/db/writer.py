@@ -1,12 +1,12 @@
-"""The one writer thread: drains what is queued into one transaction, and acknowledges only after COMMIT.
+"""The single writer thread, which batches queued writes into one transaction and replies only after COMMIT.
 
-A batch runs without savepoints, since each one makes FTS5 flush what it holds in memory. Where an operation of it is
-refused, the transaction is rolled back and the batch runs again with a SAVEPOINT round each operation, so that the
-refused ones leave the others alone: operations are functions of the transaction and can be run twice.
+A batch first runs without savepoints, because each savepoint makes FTS5 flush its buffer. If an operation fails, the
+batch is rolled back and runs again with a SAVEPOINT around each operation, so that failures do not affect the others.
+Operations must therefore be safe to run twice.
 
-SQLite's own rollback (disk full, I/O error) destroys savepoints: after every error the writer looks whether it is still
-inside the transaction, and if not, the whole batch fails. An error at COMMIT leaves the outcome open; every commit
-writes a token, and after reopening the file the token tells which it was.
+SQLite's automatic rollback (disk full, I/O error) discards savepoints. If the transaction is gone after an error, the
+whole batch fails. An error during COMMIT leaves the outcome unknown, so every commit writes a random token that the
+writer can look up after reconnecting.
 """
 
 import asyncio
@@ -27,8 +27,8 @@ from cortex.db.connect import Tx, value
 from cortex.db.sqlite_errors import caller_error
 from cortex.errors import CortexError, Unavailable
 
-# One transaction takes what is queued for so long at most; after one of several changes it waits a moment for those
-# who were just told.
+# A transaction accepts queued writes for at most BATCH_WORK_MS. After a batch of several writes, the writer pauses for
+# up to BATCH_GATHER_MS so that their callers can queue the next ones.
 BATCH_WORK_MS = 20
 BATCH_GATHER_MS = 1
 
@@ -36,23 +36,23 @@ _OPERATIONS = metrics.COMMIT_OPERATIONS.labels()
 _SECONDS = metrics.COMMIT_SECONDS.labels()
 
 S = TypeVar("S")
-# Makes something of a transaction that several operations use, one after the other.
+# Builds a context from a transaction, to be shared by consecutive operations.
 Scope: TypeAlias = Callable[[Tx], AbstractContextManager[S]]
 
 
 class WriteJob(NamedTuple):
-    """A function of a transaction, or of what its scope makes of that, and where its result goes."""
+    """A queued write: the function to run, its scope, and the future for its result."""
 
     run: Callable[[Any], Any]
     scope: Scope[Any]
     loop: asyncio.AbstractEventLoop
     future: "asyncio.Future[Any]"
-    # The span that waits for it.
+    # The tracing span of the waiting caller.
     span: Any
 
 
 class JobResult(NamedTuple):
-    """What a job came to inside the transaction; true for its caller only once that is committed."""
+    """The outcome of a job. It is delivered to the caller only after the transaction ends."""
 
     job: WriteJob
     result: Any
@@ -60,7 +60,7 @@ class JobResult(NamedTuple):
 
 
 class _RolledBackError(Exception):
-    """SQLite gave the transaction up; `error` is what made it."""
+    """SQLite rolled back the transaction because of `error`."""
 
     def __init__(self, error: Exception) -> None:
         super().__init__()
@@ -68,11 +68,11 @@ class _RolledBackError(Exception):
 
 
 class _RefusedError(Exception):
-    """An operation of a batch was refused: the batch is to run again, each operation for itself."""
+    """An operation failed, so the batch must run again with a savepoint around each operation."""
 
 
 class Writer:
-    """Owns the writing connection and the thread that uses it, from `start` to `close`."""
+    """The owner of the write connection and its thread, from `start` to `close`."""
 
     def __init__(
         self, path: str, connect: Callable[[], apsw.Connection], schema: int, batch_ops: int = limits.BATCH_OPS_MAX
@@ -83,7 +83,7 @@ class Writer:
         self._batch_ops = batch_ops
         self._queue: queue.SimpleQueue[WriteJob | None] = queue.SimpleQueue()
         self._connection: apsw.Connection | None = None
-        self._thread = threading.Thread(target=self._work, name="cortex-writer", daemon=True)
+        self._thread = threading.Thread(target=self._process_queue, name="cortex-writer", daemon=True)
         self._lock = threading.Lock()
         self._closed = False
 
@@ -92,9 +92,9 @@ class Writer:
         self._thread.start()
 
     def submit(self, run: Callable[[Any], Any], scope: Scope[Any] = nullcontext) -> "asyncio.Future[Any]":
-        """Queue `run`, from an event loop. The future resolves after COMMIT.
+        """Queue `run` and return a future that resolves after COMMIT. Call this from an event loop.
 
-        Raises Unavailable when the queue is full or closed.
+        Raises Unavailable if the queue is full or closed.
         """
         loop = asyncio.get_running_loop()
         future: asyncio.Future[Any] = loop.create_future()
@@ -102,17 +102,17 @@ class Writer:
             if self._closed:
                 raise Unavailable(f"{self._path} is closed", "open it again")
             if self._queue.qsize() >= limits.QUEUE_OPS_MAX:
-                raise Unavailable(f"{limits.QUEUE_OPS_MAX} writes are waiting", "try again", retry_after_ms=100)
+                raise Unavailable(f"the write queue is full ({limits.QUEUE_OPS_MAX} writes are waiting)", "try again", retry_after_ms=100)
             self._queue.put(WriteJob(run, scope, loop, future, tracing.current_span()))
         return future
 
     @property
     def waiting(self) -> int:
-        """How many operations are queued."""
+        """The number of queued operations."""
         return self._queue.qsize()
 
     def close(self) -> None:
-        """Finish what is queued, then stop."""
+        """Finish queued writes, then stop."""
         with self._lock:
             if self._closed:
                 return
@@ -122,67 +122,69 @@ class Writer:
         if self._connection is not None:
             self._connection.close()
 
-    def _work(self) -> None:
+    def _process_queue(self) -> None:
         while (job := self._queue.get()) is not None:
             drain = _Drain(self._queue, job, self._batch_ops)
-            begun = time.monotonic()
-            _deliver(self._batch(drain))
+            started = time.monotonic()
+            _deliver(self._run_batch(drain))
             if drain.closed:
                 return
             if len(drain.taken) > 1:
-                # Those who were just told come back at once with their next change. Without a moment for them, the
-                # writer would be at work on the others' by then, and there would be two commits where one does.
-                time.sleep(min(BATCH_GATHER_MS / 1000, (time.monotonic() - begun) / 2))
+                # The callers that were just answered often send their next write at once. A short pause lets those
+                # writes join the next batch, which saves a commit.
+                time.sleep(min(BATCH_GATHER_MS / 1000, (time.monotonic() - started) / 2))
 
-    def _batch(self, drain: "_Drain") -> list[JobResult]:
-        """One transaction, or two where an operation was refused in the first."""
+    def _run_batch(self, drain: "_Drain") -> list[JobResult]:
+        """Run the batch in one transaction, and retry with savepoints if an operation fails."""
         try:
             try:
-                return self._transaction(drain, _plainly)
+                return self._run_transaction(drain, _run_without_savepoints)
             except _RefusedError:
                 self._roll_back()
-                return self._transaction(list(drain.taken), _guarded)
-        except Exception as error:  # noqa: BLE001 - every caller of the batch is told; if the thread ended, none would be
+                return self._run_transaction(list(drain.taken), _run_with_savepoints)
+        except Exception as error:  # noqa: BLE001  # noqa: BLE001 - if the thread died, no caller would get a reply
             failure = self._clean_up(error)
-            # Nothing is taken yet where the transaction could not begin: then all that is queued fails with it.
+            # If the transaction could not begin, no job was taken yet, so fail the queued jobs instead.
             return [JobResult(job, None, failure) for job in drain.taken or list(drain)]
 
-    def _transaction(
+    def _run_transaction(
         self,
         jobs: "Iterator[WriteJob] | list[WriteJob] | _Drain",
         attempt: Callable[[Tx, Iterable[WriteJob]], Iterator[JobResult]],
     ) -> list[JobResult]:
         connection = self._begin()
-        begun, at_ns = time.perf_counter(), time.time_ns()
+        started, at_ns = time.perf_counter(), time.time_ns()
         outcomes = list(attempt(connection, jobs))
-        # Refusals alone change nothing; committing them would only cost a sync.
-        if kept := sum(outcome.error is None for outcome in outcomes):
+        # If every operation failed, nothing changed and a commit would only cost an fsync.
+        if succeeded := sum(outcome.error is None for outcome in outcomes):
             self._commit(connection)
-            _SECONDS.observe(time.perf_counter() - begun)
-            _OPERATIONS.observe(kept)
-            tracing.record_span("database.commit", at_ns, [outcome.job.span for outcome in outcomes], operations=kept)
+            _SECONDS.observe(time.perf_counter() - started)
+            _OPERATIONS.observe(succeeded)
+            tracing.record_span(
+                "database.commit", at_ns, [outcome.job.span for outcome in outcomes], operations=succeeded
+            )
         else:
             connection.execute("ROLLBACK")
         return outcomes
 
     def _begin(self) -> apsw.Connection:
         if self._connection is None:
-            self._connection = self._reached()
+            self._connection = self._open_connection()
         self._connection.execute("BEGIN IMMEDIATE")
         schema = value(self._connection, "PRAGMA user_version")
         if schema != self._schema:
             raise Unavailable(
-                f"{self._path} was changed to schema {schema} by another version of Cortex",
-                "start this process again with that version",
+                f"{self._path} was migrated to schema {schema} by another version of Cortex",
+                "restart this process with that version",
             )
         return self._connection
 
-    def _reached(self) -> apsw.Connection:
+    def _open_connection(self) -> apsw.Connection:
         try:
             return self._connect()
         except OSError as error:
             raise Unavailable(
-                f"{self._path} cannot be opened ({error.strerror or error})", "check the disk, then try again"
+                f"cannot open {self._path} ({error.strerror or error})", "check the disk, then try again"
             ) from error
 
     def _commit(self, connection: apsw.Connection) -> None:
@@ -195,15 +197,15 @@ class Writer:
                 raise
 
     def _was_committed(self, token: bytes, error: apsw.Error) -> bool:
-        """Look the outcome of a failed COMMIT up, and make sure of it on the disk.
+        """Find out whether a COMMIT that raised an error took effect, and make that outcome durable.
 
-        What is found in the write-ahead log may be in the system's memory only: it counts once it is synced in the file
-        itself. Where it was not committed, a new token is, which overwrites what the failed attempt left in the log, so
-        that no later recovery brings it back.
+        A commit found in the write-ahead log may exist only in the OS cache, so it counts only after a checkpoint. If
+        the commit is not found, a new token is committed. That overwrites the failed attempt in the log, so that crash
+        recovery cannot bring it back.
         """
         self._drop_connection()
         try:
-            self._connection = self._reached()
+            self._connection = self._open_connection()
             self._connection.execute("BEGIN IMMEDIATE")
             if value(self._connection, "SELECT commit_token FROM file_state") == token:
                 self._connection.execute("ROLLBACK")
@@ -214,14 +216,14 @@ class Writer:
         except (apsw.Error, CortexError) as second:
             self._drop_connection()
             raise Unavailable(
-                f"outcome unknown: the disk failed while {self._path} was being written ({error}), and again when"
-                f" looking whether the change was kept ({second})",
-                "check the disk, then look whether the change is there before trying again",
+                f"outcome unknown: the disk failed while writing {self._path} ({error}), and again while checking "
+                f"whether the change was saved ({second})",
+                "check the disk, then check whether the change was saved before trying again",
             ) from error
         return False
 
     def _clean_up(self, error: Exception) -> Exception:
-        """Nothing of this batch was kept. Returns what every caller of it is told."""
+        """Roll back a failed batch and return the error to report to all its callers."""
         cause = error.error if isinstance(error, _RolledBackError) else error
         self._roll_back()
         if isinstance(cause, apsw.IOError | apsw.CorruptError):
@@ -242,18 +244,17 @@ class Writer:
             try:
                 connection.close()
             except apsw.Error:
-                # What cannot even be closed is left to the end of the process; the callers are told of the error
-                # that came before.
+                # Abandon the connection. The callers receive the original error instead of this one.
                 pass
 
 
 class _Drain:
-    """The jobs of a batch: the first, then whatever is queued, within the bounds of a batch."""
+    """An iterator over the jobs of one batch, which takes queued jobs up to the size and time limits."""
 
-    def __init__(self, source: "queue.SimpleQueue[WriteJob | None]", first: WriteJob, most: int) -> None:
+    def __init__(self, source: "queue.SimpleQueue[WriteJob | None]", first: WriteJob, max_jobs: int) -> None:
         self._source = source
         self._first = first
-        self._most = most
+        self._max_jobs = max_jobs
         self.taken: list[WriteJob] = []
         self.closed = False
 
@@ -264,7 +265,7 @@ class _Drain:
             if not job.future.cancelled():
                 self.taken.append(job)
                 yield job
-            if len(self.taken) >= self._most or time.monotonic() > deadline:
+            if len(self.taken) >= self._max_jobs or time.monotonic() > deadline:
                 return
             try:
                 job = self._source.get_nowait()
@@ -273,26 +274,26 @@ class _Drain:
         self.closed = True
 
 
-def _plainly(connection: Tx, jobs: Iterable[WriteJob]) -> Iterator[JobResult]:
+def _run_without_savepoints(connection: Tx, jobs: Iterable[WriteJob]) -> Iterator[JobResult]:
     try:
-        for scope, following in itertools.groupby(jobs, attrgetter("scope")):
-            with scope(connection) as given:
-                for job in following:
-                    yield JobResult(job, job.run(given))
-    except Exception as error:  # whatever it is, the second run of the batch tells its caller
+        for scope, scope_jobs in itertools.groupby(jobs, attrgetter("scope")):
+            with scope(connection) as context:
+                for job in scope_jobs:
+                    yield JobResult(job, job.run(context))
+    except Exception as error:  # the retry with savepoints reports it to the caller
         if not connection.in_transaction:
             raise _RolledBackError(error) from error
         raise _RefusedError from error
 
 
-def _guarded(connection: Tx, jobs: Iterable[WriteJob]) -> Iterator[JobResult]:
+def _run_with_savepoints(connection: Tx, jobs: Iterable[WriteJob]) -> Iterator[JobResult]:
     for job in jobs:
         connection.execute("SAVEPOINT operation")
         try:
-            with job.scope(connection) as given:
-                result = job.run(given)
+            with job.scope(connection) as context:
+                result = job.run(context)
             connection.execute("RELEASE operation")
-        except Exception as error:  # whatever it is, the caller of this operation is told, and no other
+        except Exception as error:  # reported only to the caller of this operation
             if not connection.in_transaction:
                 raise _RolledBackError(error) from error
             connection.execute("ROLLBACK TO operation")
@@ -303,16 +304,16 @@ def _guarded(connection: Tx, jobs: Iterable[WriteJob]) -> Iterator[JobResult]:
 
 
 def _deliver(outcomes: list[JobResult]) -> None:
-    """Wake each event loop once for all that it waits for."""
+    """Deliver the results, waking each event loop only once."""
     for loop in {outcome.job.loop for outcome in outcomes}:
-        mine = [outcome for outcome in outcomes if outcome.job.loop is loop]
+        loop_outcomes = [outcome for outcome in outcomes if outcome.job.loop is loop]
         try:
-            loop.call_soon_threadsafe(_settle, mine)
+            loop.call_soon_threadsafe(_resolve_futures, loop_outcomes)
         except RuntimeError:
-            pass  # that loop has ended, and with it whoever waited
+            pass  # the loop is closed, so no caller is waiting
 
 
-def _settle(outcomes: list[JobResult]) -> None:
+def _resolve_futures(outcomes: list[JobResult]) -> None:
     for outcome in outcomes:
         if outcome.job.future.cancelled():
             continue

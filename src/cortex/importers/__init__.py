@@ -1,6 +1,6 @@
-"""Import formats: a file becomes a stream of items to store and of entries that are skipped, each with its reason.
+"""Readers that turn a file into a stream of items to store and of skipped entries with their reasons.
 
-Nothing is stored here. A reader is `read(path, name, options)`, and gets its text from `files`, already decoded.
+This package stores nothing. Each reader is a function `read(path, name, options)` that gets decoded text from `files`.
 """
 
 import difflib
@@ -20,7 +20,7 @@ from cortex.importers.records import columns, csv_notes
 
 __all__ = ["FORMATS", "Item", "Skip", "detect", "read"]
 
-# By name, since a reader and its library are loaded only when a file needs them.
+# Readers are listed by name so that each one, with its dependencies, is imported only when needed.
 _READERS = {
     "jsonl": "records.jsonl:read",
     "json": "records.jsonl:read",
@@ -51,7 +51,7 @@ FORMATS = (*_READERS, "cortex4")
 
 
 def check_options(options: ReadOptions) -> None:
-    """Raise Invalid for an option that no file could satisfy."""
+    """Raise Invalid for an option value that is wrong regardless of the file."""
     if options.encoding is not None:
         decoding.look_up_codec(options.encoding)
     if options.separator is not None:
@@ -62,17 +62,19 @@ def check_options(options: ReadOptions) -> None:
 
 
 def read(path: Path, format: str, *, name: str, options: ReadOptions = DETECT_ALL) -> Iterator[Entry]:  # noqa: A002
-    """The entries of a file in its order, as they are read. `name` is how sources, keys and threads call the file.
+    """Stream the entries of a file in order. `name` identifies the file in sources, fact keys and threads.
 
-    What is wrong with the call or the file as a whole is raised here; damage further in, while iterating.
+    Bad arguments and missing or oversized files raise immediately. Damaged content raises during iteration.
     """
     if format not in FORMATS:
         near = difflib.get_close_matches(format[:64], FORMATS, n=1, cutoff=0.0)[0]
-        raise Invalid(f"there is no format {format[:64]!r}", f"did you mean {near}? There are {', '.join(FORMATS)}")
+        raise Invalid(
+            f"unknown format {format[:64]!r}", f"did you mean {near}? The formats are {', '.join(FORMATS)}"
+        )
     if not name.strip() or len(name) > limits.KEY_CHARS_MAX or not name.isprintable():
         raise Invalid(
-            f"{name[:64]!r} cannot name a file in keys",
-            f"give at most {limits.KEY_CHARS_MAX} printable characters",
+            f"the file name {name[:64]!r} cannot be used in fact keys",
+            f"use at most {limits.KEY_CHARS_MAX} printable characters",
         )
     files.check_size(path)
     return _read_entries(path, format, name, options)
@@ -93,4 +95,4 @@ def _read_entries(path: Path, form: str, name: str, options: ReadOptions) -> Ite
                 yield Notice(remark)
         yield from pkgutil.resolve_name(f"{__name__}.{_READERS[form]}")(path, name, options)
     except OSError as error:
-        raise Unavailable(f"{str(path)!r} could not be read: {error}", "check the file and try again") from None
+        raise Unavailable(f"cannot read {str(path)!r}: {error}", "check the file and try again") from None

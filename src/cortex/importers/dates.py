@@ -1,4 +1,4 @@
-"""Dates and times as people, spreadsheets and programs write them. Day and month are never told apart by guessing."""
+"""Parsing of dates and times from people, spreadsheets and programs. Ambiguous dates are never guessed."""
 
 import re
 import unicodedata
@@ -21,7 +21,7 @@ _YEAR_FIRST = re.compile(r"(\d{4})[-/.年년] ?(\d\d?)[-/.月월] ?(\d\d?)[.日�
 _COMPACT = re.compile(r"((?:19|20)\d\d)(\d\d)(\d\d)(?:t?(\d\d)(\d\d)(\d\d)(z|[+-]\d{4})?)?")
 _YEAR_LAST = re.compile(r"(\d\d?)([-/.]) ?(\d\d?)\2 ?(\d{4}|\d\d)(?!\d)")
 _NUMBER = re.compile(r"\d+(?:[.,]\d+)?")
-# English, German, French, Spanish, Italian, Portuguese and Dutch. Any beginning that fits one month counts.
+# Month names in English, German, French, Spanish, Italian, Portuguese and Dutch. Any unambiguous prefix matches.
 _MONTHS = (
     "january januar jänner janvier enero gennaio janeiro januari",  # codespell:ignore
     "february februar février febrero febbraio fevereiro februari",  # codespell:ignore
@@ -40,35 +40,38 @@ _ORDERS = {"dmy": "day, month, year", "mdy": "month, day, year"}
 
 
 class AmbiguousDate(Invalid):
-    """A date such as 01/02/2026 in a file that does not show which part is the day."""
+    """A date such as 01/02/2026 in a file that gives no clue which part is the day."""
 
 
 def look_up_zone(name: str) -> tzinfo:
-    """The time zone for a name or an offset. Raises Invalid if there is none."""
+    """Return the time zone for a name or an offset. Raises Invalid if it is unknown."""
     try:
         if offset := _OFFSET.fullmatch(name):
             return timezone(int(f"{offset[1]}1") * timedelta(hours=int(offset[2]), minutes=int(offset[3] or 0)))
         return UTC if name.upper() in {"UTC", "Z"} else zoneinfo.ZoneInfo(name)
     except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):
-        raise Invalid(f"there is no time zone {name[:40]!r}", "give one such as Europe/Vienna, UTC or +01:00") from None
+        raise Invalid(
+            f"unknown time zone {name[:40]!r}", "use a value such as Europe/Vienna, UTC or +01:00"
+        ) from None
 
 
 class DateReader:
-    """Reads the dates of one file, and collects notices of what it had to assume."""
+    """A parser for the dates of one file, which collects notices about its assumptions."""
 
     def __init__(
         self, options: ReadOptions, all_dates: Callable[[], Iterable[object]] = tuple, *, zone: tzinfo | None = None
     ) -> None:
-        """`all_dates` goes through the file again if a date is ambiguous. `zone` is the one that the format uses."""
-        self._given_order = options.date_order
+        """Create a parser. `all_dates` rescans the file if a date is ambiguous. `zone` is the format's default."""
+        self._date_order = options.date_order
         self._zone = look_up_zone(options.timezone) if options.timezone else zone
         self._all_dates = all_dates
         self._remarks: dict[str, str] = {}
 
     def read(self, value: object, *, end_of_day: bool = False, local: bool = True) -> str:
-        """The canonical time of a value. Raises Invalid for what is no date, AmbiguousDate for what could be two.
+        """Return the value as a canonical time. Raises Invalid or AmbiguousDate.
 
-        With `end_of_day` a date without a time includes its day. Without `local` a time of day needs a known zone.
+        With `end_of_day`, a date without a time means the end of that day. If `local` is false, a time of day must have
+        a known zone.
         """
         written = str(value).strip()
         if times.is_stored(written):
@@ -79,16 +82,18 @@ class DateReader:
                 moment += timedelta(days=1)
             if moment.tzinfo is None and self._zone is None:
                 if has_clock and not local:
-                    raise Invalid(f"{written!r} has no offset; add one, or give --timezone")
+                    raise Invalid(f"{written!r} has no offset; add one, or pass --timezone")
                 moment = moment.astimezone()
-                self._remarks["zone"] = "dates without an offset are read in local time; --timezone names another zone"
+                self._remarks["zone"] = (
+                    "dates without an offset are read in local time; use --timezone for another zone"
+                )
             return times.canonical(moment if moment.tzinfo else moment.replace(tzinfo=self._zone))
         except (ValueError, OverflowError, OSError):
-            order = f" in the order {self._given_order}" if self._given_order else ""
+            order = f" in the order {self._date_order}" if self._date_order else ""
             raise Invalid(f"{written[:40]!r} is not a date{order}") from None
 
     def read_if_possible(self, value: object, *, end_of_day: bool = False, local: bool = True) -> str | None:
-        """As `read`, for a date that the caller keeps in `meta`: None, with a notice, where it cannot be read."""
+        """Parse like `read`, but return None and add a notice on failure. The caller keeps the raw date in `meta`."""
         if value is None or value == "":
             return None
         try:
@@ -98,11 +103,10 @@ class DateReader:
             return None
 
     def report_unread(self, error: Invalid) -> None:
-        """Add the notice that a date was kept as it was written."""
+        """Add a notice that a date could not be parsed and was left as written."""
         self._remarks.setdefault("unread", place_name(f"some dates are only kept in meta: {error.message}"))
 
     def notices(self) -> Iterator[Notice]:
-        """What was assumed so far."""
         return map(Notice, self._remarks.values())
 
     def _parse(self, written: str) -> tuple[datetime, bool]:
@@ -137,11 +141,11 @@ class DateReader:
         raise ValueError(number)
 
     def _parse_day(self, text: str) -> tuple[int, int, int]:
-        if found := _YEAR_FIRST.fullmatch(text):
-            return int(found[1]), int(found[2]), int(found[3])
-        if found := _YEAR_LAST.fullmatch(text):
-            parts = dict(zip(self._choose_order(found), found.group(1, 3, 4), strict=True))
-            return _full_year(parts["y"]), int(parts["m"]), int(parts["d"])
+        if match := _YEAR_FIRST.fullmatch(text):
+            return int(match[1]), int(match[2]), int(match[3])
+        if match := _YEAR_LAST.fullmatch(text):
+            parts = dict(zip(self._choose_order(match), match.group(1, 3, 4), strict=True))
+            return _expand_year(parts["y"]), int(parts["m"]), int(parts["d"])
         words = re.findall(r"[^\W\d]{3,}", text)
         (month,) = {
             number
@@ -149,19 +153,19 @@ class DateReader:
             if any(name.startswith(word) for name in names.split() for word in words)
         }
         day, year = sorted(re.findall(r"\d+", text), key=lambda digits: len(digits) == 4)
-        return _full_year(year), month, int(day)
+        return _expand_year(year), month, int(day)
 
     def _choose_order(self, date: re.Match[str]) -> str:
-        if self._given_order:
-            return self._given_order
+        if self._date_order:
+            return self._date_order
         if date[2] == "-" and len(date[4]) == 2:
-            raise AmbiguousDate(f"the date {date[0]!r} could begin with the year: give --date-order dmy, mdy or ymd")
+            raise AmbiguousDate(f"the date {date[0]!r} could begin with the year: pass --date-order dmy, mdy or ymd")
         if int(date[1]) == int(date[3]):
             return "dmy"
-        # Wherever dates are written with dots, the day comes first.
-        orders = _evident_order(date) or self._orders_in_file or ({"dmy"} if date[2] == "." else set())
+        # Locales that write dates with dots put the day first.
+        orders = _infer_order(date) or self._orders_in_file or ({"dmy"} if date[2] == "." else set())
         if len(orders) != 1:
-            raise AmbiguousDate(f"the date {date[0]!r} could begin with day or month: give --date-order dmy or mdy")
+            raise AmbiguousDate(f"the date {date[0]!r} could begin with day or month: pass --date-order dmy or mdy")
         (order,) = orders
         self._remarks.setdefault(order, f"dates such as {date[0]} are read as {_ORDERS[order]} (see --date-order)")
         return order
@@ -169,14 +173,14 @@ class DateReader:
     @cached_property
     def _orders_in_file(self) -> set[str]:
         dates = (_YEAR_LAST.match(value.strip()) for value in self._all_dates() if isinstance(value, str))
-        return {order for date in dates if date for order in _evident_order(date)}
+        return {order for date in dates if date for order in _infer_order(date)}
 
 
-def _evident_order(date: re.Match[str]) -> set[str]:
+def _infer_order(date: re.Match[str]) -> set[str]:
     return {"dmy"} if int(date[1]) > 12 else {"mdy"} if int(date[3]) > 12 else set()
 
 
-def _full_year(digits: str) -> int:
+def _expand_year(digits: str) -> int:
     if len(digits) not in {2, 4}:
         raise ValueError(digits)
     year = int(digits)

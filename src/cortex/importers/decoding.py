@@ -1,4 +1,4 @@
-"""Find the encoding of a text file: from its byte order mark, from the user, or from its bytes."""
+"""Detection of a text file's encoding from its byte order mark, the user's choice, or its content."""
 
 import codecs
 import re
@@ -10,16 +10,16 @@ from cortex.importers import legacy_encodings
 from cortex.importers.items import place_name
 
 UTF8 = "utf-8"
-# The error handler for all decoding: a byte that does not fit becomes a lone surrogate, which `check_item` names.
+# The error handler for all decoding. An invalid byte becomes a lone surrogate, which `check_item` reports.
 MARK_BAD_BYTES = "cortex-mark-bad-bytes"
 
 _CHUNK_BYTES = 1 << 20
 _SAMPLE_BYTES = 8 << 10
-# By how many bits the best reading must beat the next one.
+# The best encoding must beat the runner-up by this many bits.
 _MARGIN_MIN = 3.0
-# Below this lead the report names the next one too.
+# If the lead is smaller than this, the report also mentions the runner-up.
 _MARGIN_SURE = 12.0
-# The mark of UTF-32 begins with that of UTF-16.
+# UTF-32 comes first, because its byte order mark begins with that of UTF-16.
 _MARKS = {
     codecs.BOM_UTF8: UTF8,
     codecs.BOM_UTF32_LE: "utf-32-le",
@@ -29,18 +29,18 @@ _MARKS = {
 }
 _ALIASES = {"ansi": "cp1252", "sjis": "cp932", "utf-8-bom": UTF8, "utf-8-sig": UTF8, **legacy_encodings.SUPERSETS}
 _BAD_BYTE = re.compile("[\udc00-\udcff]")
-_DAMAGED = "some bytes are not UTF-8, and no other encoding fits the whole file; if you know it, give --encoding"
+_DAMAGED = "some bytes are not UTF-8, and no other encoding fits the whole file; if you know it, pass --encoding"
 
 
 class FoundEncoding(NamedTuple):
-    """The name of a Python codec, and what to tell the user if it was a guess."""
+    """The name of a Python codec, with a note for the user if it was guessed."""
 
     codec: str
     remark: str | None = None
 
 
 def _mark_bad_bytes(error: UnicodeError) -> tuple[str, int]:
-    # Python's own `surrogateescape` fails for bytes below 128, which broken UTF-16 has.
+    # Python's `surrogateescape` fails on bytes below 128, which occur in broken UTF-16.
     assert isinstance(error, UnicodeDecodeError)
     return "".join(chr(0xDC00 + byte) for byte in error.object[error.start : error.end]), error.end
 
@@ -49,19 +49,19 @@ codecs.register_error(MARK_BAD_BYTES, _mark_bad_bytes)
 
 
 def look_up_codec(name: str) -> str:
-    """The codec for an encoding that the user named. Raises Invalid if there is none."""
+    """Return the codec for an encoding that the user specified. Raises Invalid if it is unknown."""
     try:
         codec = codecs.lookup(_ALIASES.get(name.lower().replace("_", "-"), name)).name
         b"text".decode(codec, MARK_BAD_BYTES)
     except (LookupError, ValueError):
         raise Invalid(
-            f"there is no encoding {name[:40]!r}", "give one such as utf-8, utf-16, windows-1252, shift-jis or gbk"
+            f"unknown encoding {name[:40]!r}", "use a value such as utf-8, utf-16, windows-1252, shift-jis or gbk"
         ) from None
     return codec
 
 
 def find_unicode_codec(head: bytes) -> str | None:
-    """The codec that a byte order mark names, or UTF-16 where every other byte shows it."""
+    """Return the codec indicated by a byte order mark, or UTF-16 if NUL bytes alternate with text."""
     if marked := next((codec for mark, codec in _MARKS.items() if head.startswith(mark)), None):
         return marked
     head = head[:_SAMPLE_BYTES]
@@ -72,14 +72,14 @@ def find_unicode_codec(head: bytes) -> str | None:
     return codec if "".join(head.decode(codec, "ignore").replace("\u200d", "").split()).isprintable() else None
 
 
-def find_encoding(path: Path, given: str | None = None) -> FoundEncoding:
-    """How to decode a file. Raises Invalid, naming the encodings, where several fit equally well."""
+def find_encoding(path: Path, encoding: str | None = None) -> FoundEncoding:
+    """Determine a file's encoding. Raises Invalid, listing the candidates, if several fit equally well."""
     with path.open("rb") as file:
         head = file.read(_SAMPLE_BYTES)
     if codec := find_unicode_codec(head):
         return FoundEncoding(codec)
-    if given is not None:
-        codec = look_up_codec(given)
+    if encoding is not None:
+        codec = look_up_codec(encoding)
         return FoundEncoding(f"{codec}-le" if codec in {"utf-16", "utf-32"} else codec)
     if head.isascii() and b"\x1b$B" in head:
         return FoundEncoding("iso2022_jp", "read as iso-2022-jp")
@@ -105,7 +105,7 @@ def _guess_encoding(path: Path) -> FoundEncoding:
     bad = len(_BAD_BYTE.findall(as_utf8))
     good = sum(not char.isascii() for char in as_utf8) - bad
     fits = [] if good > 2 * bad else legacy_encodings.rank_encodings(sample)
-    # In Latin text a word is never valid UTF-8 by chance: the file mixes two encodings.
+    # A non-ASCII word in a Latin encoding is never valid UTF-8 by chance, so such a word means mixed encodings.
     mixed = any(not _BAD_BYTE.search(word.decode(UTF8, MARK_BAD_BYTES)) for word in words)
     if not fits or (mixed and fits[0].name == "windows-1252"):
         return FoundEncoding(UTF8, _DAMAGED)
@@ -114,17 +114,17 @@ def _guess_encoding(path: Path) -> FoundEncoding:
         readings = [_describe(best, rivals[0].words), *(_describe(fit, best.words) for fit in rivals)]
         raise Invalid(
             f"{str(path)!r} is not UTF-8, and could be {' or '.join(readings)}",
-            f"name the right one, as in --encoding {best.name}",
+            f"specify the right one, as in --encoding {best.name}",
         )
     if len(fits) > 1 and fits[1].cost - best.cost < _MARGIN_SURE:
         reading = f"{_describe(best, fits[1].words)}, not as {_describe(fits[1], best.words)}"
     else:
         reading = _describe(best, "")
-    return FoundEncoding(look_up_codec(best.name), f"read as {reading}; if that is wrong, give --encoding")
+    return FoundEncoding(look_up_codec(best.name), f"read as {reading}; if that is wrong, pass --encoding")
 
 
 def _sample_words(path: Path) -> list[bytes]:
-    """The first words with bytes beyond ASCII, wherever in the file they are."""
+    """Return the first non-ASCII words of the file."""
     words: list[bytes] = []
     size = 0
     with path.open("rb") as file:

@@ -1,4 +1,4 @@
-"""Which format a file is in, from its name and its beginning."""
+"""Detection of a file's format from its name and first bytes."""
 
 import re
 from pathlib import Path
@@ -8,7 +8,7 @@ from cortex.importers.items import DETECT_ALL, ReadOptions
 from cortex.importers.records import columns, csv_notes, json_keys
 
 _MARKDOWN_SUFFIXES = frozenset({".md", ".markdown", ".mdown", ".mkd", ".mdc"})
-# Agents' rule files that are Markdown whatever their name says.
+# Agent rule files that are Markdown despite having no .md suffix.
 _MARKDOWN_NAMES = frozenset({".cursorrules", ".windsurfrules", ".clinerules"})
 _JSON_SUFFIXES = frozenset({".json", ".jsonl", ".ndjson"})
 _YAML_KEY = re.compile(r"^(?: {0,4}- +| {0,4})(\w{1,40}):(?: |$)", re.MULTILINE)
@@ -18,10 +18,10 @@ _OWN_CSV = b'"id","project","content",'
 
 
 def detect(path: Path, options: ReadOptions = DETECT_ALL, *, in_folder: bool = False) -> str:
-    """One of `FORMATS`. Plain text is never taken for a dialogue: say so with the format.
+    """Return one of `FORMATS`. Plain-text dialogues are never detected and need an explicit format.
 
-    Raises Invalid, saying what the file is, for one that cannot be read. For a file that was merely found `in_folder`,
-    raises NoNotes where it holds settings or data.
+    Raises Invalid, naming the file type, for an unsupported file. With `in_folder`, meaning that the user did not name
+    the file itself, raises NoNotes if it holds settings or data.
     """
     files.check_size(path)
     start = files.read_head(path)
@@ -31,7 +31,7 @@ def detect(path: Path, options: ReadOptions = DETECT_ALL, *, in_folder: bool = F
         file_kinds.require_workbook(path)
         return "xlsx"
     if start.startswith(_OWN_CSV):
-        return "csv"  # its facts may hold any character
+        return "csv"  # skip the binary check, as exported facts may contain any character
     if not decoding.look_up_codec(options.encoding or decoding.UTF8).startswith(("utf-16", "utf-32")):
         file_kinds.refuse_binary(path, start)
     if path.suffix.lower() in _MARKDOWN_SUFFIXES or path.name.lower() in _MARKDOWN_NAMES:
@@ -40,7 +40,9 @@ def detect(path: Path, options: ReadOptions = DETECT_ALL, *, in_folder: bool = F
     file_kinds.refuse_markup(path, head)
     form = _detect_text(path, head, options)
     if in_folder and not options.columns and not _has_notes(form, head):
-        raise file_kinds.NoNotes(f"{str(path)!r} holds settings or data, not notes", "name the file to import it")
+        raise file_kinds.NoNotes(
+            f"{str(path)!r} holds settings or data, not notes", "to import it anyway, pass its path directly"
+        )
     return form
 
 

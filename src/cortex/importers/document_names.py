@@ -1,6 +1,6 @@
-"""Documents by their names: where one lies, and which one a fact is a section of.
+"""Lookups from a document name to its path, and from a fact to its document.
 
-The names are made in `settings/document_naming.py`, which hooks can import without all the formats of this package.
+Names are built in `settings/document_naming.py`, which hooks can import without loading this package.
 """
 
 from pathlib import Path
@@ -11,7 +11,7 @@ __all__ = ["NamingContext", "document", "document_name", "naming_context", "plac
 
 
 def place(name: str, here: NamingContext) -> Path | None:
-    """Where a document lies; None for one of another repository, person or machine."""
+    """Return a document's path, or None if it belongs to another repository, user or machine."""
     outside = name.removeprefix(here.whose)
     if outside.startswith(("~/", "/")):
         path = here.home / outside.removeprefix("~/")
@@ -24,9 +24,9 @@ def place(name: str, here: NamingContext) -> Path | None:
 
 
 def document(key: str | None, source: str | None) -> str | None:
-    """The document of which a fact is a section, if any: both say so.
+    """Return the document that a fact is a section of, or None.
 
-    What a person keyed `README.md#owner` is no part of the file.
+    The fact key and the source must agree, since a user may store an unrelated fact under a key like `README.md#owner`.
     """
     name, _, _ = (source or "").rpartition("#")
     return name if name and (key or "").startswith(f"{name}#") else None

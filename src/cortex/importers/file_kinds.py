@@ -1,4 +1,4 @@
-"""Files that are not imported, named for what they are, and which files of a folder or archive are worth trying."""
+"""Recognition of unsupported file types, and of the files in a folder or archive that are worth reading."""
 
 import re
 import zipfile
@@ -9,7 +9,7 @@ from cortex.errors import Invalid
 from cortex.importers import decoding
 
 ZIP_MAGIC = (b"PK\x03\x04", b"PK\x05\x06")
-# Besides Markdown and plain text.
+# Importable suffixes in addition to those of Markdown and plain text.
 SUFFIXES = frozenset({".csv", ".tsv", ".xlsx", ".json", ".jsonl", ".ndjson", ".yaml", ".yml"})
 WORKBOOK = "xl/workbook.xml"
 
@@ -36,7 +36,7 @@ _DOCUMENTS = {
 }
 _MARKUP = {
     r"<en-export": ("an Evernote export", "convert it to Markdown"),
-    r"<title>ChatGPT Data Export": ("the web page of a ChatGPT export", "import the conversations.json beside it"),
+    r"<title>ChatGPT Data Export": ("the web page of a ChatGPT export", "import the conversations.json next to it"),
     r"<opml": ("an OPML outline", _AS_TEXT),
     r"schemas-microsoft-com:office:spreadsheet": ("an Excel 2003 XML workbook", _AS_TABLE),
 }
@@ -47,7 +47,7 @@ _MEDIA = {
     rb"(?s)RIFF.{4}(?:WEBP|WAVE|AVI )|\0.{3}ftyp|OggS\0|ID3[\2-\4]": "an image, a sound or a video",
     rb"\x7fELF": "a program",
 }
-# Documents that are ZIP archives, by a member that only they have.
+# ZIP-based document formats, each identified by a member that only it has.
 _ZIPPED = {
     "word/document.xml": ("a Word document", _AS_TEXT),
     "ppt/presentation.xml": ("a PowerPoint presentation", _AS_TEXT),
@@ -57,7 +57,7 @@ _ZIPPED = {
     "Index/Document.iwa": ("a document of Apple's Numbers or Pages", "export it as .xlsx, CSV or text"),
     "collection.anki2": ("an Anki deck", "export its notes as plain text"),
 }
-_BESIDE_CONVERSATIONS = {
+_EXPORT_COMPANIONS = {
     "chat.html": "it repeats conversations.json as a web page",
     "user.json": "account data of the export",
     "users.json": "account data of the export",
@@ -71,11 +71,11 @@ _CONTROL = re.compile(rb"[\x00-\x08\x0e-\x19\x1c-\x1f\x7f]")
 
 
 class NoNotes(Invalid):
-    """A file that holds no notes, such as an image or settings. In a folder, passing it over loses nothing."""
+    """A file without notes, such as an image or settings. Skipping it in a folder import is not a loss."""
 
 
 def list_zip_members(path: Path) -> list[str] | None:
-    """The names in a ZIP file; None for any other file, and for a damaged one."""
+    """Return the member names of a ZIP file, or None if the file is damaged or not a ZIP file."""
     try:
         with path.open("rb") as file:
             if not file.read(4).startswith(ZIP_MAGIC):
@@ -87,17 +87,17 @@ def list_zip_members(path: Path) -> list[str] | None:
 
 
 def is_archive(path: Path) -> bool:
-    """Whether a file is a ZIP archive of other files, as opposed to a workbook or a document."""
+    """Check whether a file is a plain ZIP archive rather than a workbook or document."""
     members = list_zip_members(path) if path.is_file() else None
     return members is not None and {WORKBOOK, *_ZIPPED}.isdisjoint(members)
 
 
 def companion_reason(name: str, sibling_names: Collection[str]) -> str | None:
-    """Why a file that a service puts beside its export is passed over; None for any other file."""
+    """Return the reason to skip an auxiliary file of a service's export, or None for any other file."""
     if name == "memories.jsonl.gz" and "memories.json" in sibling_names:
         return "it repeats memories.json"
-    if name in _BESIDE_CONVERSATIONS and any(re.fullmatch(r"conversations(-\d+)?\.json", n) for n in sibling_names):
-        return _BESIDE_CONVERSATIONS[name]
+    if name in _EXPORT_COMPANIONS and any(re.fullmatch(r"conversations(-\d+)?\.json", n) for n in sibling_names):
+        return _EXPORT_COMPANIONS[name]
     return None
 
 
@@ -105,24 +105,26 @@ def require_workbook(path: Path) -> None:
     """Raise Invalid for a ZIP file that is not an Excel workbook."""
     members = list_zip_members(path)
     if members is None:
-        raise Invalid(f"{str(path)!r} is a ZIP archive or a workbook that is damaged or cut off", "get it again")
+        raise Invalid(
+            f"{str(path)!r} is a damaged or truncated ZIP archive or workbook", "download or export it again"
+        )
     if WORKBOOK not in members:
         what, hint = next((_ZIPPED[name] for name in members if name in _ZIPPED), ("a ZIP archive", _UNPACK))
-        raise Invalid(f"{str(path)!r} is {what}", hint)
+        raise Invalid(f"cannot import {str(path)!r}: it is {what}", hint)
 
 
 def refuse_binary(path: Path, head: bytes) -> None:
     """Raise Invalid for a file whose first bytes show that it is not text."""
     for magic, (what, hint) in _DOCUMENTS.items():
         if re.match(magic, head):
-            raise Invalid(f"{str(path)!r} is {what}", hint)
+            raise Invalid(f"cannot import {str(path)!r}: it is {what}", hint)
     for magic, what in _MEDIA.items():
         if re.match(magic, head):
             raise NoNotes(f"{str(path)!r} is {what}", "only text is imported")
     if (b"\0" in head or 10 * len(_CONTROL.findall(head)) > len(head)) and not decoding.find_unicode_codec(head):
         raise Invalid(
             f"{str(path)!r} is binary data that begins with {head[:8].hex(' ')}",
-            "convert it to text, or name its --format and --encoding",
+            "convert it to text, or specify its --format and --encoding",
         )
 
 
@@ -131,4 +133,4 @@ def refuse_markup(path: Path, head: str) -> None:
     if head.lstrip().startswith("<"):
         for sign, (what, hint) in _MARKUP.items():
             if sign in head[:2000]:
-                raise Invalid(f"{str(path)!r} is {what}", hint)
+                raise Invalid(f"cannot import {str(path)!r}: it is {what}", hint)

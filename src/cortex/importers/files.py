@@ -1,4 +1,4 @@
-"""Files as importers read them: regular ones only, within limits, whole or line by line."""
+"""Size-limited reading of regular files, whole or line by line."""
 
 import os
 import stat
@@ -17,20 +17,20 @@ SQLITE_MAGIC = b"SQLite format 3\0"
 
 
 def check_size(path: Path) -> int:
-    """The size of a regular file within the limit. A pipe or a device could block or never end."""
+    """Return the size of a regular file within the limit. Pipes and devices are rejected, as they may never end."""
     try:
-        found = path.stat()
+        status = path.stat()
     except (FileNotFoundError, NotADirectoryError):
-        raise NotFound(f"there is no file {str(path)!r}", "check the path") from None
+        raise NotFound(f"file {str(path)!r} does not exist", "check the path") from None
     except (OSError, ValueError) as error:
-        raise Unavailable(f"{str(path)!r} could not be opened: {error}", "check the path") from None
-    if not stat.S_ISREG(found.st_mode):
+        raise Unavailable(f"cannot open {str(path)!r}: {error}", "check the path") from None
+    if not stat.S_ISREG(status.st_mode):
         raise Invalid(f"{str(path)!r} is not a regular file", "name the files to import")
-    return _within(path, found.st_size, limits.IMPORT_FILE_BYTES_MAX)
+    return _enforce_size_limit(path, status.st_size, limits.IMPORT_FILE_BYTES_MAX)
 
 
 def is_missing(path: Path) -> bool:
-    """Whether nothing is there. Of what is in a folder that may not be entered nobody can say so."""
+    """Check whether the path is known not to exist. A path in an inaccessible folder does not count as missing."""
     try:
         path.stat()
     except (FileNotFoundError, NotADirectoryError):
@@ -41,30 +41,29 @@ def is_missing(path: Path) -> bool:
 
 
 def read_head(path: Path) -> bytes:
-    """The first bytes, without a byte order mark: enough to tell formats apart."""
+    """Return enough leading bytes to detect the format, without a byte order mark."""
     with path.open("rb") as file:
         return file.read(IMPORT_SNIFF_BYTES).removeprefix(BOM)
 
 
 def is_sqlite(path: Path) -> bool:
-    """Whether a file is a SQLite database."""
     return read_head(path).startswith(SQLITE_MAGIC)
 
 
 def read_whole(path: Path, bytes_max: int) -> bytes:
-    """All bytes of a file whose format cannot be read piece by piece, without a byte order mark."""
+    """Return all bytes of a file without its byte order mark, for formats that cannot be streamed."""
     with path.open("rb") as file:
-        _within(path, os.fstat(file.fileno()).st_size, bytes_max)
+        _enforce_size_limit(path, os.fstat(file.fileno()).st_size, bytes_max)
         data = file.read(bytes_max + 1)
-    _within(path, len(data), bytes_max)
+    _enforce_size_limit(path, len(data), bytes_max)
     return data.removeprefix(BOM)
 
 
 def open_text(path: Path, codec: str | None = None, *, newline: str | None = None) -> TextIO:
-    """A file as text, after its byte order mark. `codec` is what `decoding.find_encoding` gave; None detects it.
+    """Open a file as text, positioned after its byte order mark. If `codec` is None, it is detected.
 
-    CR and CRLF become LF unless `newline` is "". Bytes that do not fit the encoding become lone surrogates, which
-    `items.check_item` finds and names.
+    CR and CRLF become LF unless `newline` is "". Invalid bytes become lone surrogates, which `items.check_item`
+    reports.
     """
     codec = codec or decoding.find_encoding(path).codec
     file = path.open(encoding=codec, errors=decoding.MARK_BAD_BYTES, newline=newline)
@@ -74,56 +73,56 @@ def open_text(path: Path, codec: str | None = None, *, newline: str | None = Non
 
 
 def read_text(path: Path, bytes_max: int, codec: str | None = None) -> str:
-    """All text of a file whose format cannot be read piece by piece."""
-    _within(path, path.stat().st_size, bytes_max)
+    """Return all text of a file, for formats that cannot be streamed."""
+    _enforce_size_limit(path, path.stat().st_size, bytes_max)
     with open_text(path, codec) as file:
         text = file.read(bytes_max + 1)
-    _within(path, len(text), bytes_max)
+    _enforce_size_limit(path, len(text), bytes_max)
     return text
 
 
 def read_text_head(path: Path, codec: str | None = None) -> str:
-    """The beginning of a text: enough to tell formats apart."""
+    """Return enough leading text to detect the format."""
     with open_text(path, codec) as file:
         return file.read(IMPORT_SNIFF_BYTES)
 
 
 def read_text_lines(path: Path, codec: str | None = None) -> Iterator[tuple[int, str | None]]:
-    """Numbered lines without their ends; None for a line longer than a line may be."""
+    """Yield numbered lines without line endings. An overlong line is yielded as None."""
     total = number = 0
     with open_text(path, codec) as file:
         while line := file.readline(limits.IMPORT_LINE_BYTES_MAX + 1):
             number += 1
             total += len(line)
             if len(line) > limits.IMPORT_LINE_BYTES_MAX and not line.endswith("\n"):
-                total += _finish_line(file)
+                total += _skip_rest_of_line(file)
                 yield number, None
             else:
-                # Files that were joined with `cat` have a byte order mark at each seam.
+                # Files joined with `cat` have a byte order mark at the start of each part.
                 yield number, line.removesuffix("\n").removeprefix("\ufeff")
-            # A file that someone still writes to would otherwise never end.
-            _within(path, total, limits.IMPORT_FILE_BYTES_MAX)
+            # Otherwise a file that is still being written might never end.
+            _enforce_size_limit(path, total, limits.IMPORT_FILE_BYTES_MAX)
 
 
 def read_lines(path: Path) -> Iterator[tuple[int, bytes | None]]:
-    """The lines of a UTF-8 file as bytes."""
+    """Yield the numbered lines of a UTF-8 file as bytes."""
     for number, line in read_text_lines(path, decoding.UTF8):
         yield number, None if line is None else line.encode(errors="surrogateescape")
 
 
-def _finish_line(file: TextIO) -> int:
-    passed = 0
+def _skip_rest_of_line(file: TextIO) -> int:
+    skipped = 0
     while chunk := file.readline(limits.IMPORT_LINE_BYTES_MAX):
-        passed += len(chunk)
-        if chunk.endswith("\n") or passed > limits.IMPORT_FILE_BYTES_MAX:
+        skipped += len(chunk)
+        if chunk.endswith("\n") or skipped > limits.IMPORT_FILE_BYTES_MAX:
             break
-    return passed
+    return skipped
 
 
-def _within(path: Path, size: int, bytes_max: int) -> int:
+def _enforce_size_limit(path: Path, size: int, bytes_max: int) -> int:
     if size > bytes_max:
         raise TooLarge(
-            f"{str(path)!r} has {size} bytes, more than the {bytes_max} that this format takes",
+            f"{str(path)!r} is too large: {size} bytes, and the limit for this format is {bytes_max}",
             "split the file",
         )
     return size

@@ -1,4 +1,4 @@
-"""What importers yield: each part of a file is an `Item` to store, a `Skip` with its reason, or a `Passage`."""
+"""The entries that readers yield: an `Item` to store, a `Skip` with its reason, a `Passage` or a `Notice`."""
 
 from typing import Any, Literal
 
@@ -20,7 +20,7 @@ _TEXT_CHARS_MAX = {
 
 
 class Item(msgspec.Struct, frozen=True, kw_only=True):
-    """A fact to store. Times are canonical; `project` None is the project that the import is for."""
+    """A fact to store. Times are canonical. If `project` is None, the import's target project is used."""
 
     content: str
     where: str
@@ -39,19 +39,19 @@ class Item(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Origin(msgspec.Struct, frozen=True, kw_only=True):
-    """The id that a fact had in another Cortex memory, its revisions before this one, and whether it was retracted."""
+    """A fact's ID, earlier revisions and retraction state in the Cortex database that it came from."""
 
     id: str
     earlier: tuple[Item, ...] = ()
     retracted: bool = False
-    # A retracted fact inside the line of another one: it is history, and not counted as a part of the file.
+    # True for a retracted fact embedded in another fact's line. It is history, and not counted as an entry of the file.
     nested: bool = False
 
 
 class Skip(msgspec.Struct, frozen=True):
-    """An entry that is not imported: its place in the file and the reason, both fit to print.
+    """An entry that is not imported, with a printable location and reason.
 
-    It is a `loss`, and the import exits with 1, unless leaving it out is right: a deleted memory, a tool call.
+    `loss` makes the import exit with 1. It is false for intended omissions such as a deleted memory or a tool call.
     """
 
     where: str
@@ -66,7 +66,7 @@ class Passage(msgspec.Struct, frozen=True):
 
 
 class Notice(msgspec.Struct, frozen=True):
-    """A remark on how a file was read, such as its encoding. It is shown once, and is no part of the sum."""
+    """A note about how a file was read, such as its encoding. It is shown once and not counted as an entry."""
 
     text: str
 
@@ -75,7 +75,7 @@ Entry = Item | Skip | Passage | Notice
 
 
 class ReadOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """What the user said about how to read a file; the rest is detected. `columns` are written `FIELD=COLUMN`."""
+    """The user's options for reading a file. Unset options are detected. `columns` have the form `FIELD=COLUMN`."""
 
     encoding: str | None = None
     separator: str | None = None
@@ -89,35 +89,35 @@ DETECT_ALL = ReadOptions()
 
 
 def place_name(text: str) -> str:
-    """Text from a file as a place name: short, printable and without secrets, whatever it holds."""
+    """Make text from a file safe to show in a report: redacted, truncated and printable."""
     text = redact(text, credentials.find(text))
     cut = text if len(text) <= _PLACE_CHARS else text[: _PLACE_CHARS - 1] + "…"
     return "".join(char if char.isprintable() else "\N{REPLACEMENT CHARACTER}" for char in cut)
 
 
 def check_item(item: Item) -> Item | Skip:
-    """The item, or why it cannot be a fact: something empty, over a limit, or not text."""
-    reason = _content_fault(item.content) or _text_fault(item) or _tags_fault(item.tags)
-    reason = reason or _meta_fault(item.meta) or _order_fault(item)
+    """Return the item, or a Skip if a field is empty, over a limit or not valid text."""
+    reason = _find_content_fault(item.content) or _find_text_fault(item) or _find_tags_fault(item.tags)
+    reason = reason or _find_meta_fault(item.meta) or _find_validity_fault(item)
     return Skip(place_name(item.where), reason) if reason else item
 
 
 def check_text_item(item: Item) -> Item | Skip:
-    """`check_item` for formats that are plain text, where NUL means that something else was taken for text."""
+    """Check an item from a plain-text format, in which a NUL character indicates binary data."""
     if "\0" in item.content:
         return Skip(place_name(item.where), "the content holds a NUL character")
     return check_item(item)
 
 
 def to_utc(text: str) -> str | None:
-    """The canonical form of a time with an offset, None for anything else."""
+    """Return the canonical form of a time with an offset, or None for anything else."""
     try:
         return times.canonical(text)
     except Invalid:
         return None
 
 
-def _content_fault(content: str) -> str | None:
+def _find_content_fault(content: str) -> str | None:
     if not content.strip():
         return "the content is empty"
     try:
@@ -129,44 +129,44 @@ def _content_fault(content: str) -> str | None:
     return None
 
 
-def _text_fault(item: Item) -> str | None:
+def _find_text_fault(item: Item) -> str | None:
     for field, chars_max in _TEXT_CHARS_MAX.items():
         value: str | None = getattr(item, field)
         if value is None:
             continue
-        if fault := _name_fault(value, chars_max):
+        if fault := _find_name_fault(value, chars_max):
             return f"the {field} {fault}"
     if item.project is not None and (item.project != item.project.strip() or item.project.startswith("-")):
-        return "the project begins with a dash or has a space around it"
+        return "the project name begins with a dash or has leading or trailing spaces"
     if item.seq is not None and not 0 <= item.seq <= limits.SEQ_MAX:
         return f"the seq is not between 0 and {limits.SEQ_MAX}"
     return None
 
 
-def _name_fault(value: str, chars_max: int) -> str | None:
+def _find_name_fault(value: str, chars_max: int) -> str | None:
     if not value.strip():
         return "is empty"
     if len(value) > chars_max:
         return f"has {len(value)} characters, more than {chars_max}"
     if not value.isprintable():
         unfit = next(char for char in value if not char.isprintable())
-        return f"holds the character U+{ord(unfit):04X}"
+        return f"contains the unprintable character U+{ord(unfit):04X}"
     return None
 
 
-def _tags_fault(tags: tuple[str, ...]) -> str | None:
+def _find_tags_fault(tags: tuple[str, ...]) -> str | None:
     if len(tags) > limits.TAGS_MAX:
         return f"{len(tags)} tags, more than {limits.TAGS_MAX}"
     for tag in tags:
-        if fault := _name_fault(tag, limits.TAG_CHARS_MAX):
+        if fault := _find_name_fault(tag, limits.TAG_CHARS_MAX):
             return f"the tag {place_name(tag[:40])!r} {fault}"
     return None
 
 
-def _meta_fault(meta: dict[str, Any] | None) -> str | None:
+def _find_meta_fault(meta: dict[str, Any] | None) -> str | None:
     if meta is None:
         return None
-    if _deeper_than(meta, limits.META_DEPTH_MAX):
+    if _is_deeper_than(meta, limits.META_DEPTH_MAX):
         return f"the meta is nested deeper than {limits.META_DEPTH_MAX}"
     try:
         size = len(msgspec.json.encode(meta))
@@ -177,7 +177,7 @@ def _meta_fault(meta: dict[str, Any] | None) -> str | None:
     return None
 
 
-def _deeper_than(meta: dict[str, Any], levels: int) -> bool:
+def _is_deeper_than(meta: dict[str, Any], levels: int) -> bool:
     layer: list[Any] = [meta]
     for _ in range(levels):
         holders = [
@@ -187,7 +187,7 @@ def _deeper_than(meta: dict[str, Any], levels: int) -> bool:
     return bool(layer)
 
 
-def _order_fault(item: Item) -> str | None:
+def _find_validity_fault(item: Item) -> str | None:
     if item.valid_from and item.valid_until and item.valid_until <= item.valid_from:
-        return f"it ends at {item.valid_until}, not after it begins at {item.valid_from}"
+        return f"valid_until {item.valid_until} is not after valid_from {item.valid_from}"
     return None

@@ -1,4 +1,4 @@
-"""Which program wrote a JSON or SQLite file, by its keys or its tables."""
+"""Identification of the program that wrote a JSON or SQLite file, from its keys or tables."""
 
 from pathlib import Path
 
@@ -8,7 +8,7 @@ from cortex.importers.memories import sqlite_tables
 from cortex.importers.records import columns
 from cortex.importers.records.json_keys import MESSAGE_LISTS, SPEAKERS, UTTERANCES, JsonKeys
 
-# By format, sets of keys of which the outermost objects have one whole. `a.b` is the key b directly below a.
+# Signatures for each format. A signature matches if the top-level objects have all its keys. `a.b` is key b inside a.
 _KEYS = {
     "jsonl": ("content recorded_at", "content valid_from"),
     "chatgpt": ("mapping title", "mapping current_node", "mapping create_time", "conversations.mapping"),
@@ -77,17 +77,17 @@ _AS_LIST = "export the notes as CSV, JSON lines or Markdown"
 _UNREAD_KEYS = {
     "nbformat": ("a Jupyter notebook", "convert it with `jupyter nbconvert --to markdown`"),
     "cells.cell_type": ("a Jupyter notebook", "convert it with `jupyter nbconvert --to markdown`"),
-    "header products time": ("Google Takeout's activity log, as of Gemini", "--format jsonl takes its titles"),
+    "header products time": ("a Google Takeout activity log, such as Gemini's", "use --format jsonl to import its titles"),
     "agents.llm_config": ("a Letta agent file", _AS_LIST),
     "core_memory llm_config": ("a Letta agent file", _AS_LIST),
     "children.string": ("a Roam Research export", "export it as Markdown"),
     "blocks.page-name": ("a Logseq export", "import the graph's folder of Markdown"),
     "chat.history": ("an Open WebUI export", "use `jq '.[].chat' FILE | cortex import -`"),
     "display pastedContents": ("Claude Code's list of prompts", "import the transcripts in ~/.claude/projects"),
-    "sessionId messageId message": ("Gemini CLI's list of prompts", "import the folder `chats` beside it"),
+    "sessionId messageId message": ("Gemini CLI's list of prompts", "import the `chats` folder next to it"),
     "votes.prev_hash": ("a votes log", "check it with `cortex vote-ledger verify-external`"),
 }
-# By format, a table and columns of it.
+# For each format, a table and the columns that it must have.
 _TABLES = {
     "cortex": ("revision", {"fact_id", "content"}),
     "cortex4": ("facts", {"id", "content", "fact_type"}),
@@ -108,8 +108,8 @@ _UNREAD_TABLES = {
 
 
 def identify_json(path: Path, keys: JsonKeys) -> str | None:
-    """The format of a known program, None for other JSON. Raises Invalid for a known one that is not read."""
-    # In a note, a key such as `mapping` or `memory` is only one more key.
+    """Return the format of a known program, or None. Raises Invalid for a known but unsupported format."""
+    # In a note, a key such as `mapping` or `memory` does not indicate a format.
     is_note = "content" in keys.first and "sessionId" not in keys.first
     paths = keys.outer | {f"{outer}.{key}" for outer, inner in keys.inner.items() for key in inner}
     for form, signatures in _KEYS.items():
@@ -119,7 +119,7 @@ def identify_json(path: Path, keys: JsonKeys) -> str | None:
         return "dialogue"
     if is_note:
         return None
-    _refuse_unread(path, paths, _UNREAD_KEYS)
+    _refuse_unsupported(path, paths, _UNREAD_KEYS)
     for name in keys.lists.intersection(MESSAGE_LISTS) - {"items"}:
         if not keys.inner.get(name, set()).isdisjoint((*SPEAKERS, "messages")):
             return "dialogue"
@@ -129,24 +129,24 @@ def identify_json(path: Path, keys: JsonKeys) -> str | None:
 
 
 def has_notes(keys: JsonKeys) -> bool:
-    """Whether JSON of no known program holds notes, as opposed to settings or data."""
+    """Check whether generic JSON holds notes rather than settings or data."""
     in_lists = {key for name in keys.lists for key in keys.inner.get(name, ())}
     return bool(keys.lists & columns.NOTE_LISTS) or any(map(columns.names_note, keys.outer | in_lists))
 
 
 def identify_sqlite(path: Path) -> str:
-    """The format of a SQLite file. Raises Invalid, naming the program or the tables, for one that is not read."""
+    """Return the format of a SQLite file. Raises Invalid, naming the program or tables, if it is unsupported."""
     with sqlite_tables.open_snapshot(path) as connection:
         schema = sqlite_tables.read_schema(connection)
     for form, (table, needed) in _TABLES.items():
         if needed <= schema.get(table, set()):
             return form
-    _refuse_unread(path, set(schema), _UNREAD_TABLES)
+    _refuse_unsupported(path, set(schema), _UNREAD_TABLES)
     tables = place_name(", ".join(list(schema)[:10])) or "none"
-    raise Invalid(f"{str(path)!r} is a SQLite file, but not of a known program; its tables: {tables}", _AS_LIST)
+    raise Invalid(f"{str(path)!r} is a SQLite file of an unknown program; its tables: {tables}", _AS_LIST)
 
 
-def _refuse_unread(path: Path, found: set[str], programs: dict[str, tuple[str, str]]) -> None:
+def _refuse_unsupported(path: Path, names: set[str], programs: dict[str, tuple[str, str]]) -> None:
     for signature, (what, hint) in programs.items():
-        if found >= set(signature.split()):
+        if names >= set(signature.split()):
             raise Invalid(f"{str(path)!r} is {what}, which is not imported", hint)

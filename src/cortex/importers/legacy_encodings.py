@@ -1,7 +1,7 @@
-"""Rank the encodings from before Unicode by how much a sample, decoded with each, looks like a language.
+"""Ranking of pre-Unicode encodings by how much a sample looks like natural language when decoded.
 
-Each reading gets a cost in bits: common letters are cheap, and rare ones, capitals inside a word and mixed scripts are
-expensive. Unlike detectors trained on long pages, this also works for a note with a single umlaut.
+Each decoding gets a cost in bits. Common letters are cheap, while rare letters, capitals inside a word and mixed
+scripts are expensive. Unlike detectors trained on long pages, this works for a note with a single umlaut.
 """
 
 import re
@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 _UNLIKELY = 18.0
 _ASCII = 5.0
-# A reading that costs more than this for each byte beyond ASCII is not text.
+# A decoding that costs more than this per non-ASCII byte is not text.
 _BYTE_COST_MAX = 13.0
 _WORDS_MAX = 200
 _WORD = re.compile(rb"[0-9@-~\x80-\xff]+")
@@ -21,7 +21,7 @@ _MARKS = _INNER_MARKS + "“”„‚«»€£¥°§©®™•±×÷½¼¾²³µ
 
 _WESTERN = ("äöüßé", "éèàêçôîùâûëïœ", "áéíóúñü", "ãçáéíóúõêâôà", "àèéìòù", "åäöé", "æøåé", "àèéíòóúçï", "áðéíóúýþæö")
 _CENTRAL = ("ąćęłńóśźż", "áčďéěíňóřšťúůýž", "áäčďéíľňóôšťúýž", "áéíóöőúüű", "čćđšž", "ăâîşţ")
-# By encoding: a cost for how rare it is, and the letters beyond ASCII of each language written in it.
+# For each encoding: a penalty for its rarity, and the non-ASCII letters of each language that uses it.
 _LATIN = {
     "windows-1252": (0, _WESTERN),
     "windows-1250": (4, _CENTRAL),
@@ -33,7 +33,7 @@ _LATIN = {
     "cp850": (7, _WESTERN),
 }
 _CYRILLIC = ("оеаинтсрвлкі", "мдпуяыьгзбчйхжшюцщэфъёїєјљњћ")
-# The same for other alphabets, with their frequent and their other letters.
+# For each non-Latin alphabet's encoding: a penalty for its rarity, and its frequent and other letters.
 _ALPHABETS = {
     "windows-1251": (4, _CYRILLIC),
     "koi8-r": (7, _CYRILLIC),
@@ -46,7 +46,7 @@ _ALPHABETS = {
 _KANA = "".join(map(chr, [*range(0x3041, 0x3094), *range(0x30A1, 0x30F7)])) + "ー"
 _HAN = "的一是不了在人有我他中大上到要以和用日月年每天下出生作文件可能行成定使名前法目新本分"
 _HANGUL = "이다는의에을를하가고지서한로기은니사합습수일리자시도정있없어대스트인해용매"
-# For two-byte encodings: the codes that the standard gives to characters in daily use, and the most frequent ones.
+# For each two-byte encoding: a rarity penalty, the code range of everyday characters, and the most frequent ones.
 _TWO_BYTES = {
     "shift-jis": (4, 0x889F, 0x9872, _KANA),
     "euc-jp": (7, 0xB0A1, 0xCFD3, _KANA),
@@ -61,7 +61,7 @@ _LetterCost = Callable[[str, str, str], float]
 
 
 class EncodingFit(NamedTuple):
-    """An encoding, what reading the sample in it costs, and the words beyond ASCII that result."""
+    """An encoding, the cost of decoding the sample with it, and the resulting non-ASCII words."""
 
     cost: float
     name: str
@@ -69,72 +69,72 @@ class EncodingFit(NamedTuple):
 
 
 def rank_encodings(sample: bytes) -> list[EncodingFit]:
-    """The plausible readings of whole lines of a file, the best first. Equal readings are listed once."""
+    """Return the plausible decodings of a sample of whole lines, best first and without duplicates."""
     words = b" ".join(list(dict.fromkeys(word for word in _WORD.findall(sample) if not word.isascii()))[:_WORDS_MAX])
     allowed = sum(_ASCII if byte < 0x80 else _BYTE_COST_MAX for byte in words)
     fits: dict[str, EncodingFit] = {}
-    for name, rarity, letter_cost in _models():
+    for name, rarity, letter_cost in _list_models():
         try:
             text = words.decode(SUPERSETS.get(name, name))
         except UnicodeDecodeError:
             continue
-        cost = rarity + _text_cost(text, letter_cost)
+        cost = rarity + _score_text(text, letter_cost)
         if cost <= allowed and (text not in fits or cost < fits[text].cost):
             fits[text] = EncodingFit(cost, name, text)
     return sorted(fits.values())
 
 
-def _models() -> Iterator[tuple[str, int, _LetterCost]]:
+def _list_models() -> Iterator[tuple[str, int, _LetterCost]]:
     for name, (rarity, languages) in _LATIN.items():
         # Names and loan words come from neighbouring languages.
-        yield from ((name, rarity, partial(_latin_cost, own, "".join(languages))) for own in languages)
+        yield from ((name, rarity, partial(_score_latin_letter, own, "".join(languages))) for own in languages)
     for name, (rarity, letters) in _ALPHABETS.items():
-        yield name, rarity, partial(_alphabet_cost, *letters)
+        yield name, rarity, partial(_score_alphabet_letter, *letters)
     for name, (rarity, first, last, frequent) in _TWO_BYTES.items():
-        yield name, rarity, partial(_two_byte_cost, SUPERSETS.get(name, name), range(first, last + 1), frequent)
+        yield name, rarity, partial(_score_two_byte_char, SUPERSETS.get(name, name), range(first, last + 1), frequent)
 
 
-def _text_cost(text: str, letter_cost: _LetterCost) -> float:
+def _score_text(text: str, letter_cost: _LetterCost) -> float:
     return sum(
         _ASCII if char.isascii() else letter_cost(before, char, after)
         for before, char, after in zip(f" {text}", text, f"{text[1:]} ", strict=False)
     )
 
 
-def _mark_cost(before: str, char: str, after: str) -> float:
+def _score_mark(before: str, char: str, after: str) -> float:
     inside = before.isalpha() and after.isalpha()
     misplaced = char in "„‚¿¡§£" and before.isalpha()
     return 7.0 if char in (_INNER_MARKS if inside else _MARKS) and not misplaced else _UNLIKELY
 
 
-def _case_cost(before: str, char: str, after: str) -> float:
+def _score_case(before: str, char: str, after: str) -> float:
     if not char.isupper():
         return 6.0 if after.isupper() else 0.0
     return 10.0 if before.islower() else 2.0
 
 
-def _latin_cost(own: str, related: str, before: str, char: str, after: str) -> float:
+def _score_latin_letter(own: str, related: str, before: str, char: str, after: str) -> float:
     small = char if char == "İ" else char.lower()
     if small not in related:
-        return _mark_cost(before, char, after)
-    in_a_row = 0.0 if _latin_neighbours(before, after) else 4.0
+        return _score_mark(before, char, after)
+    in_a_row = 0.0 if _count_latin_neighbours(before, after) else 4.0
     # Italian has its accents at the end of a word.
     rare = 3.0 if small in ("ðþýìòùûïõ" if after.isalpha() else "ðþýõ") and "þ" in related else 0.0
-    return (4.0 if small in own else 9.0) + rare + in_a_row + _case_cost(before, char, after)
+    return (4.0 if small in own else 9.0) + rare + in_a_row + _score_case(before, char, after)
 
 
-def _alphabet_cost(frequent: str, other: str, before: str, char: str, after: str) -> float:
+def _score_alphabet_letter(frequent: str, other: str, before: str, char: str, after: str) -> float:
     small = char.lower()
     if small not in frequent and small not in other:
-        return _mark_cost(before, char, after)
+        return _score_mark(before, char, after)
     final_form = 10.0 if char in "ςםןךףץة" and after.isalpha() else 0.0
     alone = 5.0 if before.isascii() and after.isascii() else 0.0
-    mixed = 10.0 * _latin_neighbours(before, after)
-    return (4.0 if small in frequent else 6.5) + final_form + alone + mixed + _case_cost(before, char, after)
+    mixed = 10.0 * _count_latin_neighbours(before, after)
+    return (4.0 if small in frequent else 6.5) + final_form + alone + mixed + _score_case(before, char, after)
 
 
-def _two_byte_cost(codec: str, daily: range, frequent: str, before: str, char: str, after: str) -> float:
-    mixed = 4.0 * _latin_neighbours(before, after)
+def _score_two_byte_char(codec: str, daily: range, frequent: str, before: str, char: str, after: str) -> float:
+    mixed = 4.0 * _count_latin_neighbours(before, after)
     if char in frequent or char in "、。，：！？（）「」“”\u3000":
         return 6.5 + mixed
     code = int.from_bytes(char.encode(codec, "replace"))
@@ -143,5 +143,5 @@ def _two_byte_cost(codec: str, daily: range, frequent: str, before: str, char: s
     return (14.0 if unicodedata.east_asian_width(char) in "FH" else 22.0) + mixed
 
 
-def _latin_neighbours(before: str, after: str) -> int:
+def _count_latin_neighbours(before: str, after: str) -> int:
     return (before.isascii() and before.isalpha()) + (after.isascii() and after.isalpha())

@@ -1,4 +1,4 @@
-"""Plain text: each paragraph is a fact, a long one several; the source is the file and the line."""
+"""Plain text, imported as one fact per paragraph. Long paragraphs are split."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -19,29 +19,29 @@ class _Paragraph(msgspec.Struct, frozen=True):
 
 
 def read(path: Path, name: str, options: ReadOptions) -> Iterator[Item | Skip]:
-    """A paragraph ends at a blank line. A piece with NUL or bytes that are not UTF-8 is skipped, not mended."""
-    for found in _paragraphs(path, options.encoding):
-        if isinstance(found, Skip):
-            yield found
+    """Yield the paragraphs, which end at blank lines. A piece with NUL or invalid bytes is skipped."""
+    for paragraph in _read_paragraphs(path, options.encoding):
+        if isinstance(paragraph, Skip):
+            yield paragraph
             continue
-        for offset, piece in split_text.split(found.text, IMPORT_PARAGRAPH_CHARS):
-            line = found.line + found.text.count("\n", 0, offset)
+        for offset, piece in split_text.split(paragraph.text, IMPORT_PARAGRAPH_CHARS):
+            line = paragraph.line + paragraph.text.count("\n", 0, offset)
             yield check_text_item(Item(content=piece, source=f"{name}:{line}", where=f"line {line}"))
 
 
-def _paragraphs(path: Path, codec: str | None) -> Iterator[_Paragraph | Skip]:
-    held: list[str] = []
+def _read_paragraphs(path: Path, codec: str | None) -> Iterator[_Paragraph | Skip]:
+    pending: list[str] = []
     chars = first = 0
     for number, line in files.read_text_lines(path, codec):
-        # A file without blank lines is cut at a line end rather than held in memory.
-        if held and (line is None or not line.strip() or chars > IMPORT_PARAGRAPH_CHARS_MAX):
-            yield _Paragraph(first, "\n".join(held))
-            held, chars = [], 0
+        # A file without blank lines is split at a line end, so that it is never loaded into memory whole.
+        if pending and (line is None or not line.strip() or chars > IMPORT_PARAGRAPH_CHARS_MAX):
+            yield _Paragraph(first, "\n".join(pending))
+            pending, chars = [], 0
         if line is None:
             yield Skip(f"line {number}", f"the line has more than {limits.IMPORT_LINE_BYTES_MAX} bytes")
         elif line.strip():
-            first = first if held else number
-            held.append(line.rstrip())
+            first = first if pending else number
+            pending.append(line.rstrip())
             chars += len(line)
-    if held:
-        yield _Paragraph(first, "\n".join(held))
+    if pending:
+        yield _Paragraph(first, "\n".join(pending))

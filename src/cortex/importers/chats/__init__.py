@@ -1,1 +1,1 @@
-"""Dialogues: exports of chat services, transcripts of coding agents, and lists of messages."""
+"""Conversations: chat service exports, coding agent transcripts and message lists."""

@@ -1,6 +1,6 @@
-"""Transcripts of Claude Code, Codex and Gemini CLI: what the user asked and the agent answered, as one thread.
+"""Transcripts of Claude Code, Codex and Gemini CLI, imported as one thread of prompts and replies.
 
-A later line can take back earlier ones, so the turns of a session are collected first. Tool output is not held.
+A later line can undo earlier ones, so all turns are collected before any is yielded. Tool output is not retained.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -17,11 +17,11 @@ from cortex.importers.transcripts import messages, private_text
 from cortex.importers.transcripts.messages import TranscriptMessage, list_objects
 
 _ADDED_PROMPTS = (messages.INTERRUPTED, "# AGENTS.md instructions for ")
-_PRIVATE = "text that is marked <private>, or repeats words of it"
+_PRIVATE = "text that is marked <private>, or that repeats words from such text"
 
 
 def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
-    """One item a turn. The thread is named by the session's id, so that a longer transcript adds only what is new."""
+    """Yield one item per turn. The thread is named by session ID, so a re-import adds only new turns."""
     session = _Session()
     for record in json_records.read_values(path, options.encoding, ("messages", "items")):
         if isinstance(record, Skip):
@@ -39,7 +39,7 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
 
 
 class _Session:
-    """An entry for each line so far. All other attributes refer to entries by their position."""
+    """The entries read so far from a transcript. The lookup tables refer to entries by position."""
 
     def __init__(self) -> None:
         self.id: object = None
@@ -61,14 +61,14 @@ class _Session:
         message = messages.find_message(line)
         if message is None:
             kind = str(get_object(line, "payload").get("type", line.get("type")))
-            self._place(line, Skip(where, turns.TOOL_USE, loss=False) if "call" in kind else Passage(where))
+            self._add_entry(line, Skip(where, turns.TOOL_USE, loss=False) if "call" in kind else Passage(where))
             return
-        position = self._place(line, self._read_message(where, message, line.get("timestamp")))
+        position = self._add_entry(line, self._read_message(where, message, line.get("timestamp")))
         if message.raw:
             self._raw.add(position)
 
     def choose_title(self) -> object:
-        """A model wrote the title, and may have used private text for it."""
+        """Return the title, unless the session has private text that the model may have used in it."""
         return None if self._private else self._title
 
     def finish(self) -> Iterator[ChatTurn | Entry]:
@@ -82,8 +82,8 @@ class _Session:
                 yield Skip(entry.where, _PRIVATE, loss=False)
             yield entry
 
-    def _place(self, line: Mapping[str, Any], entry: ChatTurn | Skip | Passage) -> int:
-        """Add an entry. Gemini CLI writes a message again, under the same id, whenever it changes."""
+    def _add_entry(self, line: Mapping[str, Any], entry: ChatTurn | Skip | Passage) -> int:
+        """Add an entry and return its position. Gemini CLI repeats a message under the same ID when it changes."""
         position = len(self._entries)
         self._entries.append(entry)
         if (parent := self._by_id.get(str(line.get("parentUuid")))) is not None:
@@ -97,7 +97,7 @@ class _Session:
     def _read_message(self, where: str, message: TranscriptMessage, time: object) -> ChatTurn | Skip:
         text = turns.join_text(message.content)
         if message.aside:
-            return Skip(where, "a message of a subagent, or text that the program added", loss=False)
+            return Skip(where, "a subagent's message, or text that the client added", loss=False)
         if any("image" in str(part.get("type")) for part in list_objects(message.content)):
             self._entries.append(Skip(where, turns.ATTACHMENT, loss=False))
         if not text.strip():
@@ -131,7 +131,7 @@ class _Session:
             self.add_line(where, message)
 
     def _drop_replaced_prompts(self) -> None:
-        """In Claude Code, an edited prompt has the same parent as the one it replaces."""
+        """Drop edited prompts and their replies. In Claude Code, an edit has the same parent as the original."""
         prompts = [position for position, _ in self._list_turns("user") if position in self._parents]
         replaced = set(prompts) - set({self._parents[position]: position for position in prompts}.values())
         for position, parent in self._parents.items():
@@ -140,7 +140,7 @@ class _Session:
         self._drop(replaced)
 
     def _drop_copies(self) -> None:
-        """Of the two forms in which Codex writes a message, keep one."""
+        """Drop duplicates, since Codex writes each message in two formats."""
         has_shown_prompts = any(position not in self._raw for position, _ in self._list_turns("user"))
         last = None
         for position, turn in self._list_turns("user", "assistant"):

@@ -1,4 +1,4 @@
-"""ChatGPT's `conversations.json`: each conversation is a tree of messages, of which the user saw one branch last."""
+"""ChatGPT's `conversations.json`. Each conversation is a message tree, and only its active branch is imported."""
 
 import re
 from collections.abc import Iterator
@@ -20,7 +20,7 @@ _WORKINGS = ("thoughts", "reasoning_recap", "execution_output", "system_error")
 
 
 def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
-    """One item a turn. Threads are named by the conversation's id, so that a later export adds only what is new."""
+    """Yield one item per turn. Threads are named by conversation ID, so a re-import adds only new turns."""
     dates = DateReader(options, zone=UTC)
     for number, record in enumerate(json_records.read(path, options.encoding, ("conversations",)), start=1):
         if isinstance(record, Skip):
@@ -56,20 +56,20 @@ def _read_tree(where: str, conversation: dict[str, Any], source: str) -> Iterato
 def _read_message(where: str, message: dict[str, Any], source: str) -> Iterator[ChatTurn | Entry]:
     role = str(get_object(message, "author").get("role", message.get("role", "unknown"))).strip().lower()
     content, metadata = get_object(message, "content"), get_object(message, "metadata")
-    kind, said = content.get("content_type"), get_first(content, "parts", "text")
-    text = _CITATION.sub("", _NAME.sub(r"\1", turns.join_text(said)))
+    kind, parts = content.get("content_type"), get_first(content, "parts", "text")
+    text = _CITATION.sub("", _NAME.sub(r"\1", turns.join_text(parts)))
     if kind == "user_editable_context" or metadata.get("user_context_message_data"):
-        # Custom instructions. Each conversation repeats them; without a date they are stored once.
-        for key, wish in (get_object(metadata, "user_context_message_data") or content).items():
-            if key != "content_type" and isinstance(wish, str) and wish.strip():
-                yield check_item(Item(content=wish.strip(), where=where, type="preference", source=source))
+        # These are custom instructions, which every conversation repeats. Omitting the date lets them be deduplicated.
+        for key, instruction in (get_object(metadata, "user_context_message_data") or content).items():
+            if key != "content_type" and isinstance(instruction, str) and instruction.strip():
+                yield check_item(Item(content=instruction.strip(), where=where, type="preference", source=source))
     elif role == "tool" or kind in _WORKINGS or message.get("recipient") not in (None, "all", "bio"):
         yield Skip(where, turns.TOOL_USE, loss=False)
     elif role == "system" or kind == "model_editable_context" or metadata.get("is_visually_hidden_from_conversation"):
         yield Skip(where, turns.PROGRAM_TEXT, loss=False) if text.strip() else Passage(where)
-    elif said is None:
+    elif parts is None:
         yield Skip(where, place_name(f"ChatGPT content of an unknown type, {str(kind)[:40]!r}"))
     else:
         yield ChatTurn(where, role, text, message.get("create_time") or None) if text.strip() else Passage(where)
-        if metadata.get("attachments") or any("text" not in part for part in list_objects(said)):
+        if metadata.get("attachments") or any("text" not in part for part in list_objects(parts)):
             yield Skip(where, turns.ATTACHMENT, loss=False)

@@ -1,4 +1,4 @@
-"""Claude's data export: `conversations.json`, and the `projects.json` and `memories.json` beside it."""
+"""Claude's data export: `conversations.json`, `projects.json` and `memories.json`."""
 
 from collections.abc import Iterator
 from datetime import UTC
@@ -17,7 +17,7 @@ _PIECE_CHARS = 2_000
 
 
 def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
-    """One item a turn; documents and memories in pieces. Threads are named by the conversation's id."""
+    """Yield one item per turn, and split documents and memories into chunks. Threads are named by conversation ID."""
     dates = DateReader(options, zone=UTC)
     for number, record in enumerate(json_records.read(path, options.encoding, ("conversations",)), start=1):
         if isinstance(record, Skip):
@@ -58,13 +58,15 @@ def _read_messages(where: str, conversation: dict[str, Any], source: str) -> Ite
 
 
 def _read_message(where: str, message: dict[str, Any], source: str) -> Iterator[ChatTurn | Entry]:
-    has_workings = any("text" not in block for block in list_objects(message.get("content")))
-    # `text` repeats the blocks, with the reasoning and with placeholders for tools.
-    text = turns.join_text(message.get("content")) or ("" if has_workings else turns.join_text(message.get("text")))
+    has_non_text_blocks = any("text" not in block for block in list_objects(message.get("content")))
+    # `text` repeats the content blocks, but also includes reasoning and placeholders for tools.
+    text = turns.join_text(message.get("content")) or (
+        "" if has_non_text_blocks else turns.join_text(message.get("text"))
+    )
     sender = str(message.get("sender", "unknown"))
     speaker = "user" if sender == "human" else sender
     yield ChatTurn(where, speaker, text, message.get("created_at")) if text.strip() else Passage(where)
-    if has_workings:
+    if has_non_text_blocks:
         yield Skip(where, turns.TOOL_USE, loss=False)
     attachments = [one for one in list_objects(message.get("attachments")) if one.get("extracted_content")]
     for attachment in attachments:
@@ -74,7 +76,7 @@ def _read_message(where: str, message: dict[str, Any], source: str) -> Iterator[
 
 
 def _list_documents(value: dict[str, Any]) -> Iterator[tuple[object, object]]:
-    """The title and the text of all that a project or a memory holds."""
+    """Yield the title and text of each document in a project or memory."""
     yield from ((value.get("name"), value.get(key)) for key in ("description", "prompt_template"))
     for document in [*list_objects(value.get("docs")), *list_objects(value.get("memory_files"))]:
         yield turns.get_first(document, "filename", "path"), document.get("content")

@@ -1,8 +1,8 @@
-"""Dialogues as text, as lists of messages, and in ShareGPT's form.
+"""Dialogues as plain text, as JSON message lists, or in ShareGPT format.
 
-As text, a line `Speaker: utterance` begins a turn, `[2026-03-01T10:00:00Z] Speaker: utterance` one with a time, and
-other lines continue the turn above; a line that begins with a blank always does. A speaker is at most five words that
-begin with a letter. As JSON, a file holds messages, or conversations that each have a list of them.
+In text, a turn starts with `Speaker: utterance` or `[2026-03-01T10:00:00Z] Speaker: utterance`. Other lines, and all
+indented lines, continue the previous turn. A speaker name starts with a letter and has at most five words. A JSON file
+holds either messages or conversations that each have a list of messages.
 """
 
 import itertools
@@ -33,16 +33,16 @@ _TOOLS = frozenset({"tool", "function", "function_call", "observation"})
 
 
 def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
-    """One item a turn. The thread is named after the file, with `#2` and so on for further conversations."""
+    """Yield one item per turn. The thread is named after the file, with `#2` and so on for later conversations."""
     dates = DateReader(options)
     head = files.read_text_head(path, options.encoding)
     if json_keys.is_json(head) or path.suffix.lower() in {".json", ".jsonl"}:
         wrapped = not json_keys.scan_keys(head).inner.get("conversations", set()).isdisjoint(json_keys.MESSAGE_LISTS)
         records = json_records.read_values(path, options.encoding, ("conversations",) if wrapped else ())
-        found = _read_json(records, name, dates)
+        entries = _read_json(records, name, dates)
     else:
-        found = _read_text(path, options)
-    yield from turns.number_turns(found, ChatThread(name, name), dates)
+        entries = _read_text(path, options)
+    yield from turns.number_turns(entries, ChatThread(name, name), dates)
     yield from dates.notices()
 
 
@@ -53,18 +53,18 @@ def _read_text(path: Path, options: ReadOptions) -> Iterator[ChatTurn | Entry]:
     for number, line in files.read_text_lines(path, options.encoding):
         if line is None:
             yield Skip(f"line {number}", f"the line has more than {limits.IMPORT_LINE_BYTES_MAX} bytes")
-        elif found := _TURN.fullmatch(line):
+        elif match := _TURN.fullmatch(line):
             if turn:
                 turn.text = "\n".join(lines)
                 yield turn
             turn, lines, chars = (
-                ChatTurn(f"line {number}", found["speaker"], "", found["time"]),
-                [found["said"] or ""],
+                ChatTurn(f"line {number}", match["speaker"], "", match["time"]),
+                [match["said"] or ""],
                 0,
             )
         elif turn is None and line.strip():
-            yield Skip(f"line {number}", "no speaker yet: a turn begins with `Speaker: `")
-        elif chars <= limits.CONTENT_BYTES_MAX:  # beyond that the turn is refused anyway
+            yield Skip(f"line {number}", "text before the first turn: a turn begins with `Speaker: `")
+        elif chars <= limits.CONTENT_BYTES_MAX:  # a longer turn is rejected anyway
             lines.append(line.rstrip())
             chars += len(lines[-1]) + 1
     if turn:
@@ -87,9 +87,9 @@ def _read_json(records: Iterator[Record | Skip], name: str, dates: DateReader) -
         else:
             if isinstance(value.get("system"), str) and value["system"].strip():
                 messages = [{"role": "system", "content": value["system"]}, *messages]
-            found = _read_messages((f"{record.where}, message {n}", one) for n, one in enumerate(messages, start=1))
+            entries = _read_messages((f"{record.where}, message {n}", one) for n, one in enumerate(messages, start=1))
             conversation = ChatThread(next(threads), name, get_first(value, "title", "name"), get_first(value, *_TIMES))
-            yield from turns.number_turns(found, conversation, dates)
+            yield from turns.number_turns(entries, conversation, dates)
 
 
 def _read_messages(messages: Iterable[tuple[str, Any]]) -> Iterator[ChatTurn | Entry]:
@@ -98,7 +98,7 @@ def _read_messages(messages: Iterable[tuple[str, Any]]) -> Iterator[ChatTurn | E
         yield turn
         parts = list_objects(get_first(value, *json_keys.UTTERANCES)) if isinstance(turn, ChatTurn) else []
         if any("text" not in part for part in parts):
-            yield Notice("attachments and tool calls beside the text of a message are not imported")
+            yield Notice("attachments and tool calls in messages are not imported")
         for key in value if isinstance(turn, ChatTurn) else ():
             if key not in _KNOWN_KEYS and value[key]:
                 yield Notice(f"the key {place_name(key)[:40]!r} of a message is not imported")
@@ -111,14 +111,14 @@ def _read_message(where: str, value: Any) -> ChatTurn | Skip:
     if isinstance(speaker, dict):
         speaker = get_first(speaker, "name", "role")
     if not isinstance(speaker, str):
-        return Skip(where, "neither `role` nor `speaker` is a text")
+        return Skip(where, "the message has no `role` or `speaker` string")
     text = turns.join_text(content)
     if speaker in _TOOLS or (not text and value.get("tool_calls")):
         return Skip(where, turns.TOOL_USE, loss=False)
     if not text and list_objects(content):
-        return Skip(where, "it holds only attachments or tool calls", loss=False)
+        return Skip(where, "the message has only attachments or tool calls", loss=False)
     if not text and not isinstance(content, str | list):
-        return Skip(where, "neither `content` nor `text` is a text")
+        return Skip(where, "the message has no `content` or `text` string")
     if "value" in value or "parts" in value:
         speaker = _SHAREGPT_SPEAKERS.get(speaker.lower(), speaker)
     return ChatTurn(where, speaker, text, get_first(value, *_TIMES))

@@ -1,4 +1,4 @@
-"""Turn what was said in a conversation into the numbered episodes of a thread."""
+"""Conversion of conversation turns into the numbered episodes of a thread."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
@@ -9,14 +9,14 @@ from cortex.base import limits
 from cortex.importers.dates import DateReader
 from cortex.importers.items import Entry, Item, Skip, check_text_item, place_name
 
-OTHER_BRANCH = "it was replaced by an edit, a new answer or a rewind"
+OTHER_BRANCH = "the message was replaced by an edit, a regenerated reply or a rewind"
 TOOL_USE = "a tool call, a tool's result or the model's reasoning"
-PROGRAM_TEXT = "text that the program added"
+PROGRAM_TEXT = "text that the client added"
 ATTACHMENT = "an image or another attachment"
 
 
 class ChatTurn(msgspec.Struct):
-    """What one speaker said, and when, as the file has it."""
+    """One message with its speaker and time, as written in the file."""
 
     where: str
     speaker: str
@@ -25,7 +25,7 @@ class ChatTurn(msgspec.Struct):
 
 
 class ChatThread(msgspec.Struct, frozen=True):
-    """What the turns of a thread share. `time` dates those that come before any turn with a time."""
+    """Fields shared by the turns of a thread. `time` applies until the first turn that has its own time."""
 
     thread: str
     source: str
@@ -34,7 +34,7 @@ class ChatThread(msgspec.Struct, frozen=True):
 
 
 def number_turns(turns: Iterable[ChatTurn | Entry], conversation: ChatThread, dates: DateReader) -> Iterator[Entry]:
-    """One item a turn. A turn that is skipped keeps its number, so that importing again numbers the others alike."""
+    """Yield one item per turn. Skipped turns still take a number, so numbering is stable across imports."""
     title = place_name(" ".join(conversation.title.split())) if isinstance(conversation.title, str) else ""
     latest = started = dates.read_if_possible(conversation.time, local=False)
     seq = -1
@@ -44,7 +44,7 @@ def number_turns(turns: Iterable[ChatTurn | Entry], conversation: ChatThread, da
             continue
         seq += 1
         if not turn.text.strip():
-            yield Skip(turn.where, "the turn says nothing", loss=False)
+            yield Skip(turn.where, "the turn is empty", loss=False)
             continue
         instant = dates.read_if_possible(turn.time, local=False)
         latest = instant or (latest if started else None)
@@ -56,7 +56,7 @@ def number_turns(turns: Iterable[ChatTurn | Entry], conversation: ChatThread, da
                 content=f"{turn.speaker}: {turn.text.strip()}",
                 where=turn.where,
                 type="episode",
-                # Tags are searched, so the title finds the beginning of its conversation.
+                # Tags are searchable, so a search for the title finds the first turn.
                 tags=(title[: limits.TAG_CHARS_MAX],) if title and seq == 0 else (),
                 thread=conversation.thread,
                 seq=seq,
@@ -68,9 +68,9 @@ def number_turns(turns: Iterable[ChatTurn | Entry], conversation: ChatThread, da
 
 
 def choose_branch(parents: Mapping[str, str], leaf: str) -> dict[str, None]:
-    """The ids of the messages from the first one to `leaf`, or to the latest leaf if that one is unknown.
+    """Return the message IDs from the root to `leaf`, or to the latest leaf if `leaf` is unknown.
 
-    `parents` is ordered by time. If its links do not form one tree, no message is known to be replaced: all count.
+    `parents` is ordered by time. If its links do not form a single tree, all messages are returned.
     """
     above = [parent for parent in parents.values() if parent not in parents]
     if len(set(above)) != 1 or above.count(str(None)) > 1:
@@ -86,17 +86,17 @@ def choose_branch(parents: Mapping[str, str], leaf: str) -> dict[str, None]:
 
 
 def join_text(content: object) -> str:
-    """The text of a message, which may be a list of parts of which only some are text."""
+    """Return the text of a message, ignoring any parts that are not text."""
     parts = content if isinstance(content, list) else [content]
     texts = (part.get("text") if isinstance(part, dict) and not part.get("thought") else part for part in parts)
     return "\n".join(text for text in texts if isinstance(text, str) and text)
 
 
 def get_object(value: Mapping[str, Any], key: str) -> dict[str, Any]:
-    """The object under a key; an empty one if something else is there."""
-    return found if isinstance(found := value.get(key), dict) else {}
+    """Return the object under `key`, or an empty dict if the value is not an object."""
+    return child if isinstance(child := value.get(key), dict) else {}
 
 
 def get_first(value: Mapping[str, Any], *keys: str) -> Any:
-    """The value of the first of these keys that has one."""
+    """Return the value of the first key that is present and not None."""
     return next((value[key] for key in keys if value.get(key) is not None), None)

@@ -1,1 +1,1 @@
-"""Files of an earlier CORTEX, version 4 and its successors: facts, votes, and whether their hash chains hold."""
+"""Readers for the facts, votes and hash chains of CORTEX 4 and its successors."""

@@ -1,10 +1,9 @@
-"""The agents and votes of an earlier Cortex's file, version 4 and its successors. Nothing is stored here.
+"""The agents and votes in a database from CORTEX 4 or its successors.
 
-`agents` has an id and a name for each; `consensus_votes` names the agent itself, `consensus_votes_v2`, which came
-later, by its id. Names were free text there: each run of characters that are none of ours becomes a dash, dashes at the
-ends go, what is left is cut, and `agent` stands for nothing. Where two old names would become one, the second gets `-2`
-and so on; a name that is fit already is never the one to give way. None of it proves who voted: these votes were not
-signed, and the file may say anything.
+`agents` has an ID and a name for each agent. `consensus_votes` refers to agents by name, and the later
+`consensus_votes_v2` by ID. Names were free text, so they are sanitized: runs of invalid characters become a dash, outer
+dashes are stripped, the result is truncated, and an empty name becomes `agent`. Collisions get the suffix `-2` and so
+on, but a name that was already valid takes priority. The votes were unsigned, so they do not prove who voted.
 """
 
 import math
@@ -46,9 +45,9 @@ _VOTES: dict[str, Literal[-1, 0, 1]] = {"1": 1, "-1": -1, "0": 0, "1.0": 1, "-1.
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OldAgent:
-    """An agent: `name` is fit for here, `old_name` is what it was called there, to print; what it claims is no proof.
+    """An imported agent, with unverified attributes. `name` is sanitized, and `old_name` is for display.
 
-    `id` is None for one that only votes name.
+    `id` is None if the agent appears only in votes.
     """
 
     name: str
@@ -62,9 +61,9 @@ class OldAgent:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OldVote:
-    """The last vote of an agent on a fact, which has the id that the item's meta has as `cortex4.id`.
+    """An agent's last vote on a fact. `fact` matches `cortex4.id` in the imported fact's meta.
 
-    `agent` is the name of an OldAgent, `at` a stored time, or None where the file has none.
+    `agent` is the name of an OldAgent. `at` is a canonical time, or None if the database has none.
     """
 
     fact: int | str
@@ -77,7 +76,7 @@ class OldVote:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OldTrust:
-    """What the file has of agents and votes. `notes` are sentences on what was changed while reading, to print."""
+    """The agents and votes of a database. `notes` describe, for the user, what was changed while reading."""
 
     agents: list[OldAgent]
     votes: list[OldVote]
@@ -88,7 +87,7 @@ class OldTrust:
 
 @dataclass(frozen=True, slots=True)
 class _Ballot:
-    """A row of a table of votes; `agent` is the place of the agent in the list."""
+    """A row of a votes table. `agent` is an index into the list of agents."""
 
     fact: int | str
     agent: int
@@ -100,8 +99,8 @@ class _Ballot:
 
 
 @dataclass(slots=True)
-class _Reading:
-    """What was read so far, and where an agent is found by what the file calls it."""
+class _ReadState:
+    """The data read so far, with lookups of agents by their old ID and name."""
 
     agents: list[OldAgent] = field(default_factory=list)
     old_names: list[str] = field(default_factory=list)
@@ -119,42 +118,42 @@ class _Reading:
 
 
 def read(path: Path) -> OldTrust:
-    """The agents and votes of a file, and whether its chains fit.
+    """Read the agents and votes of a database, and check its hash chains.
 
-    Raises Invalid for a file that is not one of these, Corrupt for one that is damaged.
+    Raises Invalid if it is not a CORTEX 4 database, and Corrupt if it is damaged.
     """
     files.check_size(path)
     connection, reached = None, "its schema"
     try:
         connection = cortex4_facts.open_file(path)
-        # One snapshot for all tables, though somebody may write.
+        # Read all tables from one snapshot, in case another process is writing.
         connection.execute("BEGIN")
         cortex4_facts.fact_columns(connection, path)
         reached = "its chains"
         chains = hash_chains.check(connection)
         reached = "its agents and votes"
-        reading = _Reading()
+        reading = _ReadState()
         _read_agents(connection, reading)
         for table in _VOTE_COLUMNS:
             _read_votes(connection, reading, table)
     except apsw.Error as error:
         raise cortex4_facts.fault(path, reached, error) from None
     except OSError as error:
-        raise Unavailable(f"{str(path)!r} could not be read: {error}", "check the file and try again") from None
+        raise Unavailable(f"cannot read {str(path)!r}: {error}", "check the file and try again") from None
     finally:
         if connection is not None:
             connection.close()
-    return _trust(reading, chains)
+    return _build_result(reading, chains)
 
 
 def reason_of(vote: OldVote) -> str:
-    """What a vote that is cast for an old one gives as its reason: when it was cast, and why."""
+    """Build the reason for an imported vote from the original's time and reason."""
     when = f" of {vote.at.replace('.000000Z', 'Z')}" if vote.at else ""
-    said = f": {vote.reason}" if vote.reason else ""
-    return _cut(f"imported vote{when}{said}")
+    reason = f": {vote.reason}" if vote.reason else ""
+    return _truncate_reason(f"imported vote{when}{reason}")
 
 
-def _trust(reading: _Reading, chains: list[ChainFinding]) -> OldTrust:
+def _build_result(reading: _ReadState, chains: list[ChainFinding]) -> OldTrust:
     names = _named(reading.old_names)
     agents = [replace(agent, name=name) for agent, name in zip(reading.agents, names, strict=True)]
     votes = [
@@ -169,118 +168,118 @@ def _trust(reading: _Reading, chains: list[ChainFinding]) -> OldTrust:
         for ballot in reading.last.values()
     ]
     if reading.unnamed:
-        reading.skips.append(Skip("agents and votes", f"{reading.unnamed} more entries are left out"))
+        reading.skips.append(Skip("agents and votes", f"{reading.unnamed} more entries were skipped"))
     notes = [
-        f"the agent {agent.old_name!r} is called {agent.name!r} here"
+        f"the agent {agent.old_name!r} was renamed to {agent.name!r}"
         for agent, old in zip(agents, reading.old_names, strict=True)
         if agent.name != old
     ]
     return OldTrust(agents=agents, votes=votes, skips=reading.skips, notes=notes, chains=chains)
 
 
-def _read_agents(connection: apsw.Connection, reading: _Reading) -> None:
-    for where, row in _rows(connection, reading, "agents", _AGENT_COLUMNS, {"name"}, IMPORT_OLD_AGENTS_MAX):
+def _read_agents(connection: apsw.Connection, reading: _ReadState) -> None:
+    for where, row in _read_rows(connection, reading, "agents", _AGENT_COLUMNS, {"name"}, IMPORT_OLD_AGENTS_MAX):
         old_id = row.get("id") or None
         old_name = (row["name"] or "").strip() or old_id
         if old_name is None:
             reading.skip(where, "it has neither a name nor an id")
         elif old_id in reading.by_id:
-            reading.skip(where, "its id is that of an agent before it")
+            reading.skip(where, "an earlier agent has the same id")
         else:
             _add_agent(reading, old_name, old_id, row)
 
 
-def _add_agent(reading: _Reading, old_name: str, old_id: str | None, row: dict[str, str | None]) -> int:
+def _add_agent(reading: _ReadState, old_name: str, old_id: str | None, row: dict[str, str | None]) -> int:
     at = len(reading.agents)
     agent = OldAgent(
         name="",
         old_name=place_name(old_name),
         id=None if old_id is None else place_name(old_id),
-        reputation=_finite(row.get("reputation_score")),
+        reputation=_parse_finite_float(row.get("reputation_score")),
         type=place_name((row.get("agent_type") or "")[: limits.TYPE_CHARS_MAX]),
-        public_key=_key(row.get("public_key")),
+        public_key=_parse_public_key(row.get("public_key")),
         active=row.get("is_active", "1") in _ACTIVE,
     )
     reading.agents.append(agent)
     reading.old_names.append(old_name)
     if old_id is not None:
         reading.by_id[old_id] = at
-    # The votes that name their agent were given to agents of this type when the ids came.
+    # When agent IDs were introduced, votes cast by name were assigned to agents of type `legacy`.
     before = reading.by_name.get(old_name)
     if before is None or (agent.type == _LEGACY and reading.agents[before].type != _LEGACY):
         reading.by_name[old_name] = at
     return at
 
 
-def _read_votes(connection: apsw.Connection, reading: _Reading, table: str) -> None:
-    """The votes of a table. A later one of the same agent on a fact replaces an earlier; none replaces another table's.
+def _read_votes(connection: apsw.Connection, reading: _ReadState, table: str) -> None:
+    """Read the votes of one table. An agent's later vote on a fact replaces its earlier one.
 
-    So the table whose votes count is read first.
+    A vote never replaces one from another table, so the table that takes priority must be read first.
     """
     fact_column, agent_column, vote_column, at_column, reason_column = columns = _VOTE_COLUMNS[table]
     needed = {fact_column, agent_column, vote_column}
     wanted = tuple(column for column in columns if column)
-    for where, row in _rows(connection, reading, table, wanted, needed, IMPORT_OLD_VOTES_MAX):
-        fact, vote = _fact(row[fact_column]), _VOTES.get((row[vote_column] or "").strip())
+    for where, row in _read_rows(connection, reading, table, wanted, needed, IMPORT_OLD_VOTES_MAX):
+        fact, vote = _parse_fact_id(row[fact_column]), _VOTES.get((row[vote_column] or "").strip())
         old_agent = (row[agent_column] or "").strip()
         if fact is None or not old_agent:
-            reading.skip(where, f"it names no {'agent' if fact is not None else 'fact'}")
+            reading.skip(where, f"the vote has no {'agent' if fact is not None else 'fact'}")
             continue
         if vote is None:
-            reading.skip(where, f"it is {place_name((row[vote_column] or '')[:40])!r}, not 1, -1 or 0")
+            reading.skip(where, f"the vote is {place_name((row[vote_column] or '')[:40])!r}, not 1, -1 or 0")
             continue
         known = reading.by_id if agent_column == "agent_id" else reading.by_name
-        agent = _agent(reading, known, old_agent)
+        agent = _find_or_add_agent(reading, known, old_agent)
         if agent is None:
-            reading.skip(where, f"its agent is one too many: there are {IMPORT_OLD_AGENTS_MAX} before it")
+            reading.skip(where, f"its agent exceeds the limit of {IMPORT_OLD_AGENTS_MAX} agents")
             continue
-        at, reason = cortex4_facts.instant(row.get(at_column)), _said(row.get(reason_column))
-        _count(reading, _Ballot(fact, agent, vote, at, reason, table, where))
+        at, reason = cortex4_facts.instant(row.get(at_column)), _sanitize_reason(row.get(reason_column))
+        _record_ballot(reading, _Ballot(fact, agent, vote, at, reason, table, where))
 
 
-def _agent(reading: _Reading, known: dict[str, int], old_agent: str) -> int | None:
-    found = known.get(old_agent)
-    if found is None and len(reading.agents) < IMPORT_OLD_AGENTS_MAX:
-        found = known[old_agent] = _add_agent(reading, old_agent, None, {})
-    return found
+def _find_or_add_agent(reading: _ReadState, known: dict[str, int], old_agent: str) -> int | None:
+    index = known.get(old_agent)
+    if index is None and len(reading.agents) < IMPORT_OLD_AGENTS_MAX:
+        index = known[old_agent] = _add_agent(reading, old_agent, None, {})
+    return index
 
 
-def _count(reading: _Reading, ballot: _Ballot) -> None:
+def _record_ballot(reading: _ReadState, ballot: _Ballot) -> None:
     key = (ballot.fact, ballot.agent)
     other = reading.last.get(key)
     if other is None:
         reading.last[key] = ballot
     elif other.table != ballot.table:
-        reading.skip(ballot.where, f"its agent voted on this fact in {other.table} too, which counts")
+        reading.skip(ballot.where, f"the same agent's vote on this fact in {other.table} takes priority")
     else:
         later = (ballot.at or "") >= (other.at or "")
         reading.last[key] = ballot if later else other
-        reading.skip((other if later else ballot).where, "its agent voted on this fact again, later")
+        reading.skip((other if later else ballot).where, "the same agent voted on this fact again later")
 
 
-def _rows(
+def _read_rows(
     connection: apsw.Connection,
-    reading: _Reading,
+    reading: _ReadState,
     table: str,
     columns: tuple[str, ...],
     needed: set[str],
     rows_max: int,
 ) -> Iterator[tuple[str, dict[str, str | None]]]:
-    """The rows of a table with their places; those that cannot be read are skipped, and so is what is no table."""
-    there = set(cortex4_facts.columns_of(connection, table))
-    if not there:
+    """Yield each row with its location. Record a skip for unreadable rows, views and virtual tables."""
+    existing = set(cortex4_facts.columns_of(connection, table))
+    if not existing:
         if connection.execute("SELECT 1 FROM main.sqlite_schema WHERE name = ?", (table,)).fetchone():
-            reading.skip(f"table {table}", "it is not a table with rows of its own")
+            reading.skip(f"table {table}", "it is not an ordinary table")
         return
-    if missing := needed - there:
+    if missing := needed - existing:
         reading.skip(f"table {table}", f"it has no column {', '.join(sorted(missing))}")
         return
-    wanted = [column for column in columns if column in there]
+    wanted = [column for column in columns if column in existing]
     bytes_max = IMPORT_OLD_FIELD_BYTES_MAX
     rows = cortex4_facts.rows(connection, table, wanted, bytes_max=bytes_max, rest=f"LIMIT {rows_max + 1}")
     for number, (largest, values) in enumerate(rows, start=1):
         if number > rows_max:
-            reading.skip(f"table {table}", f"it has more than {rows_max} rows: the others are not read")
+            reading.skip(f"table {table}", f"only its first {rows_max} rows were read")
             return
         row = {column: cortex4_facts.text(value) for column, value in values.items()}
         where = f"{table}, row {number}"
@@ -290,39 +289,41 @@ def _rows(
             yield where, row
 
 
-def _fact(written: str | None) -> int | str | None:
+def _parse_fact_id(written: str | None) -> int | str | None:
     if not written or not written.strip():
         return None
-    found = cortex4_facts.number(written)
-    if isinstance(found, float):
-        return int(found) if found.is_integer() else written
-    return found
+    parsed = cortex4_facts.number(written)
+    if isinstance(parsed, float):
+        return int(parsed) if parsed.is_integer() else written
+    return parsed
 
 
-def _key(written: str | None) -> str | None:
+def _parse_public_key(written: str | None) -> str | None:
     return written if written and written == place_name(written) else None
 
 
-def _finite(written: str | None) -> float | None:
+def _parse_finite_float(written: str | None) -> float | None:
     try:
-        found = float(written or "nan")
+        number = float(written or "nan")
     except ValueError:
         return None
-    return found if math.isfinite(found) else None
+    return number if math.isfinite(number) else None
 
 
-def _said(written: str | None) -> str | None:
-    """A reason on one line, of characters that can be printed."""
+def _sanitize_reason(written: str | None) -> str | None:
+    """Reduce a reason to one line of printable characters."""
     words = " ".join((written or "").split())
-    return _cut("".join(char if char.isprintable() else "\N{REPLACEMENT CHARACTER}" for char in words)) or None
+    return (
+        _truncate_reason("".join(char if char.isprintable() else "\N{REPLACEMENT CHARACTER}" for char in words)) or None
+    )
 
 
-def _cut(text: str) -> str:
+def _truncate_reason(text: str) -> str:
     return text.encode()[: limits.REASON_BYTES_MAX].decode(errors="ignore")
 
 
 def _named(old_names: list[str]) -> list[str]:
-    """A name for each agent, no two alike."""
+    """Return a valid, unique name for each agent."""
     names: dict[int, str] = {}
     taken: set[str] = set()
     for at, old in enumerate(old_names):
@@ -332,16 +333,16 @@ def _named(old_names: list[str]) -> list[str]:
     counts: dict[str, int] = {}
     for at, old in enumerate(old_names):
         if at not in names:
-            names[at] = _free(old if _FIT.fullmatch(old) else _fitted(old), taken, counts)
+            names[at] = _make_unique(old if _FIT.fullmatch(old) else _sanitize_name(old), taken, counts)
             taken.add(names[at])
     return [names[at] for at in range(len(old_names))]
 
 
-def _fitted(old: str) -> str:
+def _sanitize_name(old: str) -> str:
     return _UNFIT.sub("-", old).strip("-")[: limits.AGENT_CHARS_MAX] or "agent"
 
 
-def _free(name: str, taken: set[str], counts: dict[str, int]) -> str:
+def _make_unique(name: str, taken: set[str], counts: dict[str, int]) -> str:
     stem = name[: limits.AGENT_CHARS_MAX - _SUFFIX_CHARS]
     while name in taken:
         counts[stem] = counts.get(stem, 1) + 1

@@ -1,4 +1,4 @@
-"""The votes log as CORTEX 4 exported it: JSON with `export` and `votes`, checked by the rule of `hash_chains.py`."""
+"""Verification of a votes log exported by CORTEX 4, which is a JSON object with `export` and `votes`."""
 
 import re
 from collections.abc import Iterator
@@ -38,28 +38,28 @@ class _Vote(Struct, frozen=True, gc=False):
 
 
 class EarlierVotesLog(Struct, frozen=True):
-    """The file: what it says of itself, and its votes in order."""
+    """An exported votes log: its summary and its votes in order."""
 
     export: _Summary
     votes: list[_Vote]
 
 
 def read_log(path: Path) -> EarlierVotesLog | None:
-    """The log in a file; None for any other file. Raises Invalid for one that begins like it and cannot be read."""
+    """Read a CORTEX 4 votes log, or return None for any other file. Raises Invalid if the log is unreadable."""
     try:
         if not _OPENING.match(read_start(path, 1024).removeprefix(BOM)):
             return None
         if (size := path.stat().st_size) > EXPORT_BYTES_MAX:
-            raise Invalid(f"a votes log of CORTEX 4 with {size} bytes; at most {EXPORT_BYTES_MAX} are read")
+            raise Invalid(f"the CORTEX 4 votes log is too large: {size} bytes, and the limit is {EXPORT_BYTES_MAX}")
         return msgspec.json.decode(read_start(path, size).removeprefix(BOM), type=EarlierVotesLog)
     except OSError:
         return None  # a folder, or a file that the offline verifier reports as unreadable
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise Invalid(f"a votes log of CORTEX 4 that is damaged or cut off: {error}") from None
+        raise Invalid(f"the CORTEX 4 votes log is damaged or truncated: {error}") from None
 
 
 def find_faults(log: EarlierVotesLog) -> Iterator[tuple[str, str, str]]:
-    """The code, the place and the description of each thing that does not fit."""
+    """Yield the code, location and description of each problem."""
     summary, votes = log.export, log.votes
     rows = (
         {name: part.encode() if isinstance(part, str) else part for name, part in msgspec.structs.asdict(vote).items()}
@@ -68,20 +68,20 @@ def find_faults(log: EarlierVotesLog) -> Iterator[tuple[str, str, str]]:
     for index, fault in hash_chains.check_votes(rows, from_start=summary.start_id <= 1):
         yield "CHAIN_LINK", str(votes[index].id or summary.start_id + index), fault
     if summary.vote_count not in (UNSET, len(votes)):
-        yield "BATCH_ROOT", "-", f"the export counts {summary.vote_count} votes and holds {len(votes)}"
+        yield "BATCH_ROOT", "-", f"the export claims {summary.vote_count} votes but contains {len(votes)}"
     if votes and votes[-1].id is not None and summary.end_id not in (UNSET, votes[-1].id):
         yield "BATCH_ROOT", "-", f"the export should end with vote {summary.end_id} and ends with {votes[-1].id}"
     if summary.merkle_root not in (UNSET, hash_chains.compute_root(vote.hash for vote in votes)):
-        yield "BATCH_ROOT", "-", "merkle_root is not the root of these votes"
+        yield "BATCH_ROOT", "-", "merkle_root does not match these votes"
 
 
 def describe_checks(log: EarlierVotesLog) -> Iterator[str]:
-    """What was checked of a log without faults and what was not, marked as the offline verifier does."""
-    yield "ok  a votes log of CORTEX 4: each vote has the hash of its fields and follows the one before"
+    """Describe what was and was not checked in a valid log, in the offline verifier's output format."""
+    yield "ok  CORTEX 4 votes log: every vote matches its hash and links to the previous vote"
     if log.export.merkle_root is UNSET:
         yield "--  no merkle_root: votes may be missing at the end"
     elif log.votes:
         yield f"ok  merkle_root {log.export.merkle_root}"
     if log.export.start_id > 1:
         yield f"--  it begins with vote {log.export.start_id}; earlier ones are not checked"
-    yield "--  no key vouches for this form: compare the root with one that you kept"
+    yield "--  this format is unsigned: compare the root with a copy that you saved"

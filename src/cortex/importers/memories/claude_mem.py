@@ -22,7 +22,7 @@ _TYPES = {"decision": "decision", "bugfix": "error"}
 
 
 def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
-    """One item for each observation, summary and prompt. Its projects are bare folder names, so they become tags."""
+    """Yield one item per observation, summary and prompt. Project names are bare folder names, so they become tags."""
     dates = DateReader(options, zone=UTC)
     for record in _read_records(path, options):
         if isinstance(record, Skip):
@@ -63,7 +63,7 @@ def _build_item(record: Record, source: str, dates: DateReader) -> Entry:
         Item(
             content="\n".join(dict.fromkeys(lines)),
             where=record.where,
-            # A model wrote the concepts, and some are whole sentences. All of them are in meta.
+            # Concepts are model-written and can be whole sentences. Those too long for a tag remain in meta.
             tags=tuple(dict.fromkeys(tag for tag in tags if tag.isprintable() and len(tag) <= limits.TAG_CHARS_MAX))[
                 : limits.TAGS_MAX
             ],

@@ -1,6 +1,6 @@
-"""Another Cortex file: its facts with all their revisions, read as `cortex export --history` would write them.
+"""The facts and revisions of another Cortex database, read as `cortex export --history` would write them.
 
-Only columns that every schema has are needed, so the file is neither migrated nor otherwise changed.
+The reader needs only columns that every schema version has, so the source is never migrated or changed.
 """
 
 from collections.abc import Iterator
@@ -20,18 +20,19 @@ from cortex.ledger.carried_decisions import FactDecisions
 from cortex.ledger.fact_fields import FACT_FIELDS
 
 _COPIED = (*FACT_FIELDS, "recorded_at", "retired_at", "actor")
-# Each fact stands where its last revision does: among equal dates, that order decides which value a slot has.
+# Order facts by their last revision. If dates are equal, this order decides the current value of a fact key.
 _HISTORY_ORDER = "ORDER BY max(rev) OVER (PARTITION BY fact_id), retired_at IS NULL, number"
 
 
 def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
-    """One item a fact, with its earlier revisions."""
+    """Yield one item per fact, with its earlier revisions."""
     del name, options
     with sqlite_tables.open_snapshot(path) as connection:
         schema = sqlite_tables.read_schema(connection)
         if missing := {*_COPIED, "fact_id", "project_id", "rev", "number"} - schema.get("revision", set()):
             raise Invalid(
-                f"{str(path)!r} is no Cortex file that this version reads: it lacks the column revision.{min(missing)}",
+                f"{str(path)!r} is not a Cortex database that this version can read: it lacks the column "
+                f"revision.{min(missing)}",
                 "run `cortex export --all-projects --history` with the version that made it",
             )
         yield from record_items.read_items(lambda: _read_revisions(connection), ReadOptions())
@@ -57,7 +58,7 @@ def _read_revisions(connection: apsw.Connection) -> Iterator[Record | Skip]:
 
 
 def _read_marks(connection: apsw.Connection) -> tuple[set[object], dict[str, FactDecisions]]:
-    """The ids of the pinned facts, and the review's decisions."""
+    """Return the IDs of pinned facts, and the review decisions."""
     if not {"subject", "kind", "digest"} <= sqlite_tables.read_schema(connection).get("transactions", set()):
         return set(), {}
     pinned = connection.execute(mark_entries.select_marked_sql(mark_entries.PIN))

@@ -1,6 +1,6 @@
 """The memory file of the MCP memory server and its forks: entities with observations, and relations.
 
-Forks leave out `type`, rename keys and write observations as objects, so a line is recognised by the keys it has.
+Forks omit `type`, rename keys and write observations as objects, so each line is classified by its keys.
 """
 
 from collections.abc import Iterator
@@ -27,7 +27,7 @@ _OTHER_KEYS = "mcp-memory"
 
 
 def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
-    """One item an observation (`NAME: observation`, tagged with the type of the entity) and one a relation."""
+    """Yield one item per relation and per observation (`NAME: observation`, tagged with the entity type)."""
     dates = DateReader(options, zone=UTC)
     has_other_keys = False
     for record in json_records.read(path, options.encoding, _WRAPPERS):
@@ -46,13 +46,13 @@ def _read_record(record: Record, source: str, dates: DateReader) -> Iterator[Ent
     marks = ("entity", "relation", "observation")
     kinds = {str(rest.pop(key)).lower() for key in ("type", "_type") if str(rest.get(key)).lower() in marks}
     if rest.get("type") == "_aim":
-        yield Passage(record.where)  # the marker that one fork begins its files with
+        yield Passage(record.where)  # one fork begins its files with this marker
     elif "relation" in kinds or record.group == "relations" or rest.keys() & {"relationType", "relation_type", "from"}:
         yield _read_relation(record.where, rest, source, dates)
     elif kinds or record.group == "entities" or rest.keys() & {"name", "entityName", "observations"}:
         yield from _read_entity(record.where, rest, source, dates)
     else:
-        yield Skip(record.where, "it has the keys of neither an entity nor a relation")
+        yield Skip(record.where, "the record is neither an entity nor a relation")
 
 
 def _take_text(values: dict[str, Any], *keys: str) -> str | None:
@@ -67,26 +67,26 @@ def _read_entity(where: str, rest: dict[str, Any], source: str, dates: DateReade
     kind = _take_text(rest, "entityType", "entity_type", "type")
     observations = []
     for key in ("observations", "contents", "observation", "content", "description"):
-        found = rest.pop(key, None) or []
-        observations += found if isinstance(found, list) else [found]
+        value = rest.pop(key, None) or []
+        observations += value if isinstance(value, list) else [value]
     tags = [kind] if kind and len(kind) <= limits.TAG_CHARS_MAX else []
-    about: dict[str, Any] = {
+    common: dict[str, Any] = {
         "tags": tuple(dict.fromkeys([*tags, *(split_tags(rest.get("tags")) or ())])),
         "source": source,
         "meta": {"entity": entity, **({"entity_type": kind} if kind else {})},
     }
     if not observations:
-        yield _build_item(rest, dates, content=f"{entity} ({kind})" if kind else entity, where=where, **about)
+        yield _build_item(rest, dates, content=f"{entity} ({kind})" if kind else entity, where=where, **common)
     for number, observation in enumerate(observations, start=1):
         place = f"{where}, observation {number}"
         own = dict(observation) if isinstance(observation, dict) else {"text": observation}
         text = _take_text(own, "text", "content", "observation", "value")
         if text is None:
-            yield Skip(place, "the observation is not a text")
+            yield Skip(place, "the observation is not a string")
         elif deletion := find_deletion(own):
             yield Skip(place, deletion, loss=False)
         else:
-            yield _build_item(rest | own, dates, content=f"{entity}: {text}", where=place, **about)
+            yield _build_item(rest | own, dates, content=f"{entity}: {text}", where=place, **common)
 
 
 def _read_relation(where: str, rest: dict[str, Any], source: str, dates: DateReader) -> Item | Skip:

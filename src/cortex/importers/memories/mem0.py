@@ -1,4 +1,4 @@
-"""What mem0 returns or exports, and its `history.db`."""
+"""Reader for mem0's API responses, exports and `history.db`."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,21 +15,21 @@ _WRAPPERS = ("results", "memories", "relations")
 
 
 def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
-    """One item a memory, and one for each relation of its graph."""
+    """Yield one item per memory and per graph relation."""
     dates = DateReader(options)
     records = _read_history(path) if files.is_sqlite(path) else json_records.read(path, options.encoding, _WRAPPERS)
     for record in records:
         if isinstance(record, Skip):
             yield record
         elif record.group == "relations":
-            yield _relation(record, name)
+            yield _build_relation(record, name)
         else:
             yield build_memory(record, name, "mem0", dates)
     yield from dates.notices()
 
 
 def _read_history(path: Path) -> Iterator[Record | Skip]:
-    """The file has a row for each change of a memory; the last one says what became of it."""
+    """Yield the final state of each memory. The history table has one row per change."""
     with sqlite_tables.open_snapshot(path) as connection:
         last_change = dict(sqlite_tables.read_pairs(connection, "history", "memory_id", "id"))
         for record in sqlite_tables.read_table(connection, "history"):
@@ -43,7 +43,7 @@ def _read_history(path: Path) -> Iterator[Record | Skip]:
                 yield record
 
 
-def _relation(record: Record, source: str) -> Item | Skip:
+def _build_relation(record: Record, source: str) -> Item | Skip:
     value = record.value
     ends = {
         "from": value.get("source"),

@@ -1,4 +1,4 @@
-"""One memory of mem0, OpenMemory or mcp-memory-service as an item: deleted ones stay out, expired ones have ended."""
+"""Conversion of mem0, OpenMemory and mcp-memory-service records into items, honouring deletion and expiry."""
 
 import re
 from typing import Any
@@ -10,14 +10,14 @@ from cortex.importers.records.json_records import Record, decode_cell
 from cortex.importers.records.record_items import split_tags
 
 _TEXT = ("memory", "text", "content", "data")
-# Computed for one search, or by one model.
+# These values are specific to one search or one embedding model.
 _DROPPED = frozenset({"score", "embedding", "vector"})
 _INACTIVE = frozenset({"archived", "paused", "expired", "superseded", "inactive"})
 _CAMEL_HUMP = re.compile(r"(?<=[a-z])(?=[A-Z])")
 
 
 def build_memory(record: Record, source: str, program: str, dates: DateReader) -> Item | Skip:
-    """The memory's metadata becomes the meta of the fact, and its other keys go below that under `program`."""
+    """Build an item whose meta is the memory's metadata, with all other keys nested under `program`."""
     # JavaScript clients write the same names in camel case.
     rest = {_CAMEL_HUMP.sub("_", key).lower(): value for key, value in record.value.items() if value is not None}
     meta = _take_metadata(rest)
@@ -28,12 +28,12 @@ def build_memory(record: Record, source: str, program: str, dates: DateReader) -
         return Skip(record.where, "the memory was deleted", loss=False)
     content = next((rest.pop(key) for key in _TEXT if isinstance(rest.get(key), str)), None)
     if content is None:
-        return Skip(record.where, "no `memory` or `content` that is a text")
+        return Skip(record.where, "the record has no `memory` or `content` string")
     since = dates.read_if_possible(
         rest.get("created_at", rest.get("created_at_iso", rest.get("timestamp"))), local=False
     )
     expiry = rest.get("expiration_date") or rest.get("expires_at") or meta.get("expiration_date")
-    until = dates.read_if_possible(_end_day_in_utc(expiry), end_of_day=True)
+    until = dates.read_if_possible(_extend_to_end_of_day(expiry), end_of_day=True)
     if state in _INACTIVE:
         ended = dates.read_if_possible(rest.get("archived_at", rest.get("updated_at")))
         if since is None or ended is None or ended <= since:
@@ -43,8 +43,8 @@ def build_memory(record: Record, source: str, program: str, dates: DateReader) -
         return Skip(record.where, f"the memory expired at {until}", loss=False)
     tags = _take_tags(rest)
     kind = next((rest.pop(key) for key in ("memory_type", "type") if isinstance(rest.get(key), str)), "")
-    if kept := {key: value for key, value in rest.items() if key not in _DROPPED}:
-        meta[program] = kept
+    if extra := {key: value for key, value in rest.items() if key not in _DROPPED}:
+        meta[program] = extra
     return check_item(
         Item(
             content=content,
@@ -62,8 +62,8 @@ def build_memory(record: Record, source: str, program: str, dates: DateReader) -
 def _take_metadata(rest: dict[str, Any]) -> dict[str, Any]:
     meta: dict[str, Any] = {}
     for key in ("metadata", "metadata_", "metadata_json"):
-        if isinstance(found := decode_cell(rest.get(key)), dict):
-            meta |= found
+        if isinstance(metadata := decode_cell(rest.get(key)), dict):
+            meta |= metadata
             del rest[key]
     return meta
 
@@ -71,12 +71,12 @@ def _take_metadata(rest: dict[str, Any]) -> dict[str, Any]:
 def _take_tags(rest: dict[str, Any]) -> tuple[str, ...]:
     tags: list[str] = []
     for key in ("categories", "tags"):
-        if (found := split_tags(rest.get(key))) is not None:
-            tags += found
+        if (names := split_tags(rest.get(key))) is not None:
+            tags += names
             del rest[key]
     return tuple(dict.fromkeys(tags))
 
 
-def _end_day_in_utc(expiry: object) -> object:
-    """In mem0 an expiration date includes its day, in UTC."""
+def _extend_to_end_of_day(expiry: object) -> object:
+    """Convert a date to the end of that day in UTC, because mem0's expiration dates are inclusive."""
     return f"{expiry}T23:59:59.999999Z" if re.fullmatch(r"\d{4}-\d\d-\d\d", str(expiry)) else expiry

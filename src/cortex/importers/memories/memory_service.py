@@ -14,7 +14,6 @@ from cortex.importers.records.json_records import Record
 
 
 def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
-    """One item a memory, with its tags, type and date."""
     dates = DateReader(options, zone=UTC)
     for record in _read_records(path, options):
         yield record if isinstance(record, Skip) else build_memory(record, name, "mcp-memory-service", dates)

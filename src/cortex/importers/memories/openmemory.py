@@ -17,7 +17,7 @@ _CATEGORIES = ("categories", "memory_categories")
 
 
 def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
-    """One item a memory, with its categories as tags."""
+    """Yield one item per memory, with its categories as tags."""
     names: dict[str, object] = {}
     links: dict[str, list[object]] = {}
     for record in _read_records(path, options):

@@ -1,4 +1,4 @@
-"""Read the tables of another program's SQLite file as records, without changing the file."""
+"""Read-only access to the tables of another program's SQLite database, as records."""
 
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
@@ -16,7 +16,7 @@ _VECTORS = frozenset({"embedding", "vector"})
 
 @contextmanager
 def open_snapshot(path: Path) -> Iterator[apsw.Connection]:
-    """A read-only connection that sees one state of the file. SQLite's errors become Corrupt or Unavailable."""
+    """Open a read-only snapshot. SQLite errors are raised as Corrupt or Unavailable."""
     with closing(sqlite_file.open_file(path)) as connection:
         try:
             connection.execute("BEGIN")
@@ -26,12 +26,12 @@ def open_snapshot(path: Path) -> Iterator[apsw.Connection]:
 
 
 def read_schema(connection: apsw.Connection) -> dict[str, set[str]]:
-    """The columns of each real table."""
+    """Return the columns of each ordinary table."""
     return {table: set(sqlite_file.columns_of(connection, table)) for table in sqlite_file.tables(connection)}
 
 
 def read_table(connection: apsw.Connection, table: str, clauses: str = "") -> Iterator[Record | Skip]:
-    """The rows of a table, none if it is missing. `clauses` follow the table's name in the query."""
+    """Yield the rows of a table, or nothing if it is missing. `clauses` is appended to the query."""
     names = [name for name in sqlite_file.columns_of(connection, table) if name not in _VECTORS]
     if not names:
         return
@@ -48,6 +48,6 @@ def read_table(connection: apsw.Connection, table: str, clauses: str = "") -> It
 def read_pairs(
     connection: apsw.Connection, table: str, first: str, second: str, clauses: str = ""
 ) -> Iterator[tuple[str, str]]:
-    """Two columns of a table, as text."""
+    """Yield two columns of a table as text."""
     rows = (row.value for row in read_table(connection, table, clauses) if isinstance(row, Record))
     return ((str(row.get(first)), str(row.get(second))) for row in rows)

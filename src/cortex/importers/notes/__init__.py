@@ -1,1 +1,1 @@
-"""Markdown in its kinds: rules, notes, vaults, decision records, and the folders that Cortex exports."""
+"""Markdown readers for rules, notes, vaults, decision records and Cortex's own exports."""

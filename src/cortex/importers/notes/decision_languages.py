@@ -1,4 +1,4 @@
-"""The words of decision records in several languages, as patterns for text in lower case."""
+"""Multilingual patterns for the vocabulary of decision records, matched against lowercase text."""
 
 DECISION = (
     r"\b(?:decisions?|entscheidung(?:en)?|beschluss|décisions?|decisión|decisiones|decisão|decisões|decision[ei]"
@@ -26,7 +26,7 @@ SUPERSEDES = (
     r"super[sc]ee?des|replaces|obsoletes|ersetzt|remplace|(?:reemplaza|sustituye)(?: al?)?"
     r"|substitui|sostituisce|vervangt|заменяет"
 )
-# By status: words that are followed by a space, and those of scripts without spaces.
+# For each status: a pattern for scripts that separate words with spaces, and one for scripts that do not.
 ENDED = {
     "superseded": (
         (
@@ -54,6 +54,6 @@ ENDED = {
         r"^已?(?:廃止|非推奨|废弃|弃用|廢棄|棄用|废止|过时|폐기)",
     ),
 }
-# What follows a status word, as opposed to an adjective: "rejected on", but "rejected options".
+# These words distinguish a status ("rejected on") from an adjective ("rejected options").
 PREPOSITIONS = r"by|in|on|as|since|with|because|durch|von|am|seit|par|le|por|pel[oa]|da|dall|door|av|af|przez"
 PARTLY = r"partly|partial|in part|teilweise|partiel|en partie|parcial|parzial|gedeeltelijk|частично|部分|一部|일부"

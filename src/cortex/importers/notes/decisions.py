@@ -1,4 +1,4 @@
-"""Decision records: which of them are no longer in force, by the status that they state."""
+"""Detection of decision records that are no longer in force, based on their stated status."""
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
@@ -23,9 +23,9 @@ _AGENT_FILE = compile_lazily(r"(?:^|[/:])(?:AGENTS|CLAUDE|GEMINI|MEMORY)(?:\.loc
 _STATUS_HEADING = compile_lazily(rf"[\W\d]*+(?:{words.STATUS})(?:\W++(?:{words.STATUS}|history))?\W*+")
 _STATUS_LINE = compile_lazily(rf"(?:^\W*+|[|·] ?)(?:{words.STATUS}) ?[:：|=–—-](.*)")
 _DETAILS_HEADING = compile_lazily(r"(?i)meta ?(?:data)?|summary|details|info(?:rmation)?")
-# Struck text, comments, the targets of links, an unchecked box, emphasis, emoji codes.
+# Matches struck-out text, comments, link targets, unchecked boxes, emphasis and emoji codes.
 _MARKUP = compile_lazily(r"~~.*?~~|<(del|s)>.*?</\1>|<[^<>]*>|\]\([^()]*\)|\[ \][^\[]*|\[x\]|\[!\w+\]|[*`]|:[a-z_]+:")
-# The title of another record says nothing about this one.
+# Link text is ignored, because another record's title says nothing about this record's status.
 _LINK_TEXT = compile_lazily(r"(?<=\w )\[[^\[\]]*\](?=\()")
 _CLAUSE_END = compile_lazily(r"[,;(（，。→—–]|\. | - |->")
 _LEAD = r"[\W\d]*+(?:(?:this|the|adr|decision|record|it|is|was|has|been|now|later|then|but|and|fully|note:) |(?!))*+"
@@ -35,7 +35,7 @@ _ENDED = {
     for status, (spaced, unspaced) in words.ENDED.items()
 }
 _AFTER_STATUS = compile_lazily(rf"\W*+(?:$|\d|adr|(?:{words.PREPOSITIONS})\b)")
-# A field of a template that was not filled in: "Superseded by: none".
+# Matches an unfilled template field, such as "Superseded by: none".
 _EMPTY_FIELD = compile_lazily(rf"(?:[ -](?:{words.PREPOSITIONS})|:)\W*+(?:$|(?:n/?a|no|none|nothing|false|tbd)\b)")
 _BANNER = compile_lazily(r"\W*+(?:(?:note: )?this |\w+[\W\d]*+$)")
 _PARTLY = compile_lazily(words.PARTLY)
@@ -43,29 +43,28 @@ _TITLE_MARK = compile_lazily(r"\[([^\[\]]+)\]|\(([^()]+)\)$|^(\w+):")
 
 
 class EndedDecision(NamedTuple):
-    """Superseded, rejected or deprecated, and the line that says so."""
+    """The status of a superseded, rejected or deprecated decision, and the line that states it."""
 
     status: str
     line: int
 
 
 def names_decision(heading: str) -> bool:
-    """Whether a heading speaks of decisions."""
     return _DECISION().search(heading.lower()) is not None
 
 
 def is_record_name(name: str) -> bool:
-    """Whether a file is a decision record by its folder or its name."""
+    """Check whether a file's folder or name marks it as a decision record."""
     return _RECORD_NAME().search(name) is not None
 
 
 def took_effect(properties: Sequence[Property], sections: Sequence[NoteSection], prose: Sequence[str]) -> bool:
-    """Whether a record is or once was in force: it is neither rejected nor only proposed."""
-    stated = list(_property_statuses(properties))
+    """Check whether a record was ever in force, meaning neither rejected nor merely proposed."""
+    stated = list(_find_property_statuses(properties))
     for section in sections:
-        if len(_owner(section.path)) <= 1:
-            stated += _section_statuses(section, prose, is_top=len(section.path) <= 1)
-    if ended := _judge(stated):
+        if len(_find_owner_section(section.path)) <= 1:
+            stated += _find_section_statuses(section, prose, is_top=len(section.path) <= 1)
+    if ended := _resolve_status(stated):
         return ended.status != "rejected"
     texts = [text for _, text in stated]
     return any(map(_ACCEPTED().match, texts)) or not any(re.search(words.PROPOSED, text) for text in texts)
@@ -74,10 +73,10 @@ def took_effect(properties: Sequence[Property], sections: Sequence[NoteSection],
 def find_ended(
     name: str, properties: Sequence[Property], sections: Sequence[NoteSection], prose: Sequence[str]
 ) -> dict[tuple[Heading, ...], EndedDecision]:
-    """The decisions that are not in force, by the path of their section. The empty path is the whole document.
+    """Return the decisions that are no longer in force, keyed by section path. The empty path is the whole document.
 
-    A document with a status of its own is one decision. Without one it is a log, with a status for each section.
-    In other notes with a heading such as "Key decisions", the text outside of it states no status of a decision.
+    A document with its own status is a single decision. Otherwise it is a log with one status per section. In ordinary
+    notes, only text under a heading such as "Key decisions" is considered.
     """
     is_record = _is_record(name, properties, sections)
     if not (is_record or any(_is_about_decisions(section.path[-1:]) for section in sections)):
@@ -85,25 +84,25 @@ def find_ended(
     if folder := _ENDED_FOLDER().search(name):
         return {(): EndedDecision(folder[1], 1)}
     tops = [section.path for section in sections if len(section.path) == 1]
-    # The first heading is the title if it stands alone, or beside the parts of one record, such as "Decision".
+    # The first top-level heading is the title if it is the only one, or if its siblings are parts such as "Decision".
     titled = len(tops) == 1 or any(_DECISION().fullmatch(top[0].text.lower()) for top in tops)
     title = tops[0] if titled else ()
-    stated: dict[tuple[Heading, ...], list[tuple[int, str]]] = {(): list(_property_statuses(properties))}
+    stated: dict[tuple[Heading, ...], list[tuple[int, str]]] = {(): list(_find_property_statuses(properties))}
     for section in sections:
-        owner = _owner(section.path)
+        owner = _find_owner_section(section.path)
         if not (is_record or _is_about_decisions(owner)):
             continue
-        found = _section_statuses(section, prose, is_top=section.path in {(), title})
-        stated.setdefault(() if owner == title else owner, []).extend(found)
+        statuses = _find_section_statuses(section, prose, is_top=section.path in {(), title})
+        stated.setdefault(() if owner == title else owner, []).extend(statuses)
     if _INDEX_NAME().search(name):
-        stated[()] = []  # it explains the statuses that the records beside it can have
-    if ended := _judge(stated[()]):
+        stated[()] = []  # an index only explains the possible statuses
+    if ended := _resolve_status(stated[()]):
         return {(): ended}
     return {
         owner: ended
         for owner, lines in stated.items()
         # A rejected option is part of the reasons for an accepted decision.
-        if (ended := _judge(lines)) and (not stated[()] or ended.status == "superseded")
+        if (ended := _resolve_status(lines)) and (not stated[()] or ended.status == "superseded")
     }
 
 
@@ -127,8 +126,8 @@ def _normalize(line: str) -> str:
     return " ".join(_MARKUP().sub("", text).replace("_", " ").split())
 
 
-def _owner(path: tuple[Heading, ...]) -> tuple[Heading, ...]:
-    """The section that a status below these headings is about."""
+def _find_owner_section(path: tuple[Heading, ...]) -> tuple[Heading, ...]:
+    """Return the section that a status under these headings applies to."""
     while path:
         text = _normalize(path[-1].text)
         if not (_STATUS_HEADING().fullmatch(text) or _STATUS_LINE().match(text) or _DETAILS_HEADING().fullmatch(text)):
@@ -137,41 +136,43 @@ def _owner(path: tuple[Heading, ...]) -> tuple[Heading, ...]:
     return path
 
 
-def _property_statuses(properties: Iterable[Property]) -> Iterator[tuple[int, str]]:
-    for each in properties:
-        name, value = _normalize(re.sub(r"By$", " by", each.name)), _normalize(value_text(each.value))
+def _find_property_statuses(properties: Iterable[Property]) -> Iterator[tuple[int, str]]:
+    for prop in properties:
+        name, value = _normalize(re.sub(r"By$", " by", prop.name)), _normalize(value_text(prop.value))
         if _STATUS_HEADING().fullmatch(name):
-            yield each.line, value
+            yield prop.line, value
         elif name == "title":
-            yield from _title_statuses(each.line, value)
-        elif _read_status(field := name if each.value is True else f"{name}: {value}"):
-            yield each.line, field
+            yield from _find_title_statuses(prop.line, value)
+        elif _read_status(field := name if prop.value is True else f"{name}: {value}"):
+            yield prop.line, field
 
 
-def _title_statuses(line: int, title: str) -> Iterator[tuple[int, str]]:
+def _find_title_statuses(line: int, title: str) -> Iterator[tuple[int, str]]:
     return ((line, mark) for mark in map("".join, _TITLE_MARK().findall(title)) if _read_status(mark))
 
 
-def _section_statuses(section: NoteSection, prose: Sequence[str], *, is_top: bool) -> Iterator[tuple[int, str]]:
+def _find_section_statuses(section: NoteSection, prose: Sequence[str], *, is_top: bool) -> Iterator[tuple[int, str]]:
     heading = _normalize(section.path[-1].text) if section.path else ""
     if labelled := _STATUS_LINE().match(heading):
         yield section.line, labelled[1]
     elif is_top or _RECORD_TITLE().search(heading.upper()):
-        yield from _title_statuses(section.line, heading)
+        yield from _find_title_statuses(section.line, heading)
     all_status = _STATUS_HEADING().fullmatch(heading) is not None
     lines = [_normalize(line) for line in blank_comments(prose[section.start : section.end])]
-    # With text between its labels the section lists decisions, and the status of one does not end the others.
+    # Several status labels with text between them indicate a list of decisions. One status must not end them all.
     runs = groupby(_STATUS_LINE().match(line) is not None for line in lines if line)
     if all_status or sum(is_label for is_label, _ in runs) <= 1:
-        yield from _line_statuses(section.start + 1, lines, all_status=all_status, is_top=is_top)
+        yield from _find_line_statuses(section.start + 1, lines, all_status=all_status, is_top=is_top)
 
 
-def _line_statuses(first: int, lines: Sequence[str], *, all_status: bool, is_top: bool) -> Iterator[tuple[int, str]]:
+def _find_line_statuses(
+    first: int, lines: Sequence[str], *, all_status: bool, is_top: bool
+) -> Iterator[tuple[int, str]]:
     after_label = False
     for index, line in enumerate(lines):
         if not line:
             continue
-        value = _column_status(lines[index : index + 4])
+        value = _find_table_status(lines[index : index + 4])
         if value is None and (labelled := _STATUS_LINE().search(line)):
             value = labelled[1]
         if value is None and (all_status or after_label or (is_top and _is_banner(line))):
@@ -182,21 +183,21 @@ def _line_statuses(first: int, lines: Sequence[str], *, all_status: bool, is_top
 
 
 def _is_banner(line: str) -> bool:
-    """Whether a line below the title states a status without a label. "Deprecated in Java 9, it has to go" does not."""
-    status = None if re.match(r"\W*+\d", line) else _read_status(line)  # not a row in a list of records
+    """Check whether a line states a status without a label. "Deprecated in Java 9, it has to go" does not."""
+    status = None if re.match(r"\W*+\d", line) else _read_status(line)  # a leading number means a list of records
     return status == "superseded" or (status is not None and _BANNER().match(line) is not None)
 
 
 def blank_comments(lines: Iterable[str]) -> Iterator[str]:
-    """The lines without HTML comments, in which templates list the possible statuses."""
+    """Yield the lines without HTML comments, in which templates often list the possible statuses."""
     inside = False
     for line in lines:
         yield "" if inside else line.partition("<!--")[0]
         inside = (inside or "<!--" in line) and "-->" not in line
 
 
-def _column_status(rows: Sequence[str]) -> str | None:
-    """The status in a table of a header and one row. A table of more rows lists other decisions."""
+def _find_table_status(rows: Sequence[str]) -> str | None:
+    """Return the status from a table with a single row. A longer table lists other decisions."""
     if len(rows) < 3 or "|" not in rows[1] or rows[1].strip("|:- ") or "|" in "".join(rows[3:]):
         return None
     header, cells = rows[0].split("|"), rows[2].split("|")
@@ -205,8 +206,8 @@ def _column_status(rows: Sequence[str]) -> str | None:
     return next((cell for name, cell in zip(header, cells, strict=False) if _STATUS_HEADING().fullmatch(name)), None)
 
 
-def _judge(lines: Sequence[tuple[int, str]]) -> EndedDecision | None:
-    """What a history of statuses comes to. A rejected decision can be accepted later; a superseded one stays so."""
+def _resolve_status(lines: Sequence[tuple[int, str]]) -> EndedDecision | None:
+    """Reduce a history of statuses to its outcome. Later acceptance undoes "rejected" but not "superseded"."""
     ended = None
     for index, (number, line) in enumerate(lines):
         clauses = _CLAUSE_END().split(line)
@@ -223,11 +224,11 @@ def _judge(lines: Sequence[tuple[int, str]]) -> EndedDecision | None:
 
 
 def _read_status(clause: str, *, is_first: bool = False) -> str | None:
-    """The ended status that a clause states. The first words of a status field count whatever follows them."""
+    """Return the final status that a clause states. With `is_first`, any text may follow the status word."""
     for status, (spaced, unspaced) in _ENDED.items():
         if unspaced().search(re.sub(r"^\W+", "", clause)):
             return status
-        found = spaced().match(clause)
-        if found and not _EMPTY_FIELD().match(clause, found.end()):
-            return status if is_first or _AFTER_STATUS().match(clause, found.end()) else None
+        match = spaced().match(clause)
+        if match and not _EMPTY_FIELD().match(clause, match.end()):
+            return status if is_first or _AFTER_STATUS().match(clause, match.end()) else None
     return None

@@ -1,6 +1,6 @@
-"""The Markdown of `cortex export`, written and read: a list item for each fact, with its id in a comment.
+"""Writer and reader for the Markdown of `cortex export`: one list item per fact, with its ID in a comment.
 
-The other fields stand in a comment at the end of the file, with checksums that tell an edit from an old copy.
+The other fields are in a comment at the end of the file, with checksums that distinguish an edit from an outdated copy.
 """
 
 import hashlib
@@ -22,7 +22,7 @@ from cortex.ledger.fact_fields import FACT_FIELDS, fields_with
 from cortex.ledger.mark_entries import PIN_EXPORT_KEY, REVIEW_EXPORT_KEY
 
 FORMAT = "cortex-markdown"
-# A file is filled up to a megabyte, and its last fact may have another one that needs escapes throughout.
+# A file is filled up to 1 MB, and its last fact may add another 1 MB in which every character needs escaping.
 EXPORTED_BYTES_MAX = 4 * limits.IMPORT_MARKDOWN_BYTES_MAX
 # The fields that are compared together, in the order of their checksums.
 FIELD_GROUPS = (("content",), ("tags",), tuple(name for name in FACT_FIELDS if name not in {"content", "tags"}))
@@ -32,8 +32,8 @@ _HEADER = re.compile(rf"^{_HEADER_START}(\{{.*\}}) -->[ \t]*$", re.MULTILINE)
 _HELP = "<!-- Edit or add list items and keep the comments. `cortex import` of this folder applies the changes. -->"
 _MARK = re.compile(r" ?<!-- id:([0-9a-f-]{36})(?: tags:([^<>]*?))? ?-->")
 _BULLET = re.compile(r"[-*+](?: |$)")
-# What editors change unasked (controls, other line ends, blanks at an end), and what a viewer would take for HTML, a
-# character reference, an image, a heading (also inside a quote or list), the underline of a heading, or a fence.
+# Escape characters that editors silently change (control characters, unusual line endings, trailing spaces). Also
+# escape text that a viewer would render as HTML, a character reference, an image, a heading or a code fence.
 _FRAGILE = re.compile(
     r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u2028\u2029\ufeff]|\A\s|\s\Z|[^\S\n](?=\n)|&(?=#?\w+;)|<(?=[A-Za-z/!?])"
     r"|!(?=\[)"
@@ -49,21 +49,21 @@ _DEFAULTS = {"type": "knowledge", "confidence": "stated"}
 
 
 class ExportHeader(Struct, frozen=True):
-    """The first line of a file: the project of its facts, and the id of the export."""
+    """The first line of an exported file: the project and the export ID."""
 
     project: str
     export: str
 
 
 class ExportedItem(Item, frozen=True, kw_only=True):
-    """A list item with an id. `checksums` are those of its FIELD_GROUPS when it was exported."""
+    """A list item with an ID, and the checksums of its FIELD_GROUPS at export time."""
 
     id: str
     checksums: tuple[str, ...]
 
 
 class ExportedFile(Struct, frozen=True):
-    """What a file holds now. `removed` has the ids of the items that were deleted, with the checksum of their text."""
+    """The current content of an exported file. `removed` maps the IDs of deleted items to their text checksums."""
 
     header: ExportHeader
     entries: list[Entry]
@@ -71,7 +71,7 @@ class ExportedFile(Struct, frozen=True):
 
 
 def checksums(fact: object) -> tuple[str, ...]:
-    """A checksum for each of the FIELD_GROUPS of a fact or an item. Its origin and its marks do not count."""
+    """Return a checksum for each of the FIELD_GROUPS, ignoring import origin, pins and review decisions."""
     values = {name: getattr(fact, name) for name in FACT_FIELDS}
     values["meta"] = {name: value for name, value in (values["meta"] or {}).items() if name not in _UNCOMPARED}
     encoded = (msgspec.json.encode([values[name] for name in group], order="sorted") for group in FIELD_GROUPS)
@@ -79,7 +79,6 @@ def checksums(fact: object) -> tuple[str, ...]:
 
 
 def format_file(header: ExportHeader, title: str, facts: Sequence[Any]) -> str:
-    """The text of a file with these facts, in this order."""
     lines = [f"{_HEADER_START}{_to_json(header)} -->", _HELP, "", f"# {_escape(title)}"]
     for (kind, thread), group in itertools.groupby(facts, key=lambda fact: (fact.type, fact.thread)):
         lines += ["", f"## {_escape(kind)}", "", *([] if thread is None else [f"### {_escape(thread)}", ""])]
@@ -89,49 +88,48 @@ def format_file(header: ExportHeader, title: str, facts: Sequence[Any]) -> str:
             lines += [f"- {first} <!-- id:{fact.id}{tags} -->", *(f"  {line}" if line else "" for line in rest)]
     lines += ["", _DETAILS_START]
     for fact in facts:
-        given = {name: value for name in FIELD_GROUPS[-1] if (value := getattr(fact, name)) != _DEFAULTS.get(name)}
-        lines.append(_to_json({"id": fact.id, **given, "checksums": checksums(fact)}))
+        details = {name: value for name in FIELD_GROUPS[-1] if (value := getattr(fact, name)) != _DEFAULTS.get(name)}
+        lines.append(_to_json({"id": fact.id, **details, "checksums": checksums(fact)}))
     return "\n".join([*lines, "-->", ""])
 
 
 def is_export(path: Path) -> bool:
-    """Whether a Markdown file was written by `cortex export`. An editor may have put front matter above its header."""
+    """Check whether `cortex export` wrote this file. An editor may have added front matter above the header."""
     head = files.read_head(path).replace(b"\0", b"").decode("ascii", "ignore").replace("\r", "\n")
-    found = _HEADER.search(head) or re.search(rf"^- .*{_MARK.pattern}", head, re.MULTILINE)
-    return found is not None and "```" not in head[: found.start()]
+    match = _HEADER.search(head) or re.search(rf"^- .*{_MARK.pattern}", head, re.MULTILINE)
+    return match is not None and "```" not in head[: match.start()]
 
 
 def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
-    """The entries of an exported file."""
     del name
     yield from parse_file(path, options).entries
 
 
 def parse_file(path: Path, options: ReadOptions) -> ExportedFile:
-    """Read an exported file. Raises Invalid if its header is gone."""
+    """Parse an exported file. Raises Invalid if its header is missing."""
     text = files.read_text(path, EXPORTED_BYTES_MAX, options.encoding)
-    found = _HEADER.search(text)
+    match = _HEADER.search(text)
     try:
-        header = msgspec.json.decode(found[1] if found else "", type=ExportHeader)
+        header = msgspec.json.decode(match[1] if match else "", type=ExportHeader)
     except (msgspec.DecodeError, UnicodeError):
         raise Invalid(
             f"{str(path)!r} lacks the line `{_HEADER_START}…` of an exported file",
-            "put it back, or export again",
+            "restore the line, or export again",
         ) from None
     lines = _HEADER.sub("", text, count=1).split("\n")
     details, entries = _take_details(lines)
     entries += _read_blocks(list(_split_blocks(lines)), header.project, details)
     present = {mark[1] for mark in _MARK.finditer(text)}
-    removed = {key: str(given["checksums"][0]) for key, given in details.items() if key not in present}
+    removed = {key: str(fields["checksums"][0]) for key, fields in details.items() if key not in present}
     return ExportedFile(header, _separate_copies(entries), removed)
 
 
 def _read_blocks(
     blocks: list[tuple[int, list[str]]], project: str, details: Mapping[str, Mapping[str, Any]]
 ) -> Iterator[Entry]:
-    """A heading that names a type gives it to the new items below. Any other new heading is text, as in a note."""
-    types = FACT_TYPES | {str(given.get("type")).strip() for given in details.values()}
-    threads = {str(given.get("thread")).strip() for given in details.values()}
+    """Convert blocks to entries. A type heading sets the type of new items below it, and any other new heading is text."""
+    types = FACT_TYPES | {str(fields.get("type")).strip() for fields in details.values()}
+    threads = {str(fields.get("thread")).strip() for fields in details.values()}
     kind = "knowledge"
     for index, (number, block) in enumerate(blocks):
         heading = re.match(r"(#+) (.*)", block[0])
@@ -141,12 +139,12 @@ def _read_blocks(
             kind = text if heading[1] == "##" and text in types else kind
             yield Passage(f"line {number}")
         else:
-            item = Item(content=text or _block_text(block), where=f"line {number}", type=kind, project=project)
+            item = Item(content=text or _join_block(block), where=f"line {number}", type=kind, project=project)
             yield _read_item(item, details)
 
 
 def _take_details(lines: list[str]) -> tuple[dict[str, dict[str, Any]], list[Entry]]:
-    """Blank the lines that are not for people. Returns the details by id, and a skip for each that is damaged."""
+    """Blank out comments and front matter. Return the details by fact ID, and skips for lines not imported."""
     details: dict[str, dict[str, Any]] = {}
     skips: list[Entry] = []
     if lines[0].rstrip() == "---" and "---" in lines[1:]:
@@ -159,9 +157,9 @@ def _take_details(lines: list[str]) -> tuple[dict[str, dict[str, Any]], list[Ent
             inside = line == _DETAILS_START
         elif inside and line.startswith("{"):
             try:
-                given = msgspec.json.decode(line)
-                key, _ = msgspec.convert([given.get("id"), given.get("checksums")], tuple[str, tuple[str, str, str]])
-                details[key] = given
+                fields = msgspec.json.decode(line)
+                key, _ = msgspec.convert([fields.get("id"), fields.get("checksums")], tuple[str, tuple[str, str, str]])
+                details[key] = fields
             except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
                 skips.append(Skip(f"line {number + 1}", place_name(f"the details are damaged: {error}")))
         elif not (line.startswith("<!-- ") and line.find("-->") == len(line) - 3 and "<!-- id:" not in line):
@@ -173,7 +171,7 @@ def _take_details(lines: list[str]) -> tuple[dict[str, dict[str, Any]], list[Ent
 
 
 def _split_blocks(lines: Sequence[str]) -> Iterator[tuple[int, list[str]]]:
-    """Headings, list items and paragraphs, each with its first line."""
+    """Yield each heading, list item and paragraph with its starting line number."""
     block: list[str] = []
     first = 0
     for number, line in enumerate(map(str.rstrip, lines), start=1):
@@ -189,7 +187,7 @@ def _split_blocks(lines: Sequence[str]) -> Iterator[tuple[int, list[str]]]:
         yield first, block
 
 
-def _block_text(block: Sequence[str]) -> str:
+def _join_block(block: Sequence[str]) -> str:
     first = block[0][2:] if _BULLET.match(block[0]) else block[0]
     return "\n".join([first, *(line.removeprefix("  ") for line in block[1:])])
 
@@ -197,31 +195,34 @@ def _block_text(block: Sequence[str]) -> str:
 def _read_item(item: Item, details: Mapping[str, Mapping[str, Any]]) -> Item | Skip:
     marks = _MARK.findall(item.content)
     if item.content.count("<!-- id:") != len(marks) or len(marks) > 1:
-        return Skip(item.where, "a list item has one comment with an id; here it is damaged, or there are several")
+        return Skip(item.where, "the list item's id comment is damaged, or it has more than one")
     content = _unescape(_MARK.sub("", item.content).strip())
     if not marks:
         return check_item(structs.replace(item, content=content))
     key, tags = marks[0]
     if key not in details:
-        return Skip(item.where, "the details of this id are not at the end of the file: move them with the item")
-    given = dict(details[key])
-    if unknown := given.keys() - {"id", "checksums", *FIELD_GROUPS[-1]}:
+        return Skip(
+            item.where,
+            "this id has no entry in the details comment at the end of the file: move the entry along with the item",
+        )
+    fields = dict(details[key])
+    if unknown := fields.keys() - {"id", "checksums", *FIELD_GROUPS[-1]}:
         return Skip(item.where, place_name(f"its details have the unknown field {min(unknown)!r}"))
     try:
-        given |= {name: times.canonical(str(given[name])) for name in fields_with("time") if given.get(name)}
-        given |= {
+        fields |= {name: times.canonical(str(fields[name])) for name in fields_with("time") if fields.get(name)}
+        fields |= {
             "content": "",
             "where": item.where,
             "project": item.project,
             "tags": msgspec.json.decode(tags or "[]"),
         }
-        return check_item(structs.replace(msgspec.convert(given, ExportedItem), content=content))
+        return check_item(structs.replace(msgspec.convert(fields, ExportedItem), content=content))
     except (msgspec.DecodeError, UnicodeError, RecursionError, Invalid) as error:
         return Skip(item.where, place_name(f"its tags or details cannot be read: {error}"))
 
 
 def _separate_copies(entries: list[Entry]) -> list[Entry]:
-    """A line that was copied with its comment and then edited is a new fact. The unedited one keeps the id."""
+    """Turn copied and edited items into new facts. The unedited item keeps the ID."""
     originals: dict[str, ExportedItem] = {}
     for entry in entries:
         if isinstance(entry, ExportedItem) and (entry.id not in originals or checksums(entry) == entry.checksums):

@@ -1,7 +1,7 @@
 """Front matter: the properties at the start of a note, in YAML, TOML or JSON.
 
-YAML is read one property at a time, so that a broken one affects no other. Much of it is not valid in the first place:
-`globs: *.ts, *.md` and `title: Re: the plan` are common. Such a value is kept as the text that was written.
+YAML is parsed one property at a time, so that a broken property does not affect the others. Invalid YAML such as
+`globs: *.ts, *.md` and `title: Re: the plan` is common, and such values are kept as plain text.
 """
 
 import importlib
@@ -27,7 +27,7 @@ _LIST_ENTRY = re.compile(r"""\s*+(?:"([^"]*+)"\s*+(?=,|$)|'([^']*+)'\s*+(?=,|$)|
 _WORD = re.compile(r"[^\W_]+")
 _ESCAPED_WORD = re.compile(r"\\\w+")
 _COMMENT = re.compile(r"(?:^|(?<=\s))#+ .*", re.MULTILINE)
-# To YAML `#tag` is a comment and `[[Note]]` a list in a list. Private characters stand for the signs while it parses.
+# YAML reads `#tag` as a comment and `[[Note]]` as a nested list, so private-use characters mask them during parsing.
 _TAG_OR_LINK = re.compile(r"#(?=[^\s#])|\[\[[^\[\]\n]*+\]\]")
 _STAND_INS = "\U0010fff0\U0010fff1\U0010fff2\U0010fff3"
 _MASK, _UNMASK = str.maketrans("#[],", _STAND_INS), str.maketrans(_STAND_INS, "#[],")
@@ -35,7 +35,7 @@ _PLAIN_VALUES: dict[str, Value] = {"true": True, "false": False, "null": "", "~"
 
 
 class Property(NamedTuple):
-    """A property and the line, from 1, on which it begins."""
+    """A property and its starting line number, counted from 1."""
 
     name: str
     value: Value
@@ -43,14 +43,14 @@ class Property(NamedTuple):
 
 
 class FrontMatter(NamedTuple):
-    """The properties of a note, and what the import has to report about them."""
+    """The properties of a note, with any remarks for the import report."""
 
     properties: list[Property]
     remarks: list[Skip | Notice]
 
 
 def take(lines: list[str]) -> FrontMatter:
-    """Read the front matter and blank its lines. Lines that are no properties stay, as text of the note."""
+    """Parse the front matter and blank out its lines. Lines that are not properties remain as note text."""
     start = next((number for number, line in enumerate(lines) if line.strip()), 0)
     opening = _OPENING.fullmatch(lines[start].rstrip())
     closing = _CLOSING[opening[1]] if opening else ()
@@ -63,17 +63,17 @@ def take(lines: list[str]) -> FrontMatter:
         comments = [Skip(f"lines {start + 1} to {end + 1}", "comments in the front matter", loss=False)]
         lines[start : end + 1] = [""] * (end + 1 - start)
         properties = [Property(name, value, start + 1) for name, value in table.items()]
-        return FrontMatter(properties, [*comments] if _drops_comment("\n".join(block), table) else [])
+        return FrontMatter(properties, [*comments] if _has_dropped_comment("\n".join(block), table) else [])
     if opening[1] == "{" or any(line.startswith(("```", "~~~")) for line in block):
         return FrontMatter([], [])
-    lines[start] = lines[end] = ""  # else the second mark would make a heading of the text above it
+    lines[start] = lines[end] = ""  # or the closing --- would turn the text above it into a heading
     if opening[1] != "---":
         return FrontMatter([], [Notice("the front matter is not valid, and was read as text")])
     return _take_yaml(lines, start + 1, end) if _is_yaml(block) else FrontMatter([], [])
 
 
 def value_text(value: Value) -> str:
-    """A value as it is written in the text of a fact."""
+    """Format a value for the text of a fact."""
     if isinstance(value, list):
         return ", ".join(filter(None, map(value_text, value)))
     if isinstance(value, dict):
@@ -82,7 +82,7 @@ def value_text(value: Value) -> str:
 
 
 def split_list(text: str) -> list[str]:
-    """The entries of a list. A comma within quotes or braces separates nothing."""
+    """Split a list at commas that are outside quotes and braces."""
     return [entry for groups in _LIST_ENTRY.findall(" ".join(text.split())) if (entry := "".join(groups).strip())]
 
 
@@ -111,13 +111,13 @@ def _to_value(value: object, depth: int) -> Value:
 
 
 def _is_yaml(block: Sequence[str]) -> bool:
-    """Whether the lines between two `---` are properties, and not text between two rules."""
+    """Check whether the lines between two `---` are properties, rather than text between horizontal rules."""
     names = [pair["name"] for line in block if (pair := _PAIR.fullmatch(line))]
     return bool(names) and (_PAIR.fullmatch(block[0]) is not None or (names[0][0].islower() and " " not in names[0]))
 
 
 def _take_yaml(lines: list[str], start: int, end: int) -> FrontMatter:
-    found = FrontMatter([], [])
+    result = FrontMatter([], [])
     starts = [number for number in range(start, end) if number == start or lines[number][:1] not in " \t-]}#"]
     for first, past in itertools.pairwise([*starts, end]):
         text = "\n".join(lines[first:past])
@@ -125,30 +125,32 @@ def _take_yaml(lines: list[str], start: int, end: int) -> FrontMatter:
         if pair := _PAIR.fullmatch(lines[first]):
             text = "\n".join([pair["given"] or "", *lines[first + 1 : past]])
             value = _read_value(text)
-            found.properties.append(Property(pair["name"], value, first + 1))
+            result.properties.append(Property(pair["name"], value, first + 1))
         elif _COMMENT.sub("", text).strip():
-            found.remarks.append(Notice(f"line {first + 1} of the front matter is no property, and was read as text"))
+            result.remarks.append(
+                Notice(f"line {first + 1} of the front matter is not a property, and was read as text")
+            )
             continue
-        if _drops_comment(text, value):
+        if _has_dropped_comment(text, value):
             where = f"line {past}" if past == first + 1 else f"lines {first + 1} to {past}"
-            found.remarks.append(Skip(where, "a comment in the front matter", loss=False))
+            result.remarks.append(Skip(where, "a comment in the front matter", loss=False))
         lines[first:past] = [""] * (past - first)
-    return found
+    return result
 
 
-def _drops_comment(text: str, value: Value) -> bool:
-    return not _holds_words(value, " ".join(line.partition("#")[2] for line in text.split("\n")))
+def _has_dropped_comment(text: str, value: Value) -> bool:
+    return not _contains_all_words(value, " ".join(line.partition("#")[2] for line in text.split("\n")))
 
 
-def _holds_words(value: Value, text: str) -> bool:
+def _contains_all_words(value: Value, text: str) -> bool:
     written = _WORD.findall(_ESCAPED_WORD.sub("", text).lower())
     return set(written) <= {"null", *_WORD.findall(value_text(value).lower())}
 
 
 def _read_value(text: str) -> Value:
     value = _parse_yaml(text) if len(text) <= _PARSED_CHARS_MAX else None
-    # Anchors, tags and repeated keys are valid YAML that drops words.
-    if value is not None and (text.startswith('"') or _holds_words(value, _COMMENT.sub("", text))):
+    # Anchors, tags and repeated keys are valid YAML but lose words when parsed, so fall back to the raw text.
+    if value is not None and (text.startswith('"') or _contains_all_words(value, _COMMENT.sub("", text))):
         return value
     text = text.strip()
     if text.startswith("[") and text.endswith("]") and not text.startswith("[["):
@@ -158,7 +160,7 @@ def _read_value(text: str) -> Value:
 
 
 def _parse_yaml(text: str) -> "Value | None":
-    """Build a value from the parser's events: no alias is expanded, and `no`, `1.10` and `12:30` stay text."""
+    """Build a value from parser events, so that aliases are not expanded and `no`, `1.10` and `12:30` stay text."""
     yaml = importlib.import_module("yaml")
     masked = _TAG_OR_LINK.sub(lambda found: found[0].translate(_MASK), text)
     try:

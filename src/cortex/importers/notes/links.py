@@ -17,7 +17,7 @@ _AFTER_TARGET = re.compile(r"\\?[|#^]")
 _ATTACHMENT = re.compile(
     r"\.(?:png|jpe?g|gif|svg|webp|avif|bmp|pdf|mp[34]|m4a|wav|ogg|mov|webm|base|canvas)$", re.IGNORECASE
 )
-# `owner:: [[Ann]]` of Dataview and `- depends_on [[Billing]]`. In basic-memory any words before the link name it.
+# Matches Dataview's `owner:: [[Ann]]` and `- depends_on [[Billing]]`. In basic-memory, any leading words name the link.
 _NAMED_LINK = re.compile(r"\s*+(?:[-*+] )?(\w[\w -]{0,40}(?=::)|[a-z]{1,20}(?:_[a-z]{1,20}){1,4})(?:::)? *\[\[")
 _RELATION = re.compile(r"\s*+[-*+] \"?(\w[\w -]{0,40}?)\"?:? \[\[[^\[\]]*+\]\](?: \(.*\))?\s*$")
 _TAG = re.compile(r"(?<!\S)#(\w[\w/-]*+)")
@@ -26,14 +26,14 @@ _OBSERVATION = re.compile(r"[-*+] \[(\w[\w /-]{1,63})\] +\S")
 
 
 class NoteLink(NamedTuple):
-    """A link to the note of this name."""
+    """A link to the note named `target`."""
 
     predicate: str
     target: str
 
 
 def find_links(lines: Iterable[str], *, vault: bool = False, basic_memory: bool = False) -> Iterator[NoteLink]:
-    """The `[[links]]` in lines that are no code. In a vault, Markdown links to notes count too."""
+    """Yield the `[[links]]` outside code spans. In a vault, Markdown links to notes count too."""
     for written in lines:
         if "]" not in written:
             continue
@@ -47,19 +47,19 @@ def find_links(lines: Iterable[str], *, vault: bool = False, basic_memory: bool 
 
 
 def find_property_links(properties: Iterable[Property]) -> Iterator[NoteLink]:
-    """The links in properties, each named after its property."""
-    for each in properties:
-        for link in find_links([value_text(each.value)]):
-            yield NoteLink(each.name[: limits.TYPE_CHARS_MAX], link.target)
+    """Yield the links in properties, using the property name as the predicate."""
+    for prop in properties:
+        for link in find_links([value_text(prop.value)]):
+            yield NoteLink(prop.name[: limits.TYPE_CHARS_MAX], link.target)
 
 
 def find_tags(lines: Iterable[str]) -> list[str]:
-    """The `#tags` in lines that are no code."""
-    found = (tag for line in lines if "#" in line for tag in _TAG.findall(_CODE_SPAN.sub("", line)))
-    return [tag for tag in found if not _NUMBER_OR_COLOUR.fullmatch(tag)]
+    """Return the `#tags` outside code spans."""
+    tags = (tag for line in lines if "#" in line for tag in _TAG.findall(_CODE_SPAN.sub("", line)))
+    return [tag for tag in tags if not _NUMBER_OR_COLOUR.fullmatch(tag)]
 
 
 def observation_category(line: str) -> str | None:
-    """The category of a line such as `- [decision] Use tokens`. None for a check box, a link or any other line."""
-    found = _OBSERVATION.match(line)
-    return found[1].strip() if found else None
+    """Return the category of a line such as `- [decision] Use tokens`, or None for any other line."""
+    match = _OBSERVATION.match(line)
+    return match[1].strip() if match else None

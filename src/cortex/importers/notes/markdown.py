@@ -1,6 +1,6 @@
-"""Markdown: each section that says something is a fact, keyed `name#title/section` so that importing again supersedes.
+"""Markdown notes. Each non-empty section becomes a fact keyed `name#title/section`, so a re-import updates it.
 
-What Cortex itself wrote into a file, between its marks, is never read back.
+Text that Cortex wrote between its own markers is never imported.
 """
 
 import hashlib
@@ -25,24 +25,24 @@ IMPORT_MARKDOWN_LINES_MAX = 200_000
 # The formats whose facts are sections of a document.
 FORMATS = frozenset({"markdown", "obsidian", "decisions"})
 
-# The graph keeps 64 names of a fact. Further links go into facts of their own.
+# The graph stores at most 64 names per fact, so further links go into separate facts.
 _LINKS_PER_FACT = 48
 _SUFFIX_CHARS = 24
 _OWN_MARK = re.compile(r"\s*+<!--\s*+cortex: ?(begin|end)(?:\s|-->)")
-# The content of a `data:` URL. Google Docs writes every image so.
+# Matches the content of a `data:` URL, which is how Google Docs exports every image.
 _EMBEDDED = re.compile(r"(?<=;base64,)[A-Za-z0-9+/]{1000,}+={0,2}")
 _RULE_FILES = frozenset({"AGENTS", "CLAUDE", "GEMINI"})
 
 
 class SkippedSection(Skip, frozen=True, kw_only=True):
-    """Sections that are not imported. What an earlier import stored under these `keys` stays, unless they `end`."""
+    """Sections that are not imported. Facts imported earlier under `keys` remain current unless `end` is true."""
 
     keys: tuple[str, ...]
     end: bool = False
 
 
 class _Part(Struct, frozen=True):
-    """What becomes one fact of a section. `suffix` sets its key apart from those of the other parts."""
+    """The part of a section that becomes one fact. `suffix` makes its fact key unique within the section."""
 
     line: int
     body: str
@@ -54,17 +54,16 @@ class _Part(Struct, frozen=True):
 
 
 def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
-    """The entries of a document, in the order of the file."""
     yield from _Note(path, name, options).entries()
 
 
 def read_vault_note(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
-    """As `read`, for Obsidian: the name of the file is the title, and `#words` in the text are tags."""
+    """Read an Obsidian note, in which the file name is the title and `#words` are tags."""
     yield from _Note(path, name, options, vault=True).entries()
 
 
 def read_decisions(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
-    """As `read`, of the sections alone whose heading, or one above it, speaks of decisions."""
+    """Read only the sections under a heading that mentions decisions."""
     others = []
     for entry in read(path, name, options):
         if isinstance(entry, Item) and entry.type != "decision":
@@ -73,11 +72,11 @@ def read_decisions(path: Path, name: str, options: ReadOptions) -> Iterator[Entr
             yield entry
     if others:
         keys = tuple(str(item.key) for item in others)
-        yield SkippedSection("the other sections", "their headings speak of no decision", loss=False, keys=keys)
+        yield SkippedSection("the other sections", "their headings do not mention a decision", loss=False, keys=keys)
 
 
 def ended_status(path: Path) -> str | None:
-    """The status of a decision record that is no longer in force; None for any other document."""
+    """Return the status of a decision record that is no longer in force, or None for any other document."""
     ended = _Note(path, path.as_posix(), ReadOptions()).ended.get(())
     return ended.status if ended else None
 
@@ -89,49 +88,53 @@ class _Note:
         self._name, self._vault = name, vault
         self._lines = read_lines(path, options)
         front = front_matter.take(self._lines)
-        self._remarks: list[Entry] = [*front.remarks, *_take_own_lines(self._lines), *_take_embedded(self._lines)]
+        self._remarks: list[Entry] = [
+            *front.remarks,
+            *_remove_cortex_blocks(self._lines),
+            *_remove_embedded_files(self._lines),
+        ]
         self._front = NoteProperties(front.properties)
         self._remarks += [Passage(f"line {each.line}") for each in self._front.empty]
         self._sections, self._code = sections.find_sections(self._lines)
         self._prose = ["" if number in self._code else line for number, line in enumerate(self._lines)]
-        # Site generators have permalinks too, but theirs begin with a slash.
+        # Static site generators also use permalinks, but theirs begin with a slash.
         self._basic_memory = self._front.text("permalink")[:1] not in {"", "/"} or any(
             heading.slug == "observations" for section in self._sections for heading in section.path[-1:]
         )
         self._stem = path.stem.encode(errors="replace").decode()
         self._title = self._front.title or (self._stem if vault and self._stem not in _RULE_FILES else "")
-        # What links in other notes call this one.
+        # The name by which other notes link to this one.
         self._subject = (self._basic_memory and self._front.title) or self._stem
         self.ended = decisions.find_ended(name, self._front.safe, self._sections, self._prose)
 
     def entries(self) -> Iterator[Entry]:
         yield from self._remarks
         followed = zip(self._sections, [*(section.path for section in self._sections[1:]), ()], strict=True)
-        for owner, group in itertools.groupby(followed, key=lambda pair: self._ended_owner(pair[0].path)):
-            found = (entry for section, after in group for entry in self._section_entries(section, after))
+        for owner, group in itertools.groupby(followed, key=lambda pair: self._find_ended_section(pair[0].path)):
+            entries = (entry for section, after in group for entry in self._read_section(section, after))
             if owner is None:
-                yield from map(_check_entry, found)
+                yield from map(_check_entry, entries)
                 continue
             status, line = self.ended[owner]
-            # The key of a whole document is the empty one: sections that were removed from it end too.
-            keys = tuple(str(entry.key) for entry in found if isinstance(entry, Item)) if owner else ("",)
+            # An empty key stands for the whole document, so that sections since removed from it also end.
+            keys = tuple(str(entry.key) for entry in entries if isinstance(entry, Item)) if owner else ("",)
             where = place_name(f"line {line} ({_describe_path(owner) if owner else 'the whole record'})")
             yield SkippedSection(where, f"its decision is {status}", loss=False, keys=keys, end=True)
 
-    def _ended_owner(self, path: tuple[Heading, ...]) -> tuple[Heading, ...] | None:
+    def _find_ended_section(self, path: tuple[Heading, ...]) -> tuple[Heading, ...] | None:
         return next((path[:depth] for depth in range(len(path) + 1) if path[:depth] in self.ended), None)
 
-    def _section_entries(self, section: NoteSection, next_path: tuple[Heading, ...]) -> Iterator[Entry]:
+    def _read_section(self, section: NoteSection, next_path: tuple[Heading, ...]) -> Iterator[Entry]:
         observations = list(self._take_observations(section)) if self._basic_memory else []
         parts = [
-            self._part(section, line, body, "" if number == 1 else f"~{number}")
+            self._build_part(section, line, body, "" if number == 1 else f"~{number}")
             for number, (line, body) in enumerate(sections.split_body(section, self._lines), start=1)
         ]
         if not section.path:
             parts = self._add_properties(parts)
         parts += observations
-        if not parts and len(next_path) <= len(section.path) and sections.has_text(self._label(section.path)):
-            parts = [self._part(section, section.line or 1, "", "")]
+        if not parts and len(next_path) <= len(section.path) and sections.has_text(self._build_label(section.path)):
+            parts = [self._build_part(section, section.line or 1, "", "")]
         if not parts and (section.path or self._front.safe):
             yield Passage(f"line {section.line or 1}")
         for part in itertools.chain.from_iterable(map(_split_links, parts)):
@@ -139,17 +142,17 @@ class _Note:
             fitting = [tag for tag in tags if len(tag) <= limits.TAG_CHARS_MAX and tag.isprintable()][: limits.TAGS_MAX]
             if len(fitting) < len(tags):
                 yield Notice(f"a fact has at most {limits.TAGS_MAX} short tags; the others stay in its text or meta")
-            yield self._item(section, part, fitting)
+            yield self._build_item(section, part, fitting)
 
-    def _part(self, section: NoteSection, line: int, body: str, suffix: str) -> _Part:
+    def _build_part(self, section: NoteSection, line: int, body: str, suffix: str) -> _Part:
         prose = [text for number, text in enumerate(body.split("\n"), line - 1) if number not in self._code]
         prose += [heading.text for heading in section.path]
-        found = links.find_links(prose, vault=self._vault, basic_memory=self._basic_memory)
+        note_links = links.find_links(prose, vault=self._vault, basic_memory=self._basic_memory)
         tags = links.find_tags(prose) if self._vault or self._basic_memory else ()
-        return _Part(line, body, suffix, tuple(found), tuple(tags))
+        return _Part(line, body, suffix, tuple(note_links), tuple(tags))
 
     def _take_observations(self, section: NoteSection) -> Iterator[_Part]:
-        """Blank the observations of a section. They are keyed by their text, so that a new one moves no other."""
+        """Yield a section's observations and blank their lines. Keys come from the text, so insertions change no keys."""
         for start in range(section.start, section.end):
             category = links.observation_category(self._prose[start])
             if category is None:
@@ -157,11 +160,11 @@ class _Note:
             end = next((at for at in range(start + 1, section.end) if not self._lines[at][:1].isspace()), section.end)
             body = "\n".join(self._lines[start:end])[2:].rstrip()
             self._lines[start:end] = [""] * (end - start)
-            part = self._part(section, start + 1, body, f"~{_digest(body)}")
+            part = self._build_part(section, start + 1, body, f"~{_hash_text(body)}")
             yield structs.replace(part, tags=(category, *part.tags), category=category.lower())
 
     def _add_properties(self, parts: list[_Part]) -> list[_Part]:
-        """Put the properties before the text above the first heading: a description belongs with what it describes."""
+        """Prepend the properties to the text above the first heading, so a description stays with its subject."""
         text = "\n".join(self._front.text_lines())
         has_body = any(sections.has_text(line) for line in (*self._lines, *self._prose))
         if not (text or has_body or self._front.title):
@@ -169,32 +172,32 @@ class _Note:
         if text:
             first = parts[0] if parts else _Part(1, "")
             aliases = (NoteLink("also_called", alias) for alias in self._front.aliases)
-            found = (*links.find_property_links(self._front.safe), *aliases, *first.links)
-            parts = [_Part(1, f"{text}\n\n{first.body}".rstrip(), "", found, first.tags), *parts[1:]]
+            note_links = (*links.find_property_links(self._front.safe), *aliases, *first.links)
+            parts = [_Part(1, f"{text}\n\n{first.body}".rstrip(), "", note_links, first.tags), *parts[1:]]
             if not first.body and not self._title:
                 tops = [each.path[0].text for each in self._sections if each.path and each.path[-1].level == 1]
                 parts[0] = structs.replace(parts[0], title=tops[0] if len(tops) == 1 else self._stem)
         unsafe = enumerate(self._front.unsafe, start=1)
         return [*parts, *(_Part(each.line, property_text(each), f"~property-{number}") for number, each in unsafe)]
 
-    def _label(self, path: Sequence[Heading], title: str = "") -> str:
-        """What stands before the text of a section: the files that a rule is for, the title, the headings."""
+    def _build_label(self, path: Sequence[Heading], title: str = "") -> str:
+        """Build the prefix of a section's text: the files that a rule applies to, the title and the headings."""
         repeated = path and path[0].text.casefold() == self._title.casefold()
         names = (self._front.scope, "" if repeated else self._title or title, *(heading.text for heading in path))
         return " > ".join(filter(None, names))
 
-    def _item(self, section: NoteSection, part: _Part, tags: list[str]) -> Item:
+    def _build_item(self, section: NoteSection, part: _Part, tags: list[str]) -> Item:
         headings = [heading.text for heading in section.path]
         anchor = f"{self._name}#{'/'.join(heading.slug for heading in section.path)}"
         key = anchor + part.suffix
         if len(key) > limits.KEY_CHARS_MAX:
-            key = f"{key[: max(limits.KEY_CHARS_MAX - _SUFFIX_CHARS, len(self._name) + 1)]}~{_digest(key)}"
+            key = f"{key[: max(limits.KEY_CHARS_MAX - _SUFFIX_CHARS, len(self._name) + 1)]}~{_hash_text(key)}"
         relations = [{"subject": self._subject, "predicate": name, "object": target} for name, target in part.links]
         optional = {"front_matter": self._front.meta, "relations": relations, "tags": tags}
         meta: dict[str, Any] = {"path": headings, "line": part.line if part.suffix else section.line or part.line}
         kind = "decision" if any(map(decisions.names_decision, headings)) else self._front.type
         return Item(
-            content=_join_label(self._label(section.path, part.title), part.body),
+            content=_join_label(self._build_label(section.path, part.title), part.body),
             where=place_name(f"line {meta['line']} ({_describe_path(section.path)})"),
             type=part.category if part.category in FACT_TYPES else kind,
             tags=tuple(tags),
@@ -205,16 +208,16 @@ class _Note:
 
 
 def read_lines(path: Path, options: ReadOptions) -> list[str]:
-    """The lines of a document. Raises TooLarge past the limits for Markdown."""
+    """Return the lines of a document. Raises TooLarge if it exceeds the Markdown limits."""
     text = files.read_text(path, limits.IMPORT_MARKDOWN_BYTES_MAX, options.encoding)
     count = text.count("\n") + 1
     if count > IMPORT_MARKDOWN_LINES_MAX:
-        raise TooLarge(f"{str(path)!r} has {count} lines; Markdown may have {IMPORT_MARKDOWN_LINES_MAX}", "split it")
+        raise TooLarge(f"{str(path)!r} has {count} lines, and the limit for Markdown is {IMPORT_MARKDOWN_LINES_MAX}", "split it")
     return text.split("\n")
 
 
-def _take_own_lines(lines: list[str]) -> Iterator[Skip]:
-    """Blank the lines between the marks of `cortex install`. Without an end mark there are none."""
+def _remove_cortex_blocks(lines: list[str]) -> Iterator[Skip]:
+    """Blank out the lines between the markers of `cortex install`. A block without an end marker is kept."""
     start = None
     for number, line in enumerate(lines):
         mark = _OWN_MARK.match(line)
@@ -222,12 +225,12 @@ def _take_own_lines(lines: list[str]) -> Iterator[Skip]:
             start = number
         elif mark and start is not None:
             lines[start : number + 1] = [*[""] * (number - start), line.partition("-->")[2]]
-            yield Skip(f"lines {start + 1} to {number + 1}", "Cortex wrote them itself", loss=False)
+            yield Skip(f"lines {start + 1} to {number + 1}", "Cortex generated these lines", loss=False)
             start = None
 
 
-def _take_embedded(lines: list[str]) -> Iterator[Skip]:
-    """Cut out embedded files, which would each fill several facts with Base64."""
+def _remove_embedded_files(lines: list[str]) -> Iterator[Skip]:
+    """Remove embedded files, which would otherwise fill several facts with Base64."""
     for number, line in enumerate(lines):
         if ";base64," in line and _EMBEDDED.search(line):
             lines[number] = _EMBEDDED.sub("…", line)
@@ -259,5 +262,5 @@ def _describe_path(path: Sequence[Heading]) -> str:
     return " > ".join(f"{'#' * heading.level} {heading.text}" for heading in path) or "before the first heading"
 
 
-def _digest(text: str) -> str:
+def _hash_text(text: str) -> str:
     return hashlib.sha256(text.encode(errors="replace")).hexdigest()[:12]

@@ -1,6 +1,6 @@
-"""The sections of a Markdown text.
+"""Splitting of Markdown text into sections.
 
-Headings are what CommonMark takes for headings at the top level: not those in fences, comments, lists or quotes.
+Only top-level CommonMark headings count, so those in code fences, comments, lists or quotes are ignored.
 """
 
 import importlib
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 IMPORT_SECTION_BYTES_MAX = limits.CONTENT_BYTES_MAX // 4
 IMPORT_SLUG_CHARS_MAX = 64
 
-# Inline parsing is not linear on hostile input.
+# Limit heading length, because inline parsing can take superlinear time on hostile input.
 _HEADING_CHARS_MAX = 1_000
 _NOT_SLUG = re.compile(r"[^\w\- ]")
 
@@ -35,9 +35,10 @@ class Heading(msgspec.Struct, frozen=True):
 
 
 class NoteSection(msgspec.Struct, frozen=True):
-    """The lines from `start` up to `end`, counted from 0, with the headings above them.
+    """A range of lines (`start` to `end`, zero-based) and the path of headings above it.
 
-    `line` is that of its heading, from 1; the text before the first heading has 0. `blocks` are where blocks begin.
+    `line` is the heading's one-based line number, or 0 before the first heading. `blocks` lists each block's first
+    line.
     """
 
     path: tuple[Heading, ...]
@@ -48,8 +49,8 @@ class NoteSection(msgspec.Struct, frozen=True):
 
 
 def find_sections(lines: list[str]) -> tuple[list[NoteSection], set[int]]:
-    """The sections, beginning with the text before the first heading, and the lines that are code."""
-    tokens = _parser(blocks=True).parse("\n".join(lines))
+    """Return the sections, starting with the text before the first heading, and the line numbers of code."""
+    tokens = _load_parser(blocks=True).parse("\n".join(lines))
     sections: list[NoteSection] = []
     code: set[int] = set()
     path: tuple[Heading, ...] = ()
@@ -67,42 +68,42 @@ def find_sections(lines: list[str]) -> tuple[list[NoteSection], set[int]]:
         sections.append(NoteSection(path, line, start, blocks, token.map[0]))
         written = tokens[index + 1].content
         path = _extend_path(path, int(token.tag[1]), _strip_markup(written), taken)
-        # The path has neither the target of a link nor the end of a long heading, so the body keeps such a heading.
+        # The path omits link targets and truncates long headings, so such a heading is also kept in the body.
         in_body = "](" in written or len(written) > _HEADING_CHARS_MAX
         line, start, blocks = token.map[0] + 1, token.map[0 if in_body else 1], []
     return [*sections, NoteSection(path, line, start, blocks, len(lines))], code
 
 
 def slug(heading: str) -> str:
-    """The anchor of a heading as GitHub makes it: lower case, letters, digits, hyphens; cut to a length."""
+    """Return a heading's GitHub-style anchor, truncated to a maximum length."""
     plain = _NOT_SLUG.sub("", heading.strip().lower()).replace(" ", "-")
     return plain[:IMPORT_SLUG_CHARS_MAX] or "section"
 
 
 def has_text(text: str) -> bool:
-    """Whether there is something to read, and not only rules or empty comments."""
+    """Check whether the text has readable content, rather than only horizontal rules or empty comments."""
     return any(char.isalnum() or (ord(char) > 0xFF and not char.isspace()) for char in text)
 
 
 def split_body(section: NoteSection, lines: list[str]) -> Iterator[tuple[int, str]]:
-    """The body with the line where it begins; a long one in parts that end where blocks end."""
+    """Yield the body with its starting line number. A long body is split at block boundaries."""
     cuts = sorted({section.start, *section.blocks, section.end})
-    held: list[str] = []
+    pending: list[str] = []
     size = first = 0
     for start, end in itertools.pairwise(cuts):
-        for offset, unit in _split_block("\n".join(lines[start:end])):
-            unit_size = len(unit.encode("utf-8", "replace")) + 1
-            if held and size + unit_size > IMPORT_SECTION_BYTES_MAX:
-                yield from _join_blocks(first, held)
-                held, size = [], 0
-            first = first if held else start + offset + 1
-            held.append(unit)
-            size += unit_size
-    yield from _join_blocks(first, held)
+        for offset, piece in _split_block("\n".join(lines[start:end])):
+            piece_size = len(piece.encode("utf-8", "replace")) + 1
+            if pending and size + piece_size > IMPORT_SECTION_BYTES_MAX:
+                yield from _join_blocks(first, pending)
+                pending, size = [], 0
+            first = first if pending else start + offset + 1
+            pending.append(piece)
+            size += piece_size
+    yield from _join_blocks(first, pending)
 
 
 def _split_block(block: str) -> Iterator[tuple[int, str]]:
-    """A block, or pieces of one that is longer than a part may be, with the lines before each."""
+    """Yield a block with its line offset, in several pieces if it exceeds the size limit."""
     if len(block.encode("utf-8", "replace")) <= IMPORT_SECTION_BYTES_MAX:
         yield 0, block
         return
@@ -117,23 +118,23 @@ def _join_blocks(line: int, blocks: list[str]) -> Iterator[tuple[int, str]]:
 
 
 @cache
-def _parser(*, blocks: bool) -> "MarkdownIt":
-    """The parser for blocks, or for inline markup: that takes most of the time and only that of headings is needed.
+def _load_parser(*, blocks: bool) -> "MarkdownIt":
+    """Return the block parser or the inline parser, importing the library on first use.
 
-    Loaded with the first document: no other process needs it.
+    They are separate because inline parsing takes most of the time and is needed only for headings.
     """
-    found: MarkdownIt = importlib.import_module("markdown_it").MarkdownIt("commonmark")
+    parser: MarkdownIt = importlib.import_module("markdown_it").MarkdownIt("commonmark")
     if blocks:
-        found.core.ruler.enableOnly(["normalize", "block"])
-    return found
+        parser.core.ruler.enableOnly(["normalize", "block"])
+    return parser
 
 
 def _extend_path(
     path: tuple[Heading, ...], level: int, text: str, taken: dict[tuple[str, ...], int]
 ) -> tuple[Heading, ...]:
-    """The path to a heading: under the nearest one of a lower level, with a slug that is free there.
+    """Return the path of a new heading, nested under the nearest heading of a lower level and with a unique slug.
 
-    `taken` holds each slug path in use and the last number given to its repetitions.
+    `taken` maps each slug path in use to the last number assigned to its duplicates.
     """
     above = tuple(heading for heading in path if heading.level < level)
     slugs = tuple(heading.slug for heading in above)
@@ -146,6 +147,6 @@ def _extend_path(
 
 
 def _strip_markup(content: str) -> str:
-    inline = _parser(blocks=False).parseInline(content[:_HEADING_CHARS_MAX])[0].children or []
+    inline = _load_parser(blocks=False).parseInline(content[:_HEADING_CHARS_MAX])[0].children or []
     words = "".join(" " if token.type.endswith("break") else token.content for token in inline)
     return " ".join(words.split())

@@ -1,4 +1,4 @@
-"""Numbered decision records that a later record in the same folder says it supersedes."""
+"""Detection of numbered decision records that a later record in the same folder supersedes."""
 
 import re
 from collections import defaultdict
@@ -19,12 +19,12 @@ _LINK = compile_lazily(rf"\[[^\[\]]*\]\((?:\./)?{_NUMBER}[^()/#]*\)")
 _CLAIM = compile_lazily(
     rf"(?:^\W*+|(?:{words.ACCEPTED})[\W\d]++)(?:this (?:adr |decision |record )?)?(?:{words.SUPERSEDES})[ :|]++(.*)"
 )
-# With its file name or title at most: "ADR 3, section 2" and "3 servers" end no record.
+# Only a file name or title may follow the number, so "ADR 3, section 2" and "3 servers" supersede nothing.
 _REFERENCE = compile_lazily(rf"\W*+{_NUMBER}(?:-[\w.-]++|: .*+| \([^()]*+\))?\W*+")
 
 
 def find_superseded(paths: Mapping[str, Path], options: ReadOptions) -> dict[str, str]:
-    """Of the documents with these names, the superseded ones, each with the file name of its successor."""
+    """Map the name of each superseded document to the file name of its successor."""
     records: defaultdict[tuple[Path, int], list[str]] = defaultdict(list)
     for name, path in paths.items():
         if decisions.is_record_name(name) and (numbered := _FILE_NAME().fullmatch(path.name)):
@@ -32,7 +32,7 @@ def find_superseded(paths: Mapping[str, Path], options: ReadOptions) -> dict[str
     superseded = {}
     for (folder, number), names in records.items():
         for name in names:
-            with suppress(CortexError, OSError):  # the import of this file reports it
+            with suppress(CortexError, OSError):  # reported when this file is imported
                 for earlier in _read_predecessors(paths[name], options):
                     candidates = records.get((folder, earlier), [])
                     if earlier < number and len(candidates) == 1:
@@ -45,16 +45,16 @@ def _read_predecessors(path: Path, options: ReadOptions) -> Iterator[int]:
     if not re.search(words.SUPERSEDES, "\n".join(lines).lower()):
         return
     properties = front_matter.take(lines).properties
-    found, code = sections.find_sections(lines)
+    note_sections, code = sections.find_sections(lines)
     prose = ["" if number in code else line for number, line in enumerate(lines)]
-    if decisions.took_effect(properties, found, prose):
+    if decisions.took_effect(properties, note_sections, prose):
         fields = (f"{each.name}: {front_matter.value_text(each.value)}" for each in properties)
         for line in (*fields, *decisions.blank_comments(prose)):
             yield from _parse_claim(line) if len(line) <= _LINE_CHARS_MAX else ()
 
 
 def _parse_claim(line: str) -> list[int]:
-    """The numbers in a line such as "Supersedes ADR-3 and [4. Use SOAP](0004-soap.md)"."""
+    """Return the record numbers in a line such as "Supersedes ADR-3 and [4. Use SOAP](0004-soap.md)"."""
     text = _LINK().sub(r"\1", line.lower()).replace("*", "")
     claim = _CLAIM().search(text)
     if claim is None or re.search(rf"{words.PARTLY}|\b(?:only|except|sections?)\b|§|~~", text):

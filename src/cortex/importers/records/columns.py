@@ -1,4 +1,4 @@
-"""Match the columns of a table, or the keys of an object, to the fields of a fact."""
+"""Matching of table columns or object keys to the fields of a fact."""
 
 import re
 import unicodedata
@@ -7,7 +7,7 @@ from functools import lru_cache
 
 from cortex.errors import Invalid
 
-# By field, the names that stand for it, the best first, as `normalize_name` writes them.
+# The normalized column names for each field, best match first.
 _NAMES = {
     "content": (
         "content text note notes fact memory body message notetext textcontent observation decision rule lesson "
@@ -40,30 +40,30 @@ _NAMES = {
     "seq": "seq",
 }
 _RANKED = {name: (field, rank) for field, names in _NAMES.items() for rank, name in enumerate(names.split())}
-# From here on, names are also common in settings.
+# Content names from this rank on are also common in settings files.
 _WEAK_CONTENT_RANK = _RANKED["description"][1]
-# The names under which JSON and YAML files have their list of notes.
+# Keys under which JSON and YAML files commonly store their list of notes.
 NOTE_LISTS = frozenset({"notes", "facts", "memories", "entries", "records", "decisions", "activeNotes"})
 
 
 @lru_cache(1024)
 def normalize_name(name: str) -> str:
-    """A column's name without letter case, spaces, punctuation and a remark in brackets."""
+    """Remove letter case, spaces, punctuation and any parenthesized remark from a column name."""
     return re.sub(r"(?<=.)\([^()]*\)|[\W_]", "", unicodedata.normalize("NFKC", name[:200]).casefold())
 
 
 def find_field(name: str) -> str | None:
-    """The field that a name stands for, if any."""
+    """Return the field that a column name maps to, or None."""
     return _RANKED.get(normalize_name(name[:200]), (None,))[0]
 
 
 def names_note(name: str) -> bool:
-    """Whether a key shows that its object is a note and not a setting."""
+    """Check whether a key indicates that its object is a note rather than a setting."""
     return find_field(name) == "content" and _RANKED[normalize_name(name)][1] < _WEAK_CONTENT_RANK
 
 
 def parse_choices(options: Sequence[str]) -> list[tuple[str, str]]:
-    """Field and column of each `FIELD=COLUMN`; a column alone is the content. Raises Invalid for an unknown field."""
+    """Parse `FIELD=COLUMN` options. A bare column means the content. Raises Invalid for an unknown field."""
     choices = []
     for option in options:
         name, column = option.split("=", 1) if "=" in option else ("content", option)
@@ -75,7 +75,7 @@ def parse_choices(options: Sequence[str]) -> list[tuple[str, str]]:
 
 
 def find_column(names: Sequence[str], column: str) -> str | None:
-    """The name that the user meant by a name or by a number from 1."""
+    """Resolve a column that the user specified by name or by one-based number."""
     if column in names:
         return column
     if column.isdecimal() and len(column) < 6:
@@ -85,7 +85,7 @@ def find_column(names: Sequence[str], column: str) -> str | None:
 
 @lru_cache(64)
 def match_columns(names: tuple[str, ...], options: tuple[str, ...]) -> dict[str, list[str]]:
-    """By field, the columns that fill it. Only content and tags take several. The result is cached and shared."""
+    """Map each field to its columns. Only content and tags can have several. Do not modify the cached result."""
     chosen: dict[str, list[str]] = {}
     for field, column in parse_choices(options):
         if (name := find_column(names, column)) is not None:

@@ -1,4 +1,4 @@
-"""Lists of notes as CSV or TSV, with the separator found from the header or from the shape of the rows."""
+"""Notes in CSV or TSV files. The separator is detected from the header or the row widths."""
 
 import csv
 import io
@@ -16,22 +16,23 @@ from cortex.importers.items import Entry, ReadOptions, Skip
 from cortex.importers.records import record_items, tables
 from cortex.importers.records.tables import TableRow
 
-# A noncharacter, so that each line is one cell.
+# A Unicode noncharacter never occurs in text, so each line becomes a single cell.
 _NO_SEPARATOR = "\uffff"
 _NAMES = {"tab": "\t", "\\t": "\t", "semicolon": ";", "comma": ",", "pipe": "|", "none": _NO_SEPARATOR}
 _SEP_LINE = re.compile(r'"?sep=([^"\r\n])"?[,;\t ]*(?:[\r\n]|$)', re.IGNORECASE)
 
 
-def parse_separator(given: str) -> str:
-    """The character that the user meant. Raises Invalid for anything else."""
-    separator = _NAMES.get(given.lower(), given)
+def parse_separator(option: str) -> str:
+    """Return the separator character for the user's option. Raises Invalid if it is not usable."""
+    separator = _NAMES.get(option.lower(), option)
     if len(separator) != 1 or separator in '"\r\n\0':
-        raise Invalid(f"{given[:20]!r} cannot separate columns", "give one character, such as ';', or tab, or none")
+        raise Invalid(
+            f"invalid column separator {option[:20]!r}", "use one character such as ';', or the word tab or none"
+        )
     return separator
 
 
 def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
-    """One item a row."""
     separator = _find_separator(files.read_text_head(path, options.encoding), options)
 
     def read_rows() -> Iterator[TableRow | Skip]:
@@ -42,7 +43,7 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
 
 
 def is_table(head: str, options: ReadOptions) -> bool:
-    """Whether a text whose file name does not say so is a table: it has a known header, and rows of that width."""
+    """Check whether text looks like a table: a recognised header, and mostly rows of the same width."""
     if _SEP_LINE.match(head):
         return True
     rows = _sample_rows(head, _find_separator(head, options))
@@ -63,7 +64,7 @@ def _find_separator(head: str, options: ReadOptions) -> str:
 
 
 def _rate_rows(rows: list[list[str]], options: ReadOptions) -> tuple[int, float]:
-    """How many names the header has that are known, and the share of rows with the most common width above one."""
+    """Return the number of known header names, and the share of rows with the most common width above one."""
     at = tables.find_header(rows, options)
     if at is not None and len(rows[at]) == 1:
         return 0, 0.0
@@ -78,7 +79,7 @@ def _sample_rows(head: str, separator: str) -> list[list[str]]:
 
 
 class _Lines:
-    """The lines of a file with their ends. `last` is the one that was read last."""
+    """An iterator over a file's lines, including line endings. `last` is the most recent line."""
 
     def __init__(self, file: TextIO) -> None:
         self._file = file
@@ -116,7 +117,7 @@ def _split_rows(file: TextIO, separator: str) -> Iterator[TableRow | Skip]:
 
 
 def _split_typed_line(line: str, separator: str) -> list[str]:
-    """Split a line in which spaces follow a quoted cell, or a text begins with a quotation."""
+    """Split a hand-written line that has spaces after a quoted cell, or a cell that starts with a quotation."""
     mark = re.escape(separator)
     cells = re.findall(rf'(?: *+"((?:[^"]|""|(?!))*+)"[ \t]*?|([^{mark}]*+)){mark}', line + separator)
     return [plain or quoted.replace('""', '"') for quoted, plain in cells]

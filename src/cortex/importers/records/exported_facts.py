@@ -1,4 +1,4 @@
-"""What is special about records that Cortex exported: their origin, their revisions, and the guards in CSV cells."""
+"""Handling of records that Cortex exported: their origin, their revisions and the escaping of CSV cells."""
 
 import itertools
 import re
@@ -12,18 +12,20 @@ from cortex.importers.items import Entry, Item, Notice, Origin, Skip
 from cortex.importers.records.json_records import Record
 from cortex.ledger.fact_fields import FACT_FIELDS
 
-# The revisions of one fact are stored in one transaction.
+# These limits are needed because all revisions of a fact are stored in one transaction.
 IMPORT_REVISIONS_MAX = 1_000
 IMPORT_HISTORY_CHARS_MAX = 32 << 20
 
-# The key under which a line of a whole export has earlier revisions and retracted facts.
+# In a full export, this key holds a line's earlier revisions and retracted facts.
 RETIRED = "retired"
 CSV_COLUMNS = ("id", "project", *FACT_FIELDS, "recorded_at", "retired_at", "revision", "actor", "verdict")
-VOTES_STAY = Notice("votes and verdicts are not imported, so disputed facts count again; `cortex backup` carries them")
+VOTES_STAY = Notice(
+    "votes and verdicts are not imported, so disputed facts are no longer marked; use `cortex backup` to keep them"
+)
 
 # Kept in meta under "imported".
 _ORIGIN = ("id", "recorded_at", "actor")
-# Computed by the file of origin, or true only there.
+# These fields are computed by the source database or apply only there.
 _COMPUTED = (
     "revision",
     "verdict",
@@ -36,30 +38,30 @@ _COMPUTED = (
     "later",
 )
 _ID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
-# Text that a spreadsheet would run as a formula, or turn into a number, a date, a truth value or an error.
+# Matches text that a spreadsheet would run as a formula, or convert to a number, date, boolean or error.
 _NOT_TEXT = re.compile(
     r"[\s\0'=+\-@＝＋－＠]|(?:true|false|#\S+)\s*\Z|(?=\D*\d)"
     r"(?:[\W\d]|[ap]m|(?:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]{0,6}|[etz]|(?!))++\Z",
     re.IGNORECASE,
 )
-# A spreadsheet that expects semicolons does not see our quotes, and begins cells inside ours.
+# A spreadsheet that splits at semicolons ignores our quotes, so a formula could start in the middle of a cell.
 _INNER_FORMULA = r"""(?='*+[" ]*+(?:=|[+@-][^\s;]{0,80}[(|]))"""
 _UNGUARDED = re.compile(rf"(?<=[;\t\r\n]){_INNER_FORMULA}")
 _GUARDED = re.compile(rf"(?<=[;\t\r\n])'{_INNER_FORMULA}")
 
 
 def guard_cell(text: str) -> str:
-    """Text with an apostrophe wherever a spreadsheet would take it for something else."""
+    """Insert apostrophes so that a spreadsheet treats the cell as plain text."""
     return ("'" if _NOT_TEXT.match(text) else "") + _UNGUARDED.sub("'", text)
 
 
 def unguard_cell(cell: str) -> str:
-    """The text that `guard_cell` was given."""
+    """Undo `guard_cell`."""
     return _GUARDED.sub("", cell.removeprefix("'"))
 
 
 def take_origin(values: dict[str, Any]) -> dict[str, Any]:
-    """Remove what belongs to the memory that a record came from, and return the part that is worth keeping."""
+    """Remove the fields specific to the source database, and return those that record the fact's origin."""
     origin = {key: values.pop(key) for key in _ORIGIN if key in values}
     if "recorded_at" in origin:
         for key in _COMPUTED:
@@ -70,7 +72,7 @@ def take_origin(values: dict[str, Any]) -> dict[str, Any]:
 def join_revisions(
     records: Iterable[Record | Entry], build: Callable[[Record], Item | Skip]
 ) -> Iterator[Record | Entry]:
-    """Make one item of the consecutive revisions of each exported fact. Other records pass unchanged."""
+    """Merge the consecutive revisions of each exported fact into one item. Other records pass through."""
     voted = False
     for fact_id, group in itertools.groupby(_unnest_retired(records), key=_find_fact_id):
         history = _History(fact_id or "")
@@ -88,7 +90,7 @@ def join_revisions(
 
 
 def _unnest_retired(records: Iterable[Record | Entry]) -> Iterator[Record | Entry]:
-    """Put the retired revisions of each line before it, as `export --history` writes them."""
+    """Yield each line's retired revisions before the line itself, in the order of `export --history`."""
     for record in records:
         if isinstance(record, Record) and "recorded_at" in record.value and isinstance(record.value.get(RETIRED), list):
             for number, revision in enumerate(record.value.pop(RETIRED), start=1):
@@ -106,11 +108,11 @@ def _find_fact_id(record: Record | Entry) -> str | None:
 
 
 class _History:
-    """The revisions of one fact, until the current one arrives."""
+    """A buffer for a fact's revisions until its current revision arrives."""
 
     def __init__(self, fact_id: str) -> None:
         self._fact_id = fact_id
-        self._held: deque[Item] = deque()
+        self._revisions: deque[Item] = deque()
         self._chars = 0
         self.nested = False
 
@@ -118,20 +120,20 @@ class _History:
         if isinstance(revision, Skip):
             yield revision
             if not retired:
-                self._held.clear()  # without its current revision, the fact would look retracted
+                self._revisions.clear()  # without its current revision, the fact would look retracted
             return
-        self._chars = (self._chars if self._held else 0) + len(revision.content)
-        self._held.append(revision)
-        while len(self._held) > IMPORT_REVISIONS_MAX or self._chars > IMPORT_HISTORY_CHARS_MAX:
-            oldest = self._held.popleft()
+        self._chars = (self._chars if self._revisions else 0) + len(revision.content)
+        self._revisions.append(revision)
+        while len(self._revisions) > IMPORT_REVISIONS_MAX or self._chars > IMPORT_HISTORY_CHARS_MAX:
+            oldest = self._revisions.popleft()
             self._chars -= len(oldest.content)
-            yield Skip(oldest.where, f"only the last {len(self._held)} revisions of this fact fit into an import")
+            yield Skip(oldest.where, f"only the last {len(self._revisions)} revisions of this fact fit into an import")
         if not retired:
             yield from self.finish(retracted=False)
 
     def finish(self, *, retracted: bool) -> Iterator[Item]:
-        if self._held:
-            *earlier, last = self._held
-            self._held.clear()
+        if self._revisions:
+            *earlier, last = self._revisions
+            self._revisions.clear()
             origin = Origin(id=self._fact_id, earlier=tuple(earlier), retracted=retracted, nested=self.nested)
             yield structs.replace(last, origin=origin)

@@ -1,4 +1,4 @@
-"""The keys at the beginning of a JSON file, which tell the programs that write JSON apart."""
+"""A scan of the keys at the start of a JSON file, used to identify the program that wrote it."""
 
 import re
 from typing import NamedTuple
@@ -8,14 +8,14 @@ SPEAKERS = ("speaker", "role", "from", "sender", "author")
 UTTERANCES = ("content", "text", "value", "parts", "message")
 
 _START = re.compile(r'\s*(?:\{\s*["}]|\[\s*(?:[{\]]|\[\s*\{|"(?:[^"\\\n]|\\.|(?!))*+"\s*(?:,|\]\s*$)))')
-# A string that nothing closes goes to the end: looking for its end again behind each quote in it would take ages.
+# The closing quote is optional. Otherwise an unclosed string would be rescanned from every quote inside it.
 _TOKEN = re.compile(r'"(?:[^"\\\n]|\\.|(?!))*+"?|[{}\[\]:]')
 
 
 class JsonKeys(NamedTuple):
-    """The keys of the first outermost object, of all of them, and of the objects directly below each of those keys.
+    """The keys of the first top-level object, of all top-level objects, and of the objects directly inside them.
 
-    `lists` are the outermost keys whose value is a list.
+    `lists` holds the top-level keys whose value is a list.
     """
 
     first: set[str]
@@ -25,12 +25,12 @@ class JsonKeys(NamedTuple):
 
 
 def is_json(head: str) -> bool:
-    """Whether a text that begins so is JSON. `[10:00] Ann: hi` is not."""
+    """Check whether the text starts like JSON. `[10:00] Ann: hi` does not."""
     return _START.match(head) is not None
 
 
 def scan_keys(head: str) -> JsonKeys:
-    """The keys as far as the text goes: it may end in the middle of a value."""
+    """Collect the keys from a prefix of a JSON file, which may end in the middle of a value."""
     keys = JsonKeys(set(), set(), {}, set())
     depth = objects = 0
     last = parent = ""

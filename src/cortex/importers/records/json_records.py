@@ -1,4 +1,4 @@
-"""JSON values from a file, one at a time: lines, an array, documents, or the lists inside a wrapping object."""
+"""Streaming of JSON values from JSON Lines, an array, concatenated documents, or lists in a wrapper object."""
 
 import itertools
 import json
@@ -13,9 +13,9 @@ from cortex.base import limits
 from cortex.importers import files
 from cortex.importers.items import Skip, place_name
 
-# One value, such as a conversation, is held whole. The file around it may be of any size.
+# Each value, such as a conversation, is loaded into memory whole. The file itself is streamed.
 IMPORT_VALUE_CHARS_MAX = 64 << 20
-# The group of a record that holds what a wrapping object has besides its lists.
+# The group of the record that holds a wrapper object's remaining keys, after its lists are removed.
 BESIDE = ""
 
 _CHUNK_CHARS = 1 << 20
@@ -25,7 +25,7 @@ _COMMENT = ("#", "//", "```")
 
 
 class Record(msgspec.Struct, frozen=True):
-    """One JSON value, where it stood, and the list of the wrapping object that it came from."""
+    """A JSON value, its location, and the name of the wrapper's list that it came from."""
 
     where: str
     value: Any
@@ -33,7 +33,7 @@ class Record(msgspec.Struct, frozen=True):
 
 
 def build_object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    """An object from its pairs. Of a repeated key the last value counts, and others stay under numbered names."""
+    """Build an object from pairs. The last value of a repeated key wins, and the others get numbered keys."""
     built = dict(pairs)
     if len(built) < len(pairs):
         built |= {f"{key} ({n})": value for n, (key, value) in enumerate(pairs, start=1) if built[key] != value}
@@ -45,7 +45,7 @@ _decoder = json.JSONDecoder(object_pairs_hook=build_object, parse_constant=lambd
 
 
 def decode_cell(value: object) -> Any:
-    """The list or object that a cell holds as JSON text; any other value unchanged."""
+    """Decode a cell that contains a JSON list or object. Return any other value unchanged."""
     if isinstance(value, str) and value.startswith(("[", "{")):
         try:
             return _decoder.decode(value)
@@ -55,7 +55,7 @@ def decode_cell(value: object) -> Any:
 
 
 def read(path: Path, codec: str | None, wrappers: Container[str] = ()) -> Iterator[Record | Skip]:
-    """The objects of a file. An object that has lists named in `wrappers` stands for their elements."""
+    """Yield the objects of a file. An object with lists named in `wrappers` is replaced by their elements."""
     for record in read_values(path, codec, wrappers):
         if isinstance(record, Skip):
             yield record
@@ -70,7 +70,7 @@ def read(path: Path, codec: str | None, wrappers: Container[str] = ()) -> Iterat
 
 
 def read_values(path: Path, codec: str | None, wrappers: Container[str] = ()) -> Iterator[Record | Skip]:
-    """As `read`, with values of any kind, and with the rest of each wrapping object in the group BESIDE."""
+    """Yield values of any type like `read`, plus the rest of each wrapper object in the group WRAPPER_REST."""
     if _has_one_value_a_line(path, codec):
         for number, line in files.read_text_lines(path, codec):
             yield from _read_line(f"line {number}", line, wrappers)
@@ -89,7 +89,7 @@ def read_values(path: Path, codec: str | None, wrappers: Container[str] = ()) ->
 
 
 def _has_one_value_a_line(path: Path, codec: str | None) -> bool:
-    """Whether a file is JSON Lines, where a broken line does not affect the next. Its first line may be broken."""
+    """Check whether the file is JSON Lines, even if its first lines are broken."""
     head = files.read_text_head(path, codec).lstrip()
     if head.startswith("["):
         return False
@@ -112,7 +112,7 @@ def _read_line(where: str, line: str | None, wrappers: Container[str]) -> Iterat
         yield Skip(where, "a comment or a code fence", loss=False)
         return
     line, end = line.rstrip(" \t,"), 0
-    # Appending to a file that lacks its last line end puts two objects on one line.
+    # Appending to a file without a final newline puts two objects on one line.
     while start := _NOT_BLANK.search(line, end):
         try:
             value, end = _decoder.raw_decode(line, start.start())
@@ -150,7 +150,7 @@ def _describe(fault: Exception) -> str:
 
 
 class _Stream:
-    """A window on a JSON text, which grows until it holds the next value."""
+    """A buffer over JSON text that grows until it holds the next value."""
 
     def __init__(self, file: TextIO) -> None:
         self._file = file
@@ -159,21 +159,21 @@ class _Stream:
         self.line = 1
 
     def peek(self) -> str:
-        """The next character that is not blank; "" at the end."""
-        while not (found := _NOT_BLANK.search(self._text, self._at)):
+        """Return the next non-whitespace character, or "" at the end."""
+        while not (match := _NOT_BLANK.search(self._text, self._at)):
             self._move(len(self._text))
             if not self._fill():
                 return ""
-        self._move(found.start())
-        return found[0]
+        self._move(match.start())
+        return match[0]
 
     def read_elements(self, group: str | None) -> Iterator[Record]:
-        for number in self._members("[", "]"):
+        for number in self._iterate_members("[", "]"):
             yield Record(f"line {self.line}, {f'{group} ' if group else ''}item {number}", self._read_value(), group)
 
     def read_object(self, wrappers: Container[str]) -> Iterator[Record]:
         where, pairs, group = f"line {self.line}", [], None
-        for _ in self._members("{", "}"):
+        for _ in self._iterate_members("{", "}"):
             key = str(self._read_value())
             self._expect(":")
             if self.peek() == "[" and key in wrappers:
@@ -183,7 +183,7 @@ class _Stream:
                 pairs.append((key, self._read_value()))
         yield Record(where, build_object(pairs), group)
 
-    def _members(self, opening: str, closing: str) -> Iterator[int]:
+    def _iterate_members(self, opening: str, closing: str) -> Iterator[int]:
         self._expect(opening)
         number = 0
         while self.peek() != closing:
@@ -200,7 +200,7 @@ class _Stream:
 
     def _read_value(self) -> Any:
         while True:
-            # Near the end of the window, a number, a literal or an escape may be cut in two.
+            # Near the end of the buffer, a number, literal or escape may be incomplete.
             near_end = len(self._text) - 16
             try:
                 value, end = _decoder.raw_decode(self._text, self._at)
@@ -218,10 +218,10 @@ class _Stream:
         self._at = to
 
     def _fill(self) -> bool:
-        held = len(self._text) - self._at
-        if held > IMPORT_VALUE_CHARS_MAX:
+        buffered = len(self._text) - self._at
+        if buffered > IMPORT_VALUE_CHARS_MAX:
             raise ValueError(f"one JSON value has more than {IMPORT_VALUE_CHARS_MAX} characters")
-        more = self._file.read(min(max(_CHUNK_CHARS, held), IMPORT_VALUE_CHARS_MAX + 1 - held))
+        more = self._file.read(min(max(_CHUNK_CHARS, buffered), IMPORT_VALUE_CHARS_MAX + 1 - buffered))
         if more:
             self._text, self._at = self._text[self._at :] + more, 0
         return bool(more)

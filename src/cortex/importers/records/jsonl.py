@@ -1,4 +1,4 @@
-"""Notes in JSON or JSON Lines, among them facts as `cortex export` writes them."""
+"""Notes in JSON or JSON Lines, including the output of `cortex export`."""
 
 import itertools
 from collections.abc import Iterator
@@ -11,7 +11,7 @@ from cortex.importers.records.json_records import Record
 
 
 def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
-    """One item for each object or text of a list."""
+    """Yield one item per object or string."""
     del name
     return record_items.read_items(lambda: _read_records(path, options), options)
 
@@ -30,7 +30,7 @@ def _read_records(path: Path, options: ReadOptions) -> Iterator[Record | Entry]:
         elif isinstance(record.value, str):
             yield Record(record.where, {"content": record.value})
         elif not isinstance(record.value, dict):
-            yield Skip(record.where, "neither a JSON object nor a text")
+            yield Skip(record.where, "the value is neither a JSON object nor a string")
         elif len(first) == 1 and record.value and not listed:
             yield from nested_notes.find_notes(record.where, record.value, options)
         else:

@@ -1,4 +1,4 @@
-"""Find the notes in a nested JSON or YAML value: objects with a text, and plain values under their path of keys."""
+"""Extraction of notes from nested JSON or YAML: objects with text, and scalars labelled by their key path."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -10,7 +10,7 @@ from cortex.importers.records.json_records import Record
 
 
 def is_note(value: dict[str, Any], options: ReadOptions, *, listed: bool) -> bool:
-    """Whether an object is one note, and not a group of notes. In a list, a title or a description is enough."""
+    """Check whether an object is a single note rather than a group. In a list, a title or description is enough."""
     matched = columns.match_columns(tuple(value), options.columns)
     texts = [name for name in matched.get("content", ()) if not isinstance(value[name], dict | list)]
     if "content" in value or any(options.columns or columns.names_note(name) for name in texts):
@@ -21,7 +21,7 @@ def is_note(value: dict[str, Any], options: ReadOptions, *, listed: bool) -> boo
 def find_notes(
     where: str, value: Any, options: ReadOptions, path: tuple[str, ...] = (), depth: int = 0
 ) -> Iterator[Record | Entry]:
-    """A record for each note. Values that know their `line` give it as their place."""
+    """Yield a record for each note. A value's `line` attribute, if present, is used as its location."""
     where = f"line {value.line}" if hasattr(value, "line") else where
     if depth > limits.META_DEPTH_MAX:
         yield Skip(where, f"it is nested deeper than {limits.META_DEPTH_MAX}")
@@ -37,7 +37,7 @@ def find_notes(
         titled = "title" in columns.match_columns(tuple(value), options.columns)
         yield Record(where, {"section" if titled else "title": " > ".join(path), **value} if path else value)
     elif depth and len(value) > 1 and not any(isinstance(inner, dict | list) for inner in value.values()):
-        # The properties of one thing say little apart from each other.
+        # Keep the properties of a flat object together, as they mean little on their own.
         text = "; ".join(f"{key}: {inner}" for key, inner in value.items() if inner is not None)
         yield from find_notes(where, text, options, path, depth)
     else:
@@ -47,13 +47,13 @@ def find_notes(
 def find_in_group(
     where: str, group: dict[str, Any], options: ReadOptions, path: tuple[str, ...] = (), depth: int = 0, *, wraps: bool
 ) -> Iterator[Record | Entry]:
-    """The notes under each key of an object. If it `wraps` a list of notes, its single words describe the file."""
+    """Yield the notes under each key. If the object `wraps` a list of notes, one-word values are file metadata."""
     for key, value in group.items():
         name = columns.normalize_name(key)
         if name in {"trashednotes", "trash", "deleted"} and isinstance(value, list):
             yield from (Skip(where, "it is marked as deleted", loss=False) for _ in value)
         elif wraps and (name in {"meta", "metadata"} or not (isinstance(value, dict | list) or " " in str(value))):
-            yield Skip(where, place_name(f"{key[:40]!r} describes the file and is no note"), loss=False)
+            yield Skip(where, place_name(f"{key[:40]!r} is file metadata, not a note"), loss=False)
         else:
             inner = path if name in columns.NOTE_LISTS or name in {"items", "data", "results"} else (*path, key)
             yield from find_notes(where, value, options, inner, depth + 1)

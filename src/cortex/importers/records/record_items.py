@@ -1,4 +1,4 @@
-"""Turn a row or an object into an item. What fits no field of a fact is kept in `meta`, and reported."""
+"""Conversion of rows and objects into items. Values that match no field go into `meta` and are reported."""
 
 import re
 from collections.abc import Callable, Iterable, Iterator
@@ -14,12 +14,12 @@ from cortex.importers.records.json_records import Record, decode_cell
 _NAMES_SHOWN = 12
 _DATE_FIELDS = ("valid_from", "date", "valid_until")
 _DELETED_FLAGS = frozenset({"deleted", "isdeleted", "trashed", "istrashed"})
-# `state` is the word of memory programs. A task with the `status` paused is still worth knowing.
+# Memory programs use `state`. A paused `status` usually belongs to a task, which is still worth importing.
 _ENDED_STATES = {"state": ("deleted", "trashed", "archived", "paused"), "status": ("deleted", "trashed", "archived")}
 _CLOCK = re.compile(r"\d\d?:\d\d(?::\d\d)?(?: ?[AaPp][Mm])?")
-# What databases and spreadsheets write for an empty cell.
+# Placeholders that databases and spreadsheets write for an empty cell.
 _NO_VALUE = ("NULL", "null", "\\N", "N/A", "n/a", "#N/A", "NaN", "None", "-")
-# What they write for a time that was never set.
+# Placeholders for a time that was never set.
 _NO_TIME = re.compile(r"(?i)0|false|no|0000-00-00.*|0001-01-01.*")
 _KEYS_COMPARED = 100_000
 
@@ -27,9 +27,9 @@ RecordSource = Callable[[], Iterable[Record | Entry]]
 
 
 def read_items(source: RecordSource, options: ReadOptions, file_name: str | None = None) -> Iterator[Entry]:
-    """The entries for the records of a file. `source` is called again if the order of day and month is in doubt.
+    """Yield the entries for a file's records. `source` is called again if the date order is ambiguous.
 
-    `file_name` becomes the source of the notes that name none.
+    `file_name` is the default source of each note.
     """
     builder = _ItemBuilder(options, DateReader(options, lambda: _list_dates(source, options)), file_name)
     for record in exported_facts.join_revisions(source(), builder.build):
@@ -38,7 +38,7 @@ def read_items(source: RecordSource, options: ReadOptions, file_name: str | None
 
 
 def split_tags(value: object) -> tuple[str, ...] | None:
-    """The tags in a list, or in a text with commas, semicolons or hash signs. None for a value of another shape."""
+    """Parse tags from a list, or from text with commas, semicolons or hash signs. Return None for other values."""
     value = decode_cell(value)
     if isinstance(value, list):
         names = [tag.get("name") if isinstance(tag, dict) else tag for tag in value if tag is not None]
@@ -60,7 +60,7 @@ def _list_dates(source: RecordSource, options: ReadOptions) -> Iterator[object]:
 
 
 def find_deletion(values: dict[str, Any]) -> str | None:
-    """How a record is marked as deleted or archived, as the reason to skip it; None if it is not."""
+    """Return the reason to skip a record that is marked as deleted or archived, or None."""
     for key, value in values.items():
         name = columns.normalize_name(key)
         if name in {"retiredat", "deletedat"} and _is_time_set(value):
@@ -77,7 +77,7 @@ def _is_time_set(value: object) -> bool:
 
 
 def _convert(field: str, value: Any) -> Any:
-    """A value in the form of its field; None where it has another shape."""
+    """Convert a value to its field's type, or return None if it does not fit."""
     if field == "meta":
         return decoded if isinstance(decoded := decode_cell(value), dict) else None
     if field == "tags":
@@ -93,7 +93,7 @@ def _convert(field: str, value: Any) -> Any:
 
 
 class _ItemBuilder:
-    """Builds the items of one file, and remembers what is to be said about all of them."""
+    """A builder for the items of one file, which collects notices about them."""
 
     def __init__(self, options: ReadOptions, dates: DateReader, file_name: str | None) -> None:
         self._file_name = file_name
@@ -102,7 +102,7 @@ class _ItemBuilder:
         self._in_meta: dict[str, None] = {}
         self._now = times.now()
         self._has_future = False
-        self._slots: set[tuple[str | None, str]] = set()
+        self._fact_keys: set[tuple[str | None, str]] = set()
         self._repeated_key: str | None = None
 
     def build(self, record: Record) -> Item | Skip:
@@ -121,12 +121,12 @@ class _ItemBuilder:
             return Skip(record.where, place_name(error.message))
         if "valid_from" not in fields and fields.get("valid_until", times.LAST) <= self._now:
             return Skip(record.where, f"it expired at {fields['valid_until']}", loss=False)
-        self._note_slot(fields.get("project"), None if exported else fields.get("key"))
+        self._track_fact_key(fields.get("project"), None if exported else fields.get("key"))
         fields.setdefault("source", None if exported else self._file_name)
         if rest:
             fields["meta"] = self._add_to_meta(fields.get("meta", {}), rest)
         if origin:
-            # The first origin stays when a fact goes from file to file. A meta at its limit has no room for it.
+            # Keep the earliest origin across repeated imports. Omit it if it would push meta over its limit.
             with_origin: dict[str, Any] = {**fields, "meta": {"imported": origin, **fields.get("meta", {})}}
             item = check_item(Item(content=content, where=record.where, **with_origin))
             if isinstance(item, Item):
@@ -138,7 +138,7 @@ class _ItemBuilder:
             shown = ", ".join(names[:_NAMES_SHOWN]) + (" and more" if len(names) > _NAMES_SHOWN else "")
             yield Notice(f"kept in meta, which is not searched: {shown} (--column FIELD=NAME assigns a field)")
         if self._has_future:
-            yield Notice("some notes are dated in the future, and are found only from that date on")
+            yield Notice("some notes are dated in the future, and will not appear in searches until then")
         if self._repeated_key is not None:
             yield Notice(
                 f"several notes have the key {place_name(self._repeated_key)[:40]!r}, and the latest supersedes the"
@@ -146,11 +146,11 @@ class _ItemBuilder:
             )
         yield from self._dates.notices()
 
-    def _note_slot(self, project: str | None, key: str | None) -> None:
-        if (project, key) in self._slots:
+    def _track_fact_key(self, project: str | None, key: str | None) -> None:
+        if (project, key) in self._fact_keys:
             self._repeated_key = self._repeated_key or key
-        elif key is not None and len(self._slots) < _KEYS_COMPARED:
-            self._slots.add((project, key[: limits.KEY_CHARS_MAX]))
+        elif key is not None and len(self._fact_keys) < _KEYS_COMPARED:
+            self._fact_keys.add((project, key[: limits.KEY_CHARS_MAX]))
 
     def _add_to_meta(self, meta: dict[str, Any], rest: dict[str, Any]) -> dict[str, Any]:
         if len(self._in_meta) <= _NAMES_SHOWN:
@@ -205,7 +205,7 @@ def _take_fields(rest: dict[str, Any], matched: dict[str, list[str]], *, literal
         if field in {"content", "title", *_DATE_FIELDS}:
             continue
         for name in names:
-            # As a key, a placeholder would put unrelated notes into one slot.
+            # A placeholder used as a fact key would make unrelated notes supersede each other.
             usable = name in rest and (literal or rest[name] not in _NO_VALUE)
             if not usable or (value := _convert(field, rest[name])) is None:
                 continue
@@ -220,6 +220,6 @@ def _take_fields(rest: dict[str, Any], matched: dict[str, list[str]], *, literal
 
 def _explain_missing_content(values: dict[str, Any], matched: dict[str, list[str]]) -> str:
     if "content" in matched:
-        return f"the content ({matched['content'][0]!r}) is empty or not a text"
+        return f"the content ({matched['content'][0]!r}) is empty or not a string"
     keys = ", ".join(repr(key[:20]) for key in list(values)[:6]) or "none"
-    return f"the content is missing; name its key or column with --column content=NAME (there are: {keys})"
+    return f"the content is missing; name its key or column with --column content=NAME (available: {keys})"

@@ -1,4 +1,4 @@
-"""Turn the rows of a CSV file or a worksheet into records: find the header, and account for every other row."""
+"""Conversion of CSV or worksheet rows into records, with header detection."""
 
 import itertools
 import re
@@ -11,45 +11,44 @@ from cortex.importers.items import Entry, Notice, Passage, ReadOptions, Skip, pl
 from cortex.importers.records import columns, exported_facts
 from cortex.importers.records.json_records import Record
 
-# The header is looked for among so many rows that are not empty.
+# The header must be within this many non-empty rows.
 HEADER_ROWS_MAX = 30
 
 _FENCE = re.compile(r"```\w*")
 
 
 class TableRow(NamedTuple):
-    """The cells of a row as text, and its place."""
+    """A row's location and its cells as text."""
 
     where: str
     cells: list[str]
 
 
 class UnknownColumns(Invalid):
-    """A table in which no column can be taken for the notes."""
+    """The table has no column that can be identified as the note text."""
 
 
 def count_filled(cells: Sequence[str]) -> int:
-    """How many cells hold something."""
     return sum(bool(cell.strip()) for cell in cells)
 
 
 def count_known(cells: Sequence[str], options: ReadOptions) -> int:
-    """How many fields the cells of a row name."""
+    """Score a row by the fields that its cells name. Columns that the user specified add two each."""
     chosen = [column for _, column in columns.parse_choices(options.columns) if not column.isdecimal()]
     named = sum(columns.find_column(cells, column) is not None for column in chosen)
     return len({columns.find_field(cell) for cell in cells} - {None}) + 2 * named
 
 
 def find_header(rows: Sequence[list[str]], options: ReadOptions) -> int | None:
-    """Which of the first rows names the columns. A note that happens to say "task" is not a header."""
+    """Return the index of the header row, or None. A note that happens to say "task" is not a header."""
     best, best_known, widest = None, 0, 0
     for number, cells in enumerate(rows):
         known, width = count_known(cells, options), count_filled(cells)
         better = known >= max(1, best_known) if width > widest else (best is None and known > 1 and 2 * known > width)
-        # Below a real header, only a row that names more is one.
+        # Once a header is found, a later row replaces it only if it names more fields.
         settled = best is not None and count_filled(rows[best]) > 1 and known <= best_known
-        # Without a header, a column of kinds ("note", "task") has such a word in row after row.
-        kinds = known == 1 < width and _name_same_column(cells, rows[number + 1 : number + 2])
+        # In a table without a header, a type column ("note", "task") has such a word in consecutive rows.
+        kinds = known == 1 < width and _have_field_names_in_same_column(cells, rows[number + 1 : number + 2])
         if better and not (settled or kinds or any(map(_is_date, cells))):
             best, best_known = number, known
         widest = max(widest, width)
@@ -61,17 +60,17 @@ def find_header(rows: Sequence[list[str]], options: ReadOptions) -> int | None:
 def read_records(
     all_rows: Iterator[TableRow | Skip], options: ReadOptions, *, ragged: bool = False
 ) -> Iterator[Record | Entry]:
-    """A record for each row below the header. Raises UnknownColumns, before the first one, if none holds the notes.
+    """Yield a record for each row below the header. Raises UnknownColumns first if no column holds the notes.
 
-    A `ragged` table may have cells to the right of its header. In CSV those show that a text was torn apart.
+    A `ragged` table may have cells beyond its header. In CSV, such cells indicate an unquoted separator.
     """
     rows = (row for row in all_rows if isinstance(row, Skip) or count_filled(row.cells))
     first: list[TableRow] = []
-    while len(first) < HEADER_ROWS_MAX and (found := next(rows, None)) is not None:
-        if isinstance(found, Skip):
-            yield found
+    while len(first) < HEADER_ROWS_MAX and (entry := next(rows, None)) is not None:
+        if isinstance(entry, Skip):
+            yield entry
         else:
-            first.append(found)
+            first.append(entry)
     if not first:
         return
     at = find_header([row.cells for row in first], options)
@@ -80,21 +79,23 @@ def read_records(
     layout = _Layout(names, options)
     yield from _explain_start(first, at)
     if layout.described:
-        yield Notice("no column is named like a note, so each fact lists its row (see --column content=NAME)")
-    for found in itertools.chain(first[at:], rows):
-        if isinstance(found, Skip):
-            yield found
+        yield Notice(
+            "no content column was recognised, so each fact contains its whole row (see --column content=NAME)"
+        )
+    for entry in itertools.chain(first[at:], rows):
+        if isinstance(entry, Skip):
+            yield entry
         elif (
-            [cell.strip() for cell in found.cells] == header
-            or not "".join(found.cells).strip("-=+: ")
-            or _FENCE.fullmatch("".join(found.cells))
+            [cell.strip() for cell in entry.cells] == header
+            or not "".join(entry.cells).strip("-=+: ")
+            or _FENCE.fullmatch("".join(entry.cells))
         ):
-            yield Passage(found.where)
+            yield Passage(entry.where)
         else:
-            yield layout.build_record(found, ragged=ragged)
+            yield layout.build_record(entry, ragged=ragged)
 
 
-def _name_same_column(cells: list[str], below: Sequence[list[str]]) -> bool:
+def _have_field_names_in_same_column(cells: list[str], below: Sequence[list[str]]) -> bool:
     pairs = (pair for row in below if row != cells for pair in zip(cells, row, strict=False))
     return any(
         columns.find_field(upper) != "type" and all(map(columns.find_field, (upper, lower))) for upper, lower in pairs
@@ -103,10 +104,10 @@ def _name_same_column(cells: list[str], below: Sequence[list[str]]) -> bool:
 
 def _explain_start(rows: list[TableRow], header_at: int | None) -> Iterator[Entry]:
     if header_at is None:
-        yield Notice("no header row was recognised, so the first row is taken as a note too")
+        yield Notice("no header row was recognised, so the first row is imported as a note")
     for row in rows[: header_at or 0]:
         title = place_name(" ".join(row.cells).strip())[:60]
-        yield Skip(row.where, f"it stands above the header: {title!r}", loss=count_filled(row.cells) > 2)
+        yield Skip(row.where, f"the row is above the header: {title!r}", loss=count_filled(row.cells) > 2)
 
 
 def _is_date(cell: str) -> bool:
@@ -125,7 +126,7 @@ def _name_columns(header: list[str]) -> list[str]:
 
 
 def _guess_columns(rows: list[TableRow], options: ReadOptions) -> list[str]:
-    """Names for a table without a header: it has one column, a date in its first row, or columns chosen by number."""
+    """Name the columns of a headerless table that has one column, a date column, or columns chosen by number."""
     widest = max(rows, key=lambda row: count_filled(row.cells))
     width = max(len(row.cells) for row in rows)
     choices = columns.parse_choices(options.columns)
@@ -135,7 +136,7 @@ def _guess_columns(rows: list[TableRow], options: ReadOptions) -> list[str]:
     if not choices and (dated is not None or count_filled(widest.cells) == 1):
         return _name_columns(["date" if number == dated else "text" for number in range(width)])
     raise UnknownColumns(
-        f"no column is recognised as the notes; {widest.where} has {_list_names(widest.cells)}",
+        f"cannot tell which column holds the notes; {widest.where} has {_list_names(widest.cells)}",
         "name it with --column content=NAME, or with --column content=NUMBER if there is no header",
     )
 
@@ -150,7 +151,7 @@ class _Layout:
     def __init__(self, names: list[str], options: ReadOptions) -> None:
         for _, column in columns.parse_choices(options.columns):
             if columns.find_column(names, column) is None:
-                raise UnknownColumns(f"there is no column {column[:40]!r}", f"there are {_list_names(names)}")
+                raise UnknownColumns(f"unknown column {column[:40]!r}", f"the columns are {_list_names(names)}")
         own = {columns.normalize_name(name): name for name in exported_facts.CSV_COLUMNS}
         self._exported = {"id", "content", "recordedat"} <= set(map(columns.normalize_name, names))
         if self._exported:
@@ -158,14 +159,14 @@ class _Layout:
         self._names = names
         matched = columns.match_columns(tuple(names), options.columns)
         used = {name for field in matched.values() for name in field}
-        # Without a column of notes, the columns that fill no other field make up the text.
+        # Without a content column, the text is built from the columns that map to no other field.
         self.described = [] if "content" in matched else [name for name in names if name not in used]
         self._type = matched.get("type", [])
 
     def build_record(self, row: TableRow, *, ragged: bool) -> Record | Skip:
         beyond = row.cells[len(self._names) :]
         if count_filled(beyond) and not ragged:
-            cause = "a text with the separator in it needs quotes"
+            cause = "text that contains the separator must be quoted"
             return Skip(row.where, f"the row has {len(row.cells)} cells and the header {len(self._names)}: {cause}")
         clean = exported_facts.unguard_cell if self._exported else _clean_cell
         values = dict.fromkeys(self._names, "") | dict(zip(self._names, map(clean, row.cells), strict=False))
@@ -180,5 +181,5 @@ class _Layout:
 
 def _clean_cell(cell: str) -> str:
     if cell.startswith('="') and cell.endswith('"'):
-        cell = cell[2:-1]  # how some programs keep a spreadsheet from converting a text
+        cell = cell[2:-1]  # ="..." stops a spreadsheet from converting the text
     return cell.replace("\r\n", "\n").replace("\r", "\n").strip()

@@ -19,7 +19,7 @@ from cortex.importers.records import columns, record_items, tables
 from cortex.importers.records.json_records import Record
 from cortex.importers.records.tables import TableRow
 
-# Of its XML, unpacked. All texts of a workbook are held in memory.
+# The limit applies to the uncompressed XML, because all strings of a workbook are loaded into memory.
 IMPORT_WORKBOOK_BYTES_MAX = 128 << 20
 
 _COVER_SHEETS = frozenset({"readme", "about", "cover", "legend", "exportsummary"})
@@ -27,7 +27,7 @@ _ROWS_MAX = 1_048_576
 
 
 def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
-    """One item a row. A formula counts with the result that was saved with it."""
+    """Yield one item per row. Formulas are read as their saved results."""
     file_kinds.require_workbook(path)
     with zipfile.ZipFile(path) as archive:
         size = sum(member.file_size for member in archive.infolist() if not member.filename.startswith("xl/media/"))
@@ -36,10 +36,10 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
             f"{str(path)!r} unpacks to {size} bytes, more than {IMPORT_WORKBOOK_BYTES_MAX}", "save it as CSV"
         )
     yield from _report_unread_parts(path)
-    # It warns of styles and extensions that it would drop when saving.
+    # openpyxl warns about styles and extensions that it would drop when saving, which we never do.
     warnings.filterwarnings("ignore", module=r"openpyxl\.")
     with path.open("rb") as file:
-        with _naming_damage():
+        with _translate_errors():
             results, formulas = (
                 openpyxl.load_workbook(file, read_only=True, data_only=computed, keep_links=False)
                 for computed in (True, False)
@@ -48,7 +48,7 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
 
 
 def _report_unread_parts(path: Path) -> Iterator[Notice]:
-    with _naming_damage(), zipfile.ZipFile(path) as archive:
+    with _translate_errors(), zipfile.ZipFile(path) as archive:
         names = archive.namelist()
         if any("comment" in name.lower() for name in names):
             yield Notice("comments on cells are not imported")
@@ -59,7 +59,7 @@ def _report_unread_parts(path: Path) -> Iterator[Notice]:
 
 
 @contextmanager
-def _naming_damage() -> Iterator[None]:
+def _translate_errors() -> Iterator[None]:
     try:
         yield
     except CortexError:
@@ -71,28 +71,28 @@ def _naming_damage() -> Iterator[None]:
 def _read_sheets(results: Any, formulas: Any, options: ReadOptions) -> Iterator[Record | Entry]:
     wanted = {title.casefold() for title in options.sheets}
     if missing := wanted - {title.casefold() for title in results.sheetnames}:
-        raise Invalid(f"there is no sheet {min(missing)!r}", place_name(f"there are {', '.join(results.sheetnames)}"))
+        raise Invalid(f"unknown sheet {min(missing)!r}", place_name(f"the sheets are {', '.join(results.sheetnames)}"))
     for sheet in results.worksheets:
         where = place_name(f"sheet {sheet.title}")
         if wanted and sheet.title.casefold() not in wanted:
-            yield Skip(where, "--sheet does not name it", loss=False)
+            yield Skip(where, "it was not selected with --sheet", loss=False)
         elif not wanted and sheet.sheet_state != "visible":
-            yield Skip(where, "it is hidden; --sheet imports it", loss=False)
+            yield Skip(where, "it is hidden; use --sheet to import it", loss=False)
         elif not wanted and len(results.worksheets) > 1 and columns.normalize_name(sheet.title) in _COVER_SHEETS:
-            yield Skip(where, "by its name it explains the workbook; --sheet imports it", loss=False)
+            yield Skip(where, "its name suggests a cover sheet; use --sheet to import it", loss=False)
         else:
             try:
-                for found in tables.read_records(_read_rows(sheet, formulas[sheet.title], where), options, ragged=True):
-                    yield Notice(f"{where}: {found.text}") if isinstance(found, Notice) else found
+                for entry in tables.read_records(_read_rows(sheet, formulas[sheet.title], where), options, ragged=True):
+                    yield Notice(f"{where}: {entry.text}") if isinstance(entry, Notice) else entry
             except tables.UnknownColumns as error:
                 yield Skip(where, str(error))
 
 
 def _read_rows(results: Any, formulas: Any, where: str) -> Iterator[TableRow | Skip]:
-    # Some programs state a wrong size, which would cut the table off.
+    # Some programs record wrong dimensions, which would truncate the table.
     results.reset_dimensions()
     formulas.reset_dimensions()
-    with _naming_damage():
+    with _translate_errors():
         for number, cells, written in zip(range(1, _ROWS_MAX + 1), results.rows, formulas.rows, strict=False):
             kinds = {(cell.value, cell.data_type, one.data_type) for cell, one in zip(cells, written, strict=True)}
             if (None, "n", "f") in kinds:

@@ -1,4 +1,4 @@
-"""Notes in YAML. Every scalar is read as the text it is: `no`, `1.10` and `02:00` stay as they were written."""
+"""Notes in YAML. Every scalar is read as a string, so `no`, `1.10` and `02:00` stay as written."""
 
 import re
 from collections.abc import Iterator
@@ -19,7 +19,7 @@ IMPORT_YAML_BYTES_MAX = 8 << 20
 _COMMENT = re.compile(r"(?<!\S)#.*")
 _LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 _NULLS = frozenset({"", "~", "null", "Null", "NULL"})
-# How much aliases may add to a file, in characters: each one repeats all that it refers to.
+# The number of characters that alias expansion may add to a file.
 _ALIASED_CHARS_MAX = 4 << 20
 
 
@@ -32,7 +32,6 @@ class _Mapping(dict[str, Any]):
 
 
 def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
-    """One item for each note of each document."""
     text = files.read_text(path, IMPORT_YAML_BYTES_MAX, options.encoding).rstrip("\x1a")
     return record_items.read_items(lambda: _read_records(text, options), options, name)
 
@@ -40,8 +39,8 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
 def _read_records(text: str, options: ReadOptions) -> Iterator[Record | Entry]:
     try:
         for document in _Builder(text).read_documents():
-            for found in nested_notes.find_notes("line 1", document, options):
-                yield Record(found.where, _drop_lines(found.value)) if isinstance(found, Record) else found
+            for entry in nested_notes.find_notes("line 1", document, options):
+                yield Record(entry.where, _drop_lines(entry.value)) if isinstance(entry, Record) else entry
         yield from _report_comments(text)
         return
     except yaml.MarkedYAMLError as error:
@@ -51,14 +50,14 @@ def _read_records(text: str, options: ReadOptions) -> Iterator[Record | Entry]:
         elif ":\xa0" in text:
             problem += " (a colon is followed by a no-break space)"
     except UnicodeEncodeError as error:
-        line, problem = text.count("\n", 0, error.start), "its bytes do not fit the encoding"
+        line, problem = text.count("\n", 0, error.start), "it contains bytes that are invalid in its encoding"
     except (yaml.YAMLError, RecursionError) as error:
         raise Invalid(place_name(f"not valid YAML: {' '.join(str(error).split())}"), "correct the file") from None
     yield Skip(f"line {line + 1}", place_name(f"not valid YAML: {problem}; this document and later ones are not read"))
 
 
 def _report_comments(text: str) -> Iterator[Skip]:
-    """The parser drops comments, so they are looked for between its tokens."""
+    """Yield a skip for each comment. The parser drops comments, so this searches the text between tokens."""
     start, line, after_plain_text = 0, 1, False
     for token in yaml.scan(text, _LOADER) if "#" in text else ():
         end = token.start_mark.index
@@ -68,7 +67,7 @@ def _report_comments(text: str) -> Iterator[Skip]:
             if not (comment := _COMMENT.search(between)):
                 continue
             if after_plain_text and not offset and comment[0][1:2].isalnum():  # as in `Fixed in PR #12 by Ann`
-                yield Skip(f"line {line}", "YAML takes the text after ` #` for a comment; put the value in quotes")
+                yield Skip(f"line {line}", "YAML treats the text after ` #` as a comment; put the value in quotes")
             else:
                 yield Skip(f"line {line + offset}", "a comment", loss=False)
         start, line, after_plain_text = token.end_mark.index, token.end_mark.line + 1, getattr(token, "plain", False)
@@ -83,7 +82,7 @@ def _drop_lines(value: Any) -> Any:
 
 
 class _Builder:
-    """Builds values from the parser's events, which bounds depth and aliases and never constructs a tagged object."""
+    """A builder of values from parser events, which limits depth and aliases and never constructs tagged objects."""
 
     def __init__(self, text: str) -> None:
         self._events: Iterator[Any] = yaml.parse(text, _LOADER)
@@ -96,7 +95,7 @@ class _Builder:
 
     def _build(self, event: Any, depth: int) -> Any:
         if depth > limits.META_DEPTH_MAX or self._size > self._size_max:
-            problem = "it is nested too deeply, or its aliases repeat too much"
+            problem = "it is nested too deeply, or its aliases expand to too much text"
             raise yaml.MarkedYAMLError(problem=problem, problem_mark=event.start_mark)
         before, mark = self._size, event.start_mark
         if isinstance(event, yaml.AliasEvent):

@@ -1,1 +1,1 @@
-"""Where files come from: folders, zip archives and standard input become plain files with names."""
+"""Import sources: folders, zip archives and standard input, resolved to named plain files."""

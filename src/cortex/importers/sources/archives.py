@@ -1,4 +1,4 @@
-"""Zip archives, unpacked into a private folder within limits that are checked before the first byte is written."""
+"""Extraction of zip archives into a private folder, with limits that are checked before anything is written."""
 
 import shutil
 import stat
@@ -13,7 +13,7 @@ from cortex.importers.sources import folders
 from cortex.importers.sources.folders import SkippedFile
 
 IMPORT_ARCHIVE_ENTRIES_MAX = 100_000
-# Text shrinks to a fifth or a tenth. Small archives may do better.
+# Text normally compresses by a factor of 5 to 10. Small archives are exempt from this limit.
 IMPORT_ARCHIVE_RATIO_MAX = 200
 _BYTES_ALWAYS_ALLOWED = 64 << 20
 _DEPTH_MAX = 64
@@ -22,13 +22,13 @@ _DAMAGE = (zipfile.BadZipFile, zlib.error, EOFError, NotImplementedError, ValueE
 
 
 class Unpacker:
-    """Unpacks the archives of one import. They share the limits, with the archives inside them."""
+    """An extractor for the archives of one import. All archives, including nested ones, share the limits."""
 
     def __init__(self) -> None:
         self._packed = self._bytes = self._entries = 0
 
     def unpack(self, path: Path, target: Path, *, nested: bool) -> list[SkippedFile]:
-        """Write the members below `target`, those without notes as empty files. Returns the members left out."""
+        """Extract into `target` and return the skipped members. Members that cannot hold notes become empty files."""
         try:
             self._packed += 0 if nested else path.stat().st_size
             with zipfile.ZipFile(path) as archive:
@@ -40,12 +40,12 @@ class Unpacker:
             raise Unavailable(f"the zip archive cannot be read ({error.strerror})", "check the file") from None
 
     def _reserve(self, members: list[zipfile.ZipInfo], target: Path) -> None:
-        # The sizes can be trusted: zipfile reads no further than a member states.
+        # The declared sizes are safe to use, because zipfile never reads beyond them.
         size = sum(member.file_size for member in members if _is_wanted(member))
         allowed = min(limits.IMPORT_FILE_BYTES_MAX, max(_BYTES_ALWAYS_ALLOWED, IMPORT_ARCHIVE_RATIO_MAX * self._packed))
         hint = "unpack it yourself, and import the folder"
         if self._entries + len(members) > IMPORT_ARCHIVE_ENTRIES_MAX:
-            raise TooLarge(f"the archives of an import may have {IMPORT_ARCHIVE_ENTRIES_MAX} entries", hint)
+            raise TooLarge(f"too many archive entries: the limit for one import is {IMPORT_ARCHIVE_ENTRIES_MAX}", hint)
         if self._bytes + size > allowed:
             raise TooLarge(f"the archive unpacks to {size} bytes, more than {allowed - self._bytes}", hint)
         if size > shutil.disk_usage(target).free:
@@ -58,26 +58,26 @@ def _is_wanted(member: zipfile.ZipInfo) -> bool:
     return folders.may_hold_notes(member.filename) or member.filename.lower().endswith(".zip")
 
 
-def _member_name(member: zipfile.ZipInfo) -> str:
+def _decode_member_name(member: zipfile.ZipInfo) -> str:
     name = member.filename.replace("\\", "/")
     if not member.flag_bits & _UTF8_NAME:
-        with suppress(UnicodeError):  # many programs write UTF-8 without saying so
+        with suppress(UnicodeError):  # many programs write UTF-8 without setting the flag
             return name.encode("cp437").decode()
     return name
 
 
 def _unpack_member(archive: zipfile.ZipFile, member: zipfile.ZipInfo, target: Path) -> SkippedFile | None:
-    name = _member_name(member)
+    name = _decode_member_name(member)
     parts = name.split("/")
     path = target.joinpath(*parts)
     if stat.S_ISLNK(member.external_attr >> 16):
         return SkippedFile(path=name, reason="a symbolic link")
     if ".." in parts or len(parts) > _DEPTH_MAX or not path.is_relative_to(target):
-        reason: str | None = "its name leads out of the archive, or too deep into it"
+        reason: str | None = "its path points outside the archive or is nested too deeply"
     elif member.flag_bits & _ENCRYPTED:
         reason = "it is encrypted: unpack the archive yourself"
     elif member.compress_type not in {zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED}:
-        # With other methods zipfile sets no limit on what one block unpacks to in memory.
+        # With other methods, zipfile does not limit how much memory one block can expand to.
         reason = "it is not compressed with deflate: unpack the archive yourself"
     else:
         reason = _write_member(archive, member, path, is_folder=not parts[-1])
@@ -93,7 +93,7 @@ def _write_member(archive: zipfile.ZipFile, member: zipfile.ZipInfo, path: Path,
                     with archive.open(member) as packed:
                         shutil.copyfileobj(packed, file)
     except FileExistsError:
-        return "the archive has this name twice"
+        return "the archive contains this name twice"
     except (*_DAMAGE, OSError) as error:
         with suppress(OSError):
             path.unlink()

@@ -1,4 +1,4 @@
-"""From the paths that a user gives to the plain files that are read."""
+"""Resolution of the paths that a user passes into the plain files to read."""
 
 import hashlib
 import importlib
@@ -34,7 +34,7 @@ _BLOCK_BYTES = 1 << 20
 
 
 class SourceFile(Struct, frozen=True, kw_only=True):
-    """A file to read: where it lies, and what the report and keys call it. One with an `error` is not read."""
+    """A file to read: its path, its name in the report, and its name in fact keys. It is not read if `error` is set."""
 
     path: str
     shown: str
@@ -44,13 +44,13 @@ class SourceFile(Struct, frozen=True, kw_only=True):
 
 
 class SourceFiles(ExitStack):
-    """The files of one import. Temporary copies are removed when it is closed."""
+    """The files of one import. Closing it removes temporary copies."""
 
     def __init__(self, here: NamingContext, form: str | None, options: ReadOptions) -> None:
         super().__init__()
         self.files: list[SourceFile] = []
         self.passed_over: list[SkippedFile] = []
-        # For each folder and archive: where it lies, how it is shown, and how the names of its files begin.
+        # One entry per folder or archive. Its `name` is the prefix of its files' names.
         self.folders: list[SourceFile] = []
         self._on_disk: set[str] = set()
         self._format, self._options = form, options
@@ -58,30 +58,30 @@ class SourceFiles(ExitStack):
         self._is_vault = cache(ignore_rules.is_vault)
 
     def collect(self, paths: Sequence[str], names: Mapping[str, str]) -> None:
-        """Add files, folders and archives. `names` has what keys call those that are not named by their place."""
-        for given in paths:
-            path = resolve_path(Path(given))
-            source = SourceFile(path=given, shown=escape_name(str(Path(given))), name=names.get(given, ""))
+        """Add files, folders and archives. `names` overrides the name that a path gets in fact keys."""
+        for argument in paths:
+            path = resolve_path(Path(argument))
+            source = SourceFile(path=argument, shown=escape_name(str(Path(argument))), name=names.get(argument, ""))
             try:
-                if given in STANDARD_INPUT:
+                if argument in STANDARD_INPUT:
                     self._add_file(self._copy_standard_input(source))
                 elif os.path.isdir(path):  # noqa: PTH112 - never raises
                     prefixes = [f"{source.name}/"] if source.name else self._prefixes(path)
                     self._add_folder(structs.replace(source, name=source.name and prefixes[0]), FolderListing(path))
                     self.folders += [structs.replace(source, name=prefix) for prefix in prefixes]
                 else:
-                    self._add_file(structs.replace(source, name=source.name or self._name_by_place(path)))
+                    self._add_file(structs.replace(source, name=source.name or self._name_by_path(path)))
             except (CortexError, OSError) as error:
                 self._add_failure(source, error)
 
     def former_names(self, source: SourceFile) -> list[str]:
-        """The other names that earlier imports may have given a file."""
+        """Return the other names that earlier imports may have used for a file."""
         if source.name not in self._on_disk:
             return []
         path = resolve_path(Path(source.path))
         return [prefix + escape_name(path.name) for prefix in self._prefixes(path.parent)[1:]]
 
-    def _name_by_place(self, path: Path) -> str:
+    def _name_by_path(self, path: Path) -> str:
         name = self._prefixes(path.parent)[0] + escape_name(path.name)
         self._on_disk.add(name)
         return name
@@ -100,9 +100,10 @@ class SourceFiles(ExitStack):
                 return
             is_note = form in markdown.FORMATS if form else folders.is_markdown(path.name)
             if is_note and not exported.is_export(path):
-                if size > limits.IMPORT_MARKDOWN_BYTES_MAX:  # before it is hashed, or sent to a node
+                if size > limits.IMPORT_MARKDOWN_BYTES_MAX:  # check before it is hashed or uploaded
                     raise TooLarge(
-                        f"it has {size} bytes; Markdown may have {limits.IMPORT_MARKDOWN_BYTES_MAX}", "split it"
+                        f"it has {size} bytes, and the limit for Markdown is {limits.IMPORT_MARKDOWN_BYTES_MAX}",
+                        "split it",
                     )
                 if form is None and any(map(self._is_vault, resolve_path(path).parents)):
                     form = "obsidian"
@@ -119,11 +120,11 @@ class SourceFiles(ExitStack):
         ]
         for path in listing.files:
             within = escape_name(path.relative_to(listing.root).as_posix())
-            name = folder.name + within if folder.name else self._name_by_place(path)
+            name = folder.name + within if folder.name else self._name_by_path(path)
             source = SourceFile(path=str(path), shown=show(path), name=name)
             try:
                 if not folders.is_markdown(name) and path.suffix.lower() != ".zip" and not self._is_wanted(path):
-                    self.passed_over.append(SkippedFile(path=source.shown, reason="it is no Markdown"))
+                    self.passed_over.append(SkippedFile(path=source.shown, reason="it is not Markdown"))
                     continue
                 self._add_file(source, depth)
             except file_kinds.NoNotes as error:
@@ -133,11 +134,11 @@ class SourceFiles(ExitStack):
                 self._add_failure(source, error)
         if len(self.files) == before:
             self.passed_over.append(
-                SkippedFile(path=folder.shown, reason="it has no file with notes", unread=depth > 0)
+                SkippedFile(path=folder.shown, reason="it contains no files with notes", unread=depth > 0)
             )
 
     def _is_wanted(self, path: Path) -> bool:
-        """Whether a file in a folder that is no Markdown is read. Raises NoNotes for settings and the like."""
+        """Check whether to read a non-Markdown file in a folder. Raises NoNotes for settings and similar files."""
         if self._format is None:
             importers.detect(path, self._options, in_folder=True)
         return self._format not in {*markdown.FORMATS, exported.FORMAT}
@@ -145,7 +146,7 @@ class SourceFiles(ExitStack):
     def _add_archive(self, source: SourceFile, depth: int) -> None:
         if depth > _ARCHIVE_DEPTH_MAX:
             raise Invalid(f"archives are nested more than {_ARCHIVE_DEPTH_MAX} deep", "unpack the outer one")
-        target = self._new_folder()
+        target = self._make_temporary_folder()
         left_out = self._unpacker.unpack(Path(source.path), target, nested=depth > 1)
         self.passed_over += [
             structs.replace(each, path=escape_name(f"{source.shown}/{each.path}")) for each in left_out
@@ -157,18 +158,20 @@ class SourceFiles(ExitStack):
 
     @cached_property
     def _unpacker(self) -> "Unpacker":
-        # Loaded by name: every command imports this module, and only archives need zipfile.
+        # Imported lazily for start-up time: every command imports this module, but only archives need zipfile.
         unpacker: Unpacker = importlib.import_module("cortex.importers.sources.archives").Unpacker()
         return unpacker
 
-    def _new_folder(self) -> Path:
+    def _make_temporary_folder(self) -> Path:
         return Path(self.enter_context(tempfile.TemporaryDirectory(prefix="cortex-import-")))
 
     def _copy_standard_input(self, source: SourceFile) -> SourceFile:
-        """Copy standard input to a file. It is named by its content, so that one text does not supersede another."""
+        """Copy standard input to a file, named by its content hash so that different inputs do not supersede each
+        other.
+        """
         if sys.stdin is None or sys.stdin.isatty():
-            raise Invalid("nothing is piped to standard input", "pipe a file in, or name it")
-        path = self._new_folder() / (Path(source.name).name.strip(".") or "stdin")
+            raise Invalid("nothing is piped to standard input", "pipe a file in, or pass its path")
+        path = self._make_temporary_folder() / (Path(source.name).name.strip(".") or "stdin")
         digest = hashlib.sha256()
         with path.open("wb") as file:
             while block := sys.stdin.buffer.read(_BLOCK_BYTES):

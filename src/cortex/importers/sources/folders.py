@@ -1,4 +1,4 @@
-"""The files of a folder that may hold notes, and the reason for each one that is passed over."""
+"""Listing of the files in a folder that may hold notes, with a reason for each file that is skipped."""
 
 import os
 import re
@@ -16,7 +16,7 @@ from cortex.settings.project_detection import resolve_path
 
 IMPORT_FOLDER_ENTRIES_MAX = 200_000
 
-# The hidden folders in which agents keep rules.
+# The hidden folders in which clients store rules.
 AGENT_FOLDERS = frozenset({".claude", ".cursor", ".windsurf", ".devin", ".github", ".clinerules"})
 PROGRAM_FOLDERS = frozenset({"node_modules", "site-packages", "venv", "__pycache__", "__MACOSX"})
 
@@ -27,7 +27,7 @@ _CORTEX_RULE = re.compile(r"cortex(?:\.instructions)?\.mdc?")
 
 
 class SkippedFile(Struct, frozen=True, kw_only=True):
-    """A file or folder that is passed over, and why. One that is `unread` may hold notes: that is a loss."""
+    """A skipped file or folder and the reason. `unread` means that it may hold notes, which counts as a loss."""
 
     path: str
     reason: str
@@ -35,28 +35,27 @@ class SkippedFile(Struct, frozen=True, kw_only=True):
 
 
 def is_markdown(name: str) -> bool:
-    """Whether the name of a file says that it is Markdown."""
     return name.lower().endswith(_MARKDOWN_SUFFIXES)
 
 
 def may_hold_notes(name: str) -> bool:
-    """Whether a file of this name is looked at in a folder."""
+    """Check whether a folder import considers a file with this name."""
     return is_markdown(name) or Path(name).suffix.lower() in {".txt", *file_kinds.SUFFIXES}
 
 
 def boilerplate_reason(path: Path) -> str | None:
-    """Why a Markdown file is no note, as far as its name tells."""
+    """Return the reason why a Markdown file is not a note, judging by its name, or None."""
     if _CORTEX_RULE.fullmatch(path.name) and path.parent.name in {"rules", "instructions"}:
-        return "Cortex wrote it itself"
+        return "Cortex generated it"
     if _RECORD_TEMPLATE.fullmatch(path.name) and re.fullmatch(FOLDER_NAMES, path.parent.name):
         return "a template"
     return "a drawing" if path.name.endswith(".excalidraw.md") else None
 
 
 class FolderListing:
-    """The `files` below a folder in a fixed order, and what is `passed_over`. All paths are absolute.
+    """The `files` under a folder in a stable order, and the skipped ones in `passed_over`. Paths are absolute.
 
-    In an `unpacked` archive further archives count as files, and `.gitignore` is not read: it was applied in packing.
+    In an `unpacked` archive, nested archives are listed as files, and `.gitignore` is assumed to be applied already.
     """
 
     def __init__(self, folder: Path, *, unpacked: bool = False) -> None:
@@ -71,16 +70,16 @@ class FolderListing:
         while waiting:
             current, rules = waiting.pop()
             try:
-                waiting += reversed(self._list(current, rules))
+                waiting += reversed(self._scan_folder(current, rules))
             except (OSError, CortexError) as error:
                 reason = f"it cannot be read ({error.strerror if isinstance(error, OSError) else error.message})"
                 self.passed_over.append(SkippedFile(path=str(current), reason=reason, unread=True))
             if self._entries > IMPORT_FOLDER_ENTRIES_MAX:
                 raise TooLarge(f"the folder has more than {IMPORT_FOLDER_ENTRIES_MAX} entries", "import it in parts")
 
-    def _list(self, folder: Path, rules: list[IgnoreFile]) -> list[tuple[Path, list[IgnoreFile]]]:
-        with os.scandir(folder) as found:
-            entries = {entry.name: entry for entry in found}
+    def _scan_folder(self, folder: Path, rules: list[IgnoreFile]) -> list[tuple[Path, list[IgnoreFile]]]:
+        with os.scandir(folder) as scan:
+            entries = {entry.name: entry for entry in scan}
         self._entries += len(entries)
         if not self._unpacked:
             inherited = ignore_rules.inherit_ignore_files(folder) if folder == self.root else rules
@@ -88,7 +87,7 @@ class FolderListing:
         if ".obsidian" in entries:
             self._vaults.append(folder)
             self._templates.update(ignore_rules.find_templates(folder))
-        # Only these can be the export of a service, so that a folder of notes is not searched for each note.
+        # Only JSON files can be a service's export. Filtering here avoids scanning every name for every note.
         siblings = frozenset(name for name in entries if name.lower().endswith(".json"))
         below = []
         for name in sorted(entries.keys() - {".git"}):
@@ -97,9 +96,11 @@ class FolderListing:
             if ignore_rules.is_ignored(path, rules, is_folder=is_folder):
                 reason: str | None = "ignored by .gitignore"
             elif entry.is_symlink():
-                reason = "a symbolic link: name it to import it"
+                reason = "a symbolic link: pass its path to import it"
             else:
-                reason = self._folder_reason(path) if is_folder else self._file_reason(path, siblings)
+                reason = (
+                    self._find_folder_skip_reason(path) if is_folder else self._find_file_skip_reason(path, siblings)
+                )
             if reason is not None:
                 self.passed_over.append(SkippedFile(path=str(path), reason=reason))
             elif is_folder:
@@ -108,25 +109,25 @@ class FolderListing:
                 self.files.append(path)
         return below
 
-    def _folder_reason(self, path: Path) -> str | None:
+    def _find_folder_skip_reason(self, path: Path) -> str | None:
         if path.name.startswith(".") and path.name not in AGENT_FOLDERS:
             return "hidden"
         if path.name in PROGRAM_FOLDERS:
-            return "made by a program"
+            return "generated by a program"
         in_vault = any(map(path.is_relative_to, self._vaults))
         if path in self._templates or (in_vault and _TEMPLATE_FOLDER.fullmatch(path.name)):
-            return "templates of the vault"
+            return "the vault's template folder"
         return boilerplate_reason(path)
 
-    def _file_reason(self, path: Path, siblings: Collection[str]) -> str | None:
+    def _find_file_skip_reason(self, path: Path, siblings: Collection[str]) -> str | None:
         name = path.name
         if name.startswith((".", "~$")) and name not in _MARKDOWN_SUFFIXES:
             return "hidden"
         if is_markdown(name):
             return "a template" if path in self._templates else boilerplate_reason(path)
         if name.lower().endswith(".zip"):
-            return None if self._unpacked else "an archive: name it to import it"
+            return None if self._unpacked else "an archive: pass its path to import it"
         if not AGENT_FOLDERS.isdisjoint(path.relative_to(self.root).parts):
-            return "no rule, in the folder of an agent"
-        unread = None if may_hold_notes(name) else "not a kind of file that is read in a folder"
+            return "in an agent's folder, but not a rule file"
+        unread = None if may_hold_notes(name) else "folder imports do not read this file type"
         return file_kinds.companion_reason(name, siblings) or unread

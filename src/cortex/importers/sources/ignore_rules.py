@@ -1,4 +1,4 @@
-"""What the owner of a folder has marked as no content: by `.gitignore`, and as templates of an Obsidian vault."""
+"""Exclusions configured in a folder: `.gitignore` rules and the templates of an Obsidian vault."""
 
 import importlib
 import os
@@ -14,7 +14,7 @@ from cortex.importers import files
 from cortex.settings import project_detection
 
 _SETTINGS_BYTES_MAX = 1 << 20
-# The files below `.obsidian` that name templates, and the key in each.
+# The settings files under `.obsidian` that name templates, and the relevant key in each.
 _TEMPLATE_SETTINGS = {
     "templates.json": "folder",
     "daily-notes.json": "template",
@@ -30,23 +30,25 @@ class IgnoreFile(NamedTuple):
 
 
 def read_ignore_files(folder: Path) -> list[IgnoreFile]:
-    """The rules of one folder, the weakest first. Raises CortexError or OSError if they cannot be read."""
+    """Return a folder's ignore rules, lowest priority first. Raises CortexError or OSError if unreadable."""
     present = filter(os.path.isfile, (folder / ".git/info/exclude", folder / ".gitignore"))
     return [parse_ignore_file(folder, files.read_whole(path, _SETTINGS_BYTES_MAX)) for path in present]
 
 
 def parse_ignore_file(folder: Path, content: bytes) -> IgnoreFile:
-    """The rules that a file with this content sets for a folder."""
     spec = importlib.import_module("pathspec").GitIgnoreSpec
     patterns = []
     for line in os.fsdecode(content).splitlines():
-        with suppress(ValueError):  # in git, too, an invalid pattern matches nothing
+        with suppress(ValueError):  # git also ignores invalid patterns
             patterns += spec.from_lines([line]).patterns
     return IgnoreFile(folder, spec(patterns))
 
 
 def inherit_ignore_files(folder: Path) -> list[IgnoreFile]:
-    """The rules above a folder in its repository. There are none if they ignore the folder: it was asked for."""
+    """Return the rules of a folder's ancestors in its repository.
+
+    If they ignore the folder itself, none are returned, because the user explicitly asked for it.
+    """
     root = project_detection.repository_root(folder, home=project_detection.user_home() or Path("/"))
     above = [parent for parent in reversed(folder.parents) if root and parent.is_relative_to(root)]
     rules = [rule for parent in above for rule in read_ignore_files(parent)]
@@ -54,7 +56,7 @@ def inherit_ignore_files(folder: Path) -> list[IgnoreFile]:
 
 
 def is_ignored(path: Path, rules: Sequence[IgnoreFile], *, is_folder: bool) -> bool:
-    """Whether git ignores a path: the nearest file with a matching pattern decides."""
+    """Check whether git ignores a path. The nearest ignore file with a matching pattern decides."""
     for folder, patterns in reversed(rules):
         ignored = patterns.check_file(path.relative_to(folder).as_posix() + "/" * is_folder).include
         if ignored is not None:
@@ -63,15 +65,16 @@ def is_ignored(path: Path, rules: Sequence[IgnoreFile], *, is_folder: bool) -> b
 
 
 def is_vault(folder: Path) -> bool:
-    """Whether a folder is the root of an Obsidian vault."""
+    """Check whether a folder is the root of an Obsidian vault."""
     return os.access(folder / ".obsidian", os.F_OK)
 
 
 def find_templates(vault: Path) -> Iterator[Path]:
-    """The files and folders that the settings of a vault name as templates."""
+    """Yield the files and folders that a vault's settings list as templates."""
     for name, key in _TEMPLATE_SETTINGS.items():
         path = vault / ".obsidian" / name
-        with suppress(CortexError, OSError, ValueError, RecursionError, msgspec.DecodeError):  # then it names none
+        # skip unreadable settings
+        with suppress(CortexError, OSError, ValueError, RecursionError, msgspec.DecodeError):
             files.check_size(path)
             place = msgspec.json.decode(files.read_whole(path, _SETTINGS_BYTES_MAX), type=dict).get(key)
             if isinstance(place, str) and place.strip("/"):

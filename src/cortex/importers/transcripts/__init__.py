@@ -1,1 +1,1 @@
-"""What the hooks and the importers both know of the transcripts of coding agents."""
+"""Parsing of coding agent transcripts, shared by the hooks and the importers."""

@@ -1,6 +1,9 @@
-"""Substring tests that spare most hooks the patterns of `rules` and `outcomes`. Every match of those has a cue."""
+"""Fast substring checks that let most hooks skip the regular expressions in `rules` and `outcomes`.
 
-# A longer prompt, without its pasted blocks, is mostly pasted text or a template.
+Any text that those expressions match must contain one of these cues.
+"""
+
+# A prompt that is still longer than this without its pasted blocks is mostly pasted text or a template.
 TYPED_PROMPT_CHARS = 2_500
 _BLOCK_MARKS = ("```", "~~~", '"""', "<")
 
@@ -16,12 +19,12 @@ _LESSON_CUES = "cause|lesson|gotcha|caveat|takeaway|next time|turns out|turned o
 
 
 def may_state_rule(prompt: str) -> bool:
-    """Whether `find_rules` could find anything."""
+    """Check whether `find_rules` could find anything."""
     return _has_cue(prompt, _RULE_CUES)
 
 
 def may_hint_at_rule(prompt: str) -> bool:
-    """Whether `hints_at_rule` could be true."""
+    """Check whether `hints_at_rule` could return True."""
     if len(prompt) > 2 * TYPED_PROMPT_CHARS and not any(mark in prompt for mark in _BLOCK_MARKS):
         return False
     if _has_cue(prompt, f"{_RULE_CUES}|{_HINT_CUES}"):
@@ -30,7 +33,7 @@ def may_hint_at_rule(prompt: str) -> bool:
 
 
 def may_hold_lesson(answer: str) -> bool:
-    """Whether `find_lessons` could find anything."""
+    """Check whether `find_lessons` could find anything."""
     return _has_cue(answer, _LESSON_CUES)
 
 

@@ -1,12 +1,12 @@
-"""Find the message in a line of a transcript of Claude Code, Cursor, Codex or Gemini CLI. None promises its form."""
+"""Extraction of messages from Claude Code, Cursor, Codex and Gemini CLI transcripts. These formats are not stable."""
 
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-# How Claude Code's stand-in for a prompt begins when the user stops it.
+# Claude Code records a prompt that starts with this text when the user interrupts it.
 INTERRUPTED = "[Request interrupted"
 
-# Claude Code also has a `message` in other lines, such as its copies of API requests, which repeat prompts and context.
+# Only these line types are messages. Claude Code also has `message` in logged API requests, which repeat prompts.
 _SPEAKER_KINDS = frozenset({"user", "assistant", "gemini", "model"})
 
 _CODEX_ROLES = {
@@ -18,10 +18,10 @@ _CODEX_ROLES = {
 
 
 class TranscriptMessage(NamedTuple):
-    """Who speaks, and a text or a list of parts.
+    """A message's role and its content, which is a string or a list of parts.
 
-    An `aside` is of a subagent or of the program itself. Codex writes each message as it was shown and again `raw`,
-    as the model got it; raw prompts include what Codex added.
+    `aside` marks messages from a subagent or the client itself. Codex writes each message twice: as displayed, and
+    `raw` as the model received it. Raw prompts include text that Codex added.
     """
 
     role: str
@@ -31,7 +31,7 @@ class TranscriptMessage(NamedTuple):
 
 
 def find_message(line: Mapping[str, Any]) -> TranscriptMessage | None:
-    """The message of a line; None for a line of another kind."""
+    """Return the message in a transcript line, or None for other kinds of line."""
     message, payload, kind = line.get("message"), line.get("payload"), str(line.get("type", line.get("role")))
     if isinstance(payload, Mapping):
         return _find_codex_message(payload)
@@ -43,14 +43,14 @@ def find_message(line: Mapping[str, Any]) -> TranscriptMessage | None:
         aside = any(map(line.get, ("isSidechain", "isMeta", "isCompactSummary", "isApiErrorMessage")))
         return TranscriptMessage("user" if kind == "user" else "assistant", message.get("content"), aside=aside)
     if kind in _SPEAKER_KINDS:
-        # Gemini CLI has `displayContent` where it put the text of files into a prompt.
+        # Gemini CLI sets `displayContent` if it expanded file contents into the prompt.
         content = next(filter(None, map(line.get, ("displayContent", "content", "text", "message"))), None)
         return TranscriptMessage("user" if kind == "user" else "assistant", content)
-    return _find_codex_message(line)  # its first versions wrote no envelope
+    return _find_codex_message(line)  # early Codex versions wrote no envelope
 
 
 def _read_queued_prompt(queued: Mapping[str, Any], *, is_sidechain: bool) -> TranscriptMessage:
-    """Claude Code writes what the user types while it is working as an attachment, as it does with notifications."""
+    """Read a prompt typed while Claude Code was busy. It is stored as an attachment, as notifications are."""
     origin = queued.get("origin")
     sender = origin.get("kind", "human") if isinstance(origin, Mapping) else "human"
     is_typed = sender == "human" and queued.get("commandMode", "prompt") == "prompt"
@@ -69,5 +69,5 @@ def _find_codex_message(payload: Mapping[str, Any]) -> TranscriptMessage | None:
 
 
 def list_objects(value: object) -> list[Mapping[str, Any]]:
-    """The objects of a list; none for any other value."""
+    """Return the objects in a list, or an empty list for any other value."""
     return [part for part in value if isinstance(part, Mapping)] if isinstance(value, list) else []

@@ -1,10 +1,10 @@
-"""Signs of how a session went that need no model to read: the results of tests, and the lessons in its answers."""
+"""Pattern-based detection of an agent session's outcome: test results, and lessons in the agent's replies."""
 
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 
 _OUTPUT_TAIL_CHARS = 4_000
 
-# The runner must be in the position of a program: `grep pytest` runs no tests.
+# The test runner must be the command itself: `grep pytest` runs no tests.
 _TEST_COMMAND = compile_lazily(
     r"(?m)(?:^|[;&|(]|[ ']-l?c\b|\b(?:run|exec|npx|timeout \w+)\b| -m\b)[ '\",]{0,8}"
     r"(?:\w+=\S{0,200} ){0,8}(?:[\w./-]{0,200}/)?"
@@ -24,7 +24,7 @@ _LESSON = compile_lazily(
     r"|\b(?:next time|turn(?:s|ed) out|the (?:root )?(?:cause|problem|bug|issue) was|root cause (?:is|was))\b"
     r"[,:]? [\w`'\"]"
 )
-# A question, or what the model is about to do.
+# Matches questions and statements of what the model is about to do.
 _NO_LESSON = compile_lazily(r"(?i)\?$|\b(?:let me|let['’]s|I['’]ll|I will)\b|^(?:if|whether)\b.*\bturns out\b")
 _FENCE = compile_lazily(r"(?ms)^[ \t]*(?:[-*+] |\d+[.)] )?(`{3,}|~{3,})[^`\n]*$.*?(?:^[ \t]*\1[`~]*[ \t\r]*$|\Z)")
 _NOT_PROSE = compile_lazily(r"\s*(?:[|>]|[-=*_:| ]{3,}$)|(?: {4}|\t)(?!\s*(?:[-*+•]|\d+[.)]) )|.* \| .* \| ")
@@ -32,12 +32,12 @@ _LINE_MARK = compile_lazily(r"^\s*(?:#{1,6}|[-*+•]|\d+[.)]) +")
 
 
 def runs_tests(command: str) -> bool:
-    """Whether a shell command starts a common test runner."""
+    """Check whether a shell command starts a common test runner."""
     return _TEST_COMMAND().search(command) is not None
 
 
 def read_test_result(output: str) -> bool | None:
-    """Whether a runner says that its tests passed; None if it does not say. A pipe would hide its exit status."""
+    """Return whether the output says that the tests passed, or None. The exit status is unreliable after a pipe."""
     tail = _COLOUR().sub("", output[-_OUTPUT_TAIL_CHARS:])
     if _FAILED().search(tail):
         return False
@@ -45,7 +45,7 @@ def read_test_result(output: str) -> bool | None:
 
 
 def extract_prose(answer: str) -> str:
-    """The lines of a Markdown text without code blocks, tables, quotations and the marks of lists and headings."""
+    """Return Markdown text without code blocks, tables, quotations, list markers and heading markers."""
     lines = (line.rstrip() for line in _FENCE().sub("", answer).splitlines())
     return "\n".join(
         _LINE_MARK().sub("", line).replace("**", "") for line in lines if line and not _NOT_PROSE().match(line)
@@ -53,6 +53,6 @@ def extract_prose(answer: str) -> str:
 
 
 def find_lessons(answer: str) -> list[str]:
-    """The English sentences that name a cause, or something to know next time."""
+    """Return the English sentences that state a cause or a lesson for next time."""
     sentences = (part.replace("**", "").strip(" -*#") for part in _SENTENCE_END().split(answer))
     return [sentence for sentence in sentences if _LESSON().search(sentence) and not _NO_LESSON().search(sentence)]

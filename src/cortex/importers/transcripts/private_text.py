@@ -1,4 +1,4 @@
-"""The parts of a prompt that are not kept: `<private>…</private>`, what repeats that, and what the client added."""
+"""Removal of text that must not be stored: `<private>…</private>`, echoes of it, and text added by the client."""
 
 import re
 from collections.abc import Iterable
@@ -6,9 +6,9 @@ from collections.abc import Iterable
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.retrieval.index import full_text
 
-# What hosts put round a prompt, and what they put beside one or in its place. By whole names: a person may ask about
-# elements of their own, which have a dash too. An element ends before the next one of its name: looking further for the
-# end of each that has none would take ages.
+# Elements that clients wrap around a prompt or add to it. They are matched by exact name, because a user may ask about
+# custom elements, which also contain a dash. A match stops at the next opening tag of the same name, so that unclosed
+# elements do not take quadratic time.
 _QUERY = compile_lazily(r"<user_query>((?:(?!<user_query>).)*?)</user_query>", re.DOTALL)
 _TAGS = (
     "system-reminder|task-notification|user-prompt-submit-hook|command-(?:name|message|args|contents)"
@@ -18,16 +18,16 @@ _TAGS = (
 )
 _ADDED = compile_lazily(rf"<({_TAGS})>(?:(?!<\1>).)*?</\1>", re.DOTALL)
 
-# With or without attributes; one that has no end is taken for a tag too.
+# Matches the tag with or without attributes, even if its closing `>` is missing.
 _TAG = compile_lazily(r"<\s*(/?)\s*private\b(?:([^<>\n]{0,200})>)?", re.IGNORECASE)
 _WORD = compile_lazily(r"[^\W_]{2,}")
 _SENTENCE = compile_lazily(r"(?<=[.!?])\s+|(?<=[。！？])|\n+")
-# From so many letters on, a word is also found within another, as in the name of a file.
+# Words of at least this length also match inside other words, such as file names.
 _WITHIN_CHARS = 4
 
 
 def strip_client_text(prompt: str) -> str:
-    """What the user wrote, without the elements that a client put around or beside it."""
+    """Return the text that the user wrote, without the elements that the client added."""
     if "</" not in prompt:
         return prompt.strip()
     inner = _QUERY().search(prompt)
@@ -35,16 +35,15 @@ def strip_client_text(prompt: str) -> str:
 
 
 def split_private(text: str, gap: str = " ") -> tuple[str, str]:
-    """A prompt with `gap` in place of its private parts, and these.
+    """Return the prompt with `gap` in place of its private parts, and the private text.
 
-    A part that nothing closes goes on to the end. One that nothing opened may have begun anywhere: so what is before it
-    is private.
+    An unclosed tag makes the rest of the prompt private. An unmatched closing tag makes everything before it private.
     """
     parts: tuple[list[str], list[str]] = ([], [])
     depth = start = 0
     for tag in _TAG().finditer(text):
         parts[depth > 0].append(text[start : tag.start()])
-        parts[1].append(tag[2] or "")  # it may be a text that has a > further on
+        parts[1].append(tag[2] or "")  # apparent attributes may be private text followed by a >
         start = tag.end()
         if not tag[1]:
             depth += 1
@@ -58,26 +57,25 @@ def split_private(text: str, gap: str = " ") -> tuple[str, str]:
 
 
 class PrivateWords:
-    """The words that stand in private parts alone: what has one of them may be quoted from there."""
+    """The words that occur only in private text. Any text that contains one may be quoting private text."""
 
     def __init__(self, private: Iterable[str], written: Iterable[str]) -> None:
         self._words = list_words(" ".join(private)) - list_words(" ".join(written))
         self._long = [word for word in self._words if len(word) >= _WITHIN_CHARS]
 
     def are_in(self, text: str) -> bool:
-        """Whether a text has one of them."""
         low = text.casefold()
         return not self._words.isdisjoint(list_words(text)) or any(word in low for word in self._long)
 
     def leave_out(self, text: str) -> str:
-        """A text without the sentences that have one of them."""
+        """Return the text without the sentences that contain a private word."""
         if not self._words:
             return text
         return " ".join(sentence for sentence in _SENTENCE().split(text) if sentence and not self.are_in(sentence))
 
 
 def list_words(text: str) -> set[str]:
-    """The words that say something; of scripts that do not part words, pairs of characters."""
+    """Return the words other than stop words. Scripts without spaces yield pairs of characters."""
     grams = (full_text.unspaced_grams(text) or "").casefold().split()
-    found = {*_WORD().findall(text.casefold()), *(gram for gram in grams if len(gram) > 1)}
-    return found - full_text.STOP_WORDS
+    words = {*_WORD().findall(text.casefold()), *(gram for gram in grams if len(gram) > 1)}
+    return words - full_text.STOP_WORDS

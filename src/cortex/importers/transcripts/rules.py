@@ -1,4 +1,4 @@
-"""Find the rules that a person states in a prompt, such as "from now on, use pnpm". English only."""
+"""Detection of rules that a user states in a prompt, such as "from now on, use pnpm". English only."""
 
 import re
 from collections.abc import Iterable, Iterator
@@ -9,19 +9,19 @@ from cortex.importers.transcripts.private_text import list_words
 
 RULE_WORDS = range(4, 61)
 CANDIDATE_WORDS = range(3, 51)
-# Stands for text that was taken out of a prompt. A sentence that holds it is incomplete, and gives no rule.
+# Marks text that was removed from a prompt. A sentence that contains it is incomplete and yields no rule.
 GAP = "\0"
-# A sentence of an answer repeats a rule if it has this share of the rule's words.
+# A sentence in a reply repeats a rule if it contains this share of the rule's words.
 _ECHO_SHARE = 0.6
 
-# The start of a clause, with the filler that people put before an order.
+# Matches the start of a clause, including filler words before an instruction.
 _FILLER = r"(?:(?:ok|okay|also|please|pls|just|now|no|yes|oh|btw|always|and|but|so),? )*"
 _CLAUSE = rf"(?:^|[,;:] |[-–—] |\b(?:and|but|so) ){_FILLER}"
 _REMEMBER = (
     r"(?:(?:i (?:want|need) you to )?remember|keep in mind|bear in mind|(?:don't|dont|do not|never) forget)"
     r"(?: that\b(?! (?:thing|time|one|bug)\b)|[:,]| (?=(?:we|you|to (?:always|never))\b)"
     r"| (?:this|(?:these|the following)(?: \w+)?|for (?:next time|later|the future)):"
-    # Without "that", only a whole statement counts: "remember the expiry time" is a task.
+    # Without "that", only a full statement counts: "remember the expiry time" is a task.
     r"| (?=(?:i|our|my|the)\b.* (?:is|are|must|should|always|never|prefer|needs?|uses?|runs|requires)\b))"
 )
 _HENCEFORTH = (
@@ -31,9 +31,9 @@ _HENCEFORTH = (
     rf"|{_CLAUSE}going forward\b|\bgoing forward(?=[,:.!]|$)"
 )
 _EXPLICIT = compile_lazily(rf"(?i){_CLAUSE}{_REMEMBER}|{_HENCEFORTH}")
-# Wording that may state a rule, and about as often does not.
+# Matches wording that states a rule only about half of the time.
 _CANDIDATE = compile_lazily(
-    # An order, and no report such as "always fails" or "never worked".
+    # An instruction, but not a report such as "always fails" or "never worked".
     rf"(?i){_CLAUSE}(?:always|never) (?!(?:mind|\w+(?:[^e]ed|[^s]s)|\w{{3,}}ing)\b)\w"
     r"|\b(?:we(?: will)?|you (?:need|have) to) (?:always|never) (?!(?:\w+[^e]ed|had|did|got|saw|was|were)\b)\w"
     r"|\b(?:should|must|make sure to|make sure you|we (?:need|have) to) (?:always|never)\b"
@@ -42,7 +42,7 @@ _CANDIDATE = compile_lazily(
     r"(?:we|i) (?:(?:don'?t|do not|only) use|use|prefer|always (?:use|prefer))\b(?! to\b)"
     r"|\b(?:our|the project'?s?) (?:convention|policy|rule|standard) is\b"
 )
-# A reaction to what the model just did. Its words make sense only in that conversation.
+# Matches a reaction to the model's last action, which makes sense only in that conversation.
 _CORRECTION = compile_lazily(
     r"(?i)^\W*(?:no+|nope|wrong|actually|wait|stop|again|ugh)\b(?:[,.!:]| [-–—]| (?:we|i|you|always|never)\b)"
     r"|\bi(?:'ve| have)? (?:already |just )?told you\b|\byou (?:forgot|keep|broke|ignored)\b"
@@ -66,7 +66,7 @@ _ONE_OFF = compile_lazily(
     r"|i (?:said|asked|showed|mentioned)|earlier|in a hurry|finish this|(?:you|we|i) haven't"
     r"|(?:still|currently) (?:needs?|ha(?:ve|s) to|fail(?:s|ing)|broken|missing|down|open|running|working))\b"
 )
-# How a piece of the program is to behave "from now on". That is the task, and no rule for later ones.
+# A request for how the code should behave "from now on" is the current task, not a rule for later tasks.
 _PROGRAM_PART = (
     r"the (?:function|method|class|constructor|endpoint|route|handler|callback|loop|variable|parameter|argument|query"
     r"|component|button|checkbox|field|form|page|screen|modal|dialog|popup|menu|list|link|counter|timer)"
@@ -78,18 +78,18 @@ _CHANGE_REQUEST = compile_lazily(
     r"|^(?!(?:every|each|any|no|if|when|whenever)\b)(?:\S+ ){1,3}(?:returns|raises|throws)\b"
 )
 _FROM_NOW_ON = compile_lazily(rf"(?i){_HENCEFORTH}")
-# An item below "Remember:" without one of these words is a to-do.
+# A list item under "Remember:" is a to-do unless it contains one of these words.
 _STATEMENT = compile_lazily(
     r"(?i)\b(?:is|are|has|must|should|always|never|only|no|not|don't|we|i|our|prefers?|uses?|needs|runs|requires)\b"
 )
-# Words that point at something outside the sentence.
+# Matches words that refer to something outside the sentence.
 _DEPENDS_ON_CONTEXT = compile_lazily(
     r"(?i)^(?:(?:and|but|so|also),? )*(?:it(?! is (?:\w+ )?(?:\w+ to|our)\b)|they|that|these|those"
     r"|this(?! (?:repo|repository|project|codebase|team)))\b"
     r"|^(?:\w+,? ){0,2}(?:do|use|run|add|change|touch|say|keep|want|like|prefer|edit|create|avoid)"
     r" (?:it|that|this|them|those|these)\b|\b(?:option|variant|approach) (?:\d|[a-d])\b|:$"
 )
-# Somebody else's words, or text that the model is to write.
+# Matches reported speech, or text that the model is asked to write.
 _REPORTED = compile_lazily(
     r"(?i)\b(?:says?|said|wrote|writes|reads|told (?:me|us)|saying|stating|telling|announcing"
     r"|translate|rephrase|proofread|summari[sz]e)\b"
@@ -113,7 +113,7 @@ _QUOTED = compile_lazily(
 _SENTENCE_END = compile_lazily(r"(?<!\be\.g\.)(?<!\bi\.e\.)(?<!\bvs\.)(?<=[.!?])\s+|\n")
 _LIST_MARK = compile_lazily(r"^\s*(?:[-*•]|\d+[.)])\s+")
 _ITEM = "•"
-# A line that was wrapped by hand.
+# Matches a manual line wrap inside a sentence.
 _WRAPPED = compile_lazily(r"(?<=[\w,:])\n(?= ?[a-z])")
 _ACKNOWLEDGES = compile_lazily(
     r"(?i)\b(?:noted|saved|stored|remember(?:ed)?|understood|got it|in mind|from now on|going forward|future|rule"
@@ -133,9 +133,9 @@ _HINT = compile_lazily(
 
 
 def find_rules(prompt: str) -> list[str]:
-    """The sentences in which the user says explicitly that something holds beyond this task, as they were typed.
+    """Return, verbatim, the sentences in which the user explicitly states a rule for future tasks.
 
-    Each item of a list below a line such as "From now on:" is a rule, which begins with that line.
+    Each list item under a line such as "From now on:" is a separate rule, prefixed with that line.
     """
     if not may_state_rule(prompt):
         return []
@@ -143,38 +143,38 @@ def find_rules(prompt: str) -> list[str]:
 
 
 def find_candidates(prompt: str) -> list[str]:
-    """The sentences that may state a rule without saying so, such as "always run the linter", as they were typed."""
+    """Return, verbatim, the sentences that may imply a rule, such as "always run the linter"."""
     return list(dict.fromkeys(sentence for sentence, own in _split_typed(prompt) if _is_candidate(own)))
 
 
 def hints_at_rule(prompt: str) -> bool:
-    """Whether the typed words hint at a rule or a correction. This is often wrong, so a model has to decide."""
+    """Check whether the prompt hints at a rule or correction. False positives are common, so a model must confirm."""
     return any(_HINT().search(own) or _EXPLICIT().search(own) for _, own in _split_typed(prompt))
 
 
 def is_order(rule: str) -> bool:
-    """Whether a rule says how to work, as opposed to something to know."""
+    """Check whether a rule says how to work, rather than stating a fact."""
     return _ORDER().search(rule) is not None and not rule.lower().startswith("for future reference")
 
 
 def strip_opener(rule: str) -> str:
-    """A rule without its leading "remember that" or "from now on"."""
+    """Remove a leading "remember that" or "from now on"."""
     return _OPENER().sub("", rule, count=1)
 
 
 def strip_framing(rule: str) -> str:
-    """A rule without its opener, filler words before it, a closing "from now on", and its final punctuation."""
+    """Remove a rule's opener, leading filler words, trailing "from now on" and final punctuation."""
     return _FRAMING().sub("", strip_opener(rule))
 
 
 class StatedRules:
-    """The rules of a session. They are private, so its shared episode must not repeat them.
+    """The rules stated in an agent session. They are private, so the shared episode must not repeat them.
 
-    `notes` are what the model saved in its client's memory. Only the sentences that confirm those are removed.
+    `notes` are texts that the model saved in the client's own memory. Only sentences that acknowledge them are removed.
     """
 
     def __init__(self, prompts: Iterable[str], notes: Iterable[str] = ()) -> None:
-        readings = [text for prompt in prompts for text in _list_readings(prompt)]
+        readings = [text for prompt in prompts for text in _list_prompt_variants(prompt)]
         self._rules = [rule for text in readings for rule in find_rules(text)]
         self._candidates = [one for text in readings if may_hint_at_rule(text) for one in find_candidates(text)]
         self._statements = [_flatten(strip_opener(rule)).rstrip(".!") for rule in self._rules]
@@ -182,7 +182,7 @@ class StatedRules:
         self._saved_words = list_words(" ".join(notes)).union(*self._words)
 
     def remove_from(self, prompt: str) -> str:
-        """A prompt without the rules and the candidates for rules."""
+        """Return the prompt without its rules and rule candidates."""
         if self._rules or self._candidates:
             prompt = " ".join(prompt.replace("**", "").split())
         for rule in self._rules:
@@ -192,25 +192,25 @@ class StatedRules:
         return prompt.strip()
 
     def are_quoted_in(self, text: str) -> bool:
-        """Whether a text holds a rule word for word."""
+        """Check whether the text contains a rule word for word."""
         return any(statement in _flatten(text) for statement in self._statements)
 
     def remove_echoes(self, answer: str) -> str:
-        """An answer without the sentences that repeat a rule, also in other words."""
+        """Return a reply without the sentences that repeat or paraphrase a rule."""
         if not (self._rules or self._saved_words):
             return answer
         return "\n".join(one for one in _SENTENCE_END().split(answer) if one and not self._is_echo(one))
 
     def _is_echo(self, sentence: str) -> bool:
         words = list_words(sentence)
-        # The hook has the model confirm a rule, and "Noted: pnpm it is" gives it away in one word.
+        # The hook asks the model to confirm a rule, and "Noted: pnpm it is" reveals the rule in a single word.
         if _ACKNOWLEDGES().search(sentence) and words & self._saved_words:
             return True
         return self.are_quoted_in(sentence) or any(len(words & rule) >= _ECHO_SHARE * len(rule) for rule in self._words)
 
 
-def _list_readings(prompt: str) -> set[str]:
-    """A long prompt is cut in a transcript, perhaps inside a pasted element, so its beginning is also read alone."""
+def _list_prompt_variants(prompt: str) -> set[str]:
+    """Return the prompt and its prefix, since transcripts truncate long prompts, possibly inside a pasted element."""
     return {prompt, prompt[:TYPED_PROMPT_CHARS]}
 
 
@@ -236,29 +236,29 @@ def _is_candidate(sentence: str) -> bool:
     cue = _CANDIDATE().search(sentence)
     if cue is None or len(sentence.split()) not in CANDIDATE_WORDS or _REPORTED().search(sentence[: cue.start()]):
         return False
-    # A sentence with an explicit cue is a rule already, or was found to be none.
+    # A sentence with an explicit cue has already been accepted or rejected as a rule.
     reasons = (_EXPLICIT, _CORRECTION, _QUESTION, _ONE_OFF, _CHANGE_REQUEST, _DEPENDS_ON_CONTEXT)
     return not any(reason().search(sentence) for reason in reasons)
 
 
 def _split_typed(prompt: str) -> Iterator[tuple[str, str]]:
-    """Each sentence that the user typed, and the same with its quotations blanked. List items get their heading."""
+    """Yield each typed sentence, with a copy that has quotations blanked. List items are prefixed with their heading."""
     heading = ("", "")
-    for sentence, own, begins_line in _split_sentences(prompt):
+    for sentence, unquoted, begins_line in _split_sentences(prompt):
         if sentence.startswith(_ITEM):
-            is_lasting = _FROM_NOW_ON().search(heading[1]) or _STATEMENT().search(own)
-            above = heading if is_lasting and not _EXPLICIT().search(own[1:]) else ("", "")
-            yield f"{above[0]} {sentence[1:]}".strip(), f"{above[1]} {own[1:]}".strip()
+            is_lasting = _FROM_NOW_ON().search(heading[1]) or _STATEMENT().search(unquoted)
+            above = heading if is_lasting and not _EXPLICIT().search(unquoted[1:]) else ("", "")
+            yield f"{above[0]} {sentence[1:]}".strip(), f"{above[1]} {unquoted[1:]}".strip()
             continue
-        if own.endswith(":") and _EXPLICIT().search(own) and ": " not in sentence:
-            heading = sentence, own
+        if unquoted.endswith(":") and _EXPLICIT().search(unquoted) and ": " not in sentence:
+            heading = sentence, unquoted
         elif begins_line:
             heading = ("", "")
-        yield sentence, own
+        yield sentence, unquoted
 
 
 def _split_sentences(prompt: str) -> Iterator[tuple[str, str, bool]]:
-    """Each typed sentence, its blanked copy, and whether it begins a line. That of a list item begins with _ITEM."""
+    """Yield each typed sentence, its blanked copy, and whether it starts a line. List items start with _ITEM."""
     if _SLASH_COMMAND().match(prompt):
         return
     typed = _remove_blocks(prompt.replace("\r\n", "\n")).replace("**", "")
@@ -270,33 +270,33 @@ def _split_sentences(prompt: str) -> Iterator[tuple[str, str, bool]]:
         if line.rstrip().endswith(":") and _INTRODUCES_PASTE().search(line) and not _EXPLICIT().search(line):
             break
     typed = _WRAPPED().sub(" ", "\n".join(lines))
-    own = _QUOTED().sub(_blank_quotation, typed).replace("’", "'")
+    unquoted = _QUOTED().sub(_blank_quotation, typed).replace("’", "'")
     start = 0
-    for end in [*(found.end() for found in _SENTENCE_END().finditer(own)), len(own)]:
-        # A gap before a sentence takes nothing from it.
-        sentence, blanked = (" ".join(text[start:end].split()).lstrip(f"{GAP} ") for text in (typed, own))
+    for end in [*(found.end() for found in _SENTENCE_END().finditer(unquoted)), len(unquoted)]:
+        # A gap before a sentence does not make the sentence incomplete.
+        sentence, blanked = (" ".join(text[start:end].split()).lstrip(f"{GAP} ") for text in (typed, unquoted))
         if sentence and GAP not in sentence:
-            yield sentence, blanked, own.endswith("\n", 0, start)
+            yield sentence, blanked, unquoted.endswith("\n", 0, start)
         start = end
 
 
-def _blank_quotation(found: re.Match[str]) -> str:
-    """As long as the quotation, so that both texts split at the same places. One that ends a sentence still does."""
-    return "x" * (len(found[0]) - 1) + ("." if found[0][-2] in ".!?" and found[0][0] != "`" else "x")
+def _blank_quotation(match: re.Match[str]) -> str:
+    """Return filler of the same length, so both texts split at the same offsets. A sentence ending is preserved."""
+    return "x" * (len(match[0]) - 1) + ("." if match[0][-2] in ".!?" and match[0][0] != "`" else "x")
 
 
 def _remove_blocks(prompt: str) -> str:
-    """Replace each fenced block and element by a GAP."""
+    """Replace each fenced block and XML-like element with GAP."""
     parts, start = [], 0
-    unclosed: set[str] = set()  # each is searched for once
-    for found in _BLOCK_START().finditer(prompt):
-        closing = f"</{found[1]}>" if found[1] else found[0].replace("<!--", "-->")
-        if found.start() < start or closing in unclosed:
+    unclosed: set[str] = set()  # avoids searching twice for a missing closing tag
+    for match in _BLOCK_START().finditer(prompt):
+        closing = f"</{match[1]}>" if match[1] else match[0].replace("<!--", "-->")
+        if match.start() < start or closing in unclosed:
             continue
-        end = prompt.find(closing, found.end())
-        if end < 0 and found[1]:
+        end = prompt.find(closing, match.end())
+        if end < 0 and match[1]:
             unclosed.add(closing)
             continue
-        parts.append(prompt[start : found.start()])
+        parts.append(prompt[start : match.start()])
         start = len(prompt) if end < 0 else end + len(closing)
     return GAP.join([*parts, prompt[start:]])

@@ -1,1 +1,1 @@
-"""Indexes derived from the facts, which can be made anew: full text, vectors, and one list of what both find."""
+"""Search indexes that can be rebuilt from the facts: full-text, vectors, and the fusion of their results."""

@@ -1,10 +1,9 @@
-"""Full text: how facts are indexed in FTS5, and how what people type becomes a query that cannot break its syntax.
+"""The FTS5 full-text index, and safe conversion of user input into FTS5 queries.
 
-A query is a set of words joined by OR and ranked by bm25: stop words are left out, no operator exists, and each word
-reaches SQLite as a quoted string of letters and digits. Scripts that do not part words by spaces (Chinese, Japanese,
-Korean, Thai and their like) are indexed as overlapping pairs of characters in a column of their own, and looked up by
-the same pairs, joined by OR too: two texts seldom have a whole sentence in common. Words of other languages than
-English are also looked up by their stems, as prefixes.
+A query is a set of words joined by OR and ranked by BM25. Stop words are dropped, operators are not supported, and each
+word is passed as a quoted string of letters and digits. Scripts without spaces (such as Chinese, Japanese, Korean and
+Thai) are indexed as overlapping character pairs in a separate column. Those pairs are also joined by OR, because two
+texts rarely share a whole sentence. Non-English words are also looked up by their stems, as prefixes.
 """
 
 import re
@@ -20,10 +19,10 @@ from cortex.retrieval.index import languages, unspaced
 
 
 class Index(Struct, frozen=True):
-    """An FTS5 table with external content: the view that says what it holds, its columns and their weights.
+    """An external-content FTS5 table, with its source view, columns and column weights.
 
-    The last column is the project: a filter, never a merit. `reading` gives the values of a row, which `adding` puts in
-    and `removing` takes out.
+    The last column is the project, which only filters and has no weight. `reading`, `adding` and `removing` are the SQL
+    statements that select, index and unindex a row.
     """
 
     table: str
@@ -35,7 +34,7 @@ class Index(Struct, frozen=True):
     removing: str
 
 
-def _index(table: str, view: str, searched: tuple[str, ...], weights: str) -> Index:
+def _define_index(table: str, view: str, searched: tuple[str, ...], weights: str) -> Index:
     columns, marks = ", ".join((*searched, "project")), ", ".join("?" * (len(searched) + 2))
     return Index(
         table,
@@ -48,24 +47,24 @@ def _index(table: str, view: str, searched: tuple[str, ...], weights: str) -> In
     )
 
 
-# What a fact says, its key and tags beside it.
-FACTS = _index("revision_fts", "revision_text", ("content", "labels", "grams"), "1.0, 0.6, 1.0, 0.0")
-# A turn of a dialogue with its neighbours.
-WINDOWS = _index("window_fts", "window_text", ("content", "grams"), "1.0, 1.0, 0.0")
+# Indexes each fact's content, fact key and tags.
+FACTS = _define_index("revision_fts", "revision_text", ("content", "labels", "grams"), "1.0, 0.6, 1.0, 0.0")
+# Indexes each dialogue turn together with its neighbours.
+WINDOWS = _define_index("window_fts", "window_text", ("content", "grams"), "1.0, 1.0, 0.0")
 
-# As the migrations declare it for both indexes.
+# This must match the tokenizer that the migrations declare for both indexes.
 TOKENIZER = "porter unicode61 remove_diacritics 2"
 
 _TERM_CHARS_MAX = 256
-# Pairs of characters are many more than words.
+# A query has many more character pairs than words.
 _PHRASES_MAX = 2 * limits.QUERY_TERMS_MAX
-# Accents that follow their letter belong to the word; FTS5 leaves them out.
+# Combining accents are part of the word. FTS5 strips them.
 _WORD = compile_lazily("[^\\W_](?:[^\\W_]|[\u0300-\u036f])*")
 _ASCII_WORD = re.compile("[A-Za-z0-9]+")
-# In a query also the vowel and tone marks of Thai, Lao, Burmese and Khmer, at which the index splits words.
+# Query words also include the vowel and tone marks of Thai, Lao, Burmese and Khmer, at which the index splits words.
 _QUERY_WORD = compile_lazily("[^\\W_](?:[^\\W_]|[\u0300-\u036f\u0e00-\u0eff\u1000-\u109f\u1780-\u17ff])*")
-# Korean letters and Japanese voicing marks, as some systems type them apart. Normalizing a whole text is not linear.
-_APART = compile_lazily("[\u1100-\u1112][\u1161-\u1175][\u11a8-\u11c2]?|[\u3040-\u30ff][\u3099\u309a]")
+# Matches decomposed Korean letters and Japanese voicing marks. Only these are composed, since full NFC is not linear.
+_DECOMPOSED = compile_lazily("[\u1100-\u1112][\u1161-\u1175][\u11a8-\u11c2]?|[\u3040-\u30ff][\u3099\u309a]")
 STOP_WORDS = frozenset(
     """
     a about an and are as at be been but by can could did do does for from had has have how i if in into is it its me
@@ -76,10 +75,10 @@ STOP_WORDS = frozenset(
 
 
 class Query(Struct, frozen=True):
-    """An FTS5 expression made from a person's words, with what was used and what was left out.
+    """An FTS5 expression built from user input, with the words that were used and ignored.
 
-    `parts` are what was looked up of words in unspaced scripts, `prefixes` the stems of words that are not English.
-    `spellings` are other ways to write the terms.
+    `parts` are the character pairs from unspaced scripts, `prefixes` are the stems of non-English words, and
+    `spellings` are alternative spellings of the terms.
     """
 
     words: str
@@ -91,105 +90,108 @@ class Query(Struct, frozen=True):
     spellings: tuple[str, ...] = ()
 
     def expression(self, index: Index) -> str:
-        """The whole expression for the columns of `index`."""
+        """Return the complete MATCH expression for the columns of `index`."""
         return f"{self.project}{{{' '.join(index.searched)}}} : ({self.words})"
 
 
 def parse(words: str, project_ids: tuple[int, ...] | None) -> Query | None:
-    """The query for `words` within the given projects (None: all); None when nothing in `words` can be searched."""
-    terms, found, latin = _choose_terms(words)
+    """Build a query within the projects (None means all). Return None if `words` has nothing searchable."""
+    terms, all_words, latin = _choose_terms(words)
     if not terms:
         return None
-    spaced, parts = _looked_up(terms)
+    spaced, parts = _split_terms(terms)
     phrases = [f'"{word}"' for word in spaced] + [_quote_part(part) for part in parts]
     prefixes = tuple(dict.fromkeys(stem for word in spaced if (stem := languages.find_stem(word, latin))))
     phrases += [f'"{prefix}" *' for prefix in prefixes]
-    ignored = tuple(word for word in found if word not in terms)
-    return Query(" OR ".join(phrases[:_PHRASES_MAX]), _narrow_to(project_ids), terms, ignored, parts, prefixes)
+    ignored = tuple(word for word in all_words if word not in terms)
+    return Query(
+        " OR ".join(phrases[:_PHRASES_MAX]), _build_project_filter(project_ids), terms, ignored, parts, prefixes
+    )
 
 
 def list_terms(words: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """The `terms` and `parts` that `parse` would give, without the work of making a query."""
+    """Return the `terms` and `parts` that `parse` would produce, without building a query."""
     terms = _choose_terms(words)[0]
-    return terms, () if words.isascii() else _looked_up(terms)[1]
+    return terms, () if words.isascii() else _split_terms(terms)[1]
 
 
 def match_word(word: str, project_ids: tuple[int, ...] | None) -> str | None:
-    """The expression that `parse` would give for FACTS, made quickly for a plain word in lower case."""
+    """Return the expression that `parse` would produce for FACTS, with a fast path for a plain lowercase word."""
     is_plain = word.isascii() and word.isalnum() and word.islower() and len(word) <= _TERM_CHARS_MAX
     if is_plain and languages.detect_latin([word], STOP_WORDS) is None:
-        return Query(f'"{word}"', _narrow_to(project_ids), (word,), ()).expression(FACTS)
+        return Query(f'"{word}"', _build_project_filter(project_ids), (word,), ()).expression(FACTS)
     query = parse(word, project_ids)
     return None if query is None else query.expression(FACTS)
 
 
 def match_phrases(phrases: list[str], project_ids: tuple[int, ...] | None, index: Index) -> str:
-    """The expression for any of these phrases of a query, within the given projects (None: all)."""
-    return Query(" OR ".join(phrases), _narrow_to(project_ids), (), ()).expression(index)
+    """Return an expression that matches any of the phrases within the projects (None means all)."""
+    return Query(" OR ".join(phrases), _build_project_filter(project_ids), (), ()).expression(index)
 
 
 def _choose_terms(words: str) -> tuple[tuple[str, ...], dict[str, None], languages.Language | None]:
-    """The words to look up, all words, and their language."""
+    """Return the words to look up, all words, and the detected language."""
     if words.isascii() and len(words) <= _TERM_CHARS_MAX:
         typed = _ASCII_WORD.findall(words)
-        found = dict.fromkeys(map(str.lower, typed))
+        all_words = dict.fromkeys(map(str.lower, typed))
     else:
-        typed = list(dict.fromkeys(_QUERY_WORD().findall(_composed(words))))
-        found = dict.fromkeys(_cut(word.lower()) for word in typed)
-        found.pop("", None)
+        typed = list(dict.fromkeys(_QUERY_WORD().findall(_compose_characters(words))))
+        all_words = dict.fromkeys(_limit_word_length(word.lower()) for word in typed)
+        all_words.pop("", None)
     latin = languages.detect_latin(typed, STOP_WORDS)
     stop_words = STOP_WORDS if latin is None else STOP_WORDS | (latin.stop_words - languages.find_acronyms(typed))
-    kept = [word for word in found if word not in stop_words and word not in languages.RUSSIAN.stop_words]
-    return tuple((kept or list(found))[: limits.QUERY_TERMS_MAX]), found, latin
+    content_words = [word for word in all_words if word not in stop_words and word not in languages.RUSSIAN.stop_words]
+    return tuple((content_words or list(all_words))[: limits.QUERY_TERMS_MAX]), all_words, latin
 
 
-def _narrow_to(project_ids: tuple[int, ...] | None) -> str:
+def _build_project_filter(project_ids: tuple[int, ...] | None) -> str:
     return "" if project_ids is None else f"project : ({' OR '.join(f'p{number}' for number in project_ids)}) AND "
 
 
 def _quote_part(part: str) -> str:
-    """The phrase for a character or a pair of an unspaced script."""
+    """Return the FTS5 phrase for a character or pair from an unspaced script."""
     if len(part) == 1:
-        return f'"{part}" *'  # the beginning of a pair, or the end of a run
+        return f'"{part}" *'  # matches the start of a pair, or the last character of a run
     if len(part) == 2:
         return f'"{part}"'
-    return f'"{part[0]} {part[-1]}" *'  # marks between them: the end of one run, and the beginning of the next
+    # the marks in between split it into the end of one run and the start of the next
+    return f'"{part[0]} {part[-1]}" *'
 
 
-def _cut(word: str) -> str:
-    """A word as it is looked up: nothing for a very long one, the beginning of a sentence that has no spaces."""
+def _limit_word_length(word: str) -> str:
+    """Drop an overlong word, or truncate it if it is a sentence in an unspaced script."""
     if len(word) <= _TERM_CHARS_MAX:
         return word
     start = word[:_TERM_CHARS_MAX]
     return start if unspaced.patterns()[0].search(start) else ""
 
 
-def _looked_up(terms: tuple[str, ...]) -> tuple[list[str], tuple[str, ...]]:
-    """The words of these terms, and what is looked up of their runs of unspaced scripts."""
+def _split_terms(terms: tuple[str, ...]) -> tuple[list[str], tuple[str, ...]]:
+    """Split terms into ordinary words and the character pairs of unspaced scripts."""
     runs = [run for term in terms if unspaced.holds_any(term) for run in unspaced.patterns()[0].findall(term)]
     return list(dict.fromkeys(unspaced.others(terms))), tuple(unspaced.telling_pairs(runs))
 
 
 def unspaced_grams(text: str) -> str | None:
-    """What the column for unspaced scripts holds: pairs of characters, the last one of each run, words beside them."""
+    """Return the `grams` column: character pairs, the last character of each run, and attached words in other scripts."""
     if text.isascii():
         return None
-    text = _composed(text)
+    text = _compose_characters(text)
     run, part = unspaced.patterns()
     if not run.search(text):
         return None
     pieces: list[str] = []
     for word in _WORD().findall(text):
         if run.search(word):
-            for found in part.findall(word):
-                pieces += [*unspaced.pairs(found), found[-1]] if run.match(found) else [found]
+            for piece in part.findall(word):
+                pieces += [*unspaced.pairs(piece), piece[-1]] if run.match(piece) else [piece]
     return " ".join(pieces) or None
 
 
 def add(tx: Tx, row_id: int, index: Index = FACTS) -> None:
     """Index a row that was just inserted."""
-    # Read first, then inserted as values: INSERT … SELECT makes FTS5 write what it holds in memory each time.
-    tx.execute(index.adding, _row(tx, row_id, index))
+    # Read the row and insert it as values, because INSERT … SELECT makes FTS5 flush its buffer every time.
+    tx.execute(index.adding, _read_row(tx, row_id, index))
 
 
 def add_after(tx: Tx, last_id: int) -> None:
@@ -201,36 +203,36 @@ def add_after(tx: Tx, last_id: int) -> None:
 
 
 def remove(tx: Tx, row_id: int, index: Index = FACTS) -> None:
-    """Take a row out of the index, before it or what it refers to goes."""
-    tx.execute(index.removing, _row(tx, row_id, index))
-    # A savepoint lets FTS5 write what it holds in memory. A row that is removed and indexed again in one go, under
-    # `secure-delete`, can leave words of the removed one in the index.
+    """Remove a row from the index. Call this before deleting the row or any data that it refers to."""
+    tx.execute(index.removing, _read_row(tx, row_id, index))
+    # A savepoint makes FTS5 flush its buffer. Without a flush, removing and re-indexing a row under `secure-delete` can
+    # leave the old words in the index.
     tx.execute("SAVEPOINT removed; RELEASE removed").fetchall()
 
 
 def sweep_leftovers(tx: Tx) -> None:
-    """Delete words of removed texts that FTS5 leaves behind where it parts its pages.
+    """Delete words of removed texts that FTS5 still uses as page separators.
 
-    It keeps the first word of each page, or its beginning, in a table of its own: also when the page goes, and when the
-    word goes and the page stays. Only once what was removed is committed: before, it has not written the removal.
+    FTS5 stores a prefix of each page's first word in its `_idx` table, and keeps it after the page or the word is
+    deleted. Call this only after the removal is committed, because FTS5 has not written it before then.
     """
     for index in (FACTS, WINDOWS):
         tx.execute(
             f"DELETE FROM {index.table}_idx WHERE NOT EXISTS"
             f" (SELECT 1 FROM {index.table}_data WHERE id = (segid << 37) + (pgno >> 1))"
         )
-        if _parted_by_removed(tx, index):
+        if _has_stale_separator(tx, index):
             tx.execute(f"INSERT INTO {index.table} ({index.table}) VALUES ('optimize')")
 
 
-def _parted_by_removed(tx: Tx, index: Index) -> bool:
-    """Whether a page begins with what is the beginning of no word in the index any more."""
+def _has_stale_separator(tx: Tx, index: Index) -> bool:
+    """Check whether any page separator is no longer the prefix of an indexed word."""
     words = f"temp.{index.table}_word"
     tx.execute(f"CREATE VIRTUAL TABLE IF NOT EXISTS {words} USING fts5vocab (main, {index.table}, row)")
-    parting: list[Any] = tx.execute(f"SELECT term FROM {index.table}_idx WHERE length(term) > 1").fetchall()
-    for (found,) in parting:
-        # The first byte tells the kind of index; what follows may end within a character.
-        start = bytes(found)[1:].decode(errors="ignore")
+    separators: list[Any] = tx.execute(f"SELECT term FROM {index.table}_idx WHERE length(term) > 1").fetchall()
+    for (separator,) in separators:
+        # The first byte identifies the kind of index. The rest may end in the middle of a character.
+        start = bytes(separator)[1:].decode(errors="ignore")
         word = tx.execute(f"SELECT term FROM {words} WHERE term >= ? ORDER BY term LIMIT 1", (start,)).fetchone()
         if word is None or not str(word[0]).startswith(start):
             return True
@@ -238,22 +240,22 @@ def _parted_by_removed(tx: Tx, index: Index) -> bool:
 
 
 def rebuild(tx: Tx) -> None:
-    """Make both indexes anew from the facts and their windows."""
+    """Rebuild both indexes from the facts and their windows."""
     for index in (FACTS, WINDOWS):
         tx.execute(f"INSERT INTO {index.table} ({index.table}) VALUES ('rebuild')")
 
 
 def check(tx: Tx) -> None:
-    """Raise SQLite's corruption error unless the indexes hold exactly what the facts say."""
+    """Raise SQLite's corruption error unless the indexes match the facts exactly."""
     for index in (FACTS, WINDOWS):
         tx.execute(f"INSERT INTO {index.table} ({index.table}, rank) VALUES ('integrity-check', 1)")
 
 
-def _composed(text: str) -> str:
-    return text if text.isascii() else _APART().sub(lambda found: unicodedata.normalize("NFC", found[0]), text)
+def _compose_characters(text: str) -> str:
+    return text if text.isascii() else _DECOMPOSED().sub(lambda found: unicodedata.normalize("NFC", found[0]), text)
 
 
-def _row(tx: Tx, row_id: int, index: Index) -> tuple[Any, ...]:
-    found = tx.execute(index.reading, (row_id,)).fetchone()
-    assert found is not None, f"row {row_id} of {index.view}"
-    return tuple(found)
+def _read_row(tx: Tx, row_id: int, index: Index) -> tuple[Any, ...]:
+    row = tx.execute(index.reading, (row_id,)).fetchone()
+    assert row is not None, f"row {row_id} of {index.view}"
+    return tuple(row)

@@ -1,13 +1,12 @@
-"""Several ranked lists become one. Pure.
+"""Fusion of several ranked lists into one.
 
-`scores`, the default, is a convex combination: the scores of a list's first LIST_DEPTH results are stretched to reach
-from 0 to 1, and added with a weight for each kind of list (Bruch, Gai and Ingber, "An analysis of fusion functions for
-hybrid retrieval", TOIS 2023). `rrf` is reciprocal rank fusion with C = 5 (Cormack, Clarke and Büttcher, SIGIR 2009):
-each list gives 1 / (C + rank). Either way the sum is divided by what the first place in every list would give: 1 means
-first in all.
+`scores`, the default method, is a convex combination. The scores of each list's first LIST_DEPTH results are scaled to
+the range 0 to 1, and summed with a weight per list (Bruch, Gai and Ingber, "An analysis of fusion functions for hybrid
+retrieval", TOIS 2023). `rrf` is reciprocal rank fusion, in which each list contributes 1 / (C + rank) with C = 5
+(Cormack, Clarke and Büttcher, SIGIR 2009). Both are normalized so that a result ranked first in every list scores 1.
 
-Ranks hide how far the first result of a list is ahead of the second. On the sets of docs/benchmarks.md reciprocal ranks
-find fewer of the relevant results among the first five than vectors alone do; the combination finds more.
+Ranks hide how far one result is ahead of the next. On the data sets in docs/benchmarks.md, reciprocal rank fusion puts
+fewer relevant results in the top five than vectors alone, while the convex combination puts more there.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -24,20 +23,20 @@ ListName: TypeAlias = Literal["text", "text-window", "vector", "vector-window"]
 Fusion: TypeAlias = Literal["scores", "rrf"]
 Ranked: TypeAlias = Sequence[tuple[int, float]]
 
-# A list of vectors with less results than this gives its last result something too.
+# In a vector list shorter than this, even the last result gets a score above 0.
 SHORT = 10
-# Words that stand in every other fact have scores about 0: stretched to 1 they would count as much as a rare name.
+# Very common words have BM25 scores near 0. Without this minimum, scaling would make them count as much as a rare name.
 BM25_MIN = 0.01
 _WORDS = frozenset({"text", "text-window"})
 WEIGHTS: Mapping[ListName, float] = {"text": 0.35, "text-window": 0.35, "vector": 0.65, "vector-window": 0.65}
-# For a question in a language that the model cannot read.
+# The weights for a query in a language that the embedding model does not support.
 WORDS_FIRST: Mapping[ListName, float] = {"text": 0.7, "text-window": 0.7, "vector": 0.3, "vector-window": 0.3}
-# What words count at least for a turn of a dialogue, its window included; meaning counts the rest.
+# The minimum full-text weight for a dialogue turn, including its window. Semantic search gets the rest.
 TURN_WORDS = 0.40
 
 
 class ListPosition(Struct, frozen=True, gc=False):
-    """Where one list has a result: its rank, from 1, and its score in that list's own measure."""
+    """A result's one-based rank and raw score in one list."""
 
     list: ListName
     rank: int
@@ -58,50 +57,59 @@ def fuse(
     window_shares: Mapping[int, float] = MappingProxyType({}),
     weights: Mapping[ListName, float] = WEIGHTS,
 ) -> list[Fused]:
-    """The results of all lists, best first; equal scores in the order of their ids.
+    """Merge the lists into one ranking, best first, with ties ordered by ID.
 
-    `unjudged` has, for results that some lists could not judge (they are not embedded yet), the names of those lists:
-    such a result is measured by the others alone. `window_shares` has, for turns of dialogues, how much of their score
-    comes from the lists of windows.
+    Each list holds unique (id, score) pairs, best first. A single list keeps its own scores. Empty lists still count in
+    the normalization, so a result found by only one of two lists scores lower.
 
-    A list is (id, score) pairs, best first, each id once. One list alone keeps its own scores. Empty lists count as
-    lists: a result that only one of two could find is half as sure.
+    `unjudged` maps a result to the lists that could not score it, for example because it is not embedded yet. It is
+    scored by the other lists alone. `window_shares` maps a dialogue turn to the share of its score that comes from
+    window lists.
     """
     if len(lists) == 1:
         (ranked,) = lists.values()
         return [Fused(id_, score) for id_, score in ranked]
-    worth = normalize_lists(lists, how)
-    usual = weights if how == "scores" else dict.fromkeys(lists, 1.0)
-    whole = sum(usual[name] for name in worth)
+    normalized = normalize_lists(lists, how)
+    default_weights = weights if how == "scores" else dict.fromkeys(lists, 1.0)
+    total_weight = sum(default_weights[name] for name in normalized)
     sums = {id_: 0.0 for ranked in lists.values() for id_, _ in ranked}
-    for name, values in worth.items():
-        weight = usual[name] / whole
+    for name, values in normalized.items():
+        weight = default_weights[name] / total_weight
         for id_, value in values.items():
             sums[id_] += weight * value
     shares = window_shares if how == "scores" else {}
     for id_ in sums.keys() & (unjudged.keys() | shares.keys()):
-        judged = [name for name in worth if name not in unjudged.get(id_, ())]
-        own = weigh_turn_lists(shares[id_], judged, max(TURN_WORDS, weights["text"])) if id_ in shares else usual
-        most = sum(own[name] for name in judged)
-        sums[id_] = sum(own[name] * worth[name].get(id_, 0.0) for name in judged) / most if most else 0.0
-    # Rounded, so that the order in which numbers were added makes no difference.
+        judged = [name for name in normalized if name not in unjudged.get(id_, ())]
+        result_weights = (
+            weigh_turn_lists(shares[id_], judged, max(TURN_WORDS, weights["text"]))
+            if id_ in shares
+            else default_weights
+        )
+        judged_weight = sum(result_weights[name] for name in judged)
+        sums[id_] = (
+            sum(result_weights[name] * normalized[name].get(id_, 0.0) for name in judged) / judged_weight
+            if judged_weight
+            else 0.0
+        )
+    # Round so that the order of floating-point additions cannot affect the ranking.
     ordered = sorted((-round(score, 9), id_) for id_, score in sums.items())
     return [Fused(id_, -score) for score, id_ in ordered]
 
 
 def normalize_lists(lists: Mapping[ListName, Ranked], how: Fusion) -> dict[ListName, dict[int, float]]:
-    """For each list that counts, the scores of its results on a scale from 0 to 1."""
-    worth = {
-        name: _stretched(name, ranked) if how == "scores" else _reciprocal(ranked) for name, ranked in lists.items()
+    """Scale each list's scores to the range 0 to 1, and drop an uninformative window list."""
+    normalized = {
+        name: _scale_scores(name, ranked) if how == "scores" else _score_by_rank(ranked)
+        for name, ranked in lists.items()
     }
-    if how == "scores" and _top(lists, "text-window") < BM25_MIN <= _top(lists, "text"):
-        # A few windows in which the words stand everywhere tell nothing apart, while the facts do.
-        del worth["text-window"]
-    return worth
+    if how == "scores" and _get_top_score(lists, "text-window") < BM25_MIN <= _get_top_score(lists, "text"):
+        # The words occur in nearly every window, so only the list of facts can distinguish the results.
+        del normalized["text-window"]
+    return normalized
 
 
 def weigh_turn_lists(share: float, judged: list[ListName], by_words: float) -> dict[ListName, float]:
-    """The weights of the lists for a turn. Where its window is not judged, the turn counts for both."""
+    """Return the list weights for a dialogue turn. If its window was not scored, the turn gets that weight too."""
     words, meaning = share * ("text-window" in judged), share * ("vector-window" in judged)
     return {
         "text": by_words * (1 - words),
@@ -112,40 +120,40 @@ def weigh_turn_lists(share: float, judged: list[ListName], by_words: float) -> d
 
 
 def positions_in(lists: Mapping[ListName, Ranked], ids: Iterable[int]) -> dict[int, list[ListPosition]]:
-    """Where each of these results stands in the lists that have it."""
-    found: dict[int, list[ListPosition]] = {id_: [] for id_ in ids}
+    """Return each result's position in the lists that contain it."""
+    positions: dict[int, list[ListPosition]] = {id_: [] for id_ in ids}
     for name, ranked in lists.items():
         for rank, (id_, score) in enumerate(ranked, 1):
-            if id_ in found:
-                found[id_].append(ListPosition(name, rank, score))
-    return found
+            if id_ in positions:
+                positions[id_].append(ListPosition(name, rank, score))
+    return positions
 
 
-def _top(lists: Mapping[ListName, Ranked], name: ListName) -> float:
+def _get_top_score(lists: Mapping[ListName, Ranked], name: ListName) -> float:
     ranked = lists.get(name)
     return ranked[0][1] if ranked else BM25_MIN
 
 
-def _reciprocal(ranked: Ranked) -> dict[int, float]:
+def _score_by_rank(ranked: Ranked) -> dict[int, float]:
     return {id_: (C + 1) / (C + rank) for rank, (id_, _) in enumerate(ranked, 1)}
 
 
-def _stretched(name: ListName, ranked: Ranked) -> dict[int, float]:
-    """What each result of this list is worth: 1 for the best, nothing for the last that counts.
+def _scale_scores(name: ListName, ranked: Ranked) -> dict[int, float]:
+    """Scale a list's scores so that the best is 1 and the last within LIST_DEPTH is 0.
 
-    A list of words that is not full has all facts with these words: nothing is what a fact without them gets. In a list
-    of a few vectors stands all there is, and its last need not be a bad one.
+    A short full-text list contains every match, so its scale starts at a raw score of 0. A short vector list contains
+    every vector, so its last result may still be good and gets a score above 0.
     """
     counted = ranked[: limits.LIST_DEPTH]
     if not counted:
         return {}
-    most, least, floor = counted[0][1], counted[-1][1], 0.0
+    highest, lowest, floor = counted[0][1], counted[-1][1], 0.0
     if name in _WORDS:
-        least = 0.0 if len(counted) < limits.LIST_DEPTH else least
-        reach = max(most - least, BM25_MIN)
+        lowest = 0.0 if len(counted) < limits.LIST_DEPTH else lowest
+        spread = max(highest - lowest, BM25_MIN)
     else:
         floor = max(0.0, 1 - len(counted) / SHORT)
-        reach = most - least
-    if reach <= 0:
-        return {id_: 1.0 for id_, score in ranked if score >= most}
-    return {id_: floor + (1 - floor) * (score - least) / reach for id_, score in ranked if score >= least}
+        spread = highest - lowest
+    if spread <= 0:
+        return {id_: 1.0 for id_, score in ranked if score >= highest}
+    return {id_: floor + (1 - floor) * (score - lowest) / spread for id_, score in ranked if score >= lowest}

@@ -1,11 +1,11 @@
-"""Graphs over sign bits in files beside the database: candidates among very many vectors, without counting over all.
+"""HNSW graphs over sign bits, stored in sidecar files, for finding candidates without scanning every vector.
 
-One file for each kind of vectors, made by the package usearch (the extra `scale`) from what the index has in memory,
-and mapped rather than read. A graph only proposes: what it names is compared and scored as always, and vectors newer
-than it are searched by their bits. It can be deleted at any time, and is whenever a fact is forgotten.
+There is one memory-mapped file per kind of vector, built with usearch (the `scale` extra) from the in-memory index. A
+graph only proposes candidates, which are then scored as usual. Vectors newer than the graph are scanned by their sign
+bits. A graph can be deleted at any time, and is deleted whenever a fact is forgotten.
 
-The row in vector_sidecar says what a file must be. Any other is not opened: usearch trusts what it reads. Imports
-neither NumPy nor usearch before they are needed.
+usearch does not validate its input, so a file is opened only if it matches its row in `vector_sidecar`. NumPy and
+usearch are imported on first use.
 """
 
 import hashlib
@@ -29,7 +29,8 @@ if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-# How much may be newer than a graph, and how long the one who makes it may be silent.
+# A graph is rebuilt once more than one in four vectors is newer than it. A builder's claim expires after 60 idle
+# seconds.
 SIDECAR_NEWER_ONE_IN = 4
 SIDECAR_CLAIM_SECONDS = 60
 
@@ -37,17 +38,17 @@ KINDS = (PASSAGE, WINDOW)
 INSTALL_HINT = "pip install 'cortex-memory[scale]'"
 
 _LIBRARY = "usearch"
-# Links of a vector, and how many candidates for them are looked at. With these the graph finds what counting finds.
+# The links per vector, and the candidates considered for them. With these values, recall matches a full scan.
 _CONNECTIVITY = 16
 _EXPANSION = 128
-# Added at a time: a fraction of a second, after which it can be stopped.
+# Vectors added per step. A step takes a fraction of a second, and a build can be stopped between steps.
 _STEP = 2_000
 _TOKEN_BYTES = 16
 
 
 @dataclass(frozen=True)
 class GraphExpectation:
-    """What the file of one kind must be, as the database has it, and up to which vector it reaches."""
+    """The database's record of a graph file: its digest, its identity and the last vector that it includes."""
 
     kind: int
     last_id: int
@@ -58,7 +59,7 @@ class GraphExpectation:
 
 @dataclass(frozen=True)
 class GraphInput:
-    """What a graph is made from: the signs of vectors as they were at one state of the file."""
+    """The input for building a graph: the sign bits of the vectors at one state of the database."""
 
     kind: int
     embedder: int
@@ -69,32 +70,31 @@ class GraphInput:
 
 
 def is_installed() -> bool:
-    """Whether usearch is there. A glance: it is not imported."""
+    """Check whether usearch is installed, without importing it."""
     return importlib.util.find_spec(_LIBRARY) is not None
 
 
 def graph_path(database: Path, kind: int) -> Path:
-    """The file for one kind of vectors of a database."""
     return database.with_name(f"{database.name}.hnsw-{kind}")
 
 
 def delete(database: Path) -> bool:
-    """Delete what there is beside a database, also what is being made. False where some of it cannot be deleted."""
-    names = (name(database, kind) for kind in KINDS for name in (graph_path, _claim))
-    # A folder of such a name is none of ours, and holds nothing of the database.
-    there = [path for path in names if os.path.lexists(path) and (path.is_symlink() or not path.is_dir())]
+    """Delete a database's graph files, including unfinished ones. Return False if any cannot be deleted."""
+    names = (name(database, kind) for kind in KINDS for name in (graph_path, _get_claim_path))
+    # Cortex never creates a folder with such a name, so a folder cannot hold data from the database.
+    existing = [path for path in names if os.path.lexists(path) and (path.is_symlink() or not path.is_dir())]
     try:
-        for path in there:
+        for path in existing:
             path.unlink(missing_ok=True)
-        if there:
+        if existing:
             files.sync_folder(database.parent)
     except OSError:
         return False
     return True
 
 
-def expected_graph(tx: Tx, kind: int, embedder: int | None) -> GraphExpectation | None:
-    """What the file of this kind must be; None where there is none, or it is void."""
+def read_expected_graph(tx: Tx, kind: int, embedder: int | None) -> GraphExpectation | None:
+    """Return the record of the graph file of this kind, or None if it is missing or invalidated."""
     row: Any = tx.execute(
         "SELECT s.last_id, s.vectors, s.digest, s.identity FROM vector_sidecar AS s JOIN vector_epoch AS e"
         " ON e.epoch = s.epoch AND e.forgotten = s.forgotten WHERE s.kind = ? AND s.embedder_id = ?",
@@ -104,134 +104,131 @@ def expected_graph(tx: Tx, kind: int, embedder: int | None) -> GraphExpectation 
 
 
 class HnswGraph:
-    """An open graph. A search that comes after `close` finds nothing."""
+    """An open graph."""
 
-    def __init__(self, known: GraphExpectation, index: Any, held: object) -> None:
-        self.entry = known
+    def __init__(self, expected: GraphExpectation, index: Any, buffer: object) -> None:
+        self.entry = expected
         self._index = index
-        self._held = held  # what the index looks into
+        self._buffer = buffer  # keeps the index's memory alive
         self._lock = threading.Lock()
 
-    def closest(self, bits: "NDArray[np.uint64]", most: int) -> "NDArray[np.int64] | None":
-        """The ids of about `most` vectors whose signs differ least from `bits`; None once it is closed."""
+    def closest(self, bits: "NDArray[np.uint64]", limit: int) -> "NDArray[np.int64] | None":
+        """Return the IDs of about `limit` vectors closest to `bits`, or None if the graph is closed."""
         with self._lock:
             if self._index is None:
                 return None
-            found = self._index.search(bits.view("u1"), most, threads=1)
-        ids: NDArray[np.int64] = found.keys.astype("i8")
+            matches = self._index.search(bits.view("u1"), limit, threads=1)
+        ids: NDArray[np.int64] = matches.keys.astype("i8")
         return ids
 
     def close(self) -> None:
-        """Let go of the file."""
         with self._lock:
             self._index.reset()
-            self._index = self._held = None
+            self._index = self._buffer = None
 
 
-def open_graph(path: Path, known: GraphExpectation, dimension: int) -> HnswGraph:
-    """The graph in a file. Raises Corrupt where it is not what was made, Unavailable where it cannot be read."""
+def open_graph(path: Path, expected: GraphExpectation, dimension: int) -> HnswGraph:
+    """Open a graph file. Raises Corrupt if it does not match its record, and Unavailable if it is unreadable."""
     try:
-        if _identity(path) != known.identity:
-            raise Corrupt(f"{path} is not the file that was made here", "`cortex embed` makes it anew")
-        data = _data(path)
+        if _read_identity(path) != expected.identity:
+            raise Corrupt(f"{path} is not the file that was built for this database", "rebuild it with `cortex embed`")
+        data = _map_file(path)
     except FileNotFoundError:
-        raise Unavailable(f"{path} is not there", "`cortex embed` makes it anew") from None
+        raise Unavailable(f"{path} does not exist", "rebuild it with `cortex embed`") from None
     except OSError as error:
         raise Unavailable(f"{path} cannot be read ({error.strerror})", "make it readable, or remove it") from None
-    if _digest(data) != known.digest:
-        raise Corrupt(f"{path} was changed", "`cortex embed` makes it anew")
-    index = _empty(dimension)
+    if _compute_digest(data) != expected.digest:
+        raise Corrupt(f"{path} was changed", "rebuild it with `cortex embed`")
+    index = _create_empty_index(dimension)
     try:
         index.view(data)
     except (RuntimeError, ValueError) as error:
-        raise Corrupt(f"{path} cannot be used ({error})", "`cortex embed` makes it anew") from None
-    return HnswGraph(known, index, data)
+        raise Corrupt(f"{path} cannot be used ({error})", "rebuild it with `cortex embed`") from None
+    return HnswGraph(expected, index, data)
 
 
 class Sidecars:
-    """The open graphs of one database, by kind. To be used under the lock of the index that they belong to.
+    """The open graphs of one database, by kind. Use it only while holding the vector index's lock.
 
-    Where an index has fewer than `least` vectors of a kind, there is none for it; with 0 there is never one.
+    A kind gets a graph once it has `min_vectors` vectors. A value of 0 disables graphs.
     """
 
-    def __init__(self, database: Path, least: int) -> None:
+    def __init__(self, database: Path, min_vectors: int) -> None:
         self._database = database
-        self._least = least if writable(database) and is_installed() else 0
+        self._min_vectors = min_vectors if writable(database) and is_installed() else 0
         self._open: dict[int, HnswGraph] = {}
         self._refused: dict[int, GraphExpectation] = {}
-        # Why a file is not used, by kind.
+        # The reason why a file is not used, by kind.
         self.told: dict[int, str] = {}
 
     def get(self, kind: int) -> HnswGraph | None:
-        """The open graph of a kind."""
         return self._open.get(kind)
 
     def follow(self, tx: Tx, embedder: int | None, dimension: int, counts: dict[int, int]) -> None:
-        """Let go of files that are void in the snapshot of `tx`, and open those that are not."""
+        """Close the graphs that are invalid in the snapshot of `tx`, and open the valid ones."""
         for kind in KINDS:
-            wanted = expected_graph(tx, kind, embedder) if self._enough(counts.get(kind, 0)) else None
-            held = self._open.get(kind)
-            if held is not None and held.entry == wanted:
+            wanted = read_expected_graph(tx, kind, embedder) if self._has_enough_vectors(counts.get(kind, 0)) else None
+            graph = self._open.get(kind)
+            if graph is not None and graph.entry == wanted:
                 continue
-            if held is not None:
+            if graph is not None:
                 self._open.pop(kind).close()
             if wanted is not None and wanted != self._refused.get(kind):
-                self._try(wanted, dimension)
+                self._try_open(wanted, dimension)
 
     def due(self, kind: int, count: int, newer: int) -> bool:
-        """Whether a graph over `count` vectors is to be made, `newer` of them not in the present one."""
-        return self._enough(count) and (kind not in self._open or newer * SIDECAR_NEWER_ONE_IN > count)
+        """Check whether to build a graph for `count` vectors, of which `newer` are missing from the current graph."""
+        return self._has_enough_vectors(count) and (kind not in self._open or newer * SIDECAR_NEWER_ONE_IN > count)
 
     def close(self) -> None:
-        """Let go of every file."""
         for kind in list(self._open):
             self._open.pop(kind).close()
 
-    def _enough(self, count: int) -> bool:
-        return 0 < self._least <= count
+    def _has_enough_vectors(self, count: int) -> bool:
+        return 0 < self._min_vectors <= count
 
-    def _try(self, wanted: GraphExpectation, dimension: int) -> None:
+    def _try_open(self, wanted: GraphExpectation, dimension: int) -> None:
         try:
             self._open[wanted.kind] = open_graph(graph_path(self._database, wanted.kind), wanted, dimension)
             self.told.pop(wanted.kind, None)
         except CortexError as error:
-            # Its vectors are searched by their bits; the doctor says it too.
+            # Search falls back to scanning sign bits. `cortex doctor` also reports the problem.
             self._refused[wanted.kind] = wanted
             self.told[wanted.kind] = error.message
 
 
 class GraphBuild:
-    """A graph being made. `step` until that says it is complete, then `saved`, then `publish`; `end` in any case.
+    """A graph under construction. Call `step` until it returns False, then `save` and `publish`. Always call `end`.
 
-    A file beside the database says that somebody is at it. Where that is taken away, by a process that forgets a fact
-    or takes this one for dead, nothing comes of it.
+    A claim file next to the database marks the build as in progress. The build is abandoned if another process deletes
+    that file, either because it forgot a fact or because the claim expired.
     """
 
     def __init__(self, database: Path, source: GraphInput) -> None:
         self.source = source
         self.done = 0
         self._database = database
-        self._path = _claim(database, source.kind)
+        self._path = _get_claim_path(database, source.kind)
         self._token = os.urandom(_TOKEN_BYTES)
         self._identity: str | None = None
         self._digest = b""
-        self._index = _empty(64 * source.signs.shape[1])
-        # A step that nobody waits for any more may still run when it is ended.
+        self._index = _create_empty_index(64 * source.signs.shape[1])
+        # A cancelled step may still be running when `end` is called.
         self._lock = threading.Lock()
         self._claimed = _claim_file(self._path, self._token)
 
     @property
     def ours(self) -> bool:
-        """Whether it is still this one that is to become the file."""
+        """Whether this build still owns the claim file."""
         try:
             if self._identity is not None:
-                return _identity(self._path) == self._identity
+                return _read_identity(self._path) == self._identity
             return self._claimed and files.read_start(self._path, _TOKEN_BYTES) == self._token
         except OSError:
             return False
 
     def step(self) -> bool:
-        """Add some more. False where nothing is left, or it is not ours any more."""
+        """Add the next batch of vectors. Return False if none are left or the claim was lost."""
         end = min(self.done + _STEP, len(self.source.ids))
         with self._lock:
             if self.done == end or not self.ours:
@@ -245,20 +242,20 @@ class GraphBuild:
         return True
 
     def saved(self) -> bool:
-        """Write the file, under another name still. False where it is not complete, or not ours any more.
+        """Write the graph into the claim file. Return False if it is incomplete or the claim was lost.
 
-        Raises Unavailable where it cannot be written.
+        Raises Unavailable if the file cannot be written.
         """
         try:
             with self._lock:
                 if self.done < len(self.source.ids) or not self.ours:
                     return False
                 self._index.save(self._path)
-            self._path.chmod(0o600)  # it is another file where the first was taken away in this moment
+            self._path.chmod(0o600)  # saving creates a new file if the claim was just deleted
             with self._path.open("rb+") as written:
                 os.fsync(written.fileno())
-            self._digest = _digest(_data(self._path))
-            self._identity = _identity(self._path)
+            self._digest = _compute_digest(_map_file(self._path))
+            self._identity = _read_identity(self._path)
         except FileNotFoundError:
             return False
         except (OSError, RuntimeError) as error:
@@ -267,9 +264,9 @@ class GraphBuild:
         return True
 
     def publish(self, tx: Tx) -> bool:
-        """Let it be the file, in a write transaction. False where what it was made from is void meanwhile.
+        """Rename the graph into place and record it. Return False if its input has been invalidated.
 
-        Inside of the transaction, since a fact may be forgotten before it or after it, but not meanwhile.
+        Call this in a write transaction, so that no fact can be forgotten between the check and the rename.
         """
         source = self.source
         state = tx.execute("SELECT epoch, forgotten FROM vector_epoch").fetchone()
@@ -278,9 +275,11 @@ class GraphBuild:
         path = graph_path(self._database, source.kind)
         try:
             self._path.replace(path)
-            identity = _identity(path)
+            identity = _read_identity(path)
         except OSError as error:
-            raise Unavailable(f"{path} cannot be written ({error.strerror})", "see what has its name") from None
+            raise Unavailable(
+                f"{path} cannot be written ({error.strerror})", "check what else exists at that path"
+            ) from None
         self._claimed = False
         last = int(source.ids[-1])
         tx.execute(
@@ -290,7 +289,7 @@ class GraphBuild:
         return True
 
     def end(self) -> None:
-        """Leave nothing behind but what was published."""
+        """Free the index and delete the claim file, unless it was published."""
         with self._lock:
             if self._claimed and self.ours:
                 self._path.unlink(missing_ok=True)
@@ -298,43 +297,49 @@ class GraphBuild:
             self._index.reset()
 
 
-def describe_problems(tx: Tx, database: Path, least: int) -> tuple[bool, str]:
-    """Whether all is in order with the files of a database, and what is to be said of them."""
-    if not least:
-        return True, "none is wanted (vectors.sidecar_from is 0)"
+def describe_problems(tx: Tx, database: Path, min_vectors: int) -> tuple[bool, str]:
+    """Return whether the database's graph files are healthy, and a description of their state."""
+    if not min_vectors:
+        return True, "disabled (vectors.sidecar_from is 0)"
     row: Any = tx.execute("SELECT id, dimension FROM embedder").fetchone()
-    said: list[tuple[bool, str]] = []
+    statuses: list[tuple[bool, str]] = []
     for kind in KINDS:
         count = integer(tx, "SELECT count(*) FROM vector WHERE kind = ?", (kind,))
-        if count >= least:
-            said.append(_told(tx, graph_path(database, kind), expected_graph(tx, kind, row and row[0]), count, row[1]))
-    if not said:
-        return True, f"none is needed below {least} vectors"
-    return all(ok for ok, _ in said), "; ".join(one for _, one in said)
+        if count >= min_vectors:
+            statuses.append(
+                _describe_graph(
+                    tx, graph_path(database, kind), read_expected_graph(tx, kind, row and row[0]), count, row[1]
+                )
+            )
+    if not statuses:
+        return True, f"not needed below {min_vectors} vectors"
+    return all(ok for ok, _ in statuses), "; ".join(one for _, one in statuses)
 
 
-def _told(tx: Tx, path: Path, known: GraphExpectation | None, count: int, dimension: int) -> tuple[bool, str]:
+def _describe_graph(
+    tx: Tx, path: Path, expected: GraphExpectation | None, count: int, dimension: int
+) -> tuple[bool, str]:
     if not is_installed():
-        return True, f"{count} vectors are searched faster with usearch: {INSTALL_HINT}"
+        return True, f"usearch would speed up searching {count} vectors: {INSTALL_HINT}"
     try:
-        if known is None:
-            _empty(dimension)
-            return True, f"{path.name} is to be made"
-        open_graph(path, known, dimension).close()
+        if expected is None:
+            _create_empty_index(dimension)
+            return True, f"{path.name} has not been built yet"
+        open_graph(path, expected, dimension).close()
     except CortexError as error:
         return False, error.message
-    return True, f"{path.name} has {known.vectors} vectors of {count}"
+    return True, f"{path.name} covers {expected.vectors} of {count} vectors"
 
 
-def _claim(database: Path, kind: int) -> Path:
+def _get_claim_path(database: Path, kind: int) -> Path:
     return database.with_name(f"{database.name}.hnsw-{kind}.building")
 
 
 def _claim_file(path: Path, token: bytes) -> bool:
-    """Make the file that says who is at it; False where somebody else is."""
+    """Create the claim file. Return False if another process holds the claim."""
     try:
         if os.path.lexists(path) and time.time() - path.lstat().st_mtime > SIDECAR_CLAIM_SECONDS:
-            path.unlink(missing_ok=True)  # whoever made it was ended
+            path.unlink(missing_ok=True)  # its builder has died
         with os.fdopen(os.open(path, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o600), "wb") as file:
             file.write(token)
     except FileExistsError:
@@ -344,26 +349,26 @@ def _claim_file(path: Path, token: bytes) -> bool:
     return True
 
 
-def _identity(path: Path) -> str:
-    """What no copy of a file has, and what changes with the file."""
-    at = path.lstat()
-    return f"{at.st_ino} {at.st_size} {at.st_mtime_ns} {at.st_ctime_ns}"
+def _read_identity(path: Path) -> str:
+    """Return a fingerprint that changes if the file is modified, copied or replaced."""
+    status = path.lstat()
+    return f"{status.st_ino} {status.st_size} {status.st_mtime_ns} {status.st_ctime_ns}"
 
 
-def _data(path: Path) -> "mmap.mmap | bytes":
-    """A file's bytes: mapped, but not on Windows, where a file that is mapped cannot be deleted."""
+def _map_file(path: Path) -> "mmap.mmap | bytes":
+    """Memory-map a file. On Windows, read it instead, because a mapped file cannot be deleted there."""
     with path.open("rb") as file:
         return file.read() if os.name == "nt" else mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
 
 
-def _digest(data: "mmap.mmap | bytes") -> bytes:
+def _compute_digest(data: "mmap.mmap | bytes") -> bytes:
     return hashlib.blake2b(data, digest_size=16).digest()
 
 
-def _empty(dimension: int) -> Any:
-    """An index without vectors, for as many signs as whole words hold. Raises Unavailable where usearch is broken."""
+def _create_empty_index(dimension: int) -> Any:
+    """Create an index with the dimension rounded up to 64-bit words. Raises Unavailable if usearch is broken."""
     try:
-        # A process in which usearch came first dies of onnxruntime: both bring parts of the C++ library along.
+        # Load onnxruntime first. Both bundle parts of the C++ runtime, and the opposite order crashes the process.
         importlib.import_module("cortex.retrieval.embed.local")
         library = importlib.import_module("usearch.index")
     except (ImportError, OSError) as error:

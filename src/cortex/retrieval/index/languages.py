@@ -1,7 +1,7 @@
-"""Languages other than English: how a text shows which one it is in, their stop words, and the endings of their words.
+"""Detection, stop words and word endings for languages other than English.
 
-The index stems by English rules alone. So a word of another language is also looked up by its beginning, without its
-ending: that finds its other forms and the compounds that start with it, and needs no change to what is stored.
+The index stems only by English rules, so a word in another language is also looked up as a prefix without its ending.
+That finds its inflections and the compounds that start with it, without any change to the index.
 """
 
 import re
@@ -9,19 +9,19 @@ from collections.abc import Collection
 
 from msgspec import Struct
 
-# A shorter beginning would match unrelated words, and many of them.
+# A shorter prefix would match many unrelated words.
 STEM_CHARS_MIN = 4
 
 
 class Language(Struct, frozen=True):
-    """What search knows of a language. `letters` give it away; `endings` are sorted longest first."""
+    """A language's distinctive letters, its stop words, and its endings, longest first."""
 
     letters: frozenset[str]
     stop_words: frozenset[str]
     endings: tuple[str, ...]
 
     def strip_ending(self, word: str) -> str | None:
-        """What the forms of a lower-case word begin with; None for a short word, a number or an identifier."""
+        """Return the stem of a lowercase word, or None for a short word, a number or an identifier."""
         if len(word) < STEM_CHARS_MIN or not word.isalpha():
             return None
         stems = (word.removesuffix(ending) for ending in self.endings if word.endswith(ending))
@@ -112,7 +112,7 @@ RUSSIAN = _define(
 )
 _LATIN = (GERMAN, SPANISH, FRENCH, PORTUGUESE, ITALIAN, DUTCH)
 _LATIN_STOP_WORDS = frozenset().union(*(language.stop_words for language in _LATIN))
-# Stop words that English texts have too, as words, names or abbreviations: weak evidence of a language.
+# These stop words also occur in English as words, names or abbreviations, so they are only weak evidence.
 _AMBIGUOUS = frozenset(
     """
     al am au aux c ce chi come comment con d da dal de del dell den der des di die door dos dove du e el em en er es est
@@ -126,32 +126,32 @@ _CYRILLIC = re.compile("[\u0400-\u04ff]")
 
 
 def find_acronyms(words: Collection[str]) -> set[str]:
-    """The words in capitals, in lower case: "MIT" and "SES" are no stop words of any of these languages."""
+    """Return the all-capital words, lowercased. Acronyms such as "MIT" and "SES" must not count as stop words."""
     return {word.lower() for word in words if len(word) > 1 and word.isupper()}
 
 
 def detect_latin(words: Collection[str], english: frozenset[str]) -> Language | None:
-    """The language in Latin script of these words; None for English, or where nothing shows another.
+    """Return the Latin-script language of the words, or None if it is English or unclear.
 
-    It needs more evidence than English has, whose stop words are `english`.
+    The language must have more evidence than English, whose stop words are passed as `english`.
     """
     distinct = set(map(str.lower, words)) - _TECHNICAL
     if (distinct & _LATIN_STOP_WORDS) <= english and all(map(str.isascii, words)):
-        return None  # most texts, and a store asks this of each of its neighbours
+        return None  # fast path: storing a fact runs this for each similar fact
     distinct -= find_acronyms(words)
-    # Capitalised words with accents may be names, which English texts have too.
+    # Capitalised words with accents may be names, which also occur in English text.
     accented = [word for word in words if word.islower() and not word.isascii()]
-    best, most = None, 0.0
+    best, best_evidence = None, 0.0
     for language in _LATIN:
         own = (distinct & language.stop_words) - english
         sure = len(own - _AMBIGUOUS) + any(not language.letters.isdisjoint(word) for word in accented)
         evidence = sure + sum(len(word) > 1 for word in own & _AMBIGUOUS) / 2
-        if evidence >= 1 and evidence > max(most, len((distinct & english) - language.stop_words)):
-            best, most = language, evidence
+        if evidence >= 1 and evidence > max(best_evidence, len((distinct & english) - language.stop_words)):
+            best, best_evidence = language, evidence
     return best
 
 
 def find_stem(word: str, latin: Language | None) -> str | None:
-    """The beginning by which a word is looked up too, in a text whose words in Latin script are of `latin`."""
+    """Return a word's stem for prefix lookup. `latin` is the language of the text's Latin-script words."""
     language = RUSSIAN if _CYRILLIC.match(word) else latin
     return None if language is None else language.strip_ending(word)

@@ -1,7 +1,7 @@
-"""Other spellings of the words of a search: `strasse` finds Straße, `Łódź` finds lodz, `getUser` finds getUserProfile.
+"""Alternative spellings of search words: `strasse` finds Straße, `Łódź` finds lodz, `getUser` finds getUserProfile.
 
-The index drops accents, but keeps letters such as ß and ł, and holds an identifier as one word. The query makes up for
-that, so the index needs no further words: stores cost nothing more, and there is nothing more to forget.
+The index drops accents, but keeps letters such as ß and ł and stores an identifier as one word. Expanding the query
+instead of the index keeps writes cheap and adds no data that would have to be erased on forgetting.
 """
 
 import re
@@ -14,7 +14,7 @@ from cortex.db.connect import Tx
 from cortex.retrieval.index import full_text
 from cortex.retrieval.index.full_text import Query
 
-# Bounds on the work: words that are respelled, their length, and spellings of one word.
+# Limits on the number of words to respell, their length, and the spellings per word.
 WORDS_MAX = 16
 WORD_CHARS_MAX = 40
 SPELLINGS_MAX = 8
@@ -30,16 +30,17 @@ _CAMEL_CASE = re.compile(r"(?<![^\W_])[A-Z]*[a-z][a-z0-9]*[A-Z][A-Za-z0-9]*(?![^
 
 
 def parse_search(tx: Tx, words: str, project_ids: tuple[int, ...] | None) -> Query | None:
-    """As `full_text.parse`, with the other spellings that these projects may have."""
+    """Build a query like `full_text.parse`, adding alternative spellings that may occur in these projects."""
     parsed = full_text.parse(words, project_ids)
     if parsed is None:
         return None
     typed = dict.fromkeys(name.lower() for name in _CAMEL_CASE.findall(words[: WORDS_MAX * WORD_CHARS_MAX]))
     names = [name for name in typed if name in parsed.terms][:WORDS_MAX]
-    # The stemmer also cuts prefixes: "getuser" to "getus", "getkey" to "getkei". After an added e it cuts only that.
+    # The stemmer also shortens prefixes ("getuser" to "getus", "getkey" to "getkei"). If an e is appended, it removes
+    # only that.
     extended = [name for name in names if _has_match(tx, parsed, f'"{name}e" * NOT "{name}"')]
     prefixes = [*(f"{name}e" for name in extended), *_respell(tx, parsed, parsed.prefixes)]
-    # Such a name counts twice, so that it ranks above the longer ones.
+    # An exact name is listed twice, so that it ranks above longer names that start with it.
     others = [*extended, *_respell(tx, parsed, parsed.terms)]
     phrases = [parsed.words, *(f'"{word}"' for word in others), *(f'"{prefix}" *' for prefix in prefixes)]
     return structs.replace(
@@ -48,27 +49,27 @@ def parse_search(tx: Tx, words: str, project_ids: tuple[int, ...] | None) -> Que
 
 
 def _respell(tx: Tx, parsed: Query, words: tuple[str, ...]) -> list[str]:
-    """The spellings of these words in ASCII, and those with special letters that may be in the index."""
+    """Return the ASCII spellings of the words, and the spellings with special letters that may be in the index."""
     typed = [_drop_accents(word) for word in words[:WORDS_MAX] if len(word) <= WORD_CHARS_MAX]
     plain = dict.fromkeys(word for each in typed for table in _TO_ASCII if (word := each.translate(table)).isascii())
     spellings = list(plain)
-    # As a rule, one lookup shows that there is no other spelling of any word.
+    # Usually a single lookup shows that no word has another spelling.
     if _has_prefix(tx, parsed, [start for word in plain for start, _ in _replace_next("", word)]):
         spellings += [spelling for word in plain for spelling in _find_spellings(tx, parsed, word)]
     return [word for word in dict.fromkeys(spellings) if word not in typed]
 
 
 def _find_spellings(tx: Tx, parsed: Query, word: str) -> list[str]:
-    """Replace letters from left to right, as long as a word in the index starts like that."""
-    found = [("", word)]
-    for start, rest in found:
-        if len(found) <= SPELLINGS_MAX:
-            found += [pair for pair in _replace_next(start, rest) if _has_prefix(tx, parsed, [pair[0]])]
-    return [start + rest for start, rest in found[1 : SPELLINGS_MAX + 1]]
+    """Substitute special letters from left to right, as long as an indexed word has the resulting prefix."""
+    candidates = [("", word)]
+    for start, rest in candidates:
+        if len(candidates) <= SPELLINGS_MAX:
+            candidates += [pair for pair in _replace_next(start, rest) if _has_prefix(tx, parsed, [pair[0]])]
+    return [start + rest for start, rest in candidates[1 : SPELLINGS_MAX + 1]]
 
 
 def _replace_next(start: str, rest: str) -> Iterator[tuple[str, str]]:
-    """For each place in `rest` where a special letter may stand: the word up to that letter, and what follows."""
+    """For each possible special letter in `rest`, yield the word up to and including it, and the remainder."""
     for form, letter in _PAIRS:
         at = rest.find(form)
         while at >= 0:

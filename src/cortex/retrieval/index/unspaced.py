@@ -1,7 +1,7 @@
-"""Scripts that do not part words by spaces, or hang endings on them: what of a question tells facts apart.
+"""Query terms for scripts that omit spaces between words or attach particles to them.
 
-Such texts are looked up by pairs of characters, any of which is enough. Pairs that are grammar stand in every other
-text: they are left out where others are left.
+Such text is matched by any of its character pairs. Purely grammatical pairs occur almost everywhere, so they are
+dropped unless nothing else remains.
 """
 
 import functools
@@ -17,12 +17,12 @@ _UNSPACED = (
 _RUN = compile_lazily(f"[{_UNSPACED}]+")
 _HIRAGANA = compile_lazily("[\u3041-\u309f]+")
 _HAN = compile_lazily("[\u3400-\u4dbf\u4e00-\u9fff\uf900-\ufaff\U00020000-\U0003ffff]")
-# A word of one character before its particle, in Japanese or Korean. With another particle it shares no pair.
+# Matches a one-character Japanese or Korean word before a particle. Pairs would miss it if the particle differed.
 _SHORT_WORD = compile_lazily(
     "(?:^|(?<=[ぁ-ゟ]))[^ぁ-ヿ何誰](?=[はがをにでへのとも])|^[^누뭐](?=(?:[은는이가을를의에로]|에서|으로)$)"
 )
 
-# Hiragana that stand between words rather than in them.
+# Hiragana that usually appear between words rather than inside them.
 _PARTICLES = frozenset("はがをにでへのともかやねよっ")
 _GRAMMAR = frozenset(
     """
@@ -37,59 +37,59 @@ _GRAMMAR = frozenset(
     된다 되나 에서 에게 으로 부터 까지 무엇 무슨 언제 어디 디에 디서 어떻 떻게 어떤 어느 누가 누구 얼마 우리
     """.split()  # noqa: SIM905 - a list of quoted words is harder to read
 )
-# Thai words have more letters than a pair, so its grammar is taken out as whole words.
+# Thai words are longer than a pair, so grammatical words are removed whole.
 _THAI_GRAMMAR = compile_lazily(
     "อะไร|อย่างไร|ยังไง|เมื่อไหร่|เมื่อไร|เท่าไหร่|เท่าไร|ที่ไหน|แค่ไหน|ไหน|ทำไม|ใคร|หรือเปล่า|หรือไม่|หรือ|ไหม|บ้าง"
     "|ครับ|ค่ะ|ของ|และ|เป็น|อยู่|ได้|ต้อง|ควร|เรา|จะ"
 )
-# Two letters, and the vowel and tone marks between them.
+# Matches two letters and the vowel and tone marks between them.
 _MARKED_PAIR = compile_lazily(r"(?=(\w\W*\w))")
 
 
 @functools.cache
 def patterns() -> tuple[re.Pattern[str], re.Pattern[str]]:
-    """A run of characters of unspaced scripts; and that or a run of others. Compiling them takes milliseconds."""
+    """Return a pattern for unspaced runs and one for any run. They are cached, as compiling takes milliseconds."""
     return _RUN(), re.compile(f"[{_UNSPACED}]+|[^{_UNSPACED}]+")
 
 
 def holds_any(text: str) -> bool:
-    """Whether a text has characters of these scripts."""
+    """Check whether the text has characters from an unspaced script."""
     return not text.isascii() and not _is_plain_word(text) and _RUN().search(text) is not None
 
 
 def _is_plain_word(text: str) -> bool:
-    """A word in Latin, Cyrillic or another script before these in Unicode: a hook need not compile a pattern for it."""
+    """Check for a word whose code points all precede the unspaced scripts, so that hooks can skip compiling a pattern."""
     return text.isalnum() and max(text) < _UNSPACED[0]
 
 
 def find_runs(text: str) -> list[str]:
-    """The runs of characters of these scripts."""
+    """Return the runs of unspaced-script characters."""
     return _RUN().findall(text) if holds_any(text) else []
 
 
 def drop_thai_grammar(text: str) -> str:
-    """The text with a space in place of each such word."""
+    """Replace each Thai grammatical word with a space."""
     return text if text.isascii() else _THAI_GRAMMAR().sub(" ", text)
 
 
 def others(words: Iterable[str]) -> list[str]:
-    """The parts of words that are in other scripts."""
+    """Return the parts of the words that are not in an unspaced script."""
     return [part for word in words for part in (_RUN().split(word) if holds_any(word) else [word]) if part]
 
 
 def pairs(run: str) -> list[str]:
-    """The overlapping pairs of characters of a run; none for one character."""
+    """Return the overlapping character pairs of a run."""
     return [run[i : i + 2] for i in range(len(run) - 1)]
 
 
 def telling_pairs(runs: Sequence[str]) -> list[str]:
-    """What texts with something of these runs are found by: pairs, and characters that stand alone.
+    """Return the character pairs and single characters to search for.
 
-    Grammar is left out, and so are lone characters of scripts in which one is no word, unless nothing else is left.
+    Grammatical pairs, and single characters that cannot be words, are dropped unless nothing else remains.
     """
-    telling = filter(is_telling, _split_runs(piece for run in runs for piece in _THAI_GRAMMAR().split(run)))
+    significant = filter(is_telling, _split_runs(piece for run in runs for piece in _THAI_GRAMMAR().split(run)))
     short_words = [word for run in runs for word in _SHORT_WORD().findall(run)]
-    return list(dict.fromkeys([*telling, *short_words] or _split_runs(runs)))
+    return list(dict.fromkeys([*significant, *short_words] or _split_runs(runs)))
 
 
 def _split_runs(runs: Iterable[str]) -> list[str]:
@@ -97,7 +97,7 @@ def _split_runs(runs: Iterable[str]) -> list[str]:
 
 
 def is_telling(part: str) -> bool:
-    """Whether a pair or a lone character is more than grammar."""
+    """Check whether a pair or single character carries meaning beyond grammar."""
     if len(part) == 1:
         return _HAN().match(part) is not None or "\uac00" <= part <= "\ud7af"
     if part in _GRAMMAR:

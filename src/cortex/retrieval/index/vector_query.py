@@ -1,4 +1,4 @@
-"""What a search among vectors is asked and answers, without what it takes to import one."""
+"""The input and result types of vector search, importable without NumPy."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -11,10 +11,11 @@ from cortex.db.connect import Tx
 
 @dataclass(frozen=True)
 class VectorFilter:
-    """What narrows a search, as SQL over `r` (revision) and `p` (project) with its bindings.
+    """A search filter, as SQL over `r` (revision) and `p` (project) with its bindings.
 
-    `projects` are the numbers of the projects that `sql` lets through, None for all; `believed` says that it lets only
-    revisions through that are believed now; `apart` that how the search goes may tell nothing of other projects.
+    `projects` lists the project IDs that `sql` allows, or is None for all. `believed` means that `sql` allows only
+    current revisions. `apart` means that other projects' data must not influence the search, so that nothing about them
+    leaks.
     """
 
     sql: str
@@ -25,7 +26,7 @@ class VectorFilter:
 
 
 class VectorHit(Struct, frozen=True, gc=False):
-    """A revision, its cosine with the query, and the part of its content that is so near, in characters."""
+    """A revision, its cosine similarity to the query, and the character range of the matching part."""
 
     revision_id: int
     cosine: float
@@ -34,9 +35,9 @@ class VectorHit(Struct, frozen=True, gc=False):
 
 
 class VectorSearch(Protocol):
-    """The `depth` revisions nearest to a query that was embedded already, the nearest first.
+    """A search for the `depth` revisions nearest to an already embedded query, nearest first.
 
-    `kind` is vector_store.PASSAGE or WINDOW. With `among`, only those of these few revisions.
+    `kind` is vector_store.PASSAGE or WINDOW. `among` restricts the search to a few revisions.
     """
 
     def __call__(

@@ -1,4 +1,4 @@
-"""Segments: many vectors' sign bits in one row of the file, so that an index is loaded without reading each vector."""
+"""Segments, which pack the sign bits of many vectors into one row so that the index loads quickly."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -13,7 +13,7 @@ VECTOR_CHANGES_MAX = 100_000
 
 
 def quantise(vectors: NDArray[np.float32]) -> list[tuple[float, bytes]]:
-    """Vectors of length 1, shape (n, dimension), as a scale and signed bytes each: what a row holds."""
+    """Convert unit vectors of shape (n, dimension) to the stored format: a scale and int8 codes for each."""
     scales = np.abs(vectors).max(axis=1) / 127
     codes = np.round(vectors / scales[:, None]).astype(np.int8)
     return [(scale, code.tobytes()) for scale, code in zip(scales.tolist(), codes, strict=True)]
@@ -22,7 +22,7 @@ def quantise(vectors: NDArray[np.float32]) -> list[tuple[float, bytes]]:
 def records_between(
     tx: Tx, number: int | None, dimension: int, first: int, last: int
 ) -> tuple[NDArray[Any], NDArray[np.int64]]:
-    """The records of the vectors whose ids are from `first` to `last`, made from their rows, and the retired ones."""
+    """Build records from the vector rows with IDs `first` to `last`, and also return the retired IDs."""
     rows: list[Any] = tx.execute(
         "SELECT id, revision_id, project_id, kind, retired, codes FROM vector"
         f" WHERE embedder_id = ? AND id BETWEEN ? AND ? AND {vector_store.SOUND} ORDER BY id",
@@ -38,10 +38,9 @@ def records_between(
 
 
 def pack_segment(tx: Tx, embedder: str, damaged: Sequence[int] = ()) -> int:
-    """Pack one more segment of vectors that are in none; those of `damaged` segments are in none.
+    """Pack one segment of unpacked vectors, and return their number, or 0 if nothing is left.
 
-    Returns how many vectors were packed, 0 where nothing is left to do. Called in a write transaction. Also clears old
-    changes away.
+    Call this in a write transaction. It first deletes the `damaged` segments and prunes old change records.
     """
     tx.execute("DELETE FROM vector_change WHERE seq <= (SELECT max(seq) FROM vector_change) - ?", (VECTOR_CHANGES_MAX,))
     vector_store.delete_segments(tx, damaged)
@@ -58,13 +57,13 @@ def pack_segment(tx: Tx, embedder: str, damaged: Sequence[int] = ()) -> int:
 
 
 def record_type(dimension: int) -> np.dtype[Any]:
-    """The form of one record of a segment (vector_store says it in words)."""
+    """Return the NumPy type of a segment record. `vector_store` documents the layout."""
     fields = [("id", "<i8"), ("revision", "<i8"), ("project", "<i4"), ("kind", "<i4")]
     return np.dtype([*fields, ("signs", "<u8", (vector_store.sign_words(dimension),))])
 
 
 def pack_signs(signs: NDArray[np.bool_]) -> NDArray[np.uint64]:
-    """The signs of vectors, one row each, as words of 64 bits."""
+    """Pack each row of signs into 64-bit words."""
     filled = -signs.shape[1] % 64
     if filled:
         signs = np.pad(signs, ((0, 0), (0, filled)))
